@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-const readyCommand = `
+const outputCommandSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: %s
@@ -24,52 +24,52 @@ steps:
   first: {operator: command, with: {command: [output, '{"y": ${inputs.x}}']}}
 `
 
-// fill submits and cancels runs until those before have left the state.
-func (c *cluster) fill(client *control.Client, runs int) {
+// forceArchival submits and cancels runs until the earlier ones have moved from the replicated state to the archive.
+func (c *cluster) forceArchival(client *control.Client, runs int) {
 	c.t.Helper()
 	for range runs {
-		run := c.submit(client, fmt.Sprintf(readyCommand, "other"), nil)
+		run := c.submit(client, fmt.Sprintf(outputCommandSpec, "other"), nil)
 		if _, err := client.Control().CancelRun(c.t.Context(), &weirv1.CancelRunRequest{Run: run.Id}); err != nil {
 			c.t.Fatal(err)
 		}
 	}
-	time.Sleep(10 * time.Second) // of the test's clock: runs stay for five
+	time.Sleep(10 * time.Second) // An ended run stays in the state for five seconds.
 	if batches, err := c.blobs.List(c.t.Context(), "runs/"); err != nil || len(batches) == 0 {
-		c.t.Fatalf("no run has left: %v", err)
+		c.t.Fatalf("no run was archived: %v", err)
 	}
 }
 
-// Runs that have left the state are found, listed, tagged and tried again like any other, whoever leads.
-func TestEndedRunsAreThereForEver(t *testing.T) {
+// Archived runs can be read, listed, tagged and retried like any other run, also after a leader change.
+func TestArchivedRunsRemainAccessible(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		client := c.client(secret)
 		control := client.Control()
 		ctx := t.Context()
-		first := proto.CloneOf(c.submit(client, fmt.Sprintf(readyCommand, "first"), map[string]string{"x": "7"}))
+		first := proto.CloneOf(c.submit(client, fmt.Sprintf(outputCommandSpec, "first"), map[string]string{"x": "7"}))
 		request := rand.Text()
-		answer, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(readyCommand, "other")})
+		response, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(outputCommandSpec, "other")})
 		if err != nil {
 			t.Fatal(err)
 		}
-		second := answer.Run
+		second := response.Run
 		if _, err := control.CancelRun(ctx, &weirv1.CancelRunRequest{Run: second.Id}); err != nil {
 			t.Fatal(err)
 		}
-		c.fill(client, 248) // there are no nodes yet, so none begins
+		c.forceArchival(client, 248) // No run starts, because there are no nodes yet.
 
 		list := func(filter string) *weirv1.ListRunsResponse {
 			t.Helper()
-			answer, err := control.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: filter, Limit: 30})
+			response, err := control.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: filter, Limit: 30})
 			if err != nil {
 				t.Fatal(err)
 			}
-			return answer
+			return response
 		}
 		all := list("")
 		if all.Total != 250 || len(all.Summaries) != 30 || all.Summaries[0].Id != first.Id || all.Summaries[1].Number != 250 {
-			t.Errorf("%d of %d runs are listed, beginning with %v; want the one that goes on first", len(all.Summaries), all.Total, all.Summaries[0])
+			t.Errorf("%d of %d runs are listed, beginning with %v; want the active run first", len(all.Summaries), all.Total, all.Summaries[0])
 		}
 		seen := make(map[uint64]bool)
 		for page := all; ; {
@@ -95,30 +95,30 @@ func TestEndedRunsAreThereForEver(t *testing.T) {
 			t.Errorf("a client of the first release sees %d runs, %v", len(released.GetRuns()), err)
 		}
 
-		c.stop(c.leader()) // the next one has an index of its own
-		again, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(readyCommand, "other")})
+		c.stop(c.leader()) // The next leader has a separate index.
+		again, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(outputCommandSpec, "other")})
 		if err != nil || again.Run.Id != second.Id {
-			t.Errorf("a request that is repeated late makes run %v, %v", again.GetRun().GetNumber(), err)
+			t.Errorf("a late retry of the request returned run %v, %v", again.GetRun().GetNumber(), err)
 		}
 		for _, name := range []string{"2", second.Id, strings.ToLower(second.Id[:len(second.Id)-1])} {
-			if answer, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: name}); err != nil || answer.Run.Id != second.Id || answer.Run.Spec == "" {
-				t.Errorf("run %s is %v, %v", name, answer, err)
+			if response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: name}); err != nil || response.Run.Id != second.Id || response.Run.Spec == "" {
+				t.Errorf("run %s is %v, %v", name, response, err)
 			}
 		}
-		if answer, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: second.Id[:2]}); err == nil {
-			t.Errorf("the beginning of all ids means run %d", answer.Run.Number)
+		if response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: second.Id[:2]}); err == nil {
+			t.Errorf("a prefix of all ids resolved to run %d", response.Run.Number)
 		}
-		if answer, err := control.CancelRun(ctx, &weirv1.CancelRunRequest{Run: "2"}); err != nil || answer.Run.State != weirv1.RunState_RUN_STATE_CANCELLED {
-			t.Errorf("cancelling what has ended: %v, %v", answer, err)
+		if response, err := control.CancelRun(ctx, &weirv1.CancelRunRequest{Run: "2"}); err != nil || response.Run.State != weirv1.RunState_RUN_STATE_CANCELLED {
+			t.Errorf("cancel an ended run: %v, %v", response, err)
 		}
-		if answer, err := control.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: "2"}); err != nil || len(answer.Checkpoints) > 0 {
-			t.Errorf("its checkpoints are %v, %v", answer, err)
+		if response, err := control.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: "2"}); err != nil || len(response.Checkpoints) > 0 {
+			t.Errorf("checkpoints of the archived run: %v, %v", response, err)
 		}
 		if _, err := control.LabelRun(ctx, &weirv1.LabelRunRequest{Run: "2", Tags: map[string]string{"team": "ads"}, Note: proto.String("try it again")}); err != nil {
 			t.Error(err)
 		}
 		if found := list("tags.team = 'ads' and state = 'cancelled'"); found.Total != 1 || found.Summaries[0].Id != second.Id {
-			t.Errorf("by its tag %v are found", found)
+			t.Errorf("search by tag returned %v", found)
 		}
 		c.startNode("n1")
 		if _, err := control.RetryRun(ctx, &weirv1.RetryRunRequest{Run: "3"}); err != nil {
@@ -130,15 +130,16 @@ func TestEndedRunsAreThereForEver(t *testing.T) {
 			}
 		}
 		if found := list("metrics.y = 7 and params.x = 7 and workflow like 'fir%'"); found.Total != 1 {
-			t.Errorf("by its metric %v are found", found)
+			t.Errorf("search by metric returned %v", found)
 		}
 		if found := list("metrics.z = 7"); found.Total != 0 || found.Hint != "no run has metrics.z" {
-			t.Errorf("by a metric that none has %v are found", found)
+			t.Errorf("search by an unknown metric returned %v", found)
 		}
 	})
 }
 
-// The checkpoints of a run go some time after its end, unless its model is in use. The run itself stays, and can begin anew.
+// A run's checkpoints expire some time after it ends, unless its model is in use. The run remains and can be retried
+// from scratch.
 func TestOldCheckpointsExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -147,28 +148,28 @@ func TestOldCheckpointsExpire(t *testing.T) {
 		c.launch(c.peers[0], coordinator.Config{Peers: c.peers, Keep: 5 * time.Minute})
 		c.startNode("n1")
 		client := c.client(secret)
-		gone := c.watch(client, c.submit(client, training, digits(t)).Id, nil)
+		gone := c.watch(client, c.submit(client, trainingSpec, digitsInputs(t)).Id, nil)
 		export := "  export: {operator: export, with: {model: \"${steps.train.model}\", name: digits}}\n"
-		served := c.watch(client, c.submit(client, training+export, digits(t)).Id, nil)
+		served := c.watch(client, c.submit(client, trainingSpec+export, digitsInputs(t)).Id, nil)
 		checkpoints := func(run *weirv1.Run) int {
 			t.Helper()
-			answer, err := client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id})
+			response, err := client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id})
 			if err != nil {
 				t.Fatal(err)
 			}
 			stored, err := checkpoint.List(t.Context(), c.blobs, "checkpoints/"+run.Id+"/")
-			// What is listed no more is deleted a while later.
-			if err != nil || len(stored) < len(answer.Checkpoints) {
-				t.Errorf("run %d: %d checkpoints are listed, %d are there, %v", run.Number, len(answer.Checkpoints), len(stored), err)
+			// An unlisted checkpoint is deleted with a delay.
+			if err != nil || len(stored) < len(response.Checkpoints) {
+				t.Errorf("run %d: %d checkpoints are listed, %d are stored, %v", run.Number, len(response.Checkpoints), len(stored), err)
 			}
 			return len(stored)
 		}
 		if checkpoints(gone) == 0 || checkpoints(served) == 0 {
-			t.Fatal("there are no checkpoints at first")
+			t.Fatal("no checkpoints before the expiry")
 		}
-		time.Sleep(8 * time.Minute) // of the test's clock
+		time.Sleep(8 * time.Minute)
 		if checkpoints(gone) > 0 || checkpoints(served) == 0 {
-			t.Error("want only the checkpoints of the model that is the newest of its name")
+			t.Error("want only the checkpoints of the latest model version")
 		}
 		if _, err := client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: gone.Id, Step: "train"}); err != nil {
 			t.Fatal(err)
@@ -179,8 +180,8 @@ func TestOldCheckpointsExpire(t *testing.T) {
 	})
 }
 
-// A run whose steps are runs can be tried again after all of them have left the state: what had succeeded stays.
-func TestLoopsGoOnFromTheArchive(t *testing.T) {
+// A run with child runs can be retried after all of them are archived, and keeps the same child runs.
+func TestRetryOfArchivedLoopKeepsChildRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -201,10 +202,10 @@ steps:
 		if loop.State != weirv1.RunState_RUN_STATE_FAILED || len(loop.Steps[0].Children.List) != 2 {
 			t.Fatal(describe(loop))
 		}
-		c.fill(client, 250)
+		c.forceArchival(client, 250)
 		for _, run := range []string{"1", "2", "3"} {
-			if answer, err := control.GetRun(t.Context(), &weirv1.GetRunRequest{Run: run}); err != nil || answer.Run.Spec == "" {
-				t.Errorf("run %s is %v, %v", run, answer, err)
+			if response, err := control.GetRun(t.Context(), &weirv1.GetRunRequest{Run: run}); err != nil || response.Run.Spec == "" {
+				t.Errorf("run %s is %v, %v", run, response, err)
 			}
 		}
 		if _, err := control.RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: "1"}); err != nil {
@@ -213,23 +214,23 @@ steps:
 		again := c.watch(client, "1", nil)
 		for i, child := range again.Steps[0].Children.List {
 			if child.RunId != loop.Steps[0].Children.List[i].RunId {
-				t.Errorf("trial %d began anew", i)
+				t.Errorf("trial %d was replaced by a new run", i)
 			}
 		}
 	})
 }
 
-// However large runs are, a list of them fits into messages: whole for clients of the first release as far as there is room, and otherwise
-// page by page.
-func TestListsHoldLargeRuns(t *testing.T) {
+// A list of large runs must fit the message size limit. Clients of the first release get full runs as far as they fit,
+// and current clients get pages.
+func TestListOfLargeRunsFitsMessageLimit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		client := c.client(secret)
 		const runs = 60
-		large := `"` + strings.Repeat("x", 300<<10) + `"` // as long as the schema of a wide table
+		large := `"` + strings.Repeat("x", 300<<10) + `"` // as large as the schema of a wide table
 		for range runs {
-			c.submit(client, strings.Replace(fmt.Sprintf(readyCommand, "large"), "type: integer, default: 1", "type: string", 1), map[string]string{"x": large})
+			c.submit(client, strings.Replace(fmt.Sprintf(outputCommandSpec, "large"), "type: integer, default: 1", "type: string", 1), map[string]string{"x": large})
 		}
 		released, err := client.Control().ListRuns(t.Context(), &weirv1.ListRunsRequest{})
 		if err != nil {
@@ -246,7 +247,7 @@ func TestListsHoldLargeRuns(t *testing.T) {
 			}
 			for i, run := range page.Runs {
 				if run.Inputs["x"] != large || run.Id != page.Summaries[i].Id {
-					t.Fatalf("run %d is not whole", run.Number)
+					t.Fatalf("run %d is incomplete", run.Number)
 				}
 			}
 			if seen += len(page.Runs); page.NextPageToken == "" {

@@ -12,26 +12,27 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// judged is training with a part for validation. It takes steps so large that versions get better and worse.
-var judged = strings.NewReplacer(
+// withValidation is the training workflow with a validation set. Its learning rate is so high that the validation score
+// rises and falls.
+var withValidation = strings.NewReplacer(
 	"label: label}", "label: label, validation: 0.1}", "rate: 0.05", "rate: 0.8", "epochs: 3", "epochs: 8",
 	"checkpoint_every: 10", "checkpoint_every: 7\n      checkpoint_keep: 1\n      validation: ${steps.split.validation}\n      validate_every: 9",
-).Replace(training)
+).Replace(trainingSpec)
 
-// TestTheBestVersionOutlivesFaults trains with and without faults. The same version is the best one, and the same points are told of the way
-// there. Its checkpoint is whole when all others that old are gone.
-func TestTheBestVersionOutlivesFaults(t *testing.T) {
+// TestBestCheckpointSurvivesFaults trains with and without faults, and expects the same best checkpoint and the same
+// metrics. The best checkpoint must be intact after all others of its age are deleted.
+func TestBestCheckpointSurvivesFaults(t *testing.T) {
 	t.Parallel()
-	follow := func(disturb bool) (outputs map[string]string, points string) {
+	follow := func(withFaults bool) (outputs map[string]string, points string) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			c.network.SetLatency(5 * time.Millisecond)
 			nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 			client := c.client(secret)
 			faults := 0
-			run := c.watch(client, c.submit(client, judged, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
-				for _, p := range now.Progress {
-					if disturb && faults < 3 && p.Version > uint64(20*(faults+1)) {
+			run := c.watch(client, c.submit(client, withValidation, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
+				for _, p := range update.Progress {
+					if withFaults && faults < 3 && p.Version > uint64(20*(faults+1)) {
 						faults++
 						switch faults {
 						case 1:
@@ -44,7 +45,7 @@ func TestTheBestVersionOutlivesFaults(t *testing.T) {
 					}
 				}
 			})
-			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || disturb && faults < 3 {
+			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || withFaults && faults < 3 {
 				t.Fatal(faults, describe(run))
 			}
 			for _, step := range run.Steps {
@@ -52,8 +53,8 @@ func TestTheBestVersionOutlivesFaults(t *testing.T) {
 					outputs = step.Outputs
 				}
 			}
-			points = readPoints(t, client, run.Id)
-			time.Sleep(130 * time.Second) // of the test's clock, see TestOldCheckpointsAreDeleted
+			points = readMetrics(t, client, run.Id)
+			time.Sleep(130 * time.Second) // See TestOldCheckpointsAreDeleted.
 			best := checkpointOf(t, c, run.Id, outputs["best"])
 			if err := best.Verify(t.Context(), c.blobs); err != nil || fmt.Sprintf("%q", best.ModelDigest) != outputs["digest"] {
 				t.Errorf("the best version has the digest %s, want %s: %v", best.ModelDigest, outputs["digest"], err)
@@ -61,23 +62,23 @@ func TestTheBestVersionOutlivesFaults(t *testing.T) {
 		})
 		return outputs, points
 	}
-	undisturbed, want := follow(false)
-	disturbed, got := follow(true)
-	if undisturbed["best"] == undisturbed["versions"] {
-		t.Errorf("the last version is the best one: this shows nothing")
+	baseline, want := follow(false)
+	faulted, got := follow(true)
+	if baseline["best"] == baseline["versions"] {
+		t.Errorf("the last version is the best one, so the test is vacuous")
 	}
 	for _, name := range []string{"digest", "best", "score", "versions"} {
-		if disturbed[name] != undisturbed[name] || disturbed[name] == "" {
-			t.Errorf("%s is %s with faults, %s without", name, disturbed[name], undisturbed[name])
+		if faulted[name] != baseline[name] || faulted[name] == "" {
+			t.Errorf("%s is %s with faults, %s without", name, faulted[name], baseline[name])
 		}
 	}
 	if got != want {
-		t.Errorf("points with faults:\n%s\nwithout:\n%s", got, want)
+		t.Errorf("metrics with faults:\n%s\nwithout:\n%s", got, want)
 	}
 }
 
-// readPoints reads all pages, without what depends on time.
-func readPoints(t *testing.T, client *control.Client, run string) string {
+// readMetrics returns all pages of a run's metrics as text, without the timing-dependent ones.
+func readMetrics(t *testing.T, client *control.Client, run string) string {
 	t.Helper()
 	request := &weirv1.ListPointsRequest{Run: run, Limit: 7}
 	var text strings.Builder
@@ -93,7 +94,7 @@ func readPoints(t *testing.T, client *control.Client, run string) string {
 		}
 		if !response.More {
 			if !response.Over || response.Step != "train" {
-				t.Errorf("the last page says over: %v, step: %q", response.Over, response.Step)
+				t.Errorf("the last page has Over = %v, Step = %q", response.Over, response.Step)
 			}
 			return text.String()
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 )
 
-// TestTrainingSurvivesManyFaults lets several things fail in a row, at once and while others recover. The seeds are fixed;
-// WEIR_TEST_SEEDS=N tries N more.
+// TestTrainingSurvivesManyFaults injects random faults in quick succession, including during recovery. The seeds are
+// fixed; WEIR_TEST_SEEDS=N adds N random ones.
 func TestTrainingSurvivesManyFaults(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
@@ -27,17 +27,17 @@ func TestTrainingSurvivesManyFaults(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { survive(t, rand.New(rand.NewPCG(seed, 0)), digest) })
+			synctest.Test(t, func(t *testing.T) { trainWithRandomFaults(t, rand.New(rand.NewPCG(seed, 0)), digest) })
 		})
 	}
 }
 
-func survive(t *testing.T, random *rand.Rand, digest string) {
+func trainWithRandomFaults(t *testing.T, random *rand.Rand, digest string) {
 	c := newCluster(t, 3)
-	c.network.SetLatency(30 * time.Millisecond) // long enough for most faults to hit the training
+	c.network.SetLatency(30 * time.Millisecond) // This slows the job enough for most faults to hit it.
 	nodes := map[string]*launcher{"n1": c.startNode("n1"), "n2": c.startNode("n2"), "n3": c.startNode("n3")}
 	client := c.client(secret)
-	id := c.submit(client, training, digits(t)).Id
+	id := c.submit(client, trainingSpec, digitsInputs(t)).Id
 	for range 6 {
 		<-time.After(time.Duration(random.IntN(400)) * time.Millisecond)
 		name := fmt.Sprintf("n%d", 1+random.IntN(3))
@@ -48,11 +48,11 @@ func survive(t *testing.T, random *rand.Rand, digest string) {
 			if tasks := nodes[name].tasks(); len(tasks) > 0 {
 				nodes[name].kill(tasks[random.IntN(len(tasks))])
 			}
-		case 2: // a machine is started anew
+		case 2: // Restart a node.
 			nodes[name].stop()
 			nodes[name] = c.startNode(name)
-		case 3: // a machine is out of reach, perhaps for longer than its lease
-			nodes[name].cutOff()
+		case 3: // Partition a node, possibly for longer than its lease.
+			nodes[name].isolate()
 			<-time.After(time.Duration(random.IntN(20)) * time.Second)
 			nodes[name].rejoin()
 		case 4:
@@ -74,7 +74,7 @@ func survive(t *testing.T, random *rand.Rand, digest string) {
 	if got := run.Steps[1].Outputs["digest"]; got != digest {
 		t.Errorf("digest is %s, without the faults %s\n%s", got, digest, describe(run))
 	}
-	// Rule I10: when the run is over, nothing of it is left.
+	// Rule I10: no task outlives its run.
 	<-time.After(time.Minute)
 	for name, node := range nodes {
 		if tasks := node.tasks(); len(tasks) > 0 {

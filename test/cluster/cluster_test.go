@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// cluster is a whole control plane in one bubble.
+// cluster is a control plane and its network inside one synctest bubble.
 type cluster struct {
 	t       *testing.T
 	network *memnet.Network
@@ -46,11 +46,12 @@ type cluster struct {
 	peers   []coordinator.Peer
 	storage map[string]*coordinator.Storage
 	stops   map[string]func()
-	ended   map[string]chan struct{} // closed when a coordinator has ended
+	exited  map[string]chan struct{} // closed when the coordinator has exited
 	logger  *slog.Logger
-	lastPID atomic.Int64 // of the tasks on all nodes
-	// began is called with every process that begins, and what it returns with its end; nil for nothing.
-	began func(agent.Launch) (ended func())
+	lastPID atomic.Int64 // shared by the tasks of all nodes
+	// onTaskStart, if not nil, is called when a task starts. The function that it returns is called when the task
+	// exits.
+	onTaskStart func(agent.Launch) (ended func())
 }
 
 func newCluster(t *testing.T, size int) *cluster {
@@ -62,7 +63,7 @@ func newCluster(t *testing.T, size int) *cluster {
 	c := &cluster{
 		t: t, network: memnet.New(), blobs: blobs, logger: slog.New(slog.DiscardHandler),
 		storage: make(map[string]*coordinator.Storage), stops: make(map[string]func()),
-		ended: make(map[string]chan struct{}),
+		exited: make(map[string]chan struct{}),
 	}
 	if os.Getenv("WEIR_TEST_LOG") != "" {
 		c.logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -93,7 +94,7 @@ func (c *cluster) listen(address string) net.Listener {
 	return l
 }
 
-// start runs one of the peers that found the cluster.
+// start runs one of the cluster's initial coordinators.
 func (c *cluster) start(peer coordinator.Peer) {
 	c.t.Helper()
 	c.launch(peer, coordinator.Config{Peers: c.peers})
@@ -111,13 +112,13 @@ func (c *cluster) launch(peer coordinator.Peer, cfg coordinator.Config) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	go func() { // stop waits for it
+	go func() { // stop waits for this goroutine.
 		defer close(ended)
 		if err := node.Run(ctx); err != nil {
 			c.t.Errorf("coordinator %s: %v", peer.ID, err)
 		}
 	}()
-	c.ended[peer.ID] = ended
+	c.exited[peer.ID] = ended
 	c.stops[peer.ID] = func() { cancel(); <-ended }
 }
 
@@ -138,7 +139,7 @@ func (c *cluster) addresses() []string {
 
 func (c *cluster) client(token string) *control.Client { return c.clientAt("", token) }
 
-// clientAt returns a client on the host with this name.
+// clientAt returns a client that dials from the named host.
 func (c *cluster) clientAt(host, token string) *control.Client {
 	c.t.Helper()
 	client, err := control.New(control.Config{Addresses: c.addresses(), Token: token, Keys: pki.KeyringOf(secret), Dial: c.network.Host(host).Dial})
@@ -149,21 +150,21 @@ func (c *cluster) clientAt(host, token string) *control.Client {
 	return client
 }
 
-// leader returns the id of the coordinator that leads.
+// leader waits for a leader and returns its id.
 func (c *cluster) leader() string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	answer, err := c.client(secret).Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+	response, err := c.client(secret).Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	for _, coordinator := range answer.Coordinators {
+	for _, coordinator := range response.Coordinators {
 		if coordinator.Leader {
 			return coordinator.Id
 		}
 	}
-	c.t.Fatal("nobody leads")
+	c.t.Fatal("no leader")
 	return ""
 }
 
@@ -172,18 +173,19 @@ func (c *cluster) submit(client *control.Client, spec string, inputs map[string]
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	answer, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{
+	response, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{
 		RequestId: rand.Text(), SpecName: "test.yaml", Spec: spec, Inputs: inputs,
-		Fresh: true, // Tests compare what is done, and not what was kept.
+		Fresh: true, // Bypass the step cache, because tests compare the results of separate runs.
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.Run
+	return response.Run
 }
 
-// watch calls see with every state of a run until it has ended, whoever leads, and returns the last.
-func (c *cluster) watch(client *control.Client, id string, see func(*weirv1.WatchRunResponse)) *weirv1.Run {
+// watch follows a run across leader changes until it ends, and returns its final state. It calls onUpdate, if not nil,
+// with every update.
+func (c *cluster) watch(client *control.Client, id string, onUpdate func(*weirv1.WatchRunResponse)) *weirv1.Run {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Minute)
 	defer cancel()
@@ -194,18 +196,18 @@ func (c *cluster) watch(client *control.Client, id string, see func(*weirv1.Watc
 			c.t.Fatal(err)
 		}
 		for {
-			answer, err := stream.Recv()
+			response, err := stream.Recv()
 			if status.Code(err) == codes.Unavailable {
 				break
 			} else if err != nil {
 				c.t.Fatalf("%v\n%s", err, describe(last))
 			}
-			last = answer.Run
-			if see != nil {
-				see(answer)
+			last = response.Run
+			if onUpdate != nil {
+				onUpdate(response)
 			}
-			if answer.Run.EndedAt != nil {
-				return answer.Run
+			if response.Run.EndedAt != nil {
+				return response.Run
 			}
 		}
 	}
@@ -228,11 +230,11 @@ func TestClusterElectsALeader(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		answer, err := c.client(secret).Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+		response, err := c.client(secret).Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Log(answer)
+		t.Log(response)
 	})
 }
 
@@ -258,7 +260,7 @@ steps:
 	})
 }
 
-const training = `
+const trainingSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: training
@@ -280,11 +282,11 @@ steps:
     with: {data: "${steps.split.test}", model: "${steps.train.model}"}
 `
 
-// withCopies has two copies wherever its servers are.
-var withCopies = strings.Replace(training, "epochs: 3", "epochs: 3\n      copies: 2", 1)
+// withCopies is the training workflow with two copies of each partition, regardless of server placement.
+var withCopies = strings.Replace(trainingSpec, "epochs: 3", "epochs: 3\n      copies: 2", 1)
 
-// digits returns the example's data as the input of a workflow.
-func digits(t *testing.T) map[string]string {
+// digitsInputs returns workflow inputs that point to the data of examples/digits.
+func digitsInputs(t *testing.T) map[string]string {
 	t.Helper()
 	path, err := filepath.Abs("../../examples/digits/digits.csv.gz")
 	if err != nil {
@@ -293,23 +295,23 @@ func digits(t *testing.T) map[string]string {
 	return map[string]string{"data": strconv.Quote(path)}
 }
 
-// train runs the training on three coordinators and two nodes, calls disturb once when it has reached version 12, and
-// returns the run.
-func train(t *testing.T, disturb func(c *cluster, nodes []*launcher, step *weirv1.Step)) (run *weirv1.Run) {
+// train runs withCopies on three coordinators and two nodes and returns the run. It calls fault, if not nil, once when
+// the job has reached training step 12.
+func train(t *testing.T, fault func(c *cluster, nodes []*launcher, step *weirv1.Step)) (run *weirv1.Run) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
-		c.awaitRoom(client, len(nodes))
-		run = c.submit(client, withCopies, digits(t))
-		disturbed := disturb == nil
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			for _, progress := range now.Progress {
-				if !disturbed && progress.Version >= 12 {
-					disturbed = true
-					disturb(c, nodes, now.Run.Steps[1])
+		c.awaitSchedulable(client, len(nodes))
+		run = c.submit(client, withCopies, digitsInputs(t))
+		faulted := fault == nil
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			for _, progress := range update.Progress {
+				if !faulted && progress.Version >= 12 {
+					faulted = true
+					fault(c, nodes, update.Run.Steps[1])
 				}
 			}
 		})
@@ -317,8 +319,8 @@ func train(t *testing.T, disturb func(c *cluster, nodes []*launcher, step *weirv
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatalf("run failed: %v", run.Failure)
 		}
-		if !disturbed {
-			t.Fatal("the training ended before it was disturbed")
+		if !faulted {
+			t.Fatal("the job ended before the fault was injected")
 		}
 	})
 	return run
@@ -341,20 +343,20 @@ func referenceDigest(t *testing.T) string {
 	return reference.digest
 }
 
-// trainUntil runs the training and calls disturb after a delay from the moment at which its step was queued.
-func trainUntil(t *testing.T, delay time.Duration, disturb func(nodes []*launcher)) (run *weirv1.Run) {
+// trainWithDelayedFault is like train, but calls fault a fixed delay after the step was queued.
+func trainWithDelayedFault(t *testing.T, delay time.Duration, fault func(nodes []*launcher)) (run *weirv1.Run) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
-		c.awaitRoom(client, len(nodes))
-		run = c.submit(client, withCopies, digits(t))
+		c.awaitSchedulable(client, len(nodes))
+		run = c.submit(client, withCopies, digitsInputs(t))
 		var once sync.Once
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			if now.Run.Steps[1].QueuedAt != nil {
-				once.Do(func() { time.AfterFunc(delay, func() { disturb(nodes) }) })
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if update.Run.Steps[1].QueuedAt != nil {
+				once.Do(func() { time.AfterFunc(delay, func() { fault(nodes) }) })
 			}
 		})
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -364,14 +366,15 @@ func trainUntil(t *testing.T, delay time.Duration, disturb func(nodes []*launche
 	return run
 }
 
-// awaitRoom waits until so many machines can take processes, so that the servers of a training do not share one.
-func (c *cluster) awaitRoom(client *control.Client, nodes int) {
+// awaitSchedulable waits until the given number of nodes accept tasks, so that the servers of a job are spread over
+// them.
+func (c *cluster) awaitSchedulable(client *control.Client, nodes int) {
 	c.t.Helper()
 	for range 1000 {
-		answer, err := client.Control().ListNodes(c.t.Context(), &weirv1.ListNodesRequest{})
+		response, err := client.Control().ListNodes(c.t.Context(), &weirv1.ListNodesRequest{})
 		away := func(n *weirv1.Node) bool { return !n.Connected }
-		if err == nil && len(answer.Nodes) >= nodes && !slices.ContainsFunc(answer.Nodes, away) {
-			time.Sleep(time.Second) // A new cluster makes its agents connect once more, and passes them over meanwhile.
+		if err == nil && len(response.Nodes) >= nodes && !slices.ContainsFunc(response.Nodes, away) {
+			time.Sleep(time.Second) // A new cluster has its agents reconnect once, and does not schedule on them meanwhile.
 			return
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -379,11 +382,11 @@ func (c *cluster) awaitRoom(client *control.Client, nodes int) {
 	c.t.Fatalf("%d nodes did not join", nodes)
 }
 
-// wantNothingLost makes sure that no partition went back to a checkpoint, since another server had a copy.
-func wantNothingLost(t *testing.T, run *weirv1.Run) {
+// wantNoRollback fails the test if the job rolled back to a checkpoint instead of failing over to another copy.
+func wantNoRollback(t *testing.T, run *weirv1.Run) {
 	t.Helper()
 	if a := run.Steps[1].Assignment; a.GetLineage() != 1 || len(a.GetCopies()) == 0 {
-		t.Errorf("lineage %d: partitions went back to a checkpoint\n%s", a.GetLineage(), describe(run))
+		t.Errorf("lineage %d: the job rolled back to a checkpoint\n%s", a.GetLineage(), describe(run))
 	}
 }
 
@@ -397,42 +400,42 @@ func killTask(t *testing.T, nodes []*launcher, part string) {
 	t.Fatalf("no task %s to kill", part)
 }
 
-// silenceTask lets a process live that nobody can reach.
-func silenceTask(t *testing.T, nodes []*launcher, part string) {
+// isolateTask cuts a task off from the network without stopping it.
+func isolateTask(t *testing.T, nodes []*launcher, part string) {
 	t.Helper()
 	for _, node := range nodes {
-		if node.silence(part) {
+		if node.isolateTask(part) {
 			return
 		}
 	}
-	t.Fatalf("no task %s to silence", part)
+	t.Fatalf("no task %s to isolate", part)
 }
 
-// What fails on the way does not change a bit of the result.
-func TestTrainingEndsInTheSameBits(t *testing.T) {
+// No single fault changes the trained model.
+func TestSingleFaultDoesNotChangeDigest(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
-	for name, disturb := range map[string]func(c *cluster, nodes []*launcher, step *weirv1.Step){
+	for name, fault := range map[string]func(c *cluster, nodes []*launcher, step *weirv1.Step){
 		"parameter server killed": func(c *cluster, nodes []*launcher, _ *weirv1.Step) { killTask(c.t, nodes, "/train/1/ps/1/") },
 		"worker killed":           func(c *cluster, nodes []*launcher, _ *weirv1.Step) { killTask(c.t, nodes, "/train/1/worker/0/") },
-		"parameter server hangs":  func(c *cluster, nodes []*launcher, _ *weirv1.Step) { silenceTask(c.t, nodes, "/train/1/ps/0/") },
-		"worker cut off":          func(c *cluster, nodes []*launcher, _ *weirv1.Step) { silenceTask(c.t, nodes, "/train/1/worker/1/") },
-		"node cut off":            func(c *cluster, nodes []*launcher, _ *weirv1.Step) { nodes[1].cutOff() },
+		"parameter server hangs":  func(c *cluster, nodes []*launcher, _ *weirv1.Step) { isolateTask(c.t, nodes, "/train/1/ps/0/") },
+		"worker cut off":          func(c *cluster, nodes []*launcher, _ *weirv1.Step) { isolateTask(c.t, nodes, "/train/1/worker/1/") },
+		"node cut off":            func(c *cluster, nodes []*launcher, _ *weirv1.Step) { nodes[1].isolate() },
 		"leader stopped":          func(c *cluster, _ []*launcher, _ *weirv1.Step) { c.stop(c.leader()) },
 		"leader cut off":          func(c *cluster, _ []*launcher, _ *weirv1.Step) { c.network.Isolate(c.leader()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			run := train(t, disturb)
+			run := train(t, fault)
 			if got := run.Steps[1].Outputs["digest"]; got != digest {
 				t.Errorf("digest is %s, without the fault %s", got, digest)
 			}
-			wantNothingLost(t, run)
+			wantNoRollback(t, run)
 		})
 	}
 }
 
-// TestTrainingSurvivesAKillAtAnyMoment kills one process after another moment of the training each time, from the first
-// connections to the last checkpoint.
+// TestTrainingSurvivesAKillAtAnyMoment kills one process per run at increasing delays, from the first connections to
+// the last checkpoint.
 func TestTrainingSurvivesAKillAtAnyMoment(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
@@ -444,7 +447,7 @@ func TestTrainingSurvivesAKillAtAnyMoment(t *testing.T) {
 	for i, delay := 0, time.Duration(0); delay < 540*time.Millisecond; i, delay = i+1, delay+step {
 		victim := victims[i%len(victims)]
 		t.Run(fmt.Sprintf("%s after %v", victim, delay), func(t *testing.T) {
-			run := trainUntil(t, delay, func(nodes []*launcher) {
+			run := trainWithDelayedFault(t, delay, func(nodes []*launcher) {
 				for _, node := range nodes {
 					node.kill("/train/1/" + victim + "/")
 				}
@@ -452,7 +455,7 @@ func TestTrainingSurvivesAKillAtAnyMoment(t *testing.T) {
 			if got := run.Steps[1].Outputs["digest"]; got != digest {
 				t.Errorf("digest is %s, without the fault %s", got, digest)
 			}
-			wantNothingLost(t, run)
+			wantNoRollback(t, run)
 		})
 	}
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// largest returns the key of the largest object below a folder.
-func largest(t *testing.T, store blob.Store, folder string) string {
+// largestObject returns the key of the largest object in a directory.
+func largestObject(t *testing.T, store blob.Store, dir string) string {
 	t.Helper()
-	objects, err := store.List(t.Context(), folder)
+	objects, err := store.List(t.Context(), dir)
 	if err != nil || len(objects) == 0 {
-		t.Fatalf("%d objects below %s, %v", len(objects), folder, err)
+		t.Fatalf("%d objects below %s, %v", len(objects), dir, err)
 	}
 	return slices.MaxFunc(objects, func(a, b blob.Object) int { return int(a.Bytes - b.Bytes) }).Key
 }
 
-func flip(t *testing.T, store blob.Store, key string) {
+func flipBit(t *testing.T, store blob.Store, key string) {
 	t.Helper()
 	content, err := store.Get(t.Context(), key, 1<<30)
 	if err != nil {
@@ -36,39 +36,41 @@ func flip(t *testing.T, store blob.Store, key string) {
 	}
 }
 
-func remove(t *testing.T, store blob.Store, key string) {
+func deleteObject(t *testing.T, store blob.Store, key string) {
 	t.Helper()
 	if err := store.Delete(t.Context(), key); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestDamagedCheckpointGivesWayToTheOneBefore damages what a training would go back to, and lets it go on.
-func TestDamagedCheckpointGivesWayToTheOneBefore(t *testing.T) {
+// TestCorruptCheckpointFallsBackToPrevious corrupts the latest checkpoint of a canceled job and then retries the run.
+func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
 	chunks := func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) string {
-		folder, name, _ := strings.Cut(newest.Manifest, newest.Training+"/")
+		dir, name, _ := strings.Cut(newest.Manifest, newest.Training+"/")
 		version, _, _ := strings.Cut(name, "-")
-		return largest(t, c.blobs, folder+newest.Training+"/chunks/"+version+"/")
+		return largestObject(t, c.blobs, dir+newest.Training+"/chunks/"+version+"/")
 	}
 	for name, test := range map[string]struct {
 		damage func(t *testing.T, c *cluster, newest *weirv1.Checkpoint)
-		fresh  bool // no checkpoint is left
+		fresh  bool // No intact checkpoint remains.
 	}{
-		"a bit of a chunk": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { flip(t, c.blobs, chunks(t, c, newest)) }},
-		"a missing chunk":  {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { remove(t, c.blobs, chunks(t, c, newest)) }},
-		"a bit of the manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
-			flip(t, c.blobs, newest.Manifest)
+		"bit flip in a chunk": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { flipBit(t, c.blobs, chunks(t, c, newest)) }},
+		"a missing chunk": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+			deleteObject(t, c.blobs, chunks(t, c, newest))
 		}},
-		"no manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { remove(t, c.blobs, newest.Manifest) }},
-		"nothing whole": {fresh: true, damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+		"bit flip in the manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+			flipBit(t, c.blobs, newest.Manifest)
+		}},
+		"no manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { deleteObject(t, c.blobs, newest.Manifest) }},
+		"no intact checkpoint": {fresh: true, damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
 			objects, err := c.blobs.List(t.Context(), "checkpoints/"+newest.Training+"/chunks/")
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, object := range objects {
-				remove(t, c.blobs, object.Key)
+				deleteObject(t, c.blobs, object.Key)
 			}
 		}},
 	} {
@@ -81,10 +83,10 @@ func TestDamagedCheckpointGivesWayToTheOneBefore(t *testing.T) {
 				client := c.client(secret)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				run := c.submit(client, training, digits(t))
+				run := c.submit(client, trainingSpec, digitsInputs(t))
 				var once sync.Once
-				run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-					if now.Run.Steps[1].GetCheckpoint().GetVersion() >= 20 {
+				run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+					if update.Run.Steps[1].GetCheckpoint().GetVersion() >= 20 {
 						once.Do(func() {
 							if _, err := client.Control().CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.Id}); err != nil {
 								t.Error(err)
@@ -107,10 +109,10 @@ func TestDamagedCheckpointGivesWayToTheOneBefore(t *testing.T) {
 				}
 				restored := step.Assignment.GetRestore().GetVersion()
 				if restored >= newest.Version || (restored == 0) != test.fresh || step.Restarts > 0 {
-					t.Errorf("version %d was damaged, and the training went on from version %d after %d restarts", newest.Version, restored, step.Restarts)
+					t.Errorf("version %d was damaged, and the job resumed from version %d after %d restarts", newest.Version, restored, step.Restarts)
 				}
 				if !slices.ContainsFunc(run.Events, func(e *weirv1.Event) bool { return strings.Contains(e.Message, "is corrupt, so") }) {
-					t.Errorf("no event says it\n%s", describe(run))
+					t.Errorf("no event reports the corruption\n%s", describe(run))
 				}
 			})
 		})

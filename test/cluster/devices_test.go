@@ -15,19 +15,19 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// ledger notes who sees which GPU of which node while it lives.
-type ledger struct {
+// gpuTracker records which running tasks can see each GPU, and fails the test if two gangs share one.
+type gpuTracker struct {
 	t       *testing.T
 	mu      sync.Mutex          // guards the fields below
-	holders map[string][]string // by node and GPU; the processes of a gang see the same ones
-	most    int                 // that were in use at once
+	holders map[string][]string // by node and GPU; the processes of a gang share their GPUs
+	peak    int                 // peak number of GPUs in use
 }
 
-// begin is called when a process begins, and the returned function when it has ended.
-func (l *ledger) begin(launch agent.Launch) (end func()) {
+// taskStarted records the GPUs of a starting task. The returned function releases them.
+func (l *gpuTracker) taskStarted(launch agent.Launch) (end func()) {
 	i := slices.IndexFunc(launch.Environment, func(variable string) bool { return strings.HasPrefix(variable, "CUDA_VISIBLE_DEVICES=") })
 	if i < 0 {
-		l.t.Errorf("%s is not told which GPUs it has", launch.Spec.TaskId)
+		l.t.Errorf("%s has no CUDA_VISIBLE_DEVICES", launch.Spec.TaskId)
 		return func() {}
 	}
 	id := strings.Split(launch.Spec.TaskId, "/") // run, step, attempt, role, index, incarnation
@@ -36,26 +36,26 @@ func (l *ledger) begin(launch agent.Launch) (end func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, gpu := range gpus {
-		place := launch.Spec.Node + " " + gpu
-		if others := l.holders[place]; len(others) > 0 && others[0] != holder {
-			l.t.Errorf("GPU %s is seen by %s, and by %s", place, others[0], holder)
+		key := launch.Spec.Node + " " + gpu
+		if others := l.holders[key]; len(others) > 0 && others[0] != holder {
+			l.t.Errorf("GPU %s is visible to both %s and %s", key, others[0], holder)
 		}
-		l.holders[place] = append(l.holders[place], holder)
+		l.holders[key] = append(l.holders[key], holder)
 	}
-	l.most = max(l.most, len(l.holders))
+	l.peak = max(l.peak, len(l.holders))
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, gpu := range gpus {
-			place := launch.Spec.Node + " " + gpu
-			if l.holders[place] = l.holders[place][1:]; len(l.holders[place]) == 0 {
-				delete(l.holders, place)
+			key := launch.Spec.Node + " " + gpu
+			if l.holders[key] = l.holders[key][1:]; len(l.holders[key]) == 0 {
+				delete(l.holders, key)
 			}
 		}
 	}
 }
 
-const onGPUs = `
+const gpuSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: gpus
@@ -67,14 +67,15 @@ steps:
     with: {command: [sleep, %ds]%s}
 `
 
-// TestNoGPUHasTwoHolders takes nodes out of service, cuts them off and kills processes, while more work waits for GPUs than there are.
-func TestNoGPUHasTwoHolders(t *testing.T) {
+// TestGPUsAreNeverDoubleAllocated drains nodes, partitions them and kills tasks while the demand for GPUs exceeds the
+// supply.
+func TestGPUsAreNeverDoubleAllocated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const gpus, runs = 4, 24
 		c := newCluster(t, 1)
-		book := &ledger{t: t, holders: make(map[string][]string)}
-		c.began = book.begin
+		tracker := &gpuTracker{t: t, holders: make(map[string][]string)}
+		c.onTaskStart = tracker.taskStarted
 		var nodes []*launcher
 		for i := range 3 {
 			nodes = append(nodes, c.startNode(fmt.Sprint("n", i), func(cfg *agent.Config) {
@@ -82,14 +83,14 @@ func TestNoGPUHasTwoHolders(t *testing.T) {
 			}))
 		}
 		client := c.client(secret)
-		c.awaitRoom(client, len(nodes)) // A gang that the first ones could never hold would be refused.
+		c.awaitSchedulable(client, len(nodes)) // A gang that does not fit the nodes that have joined so far would be rejected.
 		var submitted []string
 		for i := range runs {
 			gang := ""
 			if i%3 == 0 {
 				gang = fmt.Sprintf(", processes: %d", 2+i%4)
 			}
-			submitted = append(submitted, c.submit(client, fmt.Sprintf(onGPUs, 1+i%2, 20+7*i, gang), nil).Id)
+			submitted = append(submitted, c.submit(client, fmt.Sprintf(gpuSpec, 1+i%2, 20+7*i, gang), nil).Id)
 		}
 		ctx := t.Context()
 		for round := range 6 {
@@ -102,7 +103,7 @@ func TestNoGPUHasTwoHolders(t *testing.T) {
 					t.Fatal(err)
 				}
 			case 1:
-				node.cutOff()
+				node.isolate()
 				for _, id := range other.tasks() {
 					other.kill(id)
 					break
@@ -116,11 +117,11 @@ func TestNoGPUHasTwoHolders(t *testing.T) {
 		}
 		for _, id := range submitted {
 			if run := c.watch(client, id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-				t.Errorf("work is lost: %s", describe(run))
+				t.Errorf("the run did not succeed: %s", describe(run))
 			}
 		}
-		if book.most != 3*gpus {
-			t.Errorf("at most %d of %d GPUs were in use", book.most, 3*gpus)
+		if tracker.peak != 3*gpus {
+			t.Errorf("at most %d of %d GPUs were in use", tracker.peak, 3*gpus)
 		}
 	})
 }

@@ -10,23 +10,23 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestTrainingGoesOnWhileNodesAreDrained takes one machine after the other out of service. The training moves to and fro, and nothing counts
-// against it.
-func TestTrainingGoesOnWhileNodesAreDrained(t *testing.T) {
+// TestTrainingContinuesWhileNodesAreDrained drains two nodes in turn. The job must move between them without using up
+// restarts or attempts.
+func TestTrainingContinuesWhileNodesAreDrained(t *testing.T) {
 	t.Parallel()
 	const wanted = 2
 	digest := referenceDigest(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.network.SetLatency(5 * time.Millisecond) // so that whoever watches sees the training before it has ended
+		c.network.SetLatency(5 * time.Millisecond) // This lets the watcher see the job before it ends.
 		c.startNode("n1")
 		c.startNode("n2")
 		client := c.client(secret)
-		c.awaitRoom(client, 2)
-		run := c.submit(client, withCopies, digits(t))
+		c.awaitSchedulable(client, 2)
+		run := c.submit(client, withCopies, digitsInputs(t))
 		drains, fence := 0, uint64(0)
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			step := now.Run.Steps[1]
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			step := update.Run.Steps[1]
 			if drains == wanted || step.Assignment.GetFence().GetIndex() <= fence || step.Checkpoint.GetVersion() == 0 {
 				return
 			}
@@ -48,14 +48,15 @@ func TestTrainingGoesOnWhileNodesAreDrained(t *testing.T) {
 			t.Fatalf("after %d drains, with %d restarts: %s", drains, step.Restarts, describe(run))
 		}
 		if got := step.Outputs["digest"]; got != digest {
-			t.Errorf("digest is %s, of a training that was left alone %s", got, digest)
+			t.Errorf("digest is %s, without drains %s", got, digest)
 		}
-		wantNothingLost(t, run)
+		wantNoRollback(t, run)
 	})
 }
 
-// nodesOfCopies returns on how few nodes the copies of some partition are; 0 while copies or servers come or go.
-func nodesOfCopies(step *weirv1.Step) int {
+// minCopySpread returns the minimum, over all partitions, of the number of nodes that hold its copies. It returns 0
+// while a copy is joining or a server is leaving.
+func minCopySpread(step *weirv1.Step) int {
 	a, least := step.Assignment, 0
 	for _, copies := range a.GetCopies() {
 		nodes := map[string]bool{}
@@ -73,9 +74,9 @@ func nodesOfCopies(step *weirv1.Step) int {
 	return least
 }
 
-// TestCopiesSpreadAgain lets all servers crowd on one node while the other one is out of service. When it is back one of them moves there, so the
-// training outlives the loss of the first node.
-func TestCopiesSpreadAgain(t *testing.T) {
+// TestCopiesAreRebalancedWhenANodeReturns forces all servers onto one node by taking the other out of service. When
+// that node returns, a server must move there, so that the job survives the loss of the first node.
+func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
 	t.Parallel()
 	spec := strings.Replace(withCopies, "epochs: 3", "epochs: 40", 1)
 	drain := func(c *cluster, n *launcher) (back func()) {
@@ -89,26 +90,26 @@ func TestCopiesSpreadAgain(t *testing.T) {
 			}
 		}
 	}
-	cutOff := func(_ *cluster, n *launcher) (back func()) { n.cutOff(); return n.rejoin }
+	isolate := func(_ *cluster, n *launcher) (back func()) { n.isolate(); return n.rejoin }
 	digests := map[string]bool{}
-	for name, leave := range map[string]func(*cluster, *launcher) (back func()){"undisturbed": nil, "drained": drain, "away": cutOff} {
+	for name, leave := range map[string]func(*cluster, *launcher) (back func()){"undisturbed": nil, "drained": drain, "partitioned": isolate} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
-				c.network.SetLatency(20 * time.Millisecond) // The training takes longer than a lease, and the time for which a node has to be back.
+				c.network.SetLatency(20 * time.Millisecond) // The job must outlast a lease, plus the time for which a returned node must be stable.
 				first, second := c.startNode("n1"), c.startNode("n2")
 				client := c.client(secret)
-				c.awaitRoom(client, 2)
+				c.awaitSchedulable(client, 2)
 				var back func()
 				stages := []struct {
 					nodes int
 					then  func()
-				}{{2, func() { back = leave(c, second) }}, {1, func() { back() }}, {2, first.cutOff}}
+				}{{2, func() { back = leave(c, second) }}, {1, func() { back() }}, {2, first.isolate}}
 				if leave == nil {
 					stages = nil
 				}
-				run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
-					if step := now.Run.Steps[1]; len(stages) > 0 && step.Checkpoint != nil && nodesOfCopies(step) == stages[0].nodes {
+				run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
+					if step := update.Run.Steps[1]; len(stages) > 0 && step.Checkpoint != nil && minCopySpread(step) == stages[0].nodes {
 						stages[0].then()
 						stages = stages[1:]
 					}
@@ -116,7 +117,7 @@ func TestCopiesSpreadAgain(t *testing.T) {
 				if step := run.Steps[1]; run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(stages) > 0 || step.Attempt != 1 {
 					t.Fatalf("%d stages are left: %s", len(stages), describe(run))
 				}
-				wantNothingLost(t, run)
+				wantNoRollback(t, run)
 				digests[run.Steps[1].Outputs["digest"]] = true
 			})
 		})

@@ -20,8 +20,9 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 		c.startNode("n1")
 		client := c.client(secret)
 		api, ctx := client.Control(), t.Context()
-		c.awaitRoom(client, 1)
-		// A schedule may name a dataset that does not exist yet if a new version of it is among its starts.
+		c.awaitSchedulable(client, 1)
+		// A schedule may refer to a dataset that does not exist yet if a new version of that dataset is one of its
+		// triggers.
 		const spec = `{apiVersion: weir/v1, kind: Workflow, name: nightly, start: [{cron: "0 3 * * *"}, {data: clicks}], steps: {
   check: {operator: check, with: {data: clicks@latest, expect: ["unique(id)"]}},
   tell: {operator: command, when: failed, with: {command: [tell, WHY], environment: {WHY: "run ${run.number}: ${failure.reason}"}}}}}`
@@ -33,7 +34,7 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 			if _, err := api.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{Name: schedule, Action: weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Second) // virtual
+			time.Sleep(time.Second)
 			listed, err := api.ListSchedules(ctx, &weirv1.ListSchedulesRequest{})
 			if err != nil || listed.Schedules[0].RunId == "" || !strings.Contains(listed.Schedules[0].Problem, "clicks") {
 				t.Fatalf("%v, %v", listed, err)
@@ -41,9 +42,9 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 			return c.wantEnd(client, listed.Schedules[0].RunId, weirv1.RunState_RUN_STATE_FAILED)
 		}
 		run := lastRun("nightly")
-		told := run.Steps[1].Outputs["value"]
-		if !strings.HasPrefix(told, `"run 1: nightly.yaml:2:`) || !strings.Contains(told, "clicks") || run.Failure.GetMessage() != run.StartError || len(run.Steps[0].Tasks) > 0 {
-			t.Errorf("the handler got %s\n%s", told, describe(run))
+		got := run.Steps[1].Outputs["value"]
+		if !strings.HasPrefix(got, `"run 1: nightly.yaml:2:`) || !strings.Contains(got, "clicks") || run.Failure.GetMessage() != run.StartError || len(run.Steps[0].Tasks) > 0 {
+			t.Errorf("the handler got %s\n%s", got, describe(run))
 		}
 
 		_, err := api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: run.Id})
@@ -54,19 +55,19 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 		}
 		advice := regexp.MustCompile(`^weir schedule trigger (\S+)$`).FindStringSubmatch(explained.Advice[0].Command)
 		if again := lastRun(advice[1]); again.Number != 2 {
-			t.Errorf("the advice has started run %d", again.Number)
+			t.Errorf("the suggested command started run %d, want 2", again.Number)
 		}
 	})
 }
 
-// A bucket that the client cannot read has no digests, so nothing shows whether its objects have changed.
+// If the client cannot read a bucket, the input has no digests, so the step cache cannot detect changes to it.
 func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
 		client := c.client(secret)
-		c.awaitRoom(client, 1)
+		c.awaitSchedulable(client, 1)
 		const spec = `{apiVersion: weir/v1, kind: Workflow, name: scan, inputs: {data: {type: file}}, steps: {
   read: {operator: command, cache: true, with: {command: [output, "{}", "${inputs.data}"]}},
   other: {operator: command, cache: true, with: {command: [output, "{}"]}}}}`
@@ -75,7 +76,7 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 			return fmt.Sprint(run.Steps[0].ReusedFrom != "", run.Steps[1].ReusedFrom != "")
 		}
 		local := func() *weirv1.Run {
-			return c.finish(client, &weirv1.SubmitRunRequest{
+			return c.runToEnd(client, &weirv1.SubmitRunRequest{
 				Spec: spec, OwnFolders: true, Inputs: map[string]string{"data": `"s3://open/a.csv"`},
 				Files: []*weirv1.InputFile{{Path: "s3://open/a.csv", Sha256: "aa"}},
 			}, succeeded)
@@ -84,11 +85,11 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 		first := local()
 		var like *weirv1.Run
 		for range 2 {
-			if like = c.finish(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded); reused(like) != "false true" {
+			if like = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded); reused(like) != "false true" {
 				t.Errorf("--like with another input: reused %s", reused(like))
 			}
 		}
-		if run := c.finish(client, &weirv1.SubmitRunRequest{Like: like.Id}, succeeded); reused(run) != "false true" {
+		if run := c.runToEnd(client, &weirv1.SubmitRunRequest{Like: like.Id}, succeeded); reused(run) != "false true" {
 			t.Errorf("--like with the same input: reused %s", reused(run))
 		}
 		for range 2 {

@@ -11,15 +11,15 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// operation is a submission as its client saw it.
+// operation is a submission as observed by its client.
 type operation struct {
 	begun, ended time.Time
 	number       uint64
 	id           string
 }
 
-// While coordinators are cut off, stopped and started again, every submission has one effect, however often it is
-// repeated, the effects are in an order that agrees with real time, and whoever reads later sees them.
+// While leaders are partitioned and restarted, submissions must be linearizable: each takes effect exactly once however
+// often it is retried, their order is consistent with real time, and later reads observe them.
 func TestHistoryIsLinearizable(t *testing.T) {
 	t.Parallel()
 	const clients, submissions = 4, 60
@@ -32,11 +32,11 @@ func TestHistoryIsLinearizable(t *testing.T) {
 		var (
 			mu      sync.Mutex // guards history
 			history []operation
-			working sync.WaitGroup
+			wg      sync.WaitGroup
 		)
 		for range clients {
 			client := c.client(secret).Control()
-			working.Go(func() {
+			wg.Go(func() {
 				for range submissions {
 					request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: spec}
 					op := operation{begun: time.Now()}
@@ -49,10 +49,10 @@ func TestHistoryIsLinearizable(t *testing.T) {
 					op.number, op.id = first.Run.Number, first.Run.Id
 					second, err := client.SubmitRun(ctx, request)
 					if err != nil || second.Run.Id != op.id {
-						t.Errorf("the same request made runs %s and %s, %v", op.id, second.GetRun().GetId(), err)
+						t.Errorf("the same request created runs %s and %s, %v", op.id, second.GetRun().GetId(), err)
 					}
 					if _, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: op.id}); err != nil {
-						t.Errorf("run %s is not there after it was made: %v", op.id, err)
+						t.Errorf("run %s is not found after its submission: %v", op.id, err)
 					}
 					mu.Lock()
 					history = append(history, op)
@@ -62,26 +62,26 @@ func TestHistoryIsLinearizable(t *testing.T) {
 			})
 		}
 		done := make(chan struct{})
-		go func() { working.Wait(); close(done) }()
-		c.disturbUntil(done)
+		go func() { wg.Wait(); close(done) }()
+		c.disruptLeadersUntil(done)
 
 		numbers := make(map[uint64]bool)
 		for _, a := range history {
 			if numbers[a.number] || a.number > clients*submissions {
-				t.Errorf("number %d is given twice, or beyond %d", a.number, clients*submissions)
+				t.Errorf("run number %d is a duplicate, or exceeds %d", a.number, clients*submissions)
 			}
 			numbers[a.number] = true
 			for _, b := range history {
 				if a.ended.Before(b.begun) && a.number > b.number {
-					t.Errorf("run %d was there at %v, before run %d was asked for at %v", a.number, a.ended, b.number, b.begun)
+					t.Errorf("run %d was acknowledged at %v, before run %d was submitted at %v", a.number, a.ended, b.number, b.begun)
 				}
 			}
 		}
 	})
 }
 
-// disturbUntil cuts off, or stops and starts again, one leader after the other.
-func (c *cluster) disturbUntil(done <-chan struct{}) {
+// disruptLeadersUntil alternately partitions and restarts the current leader until done is closed.
+func (c *cluster) disruptLeadersUntil(done <-chan struct{}) {
 	for round := 0; ; round++ {
 		select {
 		case <-done:

@@ -11,13 +11,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// The serving processes of this package announce no frames, like those of the first release.
-func TestNextAgentLearnsLegacyPorts(t *testing.T) {
+// A restarted agent reuses the ports of legacy serving processes. Like those of the first release, the serving
+// processes in this package do not announce support for the frame protocol.
+func TestRestartedAgentReusesLegacyPorts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		successors := make(chan *weirv1.TaskSpec, 10)
-		c.began = func(launch agent.Launch) func() {
+		c.onTaskStart = func(launch agent.Launch) func() {
 			if launch.Spec.Role == weirv1.Role_ROLE_SERVE && !strings.HasSuffix(launch.Spec.TaskId, "/1") {
 				successors <- launch.Spec
 			}
@@ -25,11 +26,11 @@ func TestNextAgentLearnsLegacyPorts(t *testing.T) {
 		}
 		old := c.startNode("n1")
 		client := c.client(secret)
-		run := c.submit(client, strings.Replace(training, "epochs: 3", "epochs: 1", 1)+`
+		run := c.submit(client, strings.Replace(trainingSpec, "epochs: 3", "epochs: 1", 1)+`
   export: {operator: export, with: {model: "${steps.train.model}", name: digits}}
   one: {operator: deploy, with: {model: "${steps.export.model}", name: one}}
   two: {operator: deploy, with: {model: "${steps.export.model}", name: two}}
-`, digits(t))
+`, digitsInputs(t))
 		if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(run))
 		}

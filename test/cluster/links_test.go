@@ -11,8 +11,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// trainWithFailedLink trains on three nodes. At version 12 the link between the nodes of two tasks fails. It stays down
-// until the run ends, or until the run reports that it waits for the link. Without tasks nothing fails.
+// trainWithFailedLink trains on three nodes. At training step 12, the link between the nodes of the two given tasks
+// fails. It stays down until the run ends or reports that it is waiting for the link. If tasks is empty, nothing fails.
 func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *weirv1.Run, waited bool) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -22,17 +22,17 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 			c.startNode(fmt.Sprint("n", i+1))
 		}
 		client := c.client(secret)
-		c.awaitRoom(client, 3)
+		c.awaitSchedulable(client, 3)
 		settings := strings.ReplaceAll("epochs: 2, replicas: 2, partitions: 3, servers: 3, "+settings, ", ", "\n      ")
-		run = c.submit(client, strings.Replace(training, "epochs: 3", settings, 1), digits(t))
+		run = c.submit(client, strings.Replace(trainingSpec, "epochs: 3", settings, 1), digitsInputs(t))
 		var repair func()
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			step := now.Run.Steps[1]
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			step := update.Run.Steps[1]
 			if repair != nil && strings.Contains(step.Reason, "check the network") {
 				waited = true
 				repair()
 			}
-			if repair != nil || len(tasks) == 0 || !slices.ContainsFunc(now.Progress, func(p *weirv1.Progress) bool { return p.Version >= 12 }) {
+			if repair != nil || len(tasks) == 0 || !slices.ContainsFunc(update.Progress, func(p *weirv1.Progress) bool { return p.Version >= 12 }) {
 				return
 			}
 			node := func(part string) string {
@@ -47,7 +47,7 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 		})
 		t.Log(describe(run))
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(tasks) > 0 && repair == nil {
-			t.Fatal("the run failed, or ended before the link did")
+			t.Fatal("the run failed, or ended before the link failed")
 		}
 	})
 	return run, waited
@@ -78,7 +78,7 @@ func TestTrainingRoutesAroundAFailedLink(t *testing.T) {
 			if got := step.Outputs["digest"]; got != digests[test.model] {
 				t.Errorf("digest is %s, without the fault %s", got, digests[test.model])
 			}
-			wantNothingLost(t, run)
+			wantNoRollback(t, run)
 			if waited != test.waits || step.Restarts > 0 {
 				t.Errorf("waited for the link: %v, want %v; %d restarts", waited, test.waits, step.Restarts)
 			}

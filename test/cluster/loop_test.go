@@ -16,7 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestExampleFromFileToPrediction runs examples/digits as it is, twice, and asks the deployment in between and at the end.
+// TestExampleFromFileToPrediction runs the unmodified examples/digits twice, and requests a prediction after each run.
 func TestExampleFromFileToPrediction(t *testing.T) {
 	t.Parallel()
 	spec, err := os.ReadFile("../../examples/digits/digits.yaml")
@@ -28,7 +28,7 @@ func TestExampleFromFileToPrediction(t *testing.T) {
 		c.startNode("n1")
 		client := c.client(secret)
 		for version := 1; version <= 2; version++ {
-			run := c.watch(client, c.submit(client, string(spec), digits(t)).Id, nil)
+			run := c.watch(client, c.submit(client, string(spec), digitsInputs(t)).Id, nil)
 			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 				t.Fatal(describe(run))
 			}
@@ -36,9 +36,9 @@ func TestExampleFromFileToPrediction(t *testing.T) {
 			if err := json.Unmarshal([]byte(run.Steps[len(run.Steps)-1].Outputs["endpoint"]), &endpoint); err != nil {
 				t.Fatal(err)
 			}
-			answer := c.predict(endpoint, "digits")
-			if answer.Version != fmt.Sprint(version) || len(answer.Outputs) == 0 {
-				t.Errorf("version %d answers %+v", version, answer)
+			response := c.predict(endpoint, "digits")
+			if response.Version != fmt.Sprint(version) || len(response.Outputs) == 0 {
+				t.Errorf("version %d returned %+v", version, response)
 			}
 		}
 		c.checkLogs(client.Control())
@@ -50,7 +50,7 @@ type prediction struct {
 	Outputs []any  `json:"outputs"`
 }
 
-// predict asks a deployment for the digit on an empty picture, as a program on the machine of the endpoint.
+// predict requests a prediction for a blank image, dialing from the endpoint's host.
 func (c *cluster) predict(endpoint, model string) prediction {
 	c.t.Helper()
 	_, at, _ := strings.Cut(endpoint, "://")
@@ -71,39 +71,39 @@ func (c *cluster) predict(endpoint, model string) prediction {
 		c.t.Fatal(err)
 	}
 	defer response.Body.Close()
-	var answer prediction
-	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil || response.StatusCode != http.StatusOK {
-		c.t.Fatalf("%s: %v %+v", response.Status, err, answer)
+	var result prediction
+	if err := json.NewDecoder(response.Body).Decode(&result); err != nil || response.StatusCode != http.StatusOK {
+		c.t.Fatalf("%s: %v %+v", response.Status, err, result)
 	}
-	return answer
+	return result
 }
 
-// checkLogs reads the log of the last run's training and wants the lines of all its tasks by time.
+// checkLogs checks that the log of the latest run's train step has lines from all its tasks, in time order.
 func (c *cluster) checkLogs(client weirv1.ControlClient) {
 	c.t.Helper()
 	stream, err := client.ReadLogs(c.t.Context(), &weirv1.ReadLogsRequest{Run: "last", Step: "train", Follow: true})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	speakers := make(map[string]bool)
+	logged := make(map[string]bool)
 	var last time.Time
 	for {
-		answer, err := stream.Recv()
+		response, err := stream.Recv()
 		if err != nil {
 			break
 		}
-		for _, line := range answer.Lines {
-			if now := line.Time.AsTime(); now.Before(last) {
-				c.t.Errorf("line of %v after one of %v", now, last)
+		for _, line := range response.Lines {
+			if update := line.Time.AsTime(); update.Before(last) {
+				c.t.Errorf("line of %v after one of %v", update, last)
 			} else {
-				last = now
+				last = update
 			}
-			speakers[line.TaskId[strings.IndexByte(line.TaskId, '/'):]] = true
+			logged[line.TaskId[strings.IndexByte(line.TaskId, '/'):]] = true
 		}
 	}
 	for _, task := range []string{"/train/1/worker/0/1", "/train/1/worker/1/1", "/train/1/ps/0/1", "/train/1/ps/1/1"} {
-		if !speakers[task] {
-			c.t.Errorf("no line of %s among %v", task, speakers)
+		if !logged[task] {
+			c.t.Errorf("no line of %s among %v", task, logged)
 		}
 	}
 }

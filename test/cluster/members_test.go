@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// join starts a coordinator that has no log and asks the others to let it in.
+// join starts a coordinator with an empty log that joins the cluster through the addresses in others.
 func (c *cluster) join(id string, others []string) {
 	c.t.Helper()
 	peer := coordinator.Peer{ID: id, Address: id + ":1", RaftAddress: id + ":2"}
@@ -25,7 +25,7 @@ func (c *cluster) join(id string, others []string) {
 	c.t.Cleanup(func() { c.stop(id) })
 }
 
-// remove takes a coordinator out of the cluster.
+// remove removes a coordinator from the cluster.
 func (c *cluster) remove(client *control.Client, id string) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -33,29 +33,29 @@ func (c *cluster) remove(client *control.Client, id string) error {
 	return err
 }
 
-// awaitEnd fails unless a coordinator ends by itself, soon.
-func (c *cluster) awaitEnd(id string) {
+// awaitExit fails the test unless a coordinator exits within five seconds.
+func (c *cluster) awaitExit(id string) {
 	c.t.Helper()
 	const soon = 5 * time.Second
 	select {
-	case <-c.ended[id]:
+	case <-c.exited[id]:
 	case <-time.After(soon):
 		c.t.Fatalf("coordinator %s still runs %v after it was removed", id, soon)
 	}
 }
 
-// awaitMembers waits until exactly these coordinators count for the majority.
+// awaitMembers waits until exactly the given coordinators are voters.
 func (c *cluster) awaitMembers(client *control.Client, want ...string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	for {
-		answer, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+		response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 		if err != nil {
 			c.t.Fatalf("members are not %v: %v", want, err)
 		}
 		var got []string
-		for _, member := range answer.Coordinators {
+		for _, member := range response.Coordinators {
 			if member.Voter {
 				got = append(got, member.Id)
 			}
@@ -67,7 +67,7 @@ func (c *cluster) awaitMembers(client *control.Client, want ...string) {
 	}
 }
 
-func (c *cluster) others(id string) []string {
+func (c *cluster) otherPeers(id string) []string {
 	var ids []string
 	for _, peer := range c.peers {
 		if peer.ID != id {
@@ -77,24 +77,24 @@ func (c *cluster) others(id string) []string {
 	return ids
 }
 
-func TestRemovedCoordinatorEnds(t *testing.T) {
+func TestRemovedCoordinatorExits(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(c *cluster) (id string){
-		"that leads": func(c *cluster) string {
+		"leader": func(c *cluster) string {
 			leader := c.leader()
 			if err := c.remove(c.client(secret), leader); err != nil {
 				c.t.Fatal(err)
 			}
 			return leader
 		},
-		"that follows": func(c *cluster) string {
-			follower := c.others(c.leader())[0]
+		"follower": func(c *cluster) string {
+			follower := c.otherPeers(c.leader())[0]
 			if err := c.remove(c.client(secret), follower); err != nil {
 				c.t.Fatal(err)
 			}
 			return follower
 		},
-		"that was cut off": func(c *cluster) string {
+		"partitioned leader": func(c *cluster) string {
 			leader := c.leader()
 			c.network.Isolate(leader)
 			if err := c.remove(c.client(secret), leader); err != nil {
@@ -104,8 +104,8 @@ func TestRemovedCoordinatorEnds(t *testing.T) {
 			c.network.Rejoin(leader)
 			return leader
 		},
-		"that was down": func(c *cluster) string {
-			follower := c.others(c.leader())[0]
+		"stopped follower": func(c *cluster) string {
+			follower := c.otherPeers(c.leader())[0]
 			c.stop(follower)
 			if err := c.remove(c.client(secret), follower); err != nil {
 				c.t.Fatal(err)
@@ -118,14 +118,15 @@ func TestRemovedCoordinatorEnds(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				id := remove(c)
-				c.awaitEnd(id)
-				c.awaitMembers(c.client(secret), c.others(id)...)
+				c.awaitExit(id)
+				c.awaitMembers(c.client(secret), c.otherPeers(id)...)
 			})
 		})
 	}
 }
 
-// TestEveryCoordinatorIsReplaced exchanges all three, one after the other, while an agent listens that knows only the first.
+// TestEveryCoordinatorIsReplaced replaces all three coordinators in turn, while an agent that was configured with only
+// the original ones stays connected.
 func TestEveryCoordinatorIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -136,7 +137,7 @@ func TestEveryCoordinatorIsReplaced(t *testing.T) {
 		old := c.submit(client, oneCommand, nil)
 		for i, replacement := range []string{"c4", "c5", "c6"} {
 			dead := c.peers[i].ID
-			c.stop(dead) // for ever
+			c.stop(dead) // permanently
 			if err := c.remove(client, dead); err != nil {
 				t.Fatal(err)
 			}
@@ -144,14 +145,14 @@ func TestEveryCoordinatorIsReplaced(t *testing.T) {
 			want := []string{"c1", "c2", "c3", "c4", "c5", "c6"}[i+1 : i+4]
 			c.awaitMembers(client, want...)
 		}
-		// Those who spoke to the cluster all the time know nobody of the first three any more.
+		// The client and the agent have learned the new addresses.
 		run := c.watch(client, c.submit(client, oneCommand, nil).Id, nil)
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Number != old.Number+1 {
 			t.Error(describe(run))
 		}
 		node.stop()
 
-		// The three know each other well enough to begin anew without a word from anybody.
+		// The new coordinators have stored the membership, so they can restart although their join addresses are dead.
 		var replacements []coordinator.Peer
 		for _, id := range []string{"c4", "c5", "c6"} {
 			c.stop(id)
@@ -166,22 +167,22 @@ func TestEveryCoordinatorIsReplaced(t *testing.T) {
 
 const oneCommand = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [output, '{}']}}}}"
 
-func TestMembershipRefusals(t *testing.T) {
+func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		leader := c.leader()
-		others := c.others(leader)
+		others := c.otherPeers(leader)
 		c.stop(others[0])
 		<-time.After(10 * time.Second)
 		err := c.remove(c.client(secret), others[1])
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "remove "+others[0]+" first") {
-			t.Errorf("the last but one that answers is removed: %v", err)
+			t.Errorf("removing a coordinator that the quorum needs: %v", err)
 		}
 		if err := c.remove(c.client(secret), "c9"); status.Code(err) != codes.NotFound {
-			t.Errorf("an unknown coordinator is removed: %v", err)
+			t.Errorf("removing an unknown coordinator: %v", err)
 		}
-		// A member that lost its log must not come back as if nothing had happened.
+		// A member that lost its log must not rejoin under the same id.
 		peer := coordinator.Peer{ID: others[0], Address: "new:1", RaftAddress: "new:2"}
 		listener, raftListener := c.listen(peer.Address), c.listen(peer.RaftAddress)
 		again, err := coordinator.New(
@@ -192,7 +193,7 @@ func TestMembershipRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := again.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "weir coordinator remove "+peer.ID) {
-			t.Errorf("a member without its log joins: %v", err)
+			t.Errorf("joining as a member that lost its log: %v", err)
 		}
 	})
 }

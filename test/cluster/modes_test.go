@@ -11,8 +11,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// In async the others go on while a worker stands still, so no missing version tells of it.
-func TestSilentWorkerIsNoticedInAsync(t *testing.T) {
+// In async mode the other workers continue while one hangs, so the hang cannot be detected from stalled training steps.
+func TestHungWorkerIsDetectedInAsyncMode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -20,21 +20,21 @@ func TestSilentWorkerIsNoticedInAsync(t *testing.T) {
 		n1 := c.startNode("n1")
 		client := c.client(secret)
 		var stalled time.Time
-		spec := strings.Replace(training, "epochs: 3", "epochs: 12\n      mode: async", 1)
-		run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
-			if stalled.IsZero() && len(now.Progress) > 0 {
+		spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 12\n      mode: async", 1)
+		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
+			if stalled.IsZero() && len(update.Progress) > 0 {
 				stalled = time.Now()
 				n1.freeze("/train/1/worker/1/")
 			}
 		})
 		i := slices.IndexFunc(run.Events, func(e *weirv1.Event) bool { return e.Kind == weirv1.EventKind_EVENT_KIND_TASK_LATE })
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || i < 0 || run.Events[i].Time.AsTime().Sub(stalled) > 2*time.Second {
-			t.Errorf("worker 1 stands still from %s on\n%s", stalled.UTC().Format("15:04:05.000"), describe(run))
+			t.Errorf("want a late-task event within 2s of the hang of worker 1 at %s\n%s", stalled.UTC().Format("15:04:05.000"), describe(run))
 		}
 	})
 }
 
-// TestEveryModeSurvivesALostServer trains in each mode, kills a parameter server and wants a model that is as good as any.
+// TestEveryModeSurvivesALostServer kills a parameter server in each training mode and checks the model's accuracy.
 func TestEveryModeSurvivesALostServer(t *testing.T) {
 	t.Parallel()
 	for _, settings := range []string{"mode: local, average_every: 4", "mode: ssp, staleness: 2", "mode: async", "codec: int8, clip_norm: 2"} {
@@ -44,10 +44,10 @@ func TestEveryModeSurvivesALostServer(t *testing.T) {
 				c.network.SetLatency(5 * time.Millisecond)
 				nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 				client := c.client(secret)
-				spec := strings.Replace(training, "epochs: 3", "epochs: 6\n      "+strings.ReplaceAll(settings, ", ", "\n      "), 1)
+				spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 6\n      "+strings.ReplaceAll(settings, ", ", "\n      "), 1)
 				killed := false
-				run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
-					if !killed && now.Run.Steps[1].Checkpoint != nil {
+				run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
+					if !killed && update.Run.Steps[1].Checkpoint != nil {
 						killed = true
 						killTask(t, nodes, "/train/1/ps/1/")
 					}

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestModelsOutliveTheirRuns scores a model in another run than the one that made it: by name, by its alias, as a command hands it on, and
-// exported once more.
+// TestModelsOutliveTheirRuns evaluates a model in a later run, referring to it by version, by alias, through a
+// command's output, and after another export.
 func TestModelsOutliveTheirRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -24,16 +24,16 @@ func TestModelsOutliveTheirRuns(t *testing.T) {
 		client := c.client(secret)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		for { // until the rules of this release are in force
+		for { // Wait until the current log format is active.
 			_, err := client.Control().SetAlias(ctx, &weirv1.SetAliasRequest{RequestId: rand.Text(), Kind: "model", Name: "m", Alias: "x"})
 			if status.Code(err) != codes.FailedPrecondition {
 				break
 			}
 			<-time.After(time.Second)
 		}
-		first := c.watch(client, c.submit(client, training+`
+		first := c.watch(client, c.submit(client, trainingSpec+`
   export: {operator: export, with: {model: "${steps.train.model}", name: m, alias: champion}}
-`, digits(t)).Id, nil)
+`, digitsInputs(t)).Id, nil)
 		if first.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(first))
 		}
@@ -52,7 +52,7 @@ steps:
   handed: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.hand.model}"}}
   table: {operator: evaluate, with: {data: "${inputs.data}", model: m@1}}
   compare: {operator: compare, with: {data: "${steps.split.test}", model: m@1, against: m@challenger or none}}
-`, digits(t)).Id, nil)
+`, digitsInputs(t)).Id, nil)
 		if second.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(second))
 		}
@@ -80,7 +80,7 @@ steps:
 			t.Errorf("n@1 was made from %v", from)
 		}
 
-		// The code of a registered workflow belongs to it, beside that of its user.
+		// A registered workflow keeps its code separate from that of the workflow that uses it.
 		if _, err := client.Control().StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{[]byte("scripts")}}); err != nil {
 			t.Fatal(err)
 		}

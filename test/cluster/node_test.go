@@ -26,8 +26,8 @@ import (
 	"github.com/weir-ml/weir/worker"
 )
 
-// startNode adds a machine with an agent; the returned function stops it.
-func (c *cluster) startNode(name string, change ...func(*agent.Config)) *launcher {
+// startNode adds a node with an agent. The functions in configure modify the agent's configuration.
+func (c *cluster) startNode(name string, configure ...func(*agent.Config)) *launcher {
 	c.t.Helper()
 	l := &launcher{cluster: c, node: name, running: make(map[string]*process)}
 	cfg := agent.Config{
@@ -35,7 +35,7 @@ func (c *cluster) startNode(name string, change ...func(*agent.Config)) *launche
 		Storage: "mem://", Directory: c.t.TempDir(),
 		CPUClass: kernel.Class(), Numerics: kernel.Numerics, Logger: c.logger.With("node", name),
 	}
-	for _, f := range change {
+	for _, f := range configure {
 		f(&cfg)
 	}
 	a, err := agent.New(cfg, c.clientAt(name, coordinator.NodeToken(secret)), c.blobs, l)
@@ -54,11 +54,12 @@ func (c *cluster) startNode(name string, change ...func(*agent.Config)) *launche
 	return l
 }
 
-// launcher runs tasks as goroutines. Each has a network host of its own, so that it can be killed as a process is.
+// launcher runs the tasks of a node as goroutines. Each task is a separate network host, so that it can be killed like
+// a process.
 type launcher struct {
 	cluster *cluster
 	node    string
-	stop    func() // ends the agent and with it all tasks
+	stop    func() // stops the agent and all its tasks
 
 	mu      sync.Mutex          // guards running
 	running map[string]*process // by task id
@@ -79,7 +80,7 @@ func (p *process) PID() int { return p.pid }
 
 func (p *process) Signal(signal syscall.Signal) {
 	if signal == syscall.SIGKILL {
-		p.network.Isolate(p.name) // nothing it still says is heard
+		p.network.Isolate(p.name) // Drop whatever the task sends while it shuts down.
 		p.cancel(errKilled)
 		return
 	}
@@ -101,11 +102,11 @@ func (l *launcher) Start(launch agent.Launch) (agent.Process, error) {
 	}
 	l.running[launch.Spec.TaskId] = p
 	ended := func() {}
-	if l.cluster.began != nil {
-		ended = l.cluster.began(launch)
+	if l.cluster.onTaskStart != nil {
+		ended = l.cluster.onTaskStart(launch)
 	}
-	go func() { // Wait returns its exit
-		err := l.work(ctx, p, launch)
+	go func() { // Wait returns the exit status of this goroutine.
+		err := l.runTask(ctx, p, launch)
 		exit := &weirv1.Exit{}
 		switch {
 		case errors.Is(context.Cause(ctx), errKilled):
@@ -124,8 +125,8 @@ func (l *launcher) Start(launch agent.Launch) (agent.Process, error) {
 	return p, nil
 }
 
-// silence cuts the living task whose id contains part off from everybody but its agent.
-func (l *launcher) silence(part string) bool {
+// isolateTask cuts the running task whose id contains part off from the network. Its agent still sees it running.
+func (l *launcher) isolateTask(part string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, p := range l.running {
@@ -137,8 +138,8 @@ func (l *launcher) silence(part string) bool {
 	return false
 }
 
-// cutOff cuts the whole machine off from the network.
-func (l *launcher) cutOff() {
+// isolate cuts the node and all its tasks off from the network.
+func (l *launcher) isolate() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cluster.network.Isolate(l.node)
@@ -147,8 +148,8 @@ func (l *launcher) cutOff() {
 	}
 }
 
-// fallSilent lets the whole machine hang until the test ends. Its connections stay.
-func (l *launcher) fallSilent() {
+// hang stalls the traffic of the node and all its tasks until the test ends. Their connections stay open.
+func (l *launcher) hang() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	hosts := []string{l.node}
@@ -161,7 +162,7 @@ func (l *launcher) fallSilent() {
 	}
 }
 
-// freeze lets the task whose id contains part hang until the test ends.
+// freeze stalls the traffic of the task whose id contains part, until thaw is called or the test ends.
 func (l *launcher) freeze(part string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,7 +174,7 @@ func (l *launcher) freeze(part string) {
 	}
 }
 
-// thaw lets the task whose id contains part go on.
+// thaw resumes the traffic of the task whose id contains part.
 func (l *launcher) thaw(part string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -184,7 +185,7 @@ func (l *launcher) thaw(part string) {
 	}
 }
 
-// rejoin ends the isolation of the machine and its processes.
+// rejoin reverses isolate.
 func (l *launcher) rejoin() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,14 +195,14 @@ func (l *launcher) rejoin() {
 	}
 }
 
-// tasks returns the ids of the living tasks in order.
+// tasks returns the sorted ids of the running tasks.
 func (l *launcher) tasks() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Sorted(maps.Keys(l.running))
 }
 
-// kill ends the living task whose id contains part.
+// kill kills a running task whose id contains part, and reports whether there was one.
 func (l *launcher) kill(part string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,11 +215,11 @@ func (l *launcher) kill(part string) bool {
 	return false
 }
 
-// work does in this process what cmd/weir does in one of its own.
-func (l *launcher) work(ctx context.Context, p *process, launch agent.Launch) error {
+// runTask is the in-process equivalent of the task subcommands of the weir binary.
+func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch) error {
 	spec := launch.Spec
 	if spec.Role == weirv1.Role_ROLE_COMMAND {
-		return runCommand(ctx, launch)
+		return runFakeCommand(ctx, launch)
 	}
 	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.Class(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
 	var listener net.Listener
@@ -236,10 +237,10 @@ func (l *launcher) work(ctx context.Context, p *process, launch agent.Launch) er
 	defer client.Close()
 	session := client.Join(hello)
 	joined, leave := context.WithCancel(ctx)
-	var keeping sync.WaitGroup
-	defer keeping.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer leave()
-	keeping.Go(func() {
+	wg.Go(func() {
 		if err := session.Run(joined); err != nil {
 			l.cluster.t.Errorf("task %s: %v", spec.TaskId, err)
 		}
@@ -256,9 +257,13 @@ func (l *launcher) work(ctx context.Context, p *process, launch agent.Launch) er
 	return serve.Run(ctx, serve.Config{Listener: listener, Store: l.cluster.blobs, Logger: logger}, session)
 }
 
-// runCommand knows "output JSON", which writes its argument to $WEIR_OUTPUTS, "tell VARIABLE", which writes what that holds, "sleep DURATION" and
-// "fail TEXT".
-func runCommand(ctx context.Context, launch agent.Launch) error {
+// runFakeCommand implements the commands that test workflows use:
+//
+//   - "output JSON" writes JSON to $WEIR_OUTPUTS.
+//   - "tell VARIABLE" outputs the value of an environment variable and its length.
+//   - "sleep DURATION" sleeps.
+//   - "fail TEXT" fails with that message.
+func runFakeCommand(ctx context.Context, launch agent.Launch) error {
 	command := launch.Spec.Command
 	fmt.Fprintln(launch.Stdout, strings.Join(command, " "))
 	if command[0] == "fail" {

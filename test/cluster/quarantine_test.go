@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// startBreakableNode starts a node whose work directory can be taken away and given back.
+// startBreakableNode starts a node and returns functions that remove and restore its work directory.
 func (c *cluster) startBreakableNode(name string) (breakDisk, repair func()) {
 	dir := c.t.TempDir()
 	c.startNode(name, func(cfg *agent.Config) { cfg.Directory = dir })
@@ -29,7 +29,7 @@ func (c *cluster) startBreakableNode(name string) (breakDisk, repair func()) {
 func TestTrainingAndServingAvoidANodeThatHasJustBroken(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
-	for _, spec := range []string{training, withCopies} {
+	for _, spec := range []string{trainingSpec, withCopies} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
 			breaks := make(map[string]func())
@@ -37,10 +37,10 @@ func TestTrainingAndServingAvoidANodeThatHasJustBroken(t *testing.T) {
 				breaks[name], _ = c.startBreakableNode(name)
 			}
 			client := c.client(secret)
-			c.awaitRoom(client, 3)
+			c.awaitSchedulable(client, 3)
 			breaks["n1"]()
 			breaks["n2"]()
-			run := c.watch(client, c.submit(client, spec, digits(t)).Id, nil)
+			run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, nil)
 			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[1].Outputs["digest"] != digest || !strings.Contains(describe(run), "it is requeued") {
 				t.Fatal(describe(run))
 			}
@@ -59,7 +59,7 @@ func TestRunOnTheOnlyNodeWaitsForItsRepairAcrossAFailover(t *testing.T) {
 		c := newCluster(t, 3)
 		breakDisk, repair := c.startBreakableNode("n1")
 		client := c.client(secret)
-		c.awaitRoom(client, 1)
+		c.awaitSchedulable(client, 1)
 		breakDisk()
 		run := c.submit(client, `{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [output, "{}"]}}}}`, nil)
 		time.Sleep(time.Minute)

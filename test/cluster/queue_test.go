@@ -12,27 +12,28 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// sleeper is a workflow of so many steps, each of which holds cores for a time. more are further fields of the steps.
-func sleeper(steps int, cores float64, duration time.Duration, more ...string) string {
+// sleeper returns a workflow of independent steps that each hold CPUs for a duration. more lists additional step
+// fields.
+func sleeper(steps int, cpus float64, duration time.Duration, more ...string) string {
 	spec := "apiVersion: weir/v1\nkind: Workflow\nname: sleeper\nsteps:\n"
 	for i := range steps {
-		fields := append([]string{"operator: command", fmt.Sprintf("resources: {cpu: %g}", cores), fmt.Sprintf("with: {command: [sleep, %v]}", duration)}, more...)
+		fields := append([]string{"operator: command", fmt.Sprintf("resources: {cpu: %g}", cpus), fmt.Sprintf("with: {command: [sleep, %v]}", duration)}, more...)
 		spec += fmt.Sprintf("  s%d: {%s}\n", i, strings.Join(fields, ", "))
 	}
 	return spec
 }
 
-func (c *cluster) submitAs(client *control.Client, person, spec string) *weirv1.Run {
+func (c *cluster) submitAs(client *control.Client, user, spec string) *weirv1.Run {
 	c.t.Helper()
-	answer, err := client.Control().SubmitRun(c.t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: spec, User: person})
+	response, err := client.Control().SubmitRun(c.t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: spec, User: user})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.Run
+	return response.Run
 }
 
-// waited returns how long the first step of a run was queued, once the run has ended.
-func (c *cluster) waited(client *control.Client, run *weirv1.Run) time.Duration {
+// queueTime waits for a run to succeed and returns how long its first step was queued.
+func (c *cluster) queueTime(client *control.Client, run *weirv1.Run) time.Duration {
 	c.t.Helper()
 	if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		c.t.Fatal(describe(run))
@@ -42,98 +43,98 @@ func (c *cluster) waited(client *control.Client, run *weirv1.Run) time.Duration 
 
 func (c *cluster) queue(client *control.Client, run string) []*weirv1.QueuedGang {
 	c.t.Helper()
-	answer, err := client.Control().ListQueue(c.t.Context(), &weirv1.ListQueueRequest{Run: run})
+	response, err := client.Control().ListQueue(c.t.Context(), &weirv1.ListQueueRequest{Run: run})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.Gangs
+	return response.Gangs
 }
 
-func TestALargeRunGetsItsTurnThoughSmallOnesKeepComing(t *testing.T) {
+func TestSmallRunsDoNotStarveALargeRun(t *testing.T) {
 	t.Parallel()
-	onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
+	withCluster(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
 		c.submitAs(client, "ann", sleeper(1, 0.25, 4*time.Second))
 		large := c.submitAs(client, "ann", sleeper(1, 2, time.Second))
 		for i := range 10 {
-			time.Sleep(2 * time.Second) // virtual
+			time.Sleep(2 * time.Second)
 			c.submitAs(client, fmt.Sprint("newcomer", i), sleeper(1, 0.25, 4*time.Second))
 		}
-		if waited := c.waited(client, large); waited > 5*time.Second {
-			t.Errorf("it has waited %v for one that takes 4s", waited)
+		if waited := c.queueTime(client, large); waited > 5*time.Second {
+			t.Errorf("the large run waited %v behind a 4s run", waited)
 		}
 	})
 }
 
 func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
 	t.Parallel()
-	for _, person := range []string{"bob", "ann"} {
-		onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
+	for _, user := range []string{"bob", "ann"} {
+		withCluster(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
 			c.submitAs(client, "ann", sleeper(20, 2, 10*time.Second))
-			if waited := c.waited(client, c.submitAs(client, person, sleeper(1, 2, time.Second))); waited > 11*time.Second {
-				t.Errorf("that of %s has waited %v, and a trial of ann takes 10s", person, waited)
+			if waited := c.queueTime(client, c.submitAs(client, user, sleeper(1, 2, time.Second))); waited > 11*time.Second {
+				t.Errorf("the run of %s waited %v, want at most the 10s of one trial", user, waited)
 			}
 		})
 	}
 }
 
-func TestTheQueueTellsOrderReasonsAndStarts(t *testing.T) {
+func TestQueueReportsOrderReasonsAndStartTimes(t *testing.T) {
 	t.Parallel()
-	onCores(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
+	withCluster(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		c.submitAs(client, "ann", sleeper(1, 3, 55*time.Second, "timeout: 1m"))
 		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second, "timeout: 10s"))
 		later := c.submitAs(client, "ann", sleeper(1, 1, time.Second))
-		if waited := c.waited(client, c.submitAs(client, "ann", sleeper(1, 1, time.Second, "timeout: 30s"))); waited > time.Second {
-			t.Errorf("a command that ends in time has waited %v", waited)
+		if waited := c.queueTime(client, c.submitAs(client, "ann", sleeper(1, 1, time.Second, "timeout: 30s"))); waited > time.Second {
+			t.Errorf("a command that can be backfilled waited %v", waited)
 		}
 		queue := c.queue(client, "")
 		if len(queue) != 2 || queue[0].Run != head.Number || !slices.Equal(queue[0].Reserved, []string{"n1"}) || queue[1].Cause != weirv1.WaitCause_WAIT_CAUSE_TURN {
 			t.Fatalf("the queue is %v", queue)
 		}
-		for i, want := range []time.Duration{65 * time.Second, 80 * time.Second} { // with the grace of each
+		for i, want := range []time.Duration{65 * time.Second, 80 * time.Second} { // These include each step's grace period.
 			if got := queue[i].Expected.AsTime().Sub(head.SubmittedAt.AsTime()).Round(time.Second); got != want {
 				t.Errorf("%s is expected after %v, want %v", queue[i].Name, got, want)
 			}
 		}
 		if why := c.queue(client, later.Id); len(why) != 1 || why[0].Position != 2 || !strings.Contains(why[0].Reason, "reserved for run 2 s0") || len(why[0].Advice) == 0 {
-			t.Errorf("of one run it tells %v", why)
+			t.Errorf("the queue entry of the later run is %v", why)
 		}
 
 		request := &weirv1.SetPriorityRequest{Run: later.Id, Priority: weirv1.Priority_PRIORITY_HIGH}
 		if _, err := client.Control().SetPriority(c.t.Context(), request); err != nil {
 			t.Fatal(err)
 		}
-		if waited := c.waited(client, later); waited > 3*time.Second {
-			t.Errorf("with a higher priority it has waited %v", waited)
+		if waited := c.queueTime(client, later); waited > 3*time.Second {
+			t.Errorf("after raising its priority, the run waited %v", waited)
 		}
 	})
 }
 
-func TestTheNextLeaderKnowsSettingsPastUseTheHeadAndWhatWasBackfilled(t *testing.T) {
+func TestQueueStateSurvivesLeaderFailover(t *testing.T) {
 	t.Parallel()
-	onCores(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
+	withCluster(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		settings := &weirv1.QueueSettings{People: map[string]*weirv1.Allowance{"eve": {Limit: &weirv1.Amount{Steps: new(uint64(0))}}}}
 		if _, err := client.Control().SetQueueSettings(c.t.Context(), &weirv1.SetQueueSettingsRequest{Settings: settings}); err != nil {
 			t.Fatal(err)
 		}
 		c.submitAs(client, "ann", sleeper(1, 3, 150*time.Second))
 		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second))
-		c.queue(client, "") // Room is kept for it now.
+		c.queue(client, "") // Capacity is now reserved for the head.
 		c.submitAs(client, "kim", sleeper(1, 1, time.Hour, "preemptible: true"))
 		limited := c.submitAs(client, "eve", sleeper(1, 1, time.Second))
 		c.submitAs(client, "newcomer", sleeper(1, 4, time.Hour))
-		time.Sleep(130 * time.Second) // virtual
+		time.Sleep(130 * time.Second)
 		c.stop(c.leader())
-		if waited := c.waited(client, head); waited > 152*time.Second {
+		if waited := c.queueTime(client, head); waited > 152*time.Second {
 			t.Errorf("the head has waited %v", waited)
 		}
 		if queue := c.queue(client, limited.Id); len(queue) != 1 || queue[0].Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT {
-			t.Errorf("of a run beyond its limit the queue tells %v", queue)
+			t.Errorf("the queue entry of a run over its user's limit is %v", queue)
 		}
-		answer, err := client.Control().ShowShares(c.t.Context(), &weirv1.ShowSharesRequest{})
-		i := slices.IndexFunc(answer.GetShares(), func(s *weirv1.Share) bool { return s.Person == "ann" })
-		// Three quarters of the cluster for two minutes and a bit, with a half-life of a week.
-		if err != nil || i < 0 || answer.Shares[i].Lately < 1e-4 {
-			t.Errorf("the next leader knows %v, %v", answer, err)
+		response, err := client.Control().ShowShares(c.t.Context(), &weirv1.ShowSharesRequest{})
+		i := slices.IndexFunc(response.GetShares(), func(s *weirv1.Share) bool { return s.Person == "ann" })
+		// Ann used three quarters of the cluster for over two minutes, and usage decays with a half-life of a week.
+		if err != nil || i < 0 || response.Shares[i].Lately < 1e-4 {
+			t.Errorf("the new leader reports the shares %v, %v", response, err)
 		}
 	})
 }

@@ -15,13 +15,13 @@ func commandSpec(step string) string {
 	return "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: " + step + "}}"
 }
 
-func TestImpossibleRunsAreRefusedBeforeTheyBegin(t *testing.T) {
+func TestImpossibleRunsAreRejectedAtSubmission(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
 		client := c.client(secret).Control()
-		// The node is known once something has run on it.
+		// Run one command to ensure that the node has registered.
 		c.watch(c.client(secret), c.submit(c.client(secret), commandSpec("{operator: command, with: {command: [output, '{}']}}"), nil).Id, nil)
 		for _, test := range []struct {
 			spec, message string
@@ -59,16 +59,16 @@ func TestFailureNamesTaskNodeAndExit(t *testing.T) {
 	})
 }
 
-func TestCancelledRunLeavesNothing(t *testing.T) {
+func TestCanceledRunReleasesTasksAndResources(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)
 		node := c.startNode("n1")
 		client := c.client(secret)
-		run := c.submit(client, training, digits(t))
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			if now.Run.Steps[1].Assignment != nil && now.Run.EndedAt == nil {
+		run := c.submit(client, trainingSpec, digitsInputs(t))
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if update.Run.Steps[1].Assignment != nil && update.Run.EndedAt == nil {
 				if _, err := client.Control().CancelRun(t.Context(), &weirv1.CancelRunRequest{Run: run.Id}); err != nil {
 					t.Error(err)
 				}

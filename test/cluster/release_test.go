@@ -17,13 +17,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-var record = flag.Bool("record", false, "write the data folder of a cluster whose training is cut off")
+var record = flag.Bool("record", false, "record the data directory of a cluster in the middle of a training job")
 
-// atTheSamePath is an input that is found from the folder of these tests, wherever the repository lies.
-var atTheSamePath = map[string]string{"data": `"../../examples/digits/digits.csv.gz"`}
+// relativeInputs has a relative path, so that recorded runs find their data wherever the repository is checked out.
+var relativeInputs = map[string]string{"data": `"../../examples/digits/digits.csv.gz"`}
 
-// onDisk starts three coordinators whose logs are in folders below directory.
-func (c *cluster) onDisk(directory string) {
+// startOnDisk starts three coordinators whose data is in subdirectories of directory.
+func (c *cluster) startOnDisk(directory string) {
 	for i := range 3 {
 		id := fmt.Sprintf("c%d", i+1)
 		c.peers = append(c.peers, coordinator.Peer{ID: id, Address: id + ":1", RaftAddress: id + ":2"})
@@ -33,16 +33,17 @@ func (c *cluster) onDisk(directory string) {
 	}
 }
 
-// Below testdata lie the folders of a coordinator and of the store as the first release of each format left them when the machine
-// failed in the middle of a training, and the digest that the release came to. So does this program.
+// For each log format, testdata holds a coordinator's data directory and the blob store as the first release with that
+// format left them during a training job, and the digest that the release produced. The current code must resume the
+// job and produce the same digest.
 //
-// To add a release, copy the tests of this package to its worktree and run there
+// To add a release, copy the tests of this package to its worktree and run there:
 //
-//	go test ./test/cluster -run TestFolderOfAReleaseGoesOn -record
-func TestFolderOfAReleaseGoesOn(t *testing.T) {
+//	go test ./test/cluster -run TestResumesDataOfEarlierReleases -record
+func TestResumesDataOfEarlierReleases(t *testing.T) {
 	t.Parallel()
 	if *record {
-		recordFolder(t, fmt.Sprintf("testdata/format-%d", state.Format))
+		recordTestdata(t, fmt.Sprintf("testdata/format-%d", state.Format))
 	}
 	releases, err := filepath.Glob("testdata/format-*")
 	if err != nil || len(releases) == 0 {
@@ -55,7 +56,7 @@ func TestFolderOfAReleaseGoesOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			directory := t.TempDir()
-			for _, id := range []string{"c1", "c2", "c3"} { // a log does not say whose it is
+			for _, id := range []string{"c1", "c2", "c3"} { // A log does not record which coordinator wrote it.
 				if err := os.CopyFS(filepath.Join(directory, id), os.DirFS(filepath.Join(release, "coordinator"))); err != nil {
 					t.Fatal(err)
 				}
@@ -63,13 +64,13 @@ func TestFolderOfAReleaseGoesOn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 0)
 				fillStore(t, c.blobs, filepath.Join(release, "store"))
-				c.onDisk(directory)
+				c.startOnDisk(directory)
 				c.startNode("n1")
 				client := c.client(secret)
 				run := c.watch(client, "1", nil)
 				step := run.Steps[1]
 				if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || step.Outputs["digest"] != string(digest) || step.Assignment.GetRestore().GetVersion() == 0 {
-					t.Errorf("%s\nwent on from version %d to digest %s, the release to %s",
+					t.Errorf("%s\nresumed from version %d with digest %s, want %s",
 						describe(run), step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)
 				}
 			})
@@ -77,9 +78,9 @@ func TestFolderOfAReleaseGoesOn(t *testing.T) {
 	}
 }
 
-func fillStore(t *testing.T, store blob.Store, folder string) {
+func fillStore(t *testing.T, store blob.Store, dir string) {
 	t.Helper()
-	err := filepath.WalkDir(folder, func(name string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
@@ -87,7 +88,7 @@ func fillStore(t *testing.T, store blob.Store, folder string) {
 		if err != nil {
 			return err
 		}
-		key, err := filepath.Rel(folder, name)
+		key, err := filepath.Rel(dir, name)
 		if err != nil {
 			return err
 		}
@@ -98,37 +99,37 @@ func fillStore(t *testing.T, store blob.Store, folder string) {
 	}
 }
 
-// recordFolder copies what lies on the disks in the middle of a training.
-func recordFolder(t *testing.T, folder string) {
+// recordTestdata copies the leader's data directory and the blob store to dir during a training job.
+func recordTestdata(t *testing.T, dir string) {
 	directory := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 0)
 		c.network.SetLatency(5 * time.Millisecond)
-		c.onDisk(directory)
+		c.startOnDisk(directory)
 		c.startNode("n1")
 		client := c.client(secret)
-		run := c.submit(client, training, atTheSamePath)
+		run := c.submit(client, trainingSpec, relativeInputs)
 		copied := false
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			if copied || now.Run.Steps[1].Checkpoint == nil {
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if copied || update.Run.Steps[1].Checkpoint == nil {
 				return
 			}
 			copied = true
 			leader := c.leader()
-			if err := os.CopyFS(filepath.Join(folder, "coordinator"), os.DirFS(filepath.Join(directory, leader))); err != nil {
+			if err := os.CopyFS(filepath.Join(dir, "coordinator"), os.DirFS(filepath.Join(directory, leader))); err != nil {
 				t.Fatal(err)
 			}
 			objects, err := c.blobs.List(t.Context(), "")
 			for _, object := range objects {
 				content, getErr := c.blobs.Get(t.Context(), object.Key, 1<<30)
-				name := filepath.Join(folder, "store", filepath.FromSlash(object.Key))
+				name := filepath.Join(dir, "store", filepath.FromSlash(object.Key))
 				err = errors.Join(err, getErr, os.MkdirAll(filepath.Dir(name), 0o750), os.WriteFile(name, content, 0o600))
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 		})
-		if err := os.WriteFile(filepath.Join(folder, "digest"), []byte(run.Steps[1].Outputs["digest"]), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "digest"), []byte(run.Steps[1].Outputs["digest"]), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -32,7 +32,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// breakableStore refuses writes while it is down, and counts those below raft/.
+// breakableStore rejects writes while it is down, and counts the writes to the log archive.
 type breakableStore struct {
 	blob.Store
 	down          atomic.Bool
@@ -58,38 +58,38 @@ func (s *breakableStore) Create(ctx context.Context, key string, content []byte)
 	return s.Store.Create(ctx, key, content)
 }
 
-// disaster is a cluster that is destroyed and restored.
-type disaster struct {
+// restoreCluster is a cluster that the test destroys and restores.
+type restoreCluster struct {
 	*cluster
 	store *breakableStore
 	admin *control.Client
 }
 
-func newDisaster(t *testing.T, size int) *disaster {
-	d := &disaster{cluster: newCluster(t, 0)}
+func newRestoreCluster(t *testing.T, size int) *restoreCluster {
+	d := &restoreCluster{cluster: newCluster(t, 0)}
 	d.store = &breakableStore{Store: d.blobs}
 	d.blobs = d.store
 	for i := range size {
 		id := fmt.Sprintf("c%d", i+1)
 		d.peers = append(d.peers, coordinator.Peer{ID: id, Address: id + ":1", RaftAddress: id + ":2"})
 	}
-	d.found()
+	d.bootstrap()
 	d.admin = d.client(secret)
 	d.leader()
-	time.Sleep(3 * time.Second) // of virtual time, as all in this file: the newest format takes effect
+	time.Sleep(3 * time.Second) // Wait for the newest log format to take effect.
 	return d
 }
 
-// found starts a new cluster on the same store.
-func (d *disaster) found() {
+// bootstrap starts a new cluster on the same blob store.
+func (d *restoreCluster) bootstrap() {
 	for _, peer := range d.peers {
 		d.storage[peer.ID] = coordinator.NewMemoryStorage()
 		d.start(peer)
 	}
 }
 
-// destroy ends all coordinators without letting them write anything more.
-func (d *disaster) destroy() {
+// destroy stops all coordinators and prevents any final write to the store.
+func (d *restoreCluster) destroy() {
 	d.store.down.Store(true)
 	for _, peer := range d.peers {
 		d.stop(peer.ID)
@@ -97,14 +97,14 @@ func (d *disaster) destroy() {
 	d.store.down.Store(false)
 }
 
-func (d *disaster) prepare(r coordinator.Restoring) (string, *coordinator.Restored, error) {
+func (d *restoreCluster) prepare(r coordinator.Restoring) (string, *coordinator.Restored, error) {
 	r.Directory, r.Blobs, r.Logger, r.ID = d.t.TempDir(), d.store, d.logger, "c1"
 	restored, err := coordinator.Restore(d.t.Context(), r)
 	return r.Directory, restored, err
 }
 
-// restore starts c1 from a backup file, or from the store if there is none.
-func (d *disaster) restore(file []byte) *coordinator.Restored {
+// restore starts c1 from a backup file, or from the store if file is nil.
+func (d *restoreCluster) restore(file []byte) *coordinator.Restored {
 	d.t.Helper()
 	r := coordinator.Restoring{Secret: secret}
 	if file != nil {
@@ -131,7 +131,7 @@ func orFatal[T any](value T, err error) func(*testing.T) T {
 	}
 }
 
-func (d *disaster) backUp() (file []byte) {
+func (d *restoreCluster) backUp() (file []byte) {
 	stream := orFatal(d.admin.Control().BackUp(d.t.Context(), &weirv1.BackUpRequest{}))(d.t)
 	for {
 		part, err := stream.Recv()
@@ -142,24 +142,24 @@ func (d *disaster) backUp() (file []byte) {
 	}
 }
 
-func (d *disaster) submitOne() *weirv1.Run { return d.submit(d.admin, longCommand, nil) }
+func (d *restoreCluster) submitOne() *weirv1.Run { return d.submit(d.admin, longCommand, nil) }
 
-func (d *disaster) has(run *weirv1.Run) bool {
+func (d *restoreCluster) hasRun(run *weirv1.Run) bool {
 	found, err := d.admin.Control().GetRun(d.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
 	return err == nil && found.Run.Number == run.Number
 }
 
-func (d *disaster) addVersion(name string) uint64 {
+func (d *restoreCluster) addVersion(name string) uint64 {
 	d.t.Helper()
 	request := &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: name, Value: strconv.Quote(rand.Text())}}
 	return orFatal(d.admin.Control().AddVersion(d.t.Context(), request))(d.t).Version.Version
 }
 
-func (d *disaster) token(user string) *weirv1.CreateTokenResponse {
+func (d *restoreCluster) createToken(user string) *weirv1.CreateTokenResponse {
 	return orFatal(d.admin.Control().CreateToken(d.t.Context(), &weirv1.CreateTokenRequest{Person: user}))(d.t)
 }
 
-func (d *disaster) accepts(token string) bool {
+func (d *restoreCluster) acceptsToken(token string) bool {
 	_, err := d.client(token).Control().GetCaller(d.t.Context(), &weirv1.GetCallerRequest{})
 	if err != nil && status.Code(err) != codes.Unauthenticated {
 		d.t.Fatal(err)
@@ -167,11 +167,11 @@ func (d *disaster) accepts(token string) bool {
 	return err == nil
 }
 
-func (d *disaster) storeStatus() *weirv1.StoreStatus {
+func (d *restoreCluster) storeStatus() *weirv1.StoreStatus {
 	return orFatal(d.admin.Control().ShowCluster(d.t.Context(), &weirv1.ShowClusterRequest{}))(d.t).Store
 }
 
-func (d *disaster) deleteAll(prefix string) {
+func (d *restoreCluster) deleteAll(prefix string) {
 	for _, object := range orFatal(d.store.List(d.t.Context(), prefix))(d.t) {
 		orFatal(0, d.store.Delete(d.t.Context(), object.Key))(d.t)
 	}
@@ -180,14 +180,14 @@ func (d *disaster) deleteAll(prefix string) {
 func TestRestoreFromTheStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 3)
-		kept, revoked := d.token("kept"), d.token("revoked")
+		d := newRestoreCluster(t, 3)
+		kept, revoked := d.createToken("kept"), d.createToken("revoked")
 		runs := []*weirv1.Run{d.submitOne()}
 		deposed := d.leader()
 		d.network.Isolate(deposed) // The deposed leader still reaches the store.
 		runs = append(runs, d.submitOne())
 		time.Sleep(2 * time.Second)
-		// The store is down for longer than any batching: this run and version leave no trace.
+		// The store is down when the log would be archived, so this run and version are lost.
 		orFatal(d.admin.Control().RemoveToken(t.Context(), &weirv1.RemoveTokenRequest{Id: revoked.About.Id}))(t)
 		d.store.down.Store(true)
 		lostRun, lostVersion := d.submitOne(), d.addVersion("new")
@@ -198,14 +198,14 @@ func TestRestoreFromTheStore(t *testing.T) {
 			d.store.down.Store(false)
 			restored := d.restore(nil)
 			for _, run := range runs {
-				if !d.has(run) {
+				if !d.hasRun(run) {
 					t.Errorf("restore %d: run %d is missing", round, run.Number)
 				}
 			}
-			if d.has(lostRun) || !restored.FromStore || len(restored.Problems) > 0 {
+			if d.hasRun(lostRun) || !restored.FromStore || len(restored.Problems) > 0 {
 				t.Errorf("restore %d: %+v", round, restored)
 			}
-			if !d.accepts(kept.Token) || d.accepts(revoked.Token) {
+			if !d.acceptsToken(kept.Token) || d.acceptsToken(revoked.Token) {
 				t.Errorf("restore %d: the valid token must work, and the revoked one must not", round)
 			}
 			if problem := d.storeStatus().LogArchiveProblem; problem != "" {
@@ -231,8 +231,8 @@ func TestRestoreFromTheStore(t *testing.T) {
 	})
 }
 
-// node joins with a new key, and returns a function that reports whether the cluster accepts its certificate.
-func (d *disaster) node(name string) (accepted func() bool) {
+// joinNode enrolls a node with a new key. The returned function reports whether the cluster accepts its certificate.
+func (d *restoreCluster) joinNode(name string) (accepted func() bool) {
 	key := orFatal(pki.NewKey())(d.t)
 	request := &weirv1.EnterRequest{
 		Role: "node", Name: name, PublicKey: orFatal(x509.MarshalPKIXPublicKey(key.Public()))(d.t), Hosts: []string{name}, Clock: timestamppb.Now(),
@@ -252,22 +252,22 @@ func (d *disaster) node(name string) (accepted func() bool) {
 	}
 }
 
-func (d *disaster) removeNode(name string) {
+func (d *restoreCluster) removeNode(name string) {
 	orFatal(d.admin.Control().RemoveNode(d.t.Context(), &weirv1.RemoveNodeRequest{Node: name}))(d.t)
 }
 
-// The store has nothing below raft/ here, as with a release that archived no log.
-func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
+// The test deletes the log archive, to simulate a release that did not write one.
+func TestRestoreFromABackupHonorsTheAuditLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newDisaster(t, 1), t.Context()
+		d, ctx := newRestoreCluster(t, 1), t.Context()
 		api := d.admin.Control()
 		setRole := func(user string, right weirv1.Right) {
 			orFatal(api.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "default", Member: user, Right: right}))(t)
 		}
-		kept, revoked, left, demoted := d.token("kept"), d.token("revoked"), d.token("left"), d.token("demoted")
+		kept, revoked, left, demoted := d.createToken("kept"), d.createToken("revoked"), d.createToken("left"), d.createToken("demoted")
 		orFatal(api.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "LEAKED", Value: []byte("value")}))(t)
-		removedBefore, removedAfter := d.node("removed-before"), d.node("removed-after")
+		removedBefore, removedAfter := d.joinNode("removed-before"), d.joinNode("removed-after")
 		d.removeNode("removed-before")
 		file := d.backUp()
 
@@ -277,11 +277,11 @@ func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
 		orFatal(api.RemoveSecret(ctx, &weirv1.RemoveSecretRequest{Name: "LEAKED"}))(t)
 		setRole("demoted", weirv1.Right_RIGHT_VIEWER)
 		setRole("kept", weirv1.Right_RIGHT_ADMIN)
-		cameAndWent, replaced, joinedLater := d.node("came-and-went"), d.node("later"), d.node("later")
+		cameAndWent, replaced, joinedLater := d.joinNode("came-and-went"), d.joinNode("later"), d.joinNode("later")
 		d.removeNode("came-and-went")
 		d.removeNode("removed-after")
 		lost := d.submitOne()
-		orFatal(0, d.store.Put(ctx, "trainings/20000/train/1/model.json", nil))(t) // of a scheduled run, which is not audited
+		orFatal(0, d.store.Put(ctx, "trainings/20000/train/1/model.json", nil))(t) // as left by a scheduled run, which is not audited
 		time.Sleep(2 * time.Second)
 		d.destroy()
 		d.deleteAll("raft/")
@@ -293,7 +293,7 @@ func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
 		if run := d.submitOne(); run.Number <= 20000 {
 			t.Errorf("the next run has number %d", run.Number)
 		}
-		if d.accepts(revoked.Token) || d.accepts(left.Token) {
+		if d.acceptsToken(revoked.Token) || d.acceptsToken(left.Token) {
 			t.Error("a revoked token works again")
 		}
 		for token, want := range map[string]weirv1.Right{kept.Token: weirv1.Right_RIGHT_SUBMITTER, demoted.Token: weirv1.Right_RIGHT_VIEWER} {
@@ -318,12 +318,12 @@ func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
 		if d.removeNode("later"); joinedLater() {
 			t.Error("a readmitted node cannot be removed")
 		}
-		trail := orFatal(api.ReadAudit(ctx, &weirv1.ReadAuditRequest{}))(t)
-		if trail.Damage != "" || !slices.ContainsFunc(trail.Records, func(r *weirv1.AuditRecord) bool { return r.Action == "Restore" }) {
-			t.Errorf("the audit log lacks the restore: %v", trail)
+		auditLog := orFatal(api.ReadAudit(ctx, &weirv1.ReadAuditRequest{}))(t)
+		if auditLog.Damage != "" || !slices.ContainsFunc(auditLog.Records, func(r *weirv1.AuditRecord) bool { return r.Action == "Restore" }) {
+			t.Errorf("the audit log lacks the restore: %v", auditLog)
 		}
 
-		// A second restore from the same file skips what the first has used.
+		// A second restore from the same file skips the run numbers that were used after the first.
 		used := d.submitOne().Number
 		time.Sleep(2 * time.Second)
 		d.destroy()
@@ -336,7 +336,7 @@ func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
 func TestSchedulesDoNotFireTwiceAfterARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
+		d := newRestoreCluster(t, 1)
 		d.schedule(t.Context(), d.admin, "minutely", `{cron: "* * * * *"}`)
 		file := d.backUp()
 		fired := func() (times []time.Time) {
@@ -362,8 +362,8 @@ func TestSchedulesDoNotFireTwiceAfterARestore(t *testing.T) {
 func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
-		d.token("user")
+		d := newRestoreCluster(t, 1)
+		d.createToken("user")
 		time.Sleep(time.Minute)
 		writes := d.store.archiveWrites.Load()
 		time.Sleep(10 * time.Minute)
@@ -382,7 +382,7 @@ func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 			t.Errorf("after the outage: %v", s)
 		}
 		d.destroy()
-		if d.restore(nil); !d.has(run) {
+		if d.restore(nil); !d.hasRun(run) {
 			t.Error("a run that was submitted during the outage is missing")
 		}
 	})
@@ -391,12 +391,12 @@ func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 func TestNewClusterOnAUsedStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
+		d := newRestoreCluster(t, 1)
 		old := d.submitOne()
 		time.Sleep(2 * time.Second)
 		d.destroy()
 		oldCluster, _, _ := strings.Cut(strings.TrimPrefix(orFatal(d.store.List(t.Context(), "raft/log/"))(t)[0].Key, "raft/log/"), "-")
-		d.found()
+		d.bootstrap()
 		if run := d.submitOne(); run.Number <= old.Number {
 			t.Errorf("the new cluster assigns run number %d again", run.Number)
 		}
@@ -418,11 +418,11 @@ func TestNewClusterOnAUsedStore(t *testing.T) {
 func TestNewClusterOnTheStoreOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
+		d := newRestoreCluster(t, 1)
 		d.destroy()
 		d.deleteAll("raft/")
 		orFatal(0, d.store.Put(t.Context(), "trainings/7/train/1/model.json", nil))(t)
-		d.found()
+		d.bootstrap()
 		if run := d.submitOne(); run.Number != 8 {
 			t.Errorf("the first run has number %d, want 8", run.Number)
 		}
@@ -432,7 +432,7 @@ func TestNewClusterOnTheStoreOfAnEarlierRelease(t *testing.T) {
 func TestLogArchiveFollowsASecretRotation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d, directory := newDisaster(t, 1), t.TempDir()
+		d, directory := newRestoreCluster(t, 1), t.TempDir()
 		d.stop("c1")
 		d.launch(d.peers[0], coordinator.Config{Peers: d.peers, Directory: directory})
 		grant := &weirv1.CreateTokenRequest{Person: "admin", Team: "everywhere", Right: weirv1.Right_RIGHT_ADMIN}
@@ -455,7 +455,7 @@ func TestLogArchiveFollowsASecretRotation(t *testing.T) {
 func TestAuditRecordsSurviveTheLeaderDuringAStoreOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 3)
+		d := newRestoreCluster(t, 3)
 		d.store.down.Store(true)
 		want := []string{}
 		for range 3 {
@@ -465,23 +465,23 @@ func TestAuditRecordsSurviveTheLeaderDuringAStoreOutage(t *testing.T) {
 		d.stop(d.leader())
 		d.leader()
 		d.store.down.Store(false)
-		trail := orFatal(d.admin.Control().ReadAudit(t.Context(), &weirv1.ReadAuditRequest{}))(t)
+		auditLog := orFatal(d.admin.Control().ReadAudit(t.Context(), &weirv1.ReadAuditRequest{}))(t)
 		var got []string
-		for _, record := range slices.Backward(trail.Records) {
+		for _, record := range slices.Backward(auditLog.Records) {
 			if record.Action != "JoinCluster" {
 				got = append(got, record.Subject)
 			}
 		}
-		if !slices.Equal(got, want) || trail.Damage != "" {
-			t.Errorf("the audit log has %q, want %q; damage %q", got, want, trail.Damage)
+		if !slices.Equal(got, want) || auditLog.Damage != "" {
+			t.Errorf("the audit log has %q, want %q; damage %q", got, want, auditLog.Damage)
 		}
 	})
 }
 
-func TestFounderRemovedWhileDownEnds(t *testing.T) {
+func TestFounderRemovedWhileDownExits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
+		d := newRestoreCluster(t, 1)
 		founder := d.peers[0]
 		d.join("c2", d.addresses())
 		d.join("c3", d.addresses())
@@ -490,6 +490,6 @@ func TestFounderRemovedWhileDownEnds(t *testing.T) {
 		d.stop("c1")
 		orFatal(0, d.remove(d.admin, "c1"))(t)
 		d.start(founder)
-		d.awaitEnd("c1")
+		d.awaitExit("c1")
 	})
 }

@@ -13,7 +13,7 @@ import (
 func TestRemovedRunIsNotReportedAsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDisaster(t, 1)
+		d := newRestoreCluster(t, 1)
 		file := d.backUp()
 		lost, removed := d.submitOne(), d.submitOne()
 		orFatal(d.admin.Control().CancelRun(t.Context(), &weirv1.CancelRunRequest{Run: removed.Id}))(t)

@@ -11,9 +11,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestCancelledTrainingGoesOn cancels a training after its first checkpoint, retries the run, and compares the bits with those
-// of an undisturbed one.
-func TestCancelledTrainingGoesOn(t *testing.T) {
+// TestRetryResumesCanceledTraining cancels a job after its first checkpoint, retries the run, and compares the digest
+// with that of an uninterrupted job.
+func TestRetryResumesCanceledTraining(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -24,10 +24,10 @@ func TestCancelledTrainingGoesOn(t *testing.T) {
 		client := c.client(secret)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		run := c.submit(client, training, digits(t))
+		run := c.submit(client, trainingSpec, digitsInputs(t))
 		var once sync.Once
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			if now.Run.Steps[1].Checkpoint != nil {
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if update.Run.Steps[1].Checkpoint != nil {
 				once.Do(func() {
 					if _, err := client.Control().CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.Id}); err != nil {
 						t.Error(err)
@@ -38,12 +38,12 @@ func TestCancelledTrainingGoesOn(t *testing.T) {
 		if run.State != weirv1.RunState_RUN_STATE_CANCELLED {
 			t.Fatal(describe(run))
 		}
-		answer, err := client.Control().RetryRun(ctx, &weirv1.RetryRunRequest{RequestId: rand.Text(), Run: run.Id})
+		response, err := client.Control().RetryRun(ctx, &weirv1.RetryRunRequest{RequestId: rand.Text(), Run: run.Id})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if split := answer.Run.Steps[0]; split.State != weirv1.StepState_STEP_STATE_SUCCEEDED || split.Attempt != 1 {
-			t.Errorf("the step before the training is tried again: %v", split)
+		if split := response.Run.Steps[0]; split.State != weirv1.StepState_STEP_STATE_SUCCEEDED || split.Attempt != 1 {
+			t.Errorf("the step before the training was retried: %v", split)
 		}
 		run = c.watch(client, run.Id, nil)
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -51,7 +51,7 @@ func TestCancelledTrainingGoesOn(t *testing.T) {
 		}
 		step := run.Steps[1]
 		if step.Outputs["digest"] != digest || step.Assignment.GetRestore().GetVersion() == 0 {
-			t.Errorf("went on from version %d to digest %s, undisturbed %s", step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)
+			t.Errorf("resumed from version %d with digest %s, want %s", step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)
 		}
 	})
 }

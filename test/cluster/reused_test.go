@@ -16,8 +16,8 @@ import (
 
 const exportDigits = "  export: {operator: export, with: {model: \"${steps.train.model}\", name: digits}}\n"
 
-// finish submits a run and returns it when it has ended in the given state.
-func (c *cluster) finish(client *control.Client, request *weirv1.SubmitRunRequest, want weirv1.RunState) *weirv1.Run {
+// runToEnd submits a run, waits for it to end, and fails the test unless its state is want.
+func (c *cluster) runToEnd(client *control.Client, request *weirv1.SubmitRunRequest, want weirv1.RunState) *weirv1.Run {
 	c.t.Helper()
 	response, err := client.Control().SubmitRun(c.t.Context(), request)
 	if err != nil {
@@ -32,7 +32,7 @@ func (c *cluster) wantEnd(client *control.Client, id string, want weirv1.RunStat
 	if run.State != want {
 		c.t.Fatalf("want %v: %s", want, describe(run))
 	}
-	time.Sleep(time.Second) // Its processes exit.
+	time.Sleep(time.Second) // Let its tasks exit.
 	return run
 }
 
@@ -48,17 +48,17 @@ func TestModelKeepsTheCheckpointOfAReusedStep(t *testing.T) {
 		c.launch(c.peers[0], coordinator.Config{Peers: c.peers, Keep: 5 * time.Minute})
 		c.startNode("n1")
 		client := c.client(secret)
-		first := c.finish(client, &weirv1.SubmitRunRequest{Spec: training, Inputs: digits(t)}, weirv1.RunState_RUN_STATE_SUCCEEDED)
+		first := c.runToEnd(client, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 		const late = `
   pause: {operator: command, with: {command: [sleep, 8m]}}
   export: {operator: export, after: [pause], with: {model: "${steps.train.model}", name: digits}}
 `
-		if _, err := client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{Spec: training + late, Inputs: digits(t), Like: "1"}); err != nil {
+		if _, err := client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{Spec: trainingSpec + late, Inputs: digitsInputs(t), Like: "1"}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := c.removeRun(client, "1")
 		wantRefused(t, err, codes.FailedPrecondition, "run 2 reuses its steps")
-		if second := c.wantEnd(client, "2", weirv1.RunState_RUN_STATE_SUCCEEDED); !reusesTraining(second) { // longer than Keep
+		if second := c.wantEnd(client, "2", weirv1.RunState_RUN_STATE_SUCCEEDED); !reusesTraining(second) { // The run takes longer than Keep.
 			t.Fatal(describe(second))
 		}
 		_, err = c.removeRun(client, "1")
@@ -87,9 +87,9 @@ func TestReusedStepOfARemovedRunIsComputedAgain(t *testing.T) {
 			return err
 		}
 		const succeeded = weirv1.RunState_RUN_STATE_SUCCEEDED
-		spec := training + "  report: {operator: command, with: {command: [output, '{\"loss\": ${steps.evaluate.log_loss}}']}}\n"
-		c.finish(client, &weirv1.SubmitRunRequest{Spec: spec, Inputs: digits(t)}, succeeded)
-		second := c.finish(client, &weirv1.SubmitRunRequest{Like: "1"}, succeeded)
+		spec := trainingSpec + "  report: {operator: command, with: {command: [output, '{\"loss\": ${steps.evaluate.log_loss}}']}}\n"
+		c.runToEnd(client, &weirv1.SubmitRunRequest{Spec: spec, Inputs: digitsInputs(t)}, succeeded)
+		second := c.runToEnd(client, &weirv1.SubmitRunRequest{Like: "1"}, succeeded)
 		if _, err := c.removeRun(client, "1"); err != nil || !reusesTraining(second) {
 			t.Fatal(err, describe(second))
 		}
@@ -101,7 +101,7 @@ func TestReusedStepOfARemovedRunIsComputedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.wantEnd(client, second.Id, succeeded)
-		if third := c.finish(client, &weirv1.SubmitRunRequest{Spec: spec + exportDigits, Inputs: digits(t), Like: "2"}, succeeded); reusesTraining(third) {
+		if third := c.runToEnd(client, &weirv1.SubmitRunRequest{Spec: spec + exportDigits, Inputs: digitsInputs(t), Like: "2"}, succeeded); reusesTraining(third) {
 			t.Error(describe(third))
 		}
 		if err := retry("train"); err != nil {

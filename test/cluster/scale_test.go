@@ -8,9 +8,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestScaledTrainingEndsInTheSameBits changes the number of processes again and again while they train. Each change waits
-// until the one before is in force.
-func TestScaledTrainingEndsInTheSameBits(t *testing.T) {
+// TestScalingDoesNotChangeDigest repeatedly changes the numbers of workers and servers of a running job. Each change
+// waits for the previous one to take effect.
+func TestScalingDoesNotChangeDigest(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
 	stages := []struct{ workers, servers uint32 }{{4, 0}, {1, 0}, {3, 1}, {0, 3}}
@@ -20,11 +20,11 @@ func TestScaledTrainingEndsInTheSameBits(t *testing.T) {
 		c.startNode("n1")
 		c.startNode("n2")
 		client := c.client(secret)
-		c.awaitRoom(client, 2)
-		run := c.submit(client, withCopies, digits(t))
-		next, workers, servers := 0, 2, 2 // what is wanted before stages[next]
-		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
-			a := now.Run.Steps[1].Assignment
+		c.awaitSchedulable(client, 2)
+		run := c.submit(client, withCopies, digitsInputs(t))
+		next, workers, servers := 0, 2, 2 // the counts to wait for before applying stages[next]
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			a := update.Run.Steps[1].Assignment
 			if next == len(stages) || len(a.GetWorkers()) != workers || len(a.GetServers()) != servers {
 				return
 			}
@@ -48,8 +48,8 @@ func TestScaledTrainingEndsInTheSameBits(t *testing.T) {
 			t.Errorf("the training ended after %d of %d changes with %v", next, len(stages), a)
 		}
 		if got := run.Steps[1].Outputs["digest"]; got != digest {
-			t.Errorf("digest is %s, of a training that was left alone %s", got, digest)
+			t.Errorf("digest is %s, without scaling %s", got, digest)
 		}
-		wantNothingLost(t, run)
+		wantNoRollback(t, run)
 	})
 }

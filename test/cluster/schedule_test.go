@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// schedule lets a workflow of one command start by itself.
+// schedule creates a schedule for a one-command workflow. start is its trigger, in YAML.
 func (c *cluster) schedule(ctx context.Context, client *control.Client, name, start string) {
 	c.t.Helper()
 	spec := fmt.Sprintf("{apiVersion: weir/v1, kind: Workflow, name: %s, start: [%s], steps: {x: {operator: command, with: {command: [output, '{}']}}}}", name, start)
@@ -32,12 +32,12 @@ func (c *cluster) schedule(ctx context.Context, client *control.Client, name, st
 			}
 			return
 		}
-		<-time.After(time.Second) // The rules of this release are not in force yet.
+		<-time.After(time.Second) // The current log format is not active yet.
 	}
 }
 
-// TestEachStartCountsOnce kills the leader twenty times, many of them at the moment when a workflow is to start, and counts the runs.
-func TestEachStartCountsOnce(t *testing.T) {
+// TestSchedulesFireExactlyOnce repeatedly stops the leader, often just as a schedule fires, and counts the runs.
+func TestSchedulesFireExactlyOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -55,24 +55,24 @@ func TestEachStartCountsOnce(t *testing.T) {
 		if os.Getenv("WEIR_SOAK") != "" {
 			kills = 20
 		}
-		draws := random.New(random.NewPCG(1, 0))
+		rng := random.New(random.NewPCG(1, 0))
 		for i := range kills {
 			leader := c.leader()
-			// Every second one dies within the first 50 ms of a minute, while it decides and submits.
+			// Every other leader stops within the first 50 ms of a minute, while it is submitting the scheduled run.
 			next := time.Now().Truncate(time.Minute).Add(time.Minute)
 			if i%2 == 0 {
-				next = next.Add(time.Duration(draws.IntN(50)) * time.Millisecond)
+				next = next.Add(time.Duration(rng.IntN(50)) * time.Millisecond)
 			} else {
-				next = next.Add(-time.Duration(draws.IntN(30_000)) * time.Millisecond)
+				next = next.Add(-time.Duration(rng.IntN(30_000)) * time.Millisecond)
 			}
 			<-time.After(time.Until(next))
 			added := make(chan error, 1)
-			go func() { // The client repeats the request until a leader answers.
+			go func() { // The client retries until a leader responds.
 				version := &weirv1.NamedVersion{Kind: "data", Name: "clicks", Value: `"x"`, Digest: fmt.Sprint(i)}
 				_, err := client.Control().AddVersion(ctx, &weirv1.AddVersionRequest{RequestId: rand.Text(), Version: version})
 				added <- err
 			}()
-			<-time.After(time.Duration(draws.IntN(20)) * time.Millisecond)
+			<-time.After(time.Duration(rng.IntN(20)) * time.Millisecond)
 			c.stop(leader)
 			if err := <-added; err != nil {
 				t.Fatal(err)
@@ -81,12 +81,12 @@ func TestEachStartCountsOnce(t *testing.T) {
 		}
 		<-time.After(3 * time.Minute)
 
-		answer, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{Limit: 1000})
+		response, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{Limit: 1000})
 		if err != nil {
 			t.Fatal(err)
 		}
 		runs := make(map[string]int)
-		for _, run := range answer.Runs {
+		for _, run := range response.Runs {
 			started := run.Schedule + " " + run.Cause
 			if run.Cause == "" {
 				started += run.FiredAt.AsTime().Format("15:04")
@@ -101,24 +101,24 @@ func TestEachStartCountsOnce(t *testing.T) {
 			}
 		}
 		byRun := 0
-		for _, run := range answer.Runs {
+		for _, run := range response.Runs {
 			if run.Schedule == "by-run" {
 				byRun++
 			}
 		}
 		for i := range kills {
 			if runs[fmt.Sprintf("by-data dataset clicks@%d", i+1)] == 0 {
-				t.Errorf("no run for version %d of the data set", i+1)
+				t.Errorf("no run for version %d of the dataset", i+1)
 			}
 		}
 		if byRun != kills {
-			t.Errorf("%d runs after those for data, want %d", byRun, kills)
+			t.Errorf("%d runs were triggered by runs of by-data, want %d", byRun, kills)
 		}
 	})
 }
 
-// Of the instants that pass while no coordinator runs, the last one counts.
-func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
+// Of the firings that are missed while no coordinator runs, only the last one starts a run.
+func TestMissedFiringsStartOneRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -132,12 +132,12 @@ func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
 		c.startNode("n1") // An agent that reconnects for ten hours would cost much CPU time.
 		c.leader()
 		<-time.After(time.Minute)
-		answer, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{})
+		response, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(answer.Runs) != 1 {
-			t.Errorf("%d runs for ten hours without a coordinator", len(answer.Runs))
+		if len(response.Runs) != 1 {
+			t.Errorf("%d runs for ten hours without a coordinator", len(response.Runs))
 		}
 		schedules, err := client.Control().ListSchedules(ctx, &weirv1.ListSchedulesRequest{})
 		if err != nil {
@@ -145,16 +145,17 @@ func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
 		}
 		s := schedules.Schedules[0]
 		if s.Firings != 10 || s.Dropped != 9 {
-			t.Errorf("of %d instants %d have no run", s.Firings, s.Dropped)
+			t.Errorf("%d firings and %d dropped, want 10 and 9", s.Firings, s.Dropped)
 		}
 		if s.RunState != weirv1.RunState_RUN_STATE_SUCCEEDED {
-			t.Errorf("the last run of the schedule is said to be %v", s.RunState)
+			t.Errorf("the schedule reports its last run as %v", s.RunState)
 		}
 	})
 }
 
-// Several versions may come while a run goes on. Each then has a run that reads it, and not the newest one several times.
-func TestQueuedStartsSeeTheirOwnVersion(t *testing.T) {
+// If several dataset versions arrive during a run, each triggers a run that reads that version rather than the latest
+// one.
+func TestQueuedFiringsReadTheirTriggeringVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -164,7 +165,7 @@ func TestQueuedStartsSeeTheirOwnVersion(t *testing.T) {
 		defer cancel()
 		spec := `{apiVersion: weir/v1, kind: Workflow, name: daily, start: [{data: clicks}], inputs: {raw: {type: file, default: clicks@latest}},
 			steps: {x: {operator: command, with: {command: [sleep, 5s, "${inputs.raw}"]}}}}`
-		c.schedule(ctx, client, "first", `{cron: "0 0 1 1 *"}`) // waits until there can be schedules
+		c.schedule(ctx, client, "first", `{cron: "0 0 1 1 *"}`) // This waits until the log format supports schedules.
 		request := &weirv1.PutScheduleRequest{RequestId: rand.Text(), Run: &weirv1.SubmitRunRequest{SpecName: "test.yaml", Spec: spec}}
 		if _, err := client.Control().PutSchedule(ctx, request); err != nil {
 			t.Fatal(err)
@@ -176,12 +177,12 @@ func TestQueuedStartsSeeTheirOwnVersion(t *testing.T) {
 			}
 		}
 		<-time.After(time.Minute)
-		answer, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{})
+		response, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var seen []string
-		for _, run := range slices.Backward(answer.Runs) {
+		for _, run := range slices.Backward(response.Runs) {
 			seen = append(seen, run.Inputs["raw"])
 		}
 		if want := []string{`"day 1"`, `"day 2"`, `"day 3"`}; !slices.Equal(seen, want) {

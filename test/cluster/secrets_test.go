@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-const telling = `
+const secretSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: telling
@@ -16,16 +16,16 @@ steps:
   tell: {operator: command, secrets: {TOKEN: HF_TOKEN}, with: {command: [tell, TOKEN]}}
 `
 
-// A step gets the secret that it names, and nobody else ever sees it.
-func TestSecretsReachStepsAlone(t *testing.T) {
+// A step receives the secret that it names, and the API never returns its value.
+func TestSecretsAreVisibleOnlyToSteps(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")
 		client := c.client(secret).Control()
-		submitted := &weirv1.SubmitRunRequest{RequestId: "without", SpecName: "telling.yaml", Spec: telling}
+		submitted := &weirv1.SubmitRunRequest{RequestId: "without", SpecName: "telling.yaml", Spec: secretSpec}
 		if _, err := client.SubmitRun(t.Context(), submitted); err == nil || !strings.Contains(err.Error(), "weir secret set HF_TOKEN") {
-			t.Errorf("without the secret, submit says %v", err)
+			t.Errorf("submit without the secret: %v", err)
 		}
 		const value = "hf_of_a_person"
 		if _, err := client.SetSecret(t.Context(), &weirv1.SetSecretRequest{Name: "HF_TOKEN", Value: []byte(value)}); err != nil {
@@ -35,10 +35,10 @@ func TestSecretsReachStepsAlone(t *testing.T) {
 		if err != nil || len(listed.Secrets) != 1 || listed.Secrets[0].Name != "HF_TOKEN" || len(listed.Secrets[0].Sealed) > 0 {
 			t.Errorf("the list is %v, %v", listed, err)
 		}
-		run := c.submit(c.client(secret), telling, nil)
+		run := c.submit(c.client(secret), secretSpec, nil)
 		run = c.watch(c.client(secret), run.Id, nil)
 		if outputs := run.Steps[0].Outputs; outputs["length"] != "14" || outputs["value"] != `"***"` || strings.Contains(run.String(), value) {
-			t.Errorf("the step hands on %v\n%s", outputs, describe(run))
+			t.Errorf("the step outputs %v\n%s", outputs, describe(run))
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-const splitting = `
+const splitSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: splitting
@@ -26,16 +26,16 @@ steps:
   split: {operator: split, with: {data: "${inputs.data}", label: label}}
 `
 
-// sharing is a cluster in which team vision has names that it can share with team speech.
-type sharing struct {
+// sharingCluster is a cluster in which team vision can share datasets and workflows with team speech.
+type sharingCluster struct {
 	*cluster
 	admin, vision, speech *control.Client
 }
 
-func newSharing(t *testing.T) sharing {
+func newSharingCluster(t *testing.T) sharingCluster {
 	c := newCluster(t, 1)
 	c.startNode("n1")
-	s := sharing{cluster: c, admin: c.client(secret)}
+	s := sharingCluster{cluster: c, admin: c.client(secret)}
 	member := func(team string) *control.Client {
 		if _, err := s.admin.Control().ChangeTeam(control.Whole(t.Context()), &weirv1.ChangeTeamRequest{Team: team}); err != nil {
 			t.Fatal(err)
@@ -50,8 +50,8 @@ func newSharing(t *testing.T) sharing {
 	return s
 }
 
-// table stores a table of vision and returns its value, which is not encoded as the compiler would.
-func (s sharing) table(records int) string {
+// table stores a table of team vision and returns its file value, in a different encoding than the workflow compiler's.
+func (s sharingCluster) table(records int) string {
 	content := []byte("x,label\n" + strings.Repeat("1,a\n2,b\n", records/2))
 	if _, err := s.vision.Control().StoreObjects(s.t.Context(), &weirv1.StoreObjectsRequest{Contents: [][]byte{content}}); err != nil {
 		s.t.Fatal(err)
@@ -59,21 +59,21 @@ func (s sharing) table(records int) string {
 	return fmt.Sprintf(`{"object": %q, "$file": "table.csv", "bytes": %d}`, cas.Digest(content), len(content))
 }
 
-func (s sharing) add(kind, name, value string) {
+func (s sharingCluster) add(kind, name, value string) {
 	version := &weirv1.NamedVersion{Kind: kind, Name: name, Value: value}
 	if _, err := s.vision.Control().AddVersion(s.t.Context(), &weirv1.AddVersionRequest{Version: version}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s sharing) share(kind, name string, shared bool) {
+func (s sharingCluster) share(kind, name string, shared bool) {
 	if _, err := s.vision.Control().ShareName(s.t.Context(), &weirv1.ShareNameRequest{Kind: kind, Name: name, Team: "speech", Ended: !shared}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s sharing) addWorkflow(name string) {
-	spec, _ := json.Marshal(splitting)
+func (s sharingCluster) addWorkflow(name string) {
+	spec, _ := json.Marshal(splitSpec)
 	s.add("workflow", name, fmt.Sprintf(`{"spec": %s, "inputs": {"#data": %s}}`, spec, s.table(40)))
 }
 
@@ -84,26 +84,26 @@ func TestCopiesOfARunReadSharedDataWhileItIsShared(t *testing.T) {
 		kind    string
 		request *weirv1.SubmitRunRequest
 	}{
-		"data set":         {"data", &weirv1.SubmitRunRequest{Spec: splitting, Inputs: map[string]string{"data": `"prep@latest"`}}},
+		"data set":         {"data", &weirv1.SubmitRunRequest{Spec: splitSpec, Inputs: map[string]string{"data": `"prep@latest"`}}},
 		"base workflow":    {"workflow", &weirv1.SubmitRunRequest{Base: "prep@latest"}},
 		"workflow as step": {"workflow", &weirv1.SubmitRunRequest{Spec: nested}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newSharing(t)
+				s := newSharingCluster(t)
 				if c.kind == "data" {
 					s.add("data", "prep", s.table(40))
 				} else {
 					s.addWorkflow("prep")
 				}
 				s.share(c.kind, "prep", true)
-				run := s.finish(s.speech, c.request, weirv1.RunState_RUN_STATE_SUCCEEDED)
-				for range 2 { // a copy, and a copy of that
-					run = s.finish(s.speech, &weirv1.SubmitRunRequest{Like: run.Id, Anew: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
+				run := s.runToEnd(s.speech, c.request, weirv1.RunState_RUN_STATE_SUCCEEDED)
+				for range 2 { // a copy, and a copy of the copy
+					run = s.runToEnd(s.speech, &weirv1.SubmitRunRequest{Like: run.Id, Anew: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 				}
-				s.finish(s.speech, &weirv1.SubmitRunRequest{Base: run.Id, Fresh: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
+				s.runToEnd(s.speech, &weirv1.SubmitRunRequest{Base: run.Id, Fresh: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 				s.share(c.kind, "prep", false)
-				s.finish(s.speech, &weirv1.SubmitRunRequest{Like: run.Id, Anew: true}, weirv1.RunState_RUN_STATE_FAILED)
+				s.runToEnd(s.speech, &weirv1.SubmitRunRequest{Like: run.Id, Anew: true}, weirv1.RunState_RUN_STATE_FAILED)
 			})
 		})
 	}
@@ -112,12 +112,12 @@ func TestCopiesOfARunReadSharedDataWhileItIsShared(t *testing.T) {
 func TestRetryReadsAnotherSharedVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSharing(t)
+		s := newSharingCluster(t)
 		s.add("data", "clicks", s.table(40))
 		s.add("data", "clicks", s.table(60))
 		s.add("data", "private", s.table(80))
 		s.share("data", "clicks", true)
-		run := s.finish(s.speech, &weirv1.SubmitRunRequest{Spec: splitting, Inputs: map[string]string{"data": `"clicks@1"`}}, weirv1.RunState_RUN_STATE_SUCCEEDED)
+		run := s.runToEnd(s.speech, &weirv1.SubmitRunRequest{Spec: splitSpec, Inputs: map[string]string{"data": `"clicks@1"`}}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 		// The admin sees the data of both teams, but the run does not.
 		_, err := s.admin.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: run.Id, Inputs: map[string]string{"data": `"private@1"`}})
 		wantRefused(t, err, codes.InvalidArgument, `no dataset "private"`)
@@ -134,7 +134,7 @@ func TestRetryReadsAnotherSharedVersion(t *testing.T) {
 func TestDraftAndScheduleReadTheFilesOfASharedBase(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSharing(t)
+		s := newSharingCluster(t)
 		api := s.speech.Control()
 		s.addWorkflow("prep")
 		s.share("workflow", "prep", true)

@@ -46,7 +46,7 @@ func (c *cluster) keysOfRun(run *weirv1.Run) (keys []string) {
 	return keys
 }
 
-func TestRemovedRunLeavesNothing(t *testing.T) {
+func TestRemovingARunDeletesItsFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -54,11 +54,11 @@ func TestRemovedRunLeavesNothing(t *testing.T) {
 		client, ctx := c.client(secret), t.Context()
 		api := client.Control()
 		const export = "  export: {operator: export, with: {model: \"${steps.train.model}\", name: digits}}\n"
-		run := c.submit(client, training+export, digits(t))
+		run := c.submit(client, trainingSpec+export, digitsInputs(t))
 		_, err := c.removeRun(client, "1")
 		wantRefused(t, err, codes.FailedPrecondition, "weir run cancel 1")
 		run = c.watch(client, run.Id, nil)
-		time.Sleep(time.Second) // Its processes exit.
+		time.Sleep(time.Second) // Let its tasks exit.
 
 		alias := &weirv1.SetAliasRequest{Kind: "model", Name: "digits", Alias: "production", Version: 1}
 		if _, err := api.SetAlias(ctx, alias); err != nil {
@@ -88,8 +88,9 @@ func TestRemovedRunLeavesNothing(t *testing.T) {
 		if len(c.keysOfRun(run)) == 0 {
 			t.Error("its files were deleted without a grace period")
 		}
-		// The same workflow does not take the outputs of the removed run from the step cache, and has a new number.
-		again, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: training, Inputs: digits(t)})
+		// A new run of the same workflow gets a new number, and does not reuse the removed run's outputs from the step
+		// cache.
+		again, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +128,7 @@ steps:
     steps:
       first: {operator: command, with: {command: [output, '{"y": ${each.x}}']}}
 `, nil).Id, nil)
-		c.fill(client, 210)
+		c.forceArchival(client, 210)
 		// One child returns to the state, and its old record stays in the archive.
 		if _, err := client.Control().LabelRun(t.Context(), &weirv1.LabelRunRequest{Run: "3", Tags: map[string]string{"a": "b"}}); err != nil {
 			t.Fatal(err)
@@ -171,7 +172,7 @@ func TestRemovalAndQuotasNeedPermissions(t *testing.T) {
 		owner, colleague := user("ada", weirv1.Right_RIGHT_SUBMITTER), user("bo", weirv1.Right_RIGHT_SUBMITTER)
 		viewer, operator := user("cy", weirv1.Right_RIGHT_VIEWER), user("di", weirv1.Right_RIGHT_OPERATOR)
 		for range 2 {
-			c.watch(owner, c.submit(owner, fmt.Sprintf(readyCommand, "own"), nil).Id, nil)
+			c.watch(owner, c.submit(owner, fmt.Sprintf(outputCommandSpec, "own"), nil).Id, nil)
 		}
 		time.Sleep(time.Second)
 		for _, refused := range []*control.Client{colleague, viewer} {
@@ -200,18 +201,18 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 		if _, err := api.SetStoreQuota(ctx, &weirv1.SetStoreQuotaRequest{Team: "default", Bytes: quota}); err != nil {
 			t.Fatal(err)
 		}
-		run := c.submit(client, training, digits(t))
+		run := c.submit(client, trainingSpec, digitsInputs(t))
 		if _, err := api.PutSchedule(ctx, &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{
-			Spec: fmt.Sprintf(readyCommand, "tick") + "start: [{cron: \"2 0 * * *\"}]\n", // Virtual time starts at midnight.
+			Spec: fmt.Sprintf(outputCommandSpec, "tick") + "start: [{cron: \"2 0 * * *\"}]\n", // Virtual time starts at midnight.
 		}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.blobs.Put(ctx, "logs/"+run.Id+"/noise", make([]byte, quota)); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(61 * time.Second) // until the next measurement
+		time.Sleep(61 * time.Second) // Wait for the next usage measurement.
 		submit := func() error {
-			_, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: fmt.Sprintf(readyCommand, "next")})
+			_, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: fmt.Sprintf(outputCommandSpec, "next")})
 			return err
 		}
 		wantRefused(t, submit(), codes.ResourceExhausted, "'weir run rm' (run 1 has")
@@ -219,7 +220,7 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 		wantRefused(t, err, codes.ResourceExhausted, "quota")
 		_, err = api.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{Name: "tick", Action: weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER})
 		wantRefused(t, err, codes.ResourceExhausted, "quota")
-		time.Sleep(time.Minute) // until the schedule has fired
+		time.Sleep(time.Minute) // Wait for the schedule to fire.
 
 		c.startNode("n1")
 		if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -244,7 +245,7 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 	})
 }
 
-// noLogArchive refuses writes to the log archive while down is set.
+// noLogArchive rejects writes to the log archive while down is set.
 type noLogArchive struct {
 	blob.Store
 	down *atomic.Bool
@@ -274,7 +275,7 @@ func TestFilesStayUntilTheRemovalIsArchived(t *testing.T) {
 		c.blobs = noLogArchive{c.blobs, &down}
 		c.start(c.peers[0])
 		client := c.client(secret)
-		run := c.submit(client, fmt.Sprintf(readyCommand, "w"), nil)
+		run := c.submit(client, fmt.Sprintf(outputCommandSpec, "w"), nil)
 		if _, err := client.Control().CancelRun(t.Context(), &weirv1.CancelRunRequest{Run: run.Id}); err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +295,7 @@ func TestFilesStayUntilTheRemovalIsArchived(t *testing.T) {
 		down.Store(false)
 		time.Sleep(90 * time.Second)
 		if left := c.keysOfRun(run); len(left) > 0 {
-			t.Errorf("left: %v", left)
+			t.Errorf("keys remain after the removal was archived: %v", left)
 		}
 	})
 }

@@ -18,9 +18,9 @@ func TestCheckpointInAStoredInputBlocksRemoval(t *testing.T) {
 		client := c.client(secret)
 		const head = "apiVersion: weir/v1\nkind: Workflow\nname: a\n"
 		const succeeded = weirv1.RunState_RUN_STATE_SUCCEEDED
-		first := c.finish(client, &weirv1.SubmitRunRequest{Spec: training, Inputs: digits(t)}, succeeded)
-		// No member is large, so the value is stored as a whole.
-		second := c.finish(client, &weirv1.SubmitRunRequest{OwnFolders: true, Spec: head + fmt.Sprintf(
+		first := c.runToEnd(client, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)}, succeeded)
+		// No single member is large, so the whole value is stored as one object.
+		second := c.runToEnd(client, &weirv1.SubmitRunRequest{OwnFolders: true, Spec: head + fmt.Sprintf(
 			`steps: {a: {operator: command, with: {code: none, command: [output, '{"value": {"checkpoint": "checkpoints/%s/train/1.json", "a": "%03000d", "b": "%03000[2]d"}}']}}}`,
 			first.Id, 0)}, succeeded)
 		stored := second.Steps[0].Outputs["value"]

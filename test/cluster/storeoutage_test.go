@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// stalledStore blocks requests while it is down, as a bucket's client does while it retries.
+// stalledStore blocks requests while it is down, like an S3 client that keeps retrying.
 type stalledStore struct {
 	blob.Store
 	down atomic.Bool
@@ -56,7 +56,7 @@ func TestCallsReportAStoreOutage(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		store.down.Store(true)
 		defer store.down.Store(false)
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // virtual, for all calls together
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // one deadline for all calls
 		defer cancel()
 
 		_, err := api.ReadAudit(ctx, &weirv1.ReadAuditRequest{})

@@ -11,20 +11,20 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 )
 
-// TestOldCheckpointsAreDeleted trains with more checkpoints than are kept and waits until the leader has swept.
+// TestOldCheckpointsAreDeleted writes more checkpoints than are retained, and waits for garbage collection.
 func TestOldCheckpointsAreDeleted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.network.SetLatency(5 * time.Millisecond) // so that the training is not over before it has many
+		c.network.SetLatency(5 * time.Millisecond) // This slows the job enough to commit many checkpoints.
 		c.startNode("n1")
 		client := c.client(secret)
-		spec := strings.NewReplacer("epochs: 3", "epochs: 5", "checkpoint_every: 10", "checkpoint_every: 5\n      checkpoint_keep: 1").Replace(training)
-		run := c.watch(client, c.submit(client, spec, digits(t)).Id, nil)
+		spec := strings.NewReplacer("epochs: 3", "epochs: 5", "checkpoint_every: 10", "checkpoint_every: 5\n      checkpoint_keep: 1").Replace(trainingSpec)
+		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, nil)
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(run))
 		}
-		time.Sleep(130 * time.Second) // of the test's clock: the leader sweeps once a minute by what it saw a minute before
+		time.Sleep(130 * time.Second) // The leader collects once a minute, and deletes what was already garbage a minute earlier.
 		response, err := client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id})
 		if err != nil {
 			t.Fatal(err)
@@ -49,7 +49,8 @@ func TestOldCheckpointsAreDeleted(t *testing.T) {
 				committed++
 			}
 		}
-		// The newest, and those with which it may share chunks: its servers may have missed news of one or two.
+		// The newest checkpoint remains, with one or two older ones that may share chunks with it if its servers missed
+		// their commits.
 		if committed < 6 || len(listed) > 3 || !slices.Equal(listed, stored) {
 			t.Errorf("of %d checkpoints %q are listed and %q are stored, want the same few", committed, listed, stored)
 		}

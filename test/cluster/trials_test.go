@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trials trains twenty models and chooses one by what they score on records that none has seen.
+// trials is a sweep that trains 20 models and selects the best by validation accuracy.
 const trials = `
 apiVersion: weir/v1
 kind: Workflow
@@ -42,31 +42,31 @@ steps:
     with: {command: [echo, '{"all": ${steps.trial.train.digest}}']}
 `
 
-// TestFaultsChooseTheSameModel kills a process in half of twenty trainings. The same one wins, and all have the same scores.
-func TestFaultsChooseTheSameModel(t *testing.T) {
+// TestFaultsDoNotChangeSweepResult kills a process in half of 20 trials. All scores and the winner must be unchanged.
+func TestFaultsDoNotChangeSweepResult(t *testing.T) {
 	t.Parallel()
-	undisturbed, _ := tryAll(t, trials, false)
-	disturbed, killed := tryAll(t, trials, true)
+	baseline, _ := runSweep(t, trials, false)
+	faulted, killed := runSweep(t, trials, true)
 	if killed != 10 {
 		t.Errorf("%d of 10 processes were killed", killed)
 	}
-	if got, want := scores(disturbed), scores(undisturbed); got != want {
+	if got, want := scores(faulted), scores(baseline); got != want {
 		t.Errorf("with faults:\n%s\nwithout:\n%s", got, want)
 	}
 }
 
-func tryAll(t *testing.T, spec string, disturb bool) (run *weirv1.Run, killed int) {
+func runSweep(t *testing.T, spec string, withFaults bool) (run *weirv1.Run, killed int) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(time.Millisecond)
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
-		run = c.submit(client, spec, digits(t))
+		run = c.submit(client, spec, digitsInputs(t))
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			if disturb {
+			if withFaults {
 				killed = killHalf(ctx, nodes)
 			}
 		}()
@@ -85,14 +85,14 @@ func tryAll(t *testing.T, spec string, disturb bool) (run *weirv1.Run, killed in
 				t.Fatal(err)
 			}
 			if train := response.Run.Steps[0]; train.Assignment.GetRestore().GetVersion() == 0 {
-				t.Errorf("%s of run %d did not go on from a checkpoint", train.Name, row.Number)
+				t.Errorf("%s of run %d did not resume from a checkpoint", train.Name, row.Number)
 			}
 		}
 	})
 	return run, killed
 }
 
-// killHalf ends a worker or a server in every second try of a training that it sees, once in each.
+// killHalf kills one worker or server in every second training attempt that it observes.
 func killHalf(ctx context.Context, nodes []*launcher) (killed int) {
 	seen := make(map[string]bool)
 	for ctx.Err() == nil {
@@ -116,7 +116,7 @@ func killHalf(ctx context.Context, nodes []*launcher) (killed int) {
 	return killed
 }
 
-// scores says what the trainings of a run came to.
+// scores formats the results of a sweep for comparison.
 func scores(run *weirv1.Run) string {
 	children := run.Steps[1].Children
 	text := fmt.Sprintf("best %d", workflow.BestChild(children))

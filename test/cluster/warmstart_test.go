@@ -20,7 +20,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-const nightly = `
+const warmStartSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: nightly
@@ -40,9 +40,9 @@ steps:
   export: {operator: export, with: {model: "${steps.train.model}", name: clicks}}
 `
 
-// A version that is no longer the newest can be continued after its run has expired, with the same result as before.
-// Its history is too large for the replicated state.
-func TestEveryModelVersionCanBeContinued(t *testing.T) {
+// Warm starting from an old model version gives the same result before and after its run has expired. The version's
+// data history is too large for the replicated state, so it is stored as an object.
+func TestWarmStartFromVersionOfExpiredRun(t *testing.T) {
 	t.Parallel()
 	directory := t.TempDir()
 	write := func(file int) {
@@ -61,14 +61,14 @@ func TestEveryModelVersionCanBeContinued(t *testing.T) {
 		c.launch(c.peers[0], coordinator.Config{Peers: c.peers, Keep: 2 * time.Minute})
 		c.startNode("n1")
 		client := c.client(secret)
-		night := func(from string) (*weirv1.Run, map[string]string) {
-			run := c.finish(client, &weirv1.SubmitRunRequest{
-				Spec: strings.Replace(nightly, "clicks@latest or none", from, 1), Fresh: true, OwnFolders: true,
+		runNightly := func(from string) (*weirv1.Run, map[string]string) {
+			run := c.runToEnd(client, &weirv1.SubmitRunRequest{
+				Spec: strings.Replace(warmStartSpec, "clicks@latest or none", from, 1), Fresh: true, OwnFolders: true,
 				Inputs: map[string]string{"data": strconv.Quote(directory)},
 			}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 			return run, run.Steps[1].Outputs
 		}
-		first, _ := night("clicks@latest or none")
+		first, _ := runNightly("clicks@latest or none")
 		objects, err := c.blobs.List(t.Context(), cas.Prefix)
 		if err != nil || !slices.ContainsFunc(objects, func(o blob.Object) bool {
 			content, _ := cas.In(c.blobs).Get(t.Context(), strings.TrimPrefix(o.Key, cas.Prefix), 1<<20)
@@ -78,12 +78,12 @@ func TestEveryModelVersionCanBeContinued(t *testing.T) {
 			t.Errorf("no object has a history of %d files: %v", files, err)
 		}
 		write(files)
-		_, want := night("clicks@latest or none")
+		_, want := runNightly("clicks@latest or none")
 		if want["versions"] != "1" {
 			t.Errorf("one new file takes %s steps", want["versions"])
 		}
 
-		time.Sleep(5 * time.Minute) // of the test's clock
+		time.Sleep(5 * time.Minute)
 		if _, err := client.Control().PruneStore(t.Context(), &weirv1.PruneStoreRequest{}); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestEveryModelVersionCanBeContinued(t *testing.T) {
 			slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, "trainings/") }) {
 			t.Errorf("the expired run has %d checkpoints, want 1: %q, %v", len(left), keys, err)
 		}
-		if _, got := night("clicks@1"); got["digest"] != want["digest"] {
+		if _, got := runNightly("clicks@1"); got["digest"] != want["digest"] {
 			t.Errorf("digest %s after the expiry, %s before", got["digest"], want["digest"])
 		}
 	})

@@ -23,8 +23,8 @@ func (c *cluster) advice(t *testing.T, run uint64) (commands []string) {
 	return commands
 }
 
-// Each run fails for another reason. Every command that is suggested for it must be accepted, and the first one must make
-// it succeed. The advice for the successful run must work too.
+// Each run fails for a different reason. Every suggested command must be accepted, and the first one must fix the run.
+// The suggestions for the successful run must work too.
 func TestAdviceForRunsWorks(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
@@ -32,14 +32,14 @@ func TestAdviceForRunsWorks(t *testing.T) {
   split: {operator: split, with: {data: "${inputs.data}", label: y, predict: number}}
   train: {operator: train, with: {data: "${steps.split.train}", epochs: 30, batch: 4, replicas: 1, optimizer: {name: sgd, rate: %g}}}
   export: {operator: export, with: {model: "${steps.train.model}", name: advised-%s}}`
-	// failsOnce runs a command the first time, and succeeds afterwards.
+	// failsOnce runs a command on its first attempt and succeeds on later ones.
 	const failsOnce = `[sh, -c, 'test -e "$0" || { touch "$0"; %s; }', "${inputs.marker}"]`
-	for name, test := range map[string]struct{ steps, data, cure string }{
-		"timeout":   {steps: "\n  work: {operator: command, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "--set work.timeout=8s"},
-		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "timeout=8s"},
-		"exit":      {steps: "\n  work: {operator: command, with: {command: " + fmt.Sprintf(failsOnce, "echo error: no >&2; exit 3") + "}}", cure: "weir submit FILE --from-run"},
-		"diverging": {steps: fmt.Sprintf(training, 3.0, "diverging"), cure: "--set train.optimizer.learning_rate=0.3"},
-		"data":      {steps: fmt.Sprintf(training, 0.1, "data"), data: "1,2,3,4\n", cure: "-p data=FILE"},
+	for name, test := range map[string]struct{ steps, data, fix string }{
+		"timeout":   {steps: "\n  work: {operator: command, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", fix: "--set work.timeout=8s"},
+		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", fix: "timeout=8s"},
+		"exit":      {steps: "\n  work: {operator: command, with: {command: " + fmt.Sprintf(failsOnce, "echo error: no >&2; exit 3") + "}}", fix: "weir submit FILE --from-run"},
+		"diverging": {steps: fmt.Sprintf(training, 3.0, "diverging"), fix: "--set train.optimizer.learning_rate=0.3"},
+		"data":      {steps: fmt.Sprintf(training, 0.1, "data"), data: "1,2,3,4\n", fix: "-p data=FILE"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -66,27 +66,27 @@ func TestAdviceForRunsWorks(t *testing.T) {
 				return r
 			}
 
-			run := c.start(t, spec).Number
+			run := c.startRun(t, spec).Number
 			c.weir(t, "run", "watch", fmt.Sprint(run))
 			advice := c.advice(t, run)
-			if len(advice) == 0 || !strings.Contains(advice[0], test.cure) {
-				t.Fatalf("the advice is %q, want %q first", advice, test.cure)
+			if len(advice) == 0 || !strings.Contains(advice[0], test.fix) {
+				t.Fatalf("advice = %q, want %q first", advice, test.fix)
 			}
 			for _, command := range advice[1:] {
-				if !strings.HasPrefix(command, "weir run retry") && !strings.HasPrefix(command, "weir submit") { // These are other cures.
+				if !strings.HasPrefix(command, "weir run retry") && !strings.HasPrefix(command, "weir submit") { // These are alternative fixes.
 					follow(command)
 				}
 			}
 			follow(advice[0], "--watch")
-			var cured runRecord
+			var fixed runRecord
 			latest := strings.Fields(follow("weir run ls -o name name='advice-" + name + "'").stdout)[0]
-			if err := json.Unmarshal([]byte(follow("weir run show -o json "+latest).stdout), &cured); err != nil || cured.State != "succeeded" {
-				t.Fatalf("after %q the run is %s; %v", advice[0], cured.State, err)
+			if err := json.Unmarshal([]byte(follow("weir run show -o json "+latest).stdout), &fixed); err != nil || fixed.State != "succeeded" {
+				t.Fatalf("after %q, the run's state is %s, want succeeded; %v", advice[0], fixed.State, err)
 			}
-			for _, command := range c.advice(t, cured.Number) {
+			for _, command := range c.advice(t, fixed.Number) {
 				follow(command)
 				if deployed, ok := strings.CutPrefix(command, "weir deploy "); ok {
-					follow(c.advice(t, cured.Number)[0]) // Now it suggests a prediction.
+					follow(c.advice(t, fixed.Number)[0]) // After the deployment, the advice is a prediction command.
 					follow("weir deployment rm " + strings.Split(deployed, "@")[0])
 				}
 			}

@@ -9,9 +9,10 @@ import (
 	"testing"
 )
 
-// TestBenchesPrintRows runs every bench for as short a time as it allows. What the figures are is not tested.
-func TestBenchesPrintRows(t *testing.T) {
-	t.Parallel()
+// TestBenchmarksPrintWellFormedRows runs each benchmark for the shortest possible time and checks the format of its
+// output, not the measurements.
+func TestBenchmarksPrintWellFormedRows(t *testing.T) {
+	// Not parallel: the control benchmark fails if an overloaded machine causes a leader election.
 	binary := weirBinary(t)
 	for _, arguments := range [][]string{
 		{"kernel", "--only", "axpy"},
@@ -41,7 +42,7 @@ func TestBenchesPrintRows(t *testing.T) {
 			}
 			for _, row := range rows {
 				if row.Name == "" || row.Unit == "" || !(row.Value > 0 && row.Reference > 0 && row.Ratio > 0) || len(row.Conditions) == 0 {
-					t.Errorf("a row is not well formed: %+v", row)
+					t.Errorf("malformed row: %+v", row)
 				}
 			}
 		})

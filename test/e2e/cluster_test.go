@@ -21,35 +21,36 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// Nothing takes this long unless it hangs, however busy the machine is.
-const patience = 2 * time.Minute
+// waitTimeout bounds every wait. It is long enough that only a hang reaches it, even on a busy machine.
+const waitTimeout = 2 * time.Minute
 
-// cluster is a 'weir dev' with a home, a temporary folder and a context file of its own.
+// cluster is a running 'weir dev' with a private home directory, temporary directory and context file.
 type cluster struct {
 	binary string
-	// directory holds all that the cluster and its commands write.
+	// directory holds all files that the cluster and its commands write.
 	directory   string
 	environment []string
 
 	dev    *exec.Cmd
-	output bytes.Buffer // of dev; read only after exited
+	output bytes.Buffer // output of dev; read it only after exited is closed
 	exited chan struct{}
 }
 
-// startCluster starts a cluster and returns when it accepts work. environment is added to that of all its processes.
+// startCluster starts a cluster and waits until it is ready. environment is added to that of all its processes. The
+// caller must stop the cluster.
 func startCluster(t *testing.T, binary, directory string, environment ...string) *cluster {
 	t.Helper()
 	c := &cluster{binary: binary, directory: directory, exited: make(chan struct{})}
-	c.environment = baseEnvironment(filepath.Join(directory, "home"), "TMPDIR="+c.temporary(), "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
+	c.environment = baseEnvironment(filepath.Join(directory, "home"), "TMPDIR="+c.tempDir(), "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
 	c.environment = slices.Clip(append(c.environment, environment...))
-	for _, folder := range []string{c.temporary(), filepath.Join(directory, "home")} {
-		if err := os.MkdirAll(folder, 0o700); err != nil {
+	for _, dir := range []string{c.tempDir(), filepath.Join(directory, "home")} {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.dev = exec.Command(binary, "dev", "--port", strconv.Itoa(reservePorts(t)), "--serve-port", "0", "--dir", filepath.Join(directory, "data"))
 	c.dev.Env = c.environment
-	c.dev.SysProcAttr = endWithParent()
+	c.dev.SysProcAttr = exitWithParent()
 	stdout, err := c.dev.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -67,14 +68,14 @@ func startCluster(t *testing.T, binary, directory string, environment ...string)
 				close(ready)
 			}
 		}
-		// How it ended is in what it printed.
+		// stop reports the exit code and the output.
 		_ = c.dev.Wait()
 	}()
 	select {
 	case <-ready:
 	case <-c.exited:
-		t.Fatalf("weir dev ended before the cluster was ready:\n%s", &c.output)
-	case <-time.After(patience):
+		t.Fatalf("weir dev exited before the cluster was ready:\n%s", &c.output)
+	case <-time.After(waitTimeout):
 		t.Fatal(errors.Join(errors.New("timed out waiting for the cluster to become ready"), c.stop()))
 	}
 	return c
@@ -82,51 +83,52 @@ func startCluster(t *testing.T, binary, directory string, environment ...string)
 
 // close prints the logs if t has failed, stops the cluster and fails t if anything leaked.
 func (c *cluster) close(t *testing.T) {
-	c.explain(t)
+	c.logOnFailure(t)
 	if err := c.stop(); err != nil {
 		t.Error(err)
 	}
 }
 
-func (c *cluster) temporary() string { return filepath.Join(c.directory, "tmp") }
+func (c *cluster) tempDir() string { return filepath.Join(c.directory, "tmp") }
 
-// stop ends the cluster as Ctrl-C does, waits for it, and reports what it left behind.
+// stop interrupts the cluster like Ctrl-C, waits for it to exit, and reports leaked files and processes.
 func (c *cluster) stop() error {
-	_ = c.dev.Process.Signal(os.Interrupt) // it may have ended already, which is told below
+	_ = c.dev.Process.Signal(os.Interrupt) // An earlier exit is reported below.
 	select {
 	case <-c.exited:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		_ = c.dev.Process.Kill()
 		<-c.exited
-		return fmt.Errorf("weir dev does not end:\n%s", &c.output)
+		return fmt.Errorf("weir dev did not exit after SIGINT:\n%s", &c.output)
 	}
 	if code := c.dev.ProcessState.ExitCode(); code != 0 {
-		return fmt.Errorf("weir dev ended with code %d:\n%s", code, &c.output)
+		return fmt.Errorf("weir dev exited with code %d:\n%s", code, &c.output)
 	}
-	return errors.Join(c.leftFiles(), c.leftProcesses())
+	return errors.Join(c.leakedFiles(), c.leakedProcesses())
 }
 
-// leftFiles reports temporary files. What lies in the data directory is meant to stay.
-func (c *cluster) leftFiles() error {
-	entries, err := os.ReadDir(c.temporary())
+// leakedFiles reports temporary files that outlive the cluster. The data directory is meant to persist.
+func (c *cluster) leakedFiles() error {
+	entries, err := os.ReadDir(c.tempDir())
 	if err != nil {
 		return err
 	}
 	for _, entry := range entries {
-		err = errors.Join(err, fmt.Errorf("a temporary file is left over: %s", entry.Name()))
+		err = errors.Join(err, fmt.Errorf("leaked temporary file: %s", entry.Name()))
 	}
 	if _, missing := os.Stat(filepath.Join(c.directory, "context.json")); missing == nil {
-		err = errors.Join(err, errors.New("the context file of a stopped cluster is left over"))
+		err = errors.Join(err, errors.New("the context file was not removed when the cluster stopped"))
 	}
 	return err
 }
 
-// leftProcesses reports processes of the cluster that still live. One that was killed may need a moment to be gone.
-func (c *cluster) leftProcesses() error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+// leakedProcesses reports processes that outlive the cluster. It polls, because a killed process takes a moment to
+// exit.
+func (c *cluster) leakedProcesses() error {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		var left error
 		for pid, command := range c.processes() {
-			left = errors.Join(left, fmt.Errorf("process %d is left over: %s", pid, command))
+			left = errors.Join(left, fmt.Errorf("leaked process %d: %s", pid, command))
 		}
 		if left == nil || time.Now().After(deadline) {
 			return left
@@ -134,19 +136,19 @@ func (c *cluster) leftProcesses() error {
 	}
 }
 
-// processes returns the command lines of all processes of the cluster. All of them, commands of users included, know the
-// cluster's home. Systems without /proc show none.
+// processes returns the command lines of the cluster's processes by PID. It identifies them by their HOME variable,
+// which user commands inherit too. It returns none on systems without /proc.
 func (c *cluster) processes() map[int]string {
 	home := []byte("HOME=" + filepath.Join(c.directory, "home") + "\x00")
 	found := make(map[int]string)
-	folders, _ := filepath.Glob("/proc/[0-9]*") // fails for no valid pattern
-	for _, folder := range folders {
-		environment, err := os.ReadFile(filepath.Join(folder, "environ"))
+	dirs, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
+	for _, dir := range dirs {
+		environment, err := os.ReadFile(filepath.Join(dir, "environ"))
 		if err != nil || !bytes.Contains(environment, home) {
 			continue
 		}
-		pid, err := strconv.Atoi(filepath.Base(folder))
-		command, readErr := os.ReadFile(filepath.Join(folder, "cmdline"))
+		pid, err := strconv.Atoi(filepath.Base(dir))
+		command, readErr := os.ReadFile(filepath.Join(dir, "cmdline"))
 		if err == nil && readErr == nil {
 			found[pid] = string(bytes.ReplaceAll(command, []byte{0}, []byte{' '}))
 		}
@@ -154,13 +156,13 @@ func (c *cluster) processes() map[int]string {
 	return found
 }
 
-// result is how a command ended.
+// result is the exit code and output of a command.
 type result struct {
 	code           int
 	stdout, stderr string
 }
 
-// weir runs a command of the command line against the cluster.
+// weir runs a CLI command against the cluster.
 func (c *cluster) weir(t *testing.T, arguments ...string) result {
 	t.Helper()
 	return run(t, c.binary, c.environment, arguments...)
@@ -168,7 +170,7 @@ func (c *cluster) weir(t *testing.T, arguments ...string) result {
 
 func run(t *testing.T, binary string, environment []string, arguments ...string) result {
 	t.Helper()
-	return runWithin(t, patience, binary, environment, arguments...)
+	return runWithin(t, waitTimeout, binary, environment, arguments...)
 }
 
 func runWithin(t *testing.T, limit time.Duration, binary string, environment []string, arguments ...string) result {
@@ -178,7 +180,7 @@ func runWithin(t *testing.T, limit time.Duration, binary string, environment []s
 	command := exec.CommandContext(ctx, binary, arguments...)
 	command.Env = environment
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
-	command.WaitDelay = patience
+	command.WaitDelay = waitTimeout
 	var stdout, stderr strings.Builder
 	command.Stdout, command.Stderr = &stdout, &stderr
 	err := command.Run()
@@ -189,7 +191,7 @@ func runWithin(t *testing.T, limit time.Duration, binary string, environment []s
 	return result{command.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// runRecord is what the tests read of 'weir run show -o json'.
+// runRecord is the part of 'weir run show -o json' that the tests read.
 type runRecord struct {
 	Number uint64
 	State  string
@@ -215,7 +217,7 @@ func (r *runRecord) step(t *testing.T, name string) stepRecord {
 	return stepRecord{}
 }
 
-// output decodes an output of a step.
+// output decodes the named output of the step into value.
 func (s stepRecord) output(t *testing.T, name string, value any) {
 	t.Helper()
 	if err := json.Unmarshal(s.Outputs[name], value); err != nil {
@@ -223,13 +225,14 @@ func (s stepRecord) output(t *testing.T, name string, value any) {
 	}
 }
 
-// succeed runs a workflow that must succeed. Each run does its work, since tests compare what came of it.
-func (c *cluster) succeed(t *testing.T, spec string, arguments ...string) *runRecord {
+// mustSucceed runs a workflow to completion and fails the test unless it succeeds. It bypasses the step cache, because
+// tests compare the results of separate runs.
+func (c *cluster) mustSucceed(t *testing.T, spec string, arguments ...string) *runRecord {
 	t.Helper()
 	r := c.weir(t, append([]string{"submit", spec, "--fresh", "--watch", "-o", "json"}, arguments...)...)
 	var record runRecord
 	if err := json.Unmarshal([]byte(r.stdout), &record); err != nil {
-		t.Fatalf("weir submit %s ended with code %d and printed no run: %v\n%s%s", spec, r.code, err, r.stdout, r.stderr)
+		t.Fatalf("weir submit %s exited with code %d and printed no run: %v\n%s%s", spec, r.code, err, r.stdout, r.stderr)
 	}
 	if r.code != 0 || record.State != "succeeded" {
 		t.Fatalf("run of %s %v %s, exit code %d\n%s", spec, arguments, record.State, r.code, c.weir(t, "run", "show").stdout)
@@ -237,10 +240,10 @@ func (c *cluster) succeed(t *testing.T, spec string, arguments ...string) *runRe
 	return &record
 }
 
-// await follows the events of a run until it prints a line with text, n times.
-func (c *cluster) await(t *testing.T, run uint64, text string, n int) {
+// awaitEvent follows the events of a run until n of them have contained text.
+func (c *cluster) awaitEvent(t *testing.T, run uint64, text string, n int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	watch := exec.CommandContext(ctx, c.binary, "run", "watch", "-v", strconv.FormatUint(run, 10))
 	watch.Env = c.environment
@@ -253,7 +256,7 @@ func (c *cluster) await(t *testing.T, run uint64, text string, n int) {
 	}
 	defer func() {
 		cancel()
-		_ = watch.Wait() // was killed
+		_ = watch.Wait() // The error only reports the kill.
 	}()
 	var seen strings.Builder
 	for lines := bufio.NewScanner(io.TeeReader(stdout, &seen)); lines.Scan(); {
@@ -264,11 +267,11 @@ func (c *cluster) await(t *testing.T, run uint64, text string, n int) {
 			return
 		}
 	}
-	t.Fatalf("run %d does not print %q so often:\n%s", run, text, &seen)
+	t.Fatalf("run %d printed %q too few times:\n%s", run, text, &seen)
 }
 
-// start submits a workflow and returns its run at once.
-func (c *cluster) start(t *testing.T, spec string, arguments ...string) *runRecord {
+// startRun submits a workflow and returns without waiting for the run.
+func (c *cluster) startRun(t *testing.T, spec string, arguments ...string) *runRecord {
 	t.Helper()
 	r := c.weir(t, append([]string{"submit", spec, "--fresh", "-o", "json"}, arguments...)...)
 	var record runRecord
@@ -278,7 +281,7 @@ func (c *cluster) start(t *testing.T, spec string, arguments ...string) *runReco
 	return &record
 }
 
-// kill ends all processes of the cluster that run a command of weir, by SIGKILL.
+// kill sends SIGKILL to all processes of the cluster that run the given weir subcommand.
 func (c *cluster) kill(t *testing.T, command string) {
 	t.Helper()
 	for pid, line := range c.processes() {
@@ -290,8 +293,8 @@ func (c *cluster) kill(t *testing.T, command string) {
 	}
 }
 
-// explain prints the logs of all processes of the cluster if the test has failed.
-func (c *cluster) explain(t *testing.T) {
+// logOnFailure prints the process logs of the cluster and the log of its latest run if the test has failed.
+func (c *cluster) logOnFailure(t *testing.T) {
 	if !t.Failed() {
 		return
 	}
@@ -304,21 +307,21 @@ func (c *cluster) explain(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		const most = 8 << 10
-		t.Logf("end of %s:\n%s", filepath.Base(log), content[max(0, len(content)-most):])
+		const maxBytes = 8 << 10
+		t.Logf("end of %s:\n%s", filepath.Base(log), content[max(0, len(content)-maxBytes):])
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience) // That of the test has ended before its cleanups.
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout) // t.Context is canceled before cleanups run.
 	defer cancel()
 	logsOfRun := exec.CommandContext(ctx, c.binary, "run", "logs", "--tail", "100")
 	logsOfRun.Env = c.environment
-	output, _ := logsOfRun.CombinedOutput() // An error stands in the output.
+	output, _ := logsOfRun.CombinedOutput() // The output includes any error.
 	t.Logf("last run:\n%s", output)
 }
 
 // connect returns an API client that is authenticated with the cluster secret and is closed when t ends.
 func (c *cluster) connect(t *testing.T) *control.Client {
 	t.Helper()
-	addresses, token := c.known(t)
+	addresses, token := c.credentials(t)
 	client, err := control.New(control.Config{Addresses: addresses, Token: token})
 	if err != nil {
 		t.Fatal(err)

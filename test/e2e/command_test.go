@@ -12,8 +12,8 @@ import (
 
 var endlessSpec = filepath.Join("testdata", "endless.yaml")
 
-// TestFailureSaysWhatToDo runs a workflow with a step that fails.
-func TestFailureSaysWhatToDo(t *testing.T) {
+// TestFailedRunShowsCauseAndNextCommand checks what the CLI prints about a failed step.
+func TestFailedRunShowsCauseAndNextCommand(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	submitted := c.weir(t, "submit", filepath.Join("testdata", "broken.yaml"), "--watch")
@@ -50,8 +50,9 @@ func TestFailureSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// TestFailureIsMendedByASetting goes the way of a person: what was wrong, where the log says it, and again with another setting.
-func TestFailureIsMendedByASetting(t *testing.T) {
+// TestRetryWithChangedSettingFixesRun follows a user who reads the cause of a failure, finds it in the log, and retries
+// the run with a different setting.
+func TestRetryWithChangedSettingFixesRun(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	if submitted := c.weir(t, "submit", filepath.Join("testdata", "setting.yaml"), "--watch"); submitted.code != 1 {
@@ -78,13 +79,13 @@ func TestFailureIsMendedByASetting(t *testing.T) {
 	if want := "load failed: no such mode: bad"; explained.Sentence != want {
 		t.Errorf("got %q, want %q", explained.Sentence, want)
 	}
-	guilty := explained.Cause.Lines[explained.Cause.Guilty]
+	culprit := explained.Cause.Lines[explained.Cause.Guilty]
 	found := c.weir(t, "run", "logs", run, "--search", "SUCH mode").stdout + c.weir(t, "run", "logs", run, "--search", "such mode").stdout
-	if !strings.Contains(found, `0 lines matching "SUCH mode"`) || !strings.Contains(found, `1 line matching "such mode"`) || !strings.Contains(found, guilty.Text) {
-		t.Errorf("the search has %s", found)
+	if !strings.Contains(found, `0 lines matching "SUCH mode"`) || !strings.Contains(found, `1 line matching "such mode"`) || !strings.Contains(found, culprit.Text) {
+		t.Errorf("unexpected search results: %s", found)
 	}
-	if line := c.weir(t, "run", "logs", run, "--from-line", fmt.Sprint(guilty.Number), "--lines", "1").stdout; !strings.Contains(line, guilty.Text) || strings.Count(line, "\n") != 1 {
-		t.Errorf("line %d is %q", guilty.Number, line)
+	if line := c.weir(t, "run", "logs", run, "--from-line", fmt.Sprint(culprit.Number), "--lines", "1").stdout; !strings.Contains(line, culprit.Text) || strings.Count(line, "\n") != 1 {
+		t.Errorf("line %d is %q", culprit.Number, line)
 	}
 	if again := c.weir(t, "run", "retry", run, "--set", "load.environment.MODE=good", "--watch"); again.code != 0 {
 		t.Fatalf("exit code %d, want 0:\n%s%s", again.code, again.stdout, again.stderr)
@@ -98,27 +99,27 @@ func TestFailureIsMendedByASetting(t *testing.T) {
 		t.Error("the spec of the run does not have the new setting")
 	}
 	if after.Steps[0].Attempt != 1 || after.Steps[1].Attempt != 2 {
-		t.Errorf("the steps had %d and %d tries, want 1 and 2", after.Steps[0].Attempt, after.Steps[1].Attempt)
+		t.Errorf("the steps had %d and %d attempts, want 1 and 2", after.Steps[0].Attempt, after.Steps[1].Attempt)
 	}
 }
 
-// TestKilledAgentLeavesNothing kills the agent while a command runs that has a child.
-func TestKilledAgentLeavesNothing(t *testing.T) {
+// TestKilledAgentLeaksNoProcesses kills the agent while it runs a command that has a child process.
+func TestKilledAgentLeaksNoProcesses(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
-		t.Skip("SKIPPED: only Linux ends the tasks of an agent that was killed")
+		t.Skip("SKIPPED: only Linux kills the tasks of a killed agent")
 	}
 	c := pooledCluster(t)
-	record := c.start(t, endlessSpec)
-	c.await(t, record.Number, "command 0 runs", 1)
+	record := c.startRun(t, endlessSpec)
+	c.awaitEvent(t, record.Number, "command 0 runs", 1)
 	before := c.processes()
 	c.kill(t, "agent")
-	// The development cluster starts the agent again, and the step is tried again.
-	c.await(t, record.Number, "command 0 runs", 2)
+	// The development cluster restarts the agent, and the step is retried.
+	c.awaitEvent(t, record.Number, "command 0 runs", 2)
 	after := c.processes()
 	for pid, command := range before {
 		if strings.HasPrefix(command, "sleep ") && after[pid] != "" {
-			t.Errorf("process %d outlives its agent: %s", pid, command)
+			t.Errorf("process %d outlived its agent: %s", pid, command)
 		}
 	}
 	if r := c.weir(t, "run", "cancel", strconv.FormatUint(record.Number, 10)); r.code != 0 {
@@ -132,13 +133,13 @@ func TestExitCodes(t *testing.T) {
 	if r := c.weir(t, "submit", endlessSpec); r.code != 0 {
 		t.Fatalf("weir submit: %+v", r)
 	}
-	elsewhere := append(c.environment, "WEIR_ADDR="+freePorts(t, 1)[0]) // nobody listens there
+	elsewhere := append(c.environment, "WEIR_ADDR="+freePorts(t, 1)[0]) // No process listens on this port.
 	tests := []struct {
 		what        string
 		environment []string
 		arguments   []string
 		code        int
-		says        string
+		want        string
 	}{
 		{"success", c.environment, []string{"validate", endlessSpec}, 0, "valid"},
 		{"cancelling", c.environment, []string{"run", "cancel", "last"}, 0, ""},
@@ -151,8 +152,8 @@ func TestExitCodes(t *testing.T) {
 	}
 	for _, test := range tests {
 		r := run(t, c.binary, test.environment, test.arguments...)
-		if r.code != test.code || !strings.Contains(r.stdout+r.stderr, test.says) {
-			t.Errorf("%s: weir %s ended with code %d, want %d and %q:\n%s%s", test.what, strings.Join(test.arguments, " "), r.code, test.code, test.says, r.stdout, r.stderr)
+		if r.code != test.code || !strings.Contains(r.stdout+r.stderr, test.want) {
+			t.Errorf("%s: weir %s exited with code %d, want %d and %q:\n%s%s", test.what, strings.Join(test.arguments, " "), r.code, test.code, test.want, r.stdout, r.stderr)
 		}
 	}
 }

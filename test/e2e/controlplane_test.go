@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// controlPlane is three coordinators as processes of their own, without 'weir dev'.
+// controlPlane is a set of coordinator processes that the test starts directly, without 'weir dev'.
 type controlPlane struct {
 	t         *testing.T
 	binary    string
@@ -27,34 +27,35 @@ type controlPlane struct {
 	peers     string
 	storage   string // URL
 	addresses []string
-	folders   map[string]string // by id
+	dirs      map[string]string // by coordinator id
 	processes map[string]*exec.Cmd
 	client    *control.Client
 }
 
 const planeToken = "token of a test"
 
-// startControlPlane starts coordinators whose data lies below the folders, one for each. The end of the test ends them.
-func startControlPlane(t *testing.T, profile string, folders []string) *controlPlane {
+// startControlPlane starts one coordinator for each of dirs, which holds its data. The coordinators are killed when the
+// test ends.
+func startControlPlane(t *testing.T, profile string, dirs []string) *controlPlane {
 	t.Helper()
 	binary := weirBinary(t)
-	return startPlaneOf(t, binary, profile, folders)
+	return startControlPlaneWith(t, binary, profile, dirs)
 }
 
-// startPlaneOf starts coordinators that run a certain program.
-func startPlaneOf(t *testing.T, binary, profile string, folders []string) *controlPlane {
+// startControlPlaneWith is like startControlPlane, but runs the given binary.
+func startControlPlaneWith(t *testing.T, binary, profile string, dirs []string) *controlPlane {
 	t.Helper()
-	p := &controlPlane{t: t, binary: binary, profile: profile, folders: make(map[string]string), processes: make(map[string]*exec.Cmd)}
-	ports := freePorts(t, 2*len(folders))
+	p := &controlPlane{t: t, binary: binary, profile: profile, dirs: make(map[string]string), processes: make(map[string]*exec.Cmd)}
+	ports := freePorts(t, 2*len(dirs))
 	var peers []string
-	for i, folder := range folders {
+	for i, dir := range dirs {
 		id := fmt.Sprintf("c%d", i+1)
-		p.folders[id] = folder
+		p.dirs[id] = dir
 		p.addresses = append(p.addresses, ports[2*i])
 		peers = append(peers, fmt.Sprintf("%s=%s/%s", id, ports[2*i], ports[2*i+1]))
 	}
 	p.peers = strings.Join(peers, ",")
-	p.storage = "file://" + filepath.Join(folder, "plane-storage-"+rand.Text())
+	p.storage = "file://" + filepath.Join(rootDir, "plane-storage-"+rand.Text())
 	client, err := control.New(control.Config{Addresses: p.addresses, Token: planeToken})
 	if err != nil {
 		t.Fatal(err)
@@ -66,48 +67,48 @@ func startPlaneOf(t *testing.T, binary, profile string, folders []string) *contr
 			p.kill(id)
 		}
 	})
-	for id := range p.folders {
+	for id := range p.dirs {
 		p.start(id)
 	}
-	p.awaitAll()
+	p.awaitStable()
 	return p
 }
 
 func (p *controlPlane) start(id string) {
 	p.t.Helper()
-	log, err := os.OpenFile(filepath.Join(folder, "plane-"+id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(rootDir, "plane-"+id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	defer log.Close()
 	command := exec.Command(p.binary, "coordinator", "--id", id, "--peers", p.peers, "--profile", p.profile,
-		"--dir", filepath.Join(p.folders[id], id), "--storage", p.storage, "--metrics-listen", "")
-	command.Env = baseEnvironment(folder, "WEIR_TOKEN="+planeToken)
+		"--dir", filepath.Join(p.dirs[id], id), "--storage", p.storage, "--metrics-listen", "")
+	command.Env = baseEnvironment(rootDir, "WEIR_TOKEN="+planeToken)
 	command.Stdout, command.Stderr = log, log
-	command.SysProcAttr = endWithParent()
+	command.SysProcAttr = exitWithParent()
 	if err := command.Start(); err != nil {
 		p.t.Fatal(err)
 	}
 	p.processes[id] = command
 }
 
-// kill ends a coordinator by SIGKILL and waits until it is gone.
+// kill sends SIGKILL to a coordinator and waits for it to exit.
 func (p *controlPlane) kill(id string) {
-	_ = p.processes[id].Process.Kill() // it may have ended by itself
-	_ = p.processes[id].Wait()         // says that it was killed
+	_ = p.processes[id].Process.Kill() // It may have exited already.
+	_ = p.processes[id].Wait()         // The error only reports the kill.
 	delete(p.processes, id)
 }
 
-// cluster asks the leader.
+// cluster returns the leader's view of the cluster.
 func (p *controlPlane) cluster() *weirv1.GetClusterResponse {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
 	defer cancel()
-	answer, err := p.client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+	response, err := p.client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	return answer
+	return response
 }
 
 func (p *controlPlane) leader() string {
@@ -117,83 +118,84 @@ func (p *controlPlane) leader() string {
 			return c.Id
 		}
 	}
-	p.t.Fatal("nobody leads")
+	p.t.Fatal("no leader")
 	return ""
 }
 
-// awaitAll waits until every coordinator answers its leader, and has for a while: a leader needs to know its disk.
-func (p *controlPlane) awaitAll() {
+// awaitStable waits until all coordinators have responded to the same leader for 1.5 seconds. A new leader needs that
+// time to measure its disk.
+func (p *controlPlane) awaitStable() {
 	p.t.Helper()
-	const calm = 1500 * time.Millisecond
+	const stableFor = 1500 * time.Millisecond
 	since, term := time.Now(), uint64(0)
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		cluster := p.cluster()
 		silent := slices.ContainsFunc(cluster.Coordinators, func(c *weirv1.Coordinator) bool { return c.Silent })
 		if silent || cluster.Term != term {
 			since, term = time.Now(), cluster.Term
 		}
-		if time.Since(since) > calm {
+		if time.Since(since) > stableFor {
 			return
 		}
 	}
-	p.t.Fatal("the coordinators do not come to rest")
+	p.t.Fatal("timed out waiting for a stable leader")
 }
 
-const noWork = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: ['true']}}}}"
+const noopSpec = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: ['true']}}}}"
 
-func submitNothing(ctx context.Context, client *control.Client) (*weirv1.Run, error) {
-	answer, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: noWork})
-	return answer.GetRun(), err
+func submitNoop(ctx context.Context, client *control.Client) (*weirv1.Run, error) {
+	response, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: noopSpec})
+	return response.GetRun(), err
 }
 
-// nextWrite returns how long it takes from now until a run is accepted.
-func (p *controlPlane) nextWrite() time.Duration {
+// timeNextWrite submits a run and returns the time until it is accepted.
+func (p *controlPlane) timeNextWrite() time.Duration {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
 	defer cancel()
-	began := time.Now()
-	if _, err := submitNothing(ctx, p.client); err != nil {
+	start := time.Now()
+	if _, err := submitNoop(ctx, p.client); err != nil {
 		p.t.Fatal(err)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// printTimes shows the spread of a measurement.
-func printTimes(t *testing.T, what string, times []time.Duration) {
+// logLatencies logs the distribution of times.
+func logLatencies(t *testing.T, what string, times []time.Duration) {
 	t.Helper()
 	slices.Sort(times)
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	at := func(share float64) time.Duration {
-		return times[int(share*float64(len(times)-1))].Round(time.Millisecond)
+	at := func(quantile float64) time.Duration {
+		return times[int(quantile*float64(len(times)-1))].Round(time.Millisecond)
 	}
-	fmt.Fprintf(w, "WHAT\tTIMES\tLEAST\tMEDIAN\tP90\tMOST\n%s\t%d\t%v\t%v\t%v\t%v\n", what, len(times), at(0), at(0.5), at(0.9), at(1))
+	fmt.Fprintf(w, "WHAT\tSAMPLES\tMIN\tP50\tP90\tMAX\n%s\t%d\t%v\t%v\t%v\t%v\n", what, len(times), at(0), at(0.5), at(0.9), at(1))
 	w.Flush()
 	t.Logf("\n%s", &text)
 }
 
-func inFolders(t *testing.T) []string {
+func threeTempDirs(t *testing.T) []string {
 	return []string{t.TempDir(), t.TempDir(), t.TempDir()}
 }
 
-// TestNextWriteAfterTheLeaderIsKilled measures what people feel of the death of a leader.
-func TestNextWriteAfterTheLeaderIsKilled(t *testing.T) {
+// TestWriteLatencyAfterLeaderCrash measures how long writes are unavailable after the leader is killed.
+func TestWriteLatencyAfterLeaderCrash(t *testing.T) {
 	onlyInSoak(t)
-	p := startControlPlane(t, "lan", inFolders(t))
+	p := startControlPlane(t, "lan", threeTempDirs(t))
 	var times []time.Duration
 	for range 21 {
 		leader := p.leader()
 		_ = p.processes[leader].Process.Kill()
-		times = append(times, p.nextWrite())
+		times = append(times, p.timeNextWrite())
 		p.kill(leader)
 		p.start(leader)
-		p.awaitAll()
+		p.awaitStable()
 	}
-	printTimes(t, "leader killed, next accepted write", times)
+	logLatencies(t, "leader killed, next accepted write", times)
 }
 
-// onDisks returns three folders, each on a file system of its own that can be frozen and filled.
-func onDisks(t *testing.T) []string {
+// mountDisks returns three directories, each on a separate file system that can be frozen and filled.
+func mountDisks(t *testing.T) []string {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: only root can mount file systems")
@@ -203,7 +205,7 @@ func onDisks(t *testing.T) []string {
 			t.Skipf("SKIPPED: %v", err)
 		}
 	}
-	var folders []string
+	var dirs []string
 	for i := range 3 {
 		base := t.TempDir()
 		image, mounted := filepath.Join(base, "image"), filepath.Join(base, "disk")
@@ -216,49 +218,49 @@ func onDisks(t *testing.T) []string {
 		if err := os.Truncate(image, 32<<20); err != nil {
 			t.Fatal(err)
 		}
-		tool(t, "mkfs.ext4", "-q", "-m", "0", image)
+		runTool(t, "mkfs.ext4", "-q", "-m", "0", image)
 		if output, err := exec.Command("mount", "-o", "loop", image, mounted).CombinedOutput(); err != nil {
 			t.Skipf("SKIPPED: this machine has no loop devices: %v: %s", err, output)
 		}
-		t.Cleanup(func() { tool(t, "umount", mounted) })
-		folders = append(folders, mounted)
+		t.Cleanup(func() { runTool(t, "umount", mounted) })
+		dirs = append(dirs, mounted)
 		t.Logf("disk %d is %s", i+1, mounted)
 	}
-	return folders
+	return dirs
 }
 
-func tool(t *testing.T, name string, arguments ...string) {
+func runTool(t *testing.T, name string, arguments ...string) {
 	t.Helper()
 	if output, err := exec.Command(name, arguments...).CombinedOutput(); err != nil {
 		t.Errorf("%s %s: %v: %s", name, strings.Join(arguments, " "), err, output)
 	}
 }
 
-// TestNextWriteAfterTheDiskOfTheLeaderHangs freezes the file system below the leader's log.
-func TestNextWriteAfterTheDiskOfTheLeaderHangs(t *testing.T) {
+// TestWriteLatencyAfterLeaderDiskStall freezes the file system that holds the leader's log.
+func TestWriteLatencyAfterLeaderDiskStall(t *testing.T) {
 	onlyInSoak(t)
-	disks := onDisks(t)
+	disks := mountDisks(t)
 	p := startControlPlane(t, "lan", disks)
 	var times []time.Duration
 	for range 9 {
 		leader := p.leader()
 		func() {
-			tool(t, "fsfreeze", "-f", p.folders[leader])
-			// Nothing that waits for a frozen disk can end, not even by SIGKILL.
-			defer tool(t, "fsfreeze", "-u", p.folders[leader])
-			times = append(times, p.nextWrite())
+			runTool(t, "fsfreeze", "-f", p.dirs[leader])
+			// A process that is blocked on a frozen file system cannot exit, even after SIGKILL.
+			defer runTool(t, "fsfreeze", "-u", p.dirs[leader])
+			times = append(times, p.timeNextWrite())
 		}()
 		p.kill(leader)
 		p.start(leader)
-		p.awaitAll()
+		p.awaitStable()
 	}
-	printTimes(t, "disk of the leader hangs, next accepted write", times)
+	logLatencies(t, "disk of the leader hangs, next accepted write", times)
 }
 
-// TestFullDisksTearNothing fills the disks of all coordinators, and holds that they go on when there is space again.
-func TestFullDisksTearNothing(t *testing.T) {
+// TestFullDisksLoseNoAcceptedRuns fills the disks of all coordinators and checks that they recover when space is freed.
+func TestFullDisksLoseNoAcceptedRuns(t *testing.T) {
 	onlyInSoak(t)
-	disks := onDisks(t)
+	disks := mountDisks(t)
 	p := startControlPlane(t, "lan", disks)
 	accepted := make(map[string]bool)
 	fill := func() {
@@ -275,10 +277,10 @@ func TestFullDisksTearNothing(t *testing.T) {
 	var recoveries []time.Duration
 	for range 3 {
 		fill()
-		// The log has some pages of its own, so it is full a little later than its disk.
+		// The log has preallocated pages, so writes fail a little after the disk is full.
 		for {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			run, err := submitNothing(ctx, p.client)
+			run, err := submitNoop(ctx, p.client)
 			cancel()
 			if err != nil {
 				t.Logf("after %d runs: %v", len(accepted), err)
@@ -291,58 +293,58 @@ func TestFullDisksTearNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		recoveries = append(recoveries, p.nextWrite())
+		recoveries = append(recoveries, p.timeNextWrite())
 	}
-	for id := range p.folders {
+	for id := range p.dirs {
 		if err := p.processes[id].Process.Signal(syscall.Signal(0)); err != nil {
 			t.Errorf("coordinator %s did not survive: %v", id, err)
 		}
 		p.kill(id)
 	}
-	for id := range p.folders {
+	for id := range p.dirs {
 		p.start(id)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for id := range accepted {
 		if _, err := p.client.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: id}); err != nil {
-			t.Errorf("run %s was accepted and is gone: %v", id, err)
+			t.Errorf("accepted run %s was lost: %v", id, err)
 		}
 	}
-	printTimes(t, "space again on all disks, next accepted write", recoveries)
+	logLatencies(t, "space freed on all disks, next accepted write", recoveries)
 }
 
-// TestHerd lets 500 people submit and watch a run each, at the same moment. All of them are on the machine of the coordinators,
-// so these have the profile for that.
-func TestHerd(t *testing.T) {
+// TestThunderingHerd has 500 clients submit and watch a run at the same time. The clients share the machine with the
+// coordinators, which therefore use the local profile.
+func TestThunderingHerd(t *testing.T) {
 	onlyInSoak(t)
-	const people = 500
-	p := startControlPlane(t, "local", inFolders(t))
+	const clients = 500
+	p := startControlPlane(t, "local", threeTempDirs(t))
 	before := p.cluster().Term
 	var (
 		mu      sync.Mutex // guards the fields below
 		times   []time.Duration
 		numbers = make(map[uint64]bool)
-		working sync.WaitGroup
+		wg      sync.WaitGroup
 	)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	gun := make(chan struct{})
-	for range people {
+	release := make(chan struct{})
+	for range clients {
 		client, err := control.New(control.Config{Addresses: p.addresses, Token: planeToken})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		working.Go(func() {
-			<-gun
-			began := time.Now()
-			run, err := submitNothing(ctx, client)
+		wg.Go(func() {
+			<-release
+			start := time.Now()
+			run, err := submitNoop(ctx, client)
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			took := time.Since(began)
+			elapsed := time.Since(start)
 			stream, err := client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: run.Id})
 			if err == nil {
 				_, err = stream.Recv()
@@ -352,18 +354,18 @@ func TestHerd(t *testing.T) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			times = append(times, took)
+			times = append(times, elapsed)
 			numbers[run.Number] = true
 		})
 	}
-	close(gun)
-	working.Wait()
-	if len(numbers) != people {
-		t.Errorf("%d people have %d runs", people, len(numbers))
+	close(release)
+	wg.Wait()
+	if len(numbers) != clients {
+		t.Errorf("%d clients got %d distinct run numbers", clients, len(numbers))
 	}
 	if after := p.cluster().Term; after != before {
-		t.Errorf("term %d became %d: there was an election", before, after)
+		t.Errorf("the term changed from %d to %d, want no election", before, after)
 	}
-	printTimes(t, "500 submissions at once, each accepted after", times)
-	printTimes(t, "one more, while 500 watch", []time.Duration{p.nextWrite()})
+	logLatencies(t, "500 concurrent submissions", times)
+	logLatencies(t, "one submission with 500 watchers", []time.Duration{p.timeNextWrite()})
 }

@@ -13,40 +13,41 @@ import (
 	"time"
 )
 
-// gatewayRecord is what a gateway says of itself: where the node answers for all deployments, and which process keeps that address.
+// gatewayRecord is the content of gateway.json: the node's prediction address, and the parent process that holds the
+// listener.
 type gatewayRecord struct {
 	Address string
 	PID     int
 }
 
-func (c *cluster) gateway(t *testing.T) (said gatewayRecord) {
+func (c *cluster) gateway(t *testing.T) (record gatewayRecord) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(c.directory, "data", "serving", "gateway.json"))
 	if err == nil {
-		err = json.Unmarshal(content, &said)
+		err = json.Unmarshal(content, &record)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return said
+	return record
 }
 
-// awaitMore returns when clients have got a number of further answers.
-func (l *load) awaitMore(t *testing.T, answers int) {
+// awaitResponses waits until the clients have received the given number of additional responses.
+func (l *load) awaitResponses(t *testing.T, responses int) {
 	t.Helper()
 	count := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return len(l.times)
 	}
-	for want, deadline := count()+answers, time.Now().Add(patience); count() < want; time.Sleep(time.Millisecond) {
+	for want, deadline := count()+responses, time.Now().Add(waitTimeout); count() < want; time.Sleep(time.Millisecond) {
 		if l.failed.Load() > 0 || time.Now().After(deadline) {
-			t.Fatalf("%d requests have failed, and %d of %d further ones are not answered", l.failed.Load(), want-count(), answers)
+			t.Fatalf("%d requests failed, and %d of %d further responses are missing", l.failed.Load(), want-count(), responses)
 		}
 	}
 }
 
-// killRole ends processes of a role by SIGKILL. The cluster starts them again.
+// killRole sends SIGKILL to the processes of a role. The cluster restarts them.
 func (c *cluster) killRole(t *testing.T, role string) {
 	t.Helper()
 	if role == "leader" {
@@ -55,15 +56,15 @@ func (c *cluster) killRole(t *testing.T, role string) {
 	c.kill(t, role)
 }
 
-// TestDeathsUnderLoad kills serving processes, the agent and the leader while clients ask without a pause. Meanwhile it deploys new
-// versions, tries one beside another, and takes it back. No request may fail, and every answer is that of the version which it names. The
-// long suites do so for minutes.
-func TestDeathsUnderLoad(t *testing.T) {
+// TestNoRequestFailsWhenProcessesAreKilled kills serving processes, the agent and the leader while clients send
+// requests continuously. It also deploys new versions, starts a rollout and rolls it back. No request may fail, and
+// each response must match the version that it names. With WEIR_SOAK, it runs for minutes.
+func TestNoRequestFailsWhenProcessesAreKilled(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	c.deploy(t, 1)
 	l := startLoad(t, c.gateway(t).Address, 4)
-	l.awaitMore(t, 100)
+	l.awaitResponses(t, 100)
 	victims, swaps := []string{"serve", "agent", "leader"}, 1
 	if soak {
 		swaps = 10
@@ -74,14 +75,14 @@ func TestDeathsUnderLoad(t *testing.T) {
 	}
 	for i, victim := range victims {
 		c.killRole(t, victim)
-		l.awaitMore(t, 200)
+		l.awaitResponses(t, 200)
 		if (i+1)%(len(victims)/swaps) != 0 {
 			continue
 		}
 		_, version := c.deploy(t, 2+i)
-		for deadline := time.Now().Add(patience); l.newest.Load() != version; time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(waitTimeout); l.latestVersion.Load() != version; time.Sleep(time.Millisecond) {
 			if l.failed.Load() > 0 || time.Now().After(deadline) {
-				t.Fatalf("version %s does not answer", version)
+				t.Fatalf("version %s is not being served", version)
 			}
 		}
 	}
@@ -90,13 +91,13 @@ func TestDeathsUnderLoad(t *testing.T) {
 			t.Errorf("weir %v: %+v", arguments, r)
 		}
 		c.killRole(t, "serve")
-		l.awaitMore(t, 100)
+		l.awaitResponses(t, 100)
 	}
 	l.stop()
 	l.report(t, len(victims)+2)
 }
 
-// gateways returns the processes that keep the address of the node or answer there, by their numbers, each with that of its parent.
+// gateways maps the PID of each gateway process, parent or child, to the PID of its parent.
 func (c *cluster) gateways(t *testing.T) map[int]int {
 	t.Helper()
 	found := make(map[int]int)
@@ -105,7 +106,7 @@ func (c *cluster) gateways(t *testing.T) map[int]int {
 			continue
 		}
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		_, rest, _ := strings.Cut(string(stat), ") ") // number, (program), state, parent and more
+		_, rest, _ := strings.Cut(string(stat), ") ") // pid (comm) state ppid ...
 		if fields := strings.Fields(rest); err == nil && len(fields) > 1 && fields[0] != "Z" {
 			found[pid], _ = strconv.Atoi(fields[1])
 		}
@@ -113,24 +114,24 @@ func (c *cluster) gateways(t *testing.T) map[int]int {
 	return found
 }
 
-// TestDeathsOfGateways kills the process that answers and the one that keeps its address, in turn. Clients repeat what broke once, on a new
-// connection.
-func TestDeathsOfGateways(t *testing.T) {
+// TestGatewayRecoversFromKills alternately kills the gateway's child, which serves requests, and its parent, which
+// holds the listener. Clients retry a failed request once on a new connection.
+func TestGatewayRecoversFromKills(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	c.deploy(t, 1)
-	l := startPatientLoad(t, c.gateway(t).Address, 4)
-	l.awaitMore(t, 100)
+	l := startRetryingLoad(t, c.gateway(t).Address, 4)
+	l.awaitResponses(t, 100)
 	kills := 4
 	if soak {
 		kills = 30
 	}
 	for i := range kills {
-		keeper := c.gateway(t).PID
-		victim := keeper
+		parentPID := c.gateway(t).PID
+		victim := parentPID
 		if i%2 == 0 {
 			for pid, parent := range c.gateways(t) {
-				if parent == keeper {
+				if parent == parentPID {
 					victim = pid
 				}
 			}
@@ -138,15 +139,16 @@ func TestDeathsOfGateways(t *testing.T) {
 		if err := syscall.Kill(victim, syscall.SIGKILL); err != nil {
 			t.Error(err)
 		}
-		l.awaitMore(t, 200)
-		// One death is repaired before the next: after that of the keeper, the process that answered goes on until another pair does.
-		for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-			keeper, living := c.gateway(t).PID, c.gateways(t)
-			if _, lives := living[keeper]; lives && living[victim] == 0 && len(living) == 2 {
+		l.awaitResponses(t, 200)
+		// Wait for full recovery before the next kill. An orphaned child keeps serving until a new parent and child
+		// replace it.
+		for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
+			parentPID, running := c.gateway(t).PID, c.gateways(t)
+			if _, alive := running[parentPID]; alive && running[victim] == 0 && len(running) == 2 {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatalf("after the death of %d: %v", victim, living)
+				t.Fatalf("no recovery after killing %d; gateway processes: %v", victim, running)
 			}
 		}
 	}

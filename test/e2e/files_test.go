@@ -14,22 +14,22 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// rents returns 60 records of area and rent.
-func rents(base int) (records [][]string) {
+// rentRecords returns 60 records of area and rent.
+func rentRecords(base int) (records [][]string) {
 	for area := 20; area < 80; area++ {
 		records = append(records, []string{fmt.Sprint(area, ".5"), fmt.Sprint(base+10*area, ".25")})
 	}
 	return records
 }
 
-func rentsIn(t *testing.T, name string, base int) string {
+func encodeRents(t *testing.T, name string, base int) string {
 	t.Helper()
 	fields := []dataloader.Field{{Name: "area", Storage: dataloader.StoreNumber}, {Name: "rent", Storage: dataloader.StoreNumber}}
 	e, err := dataloader.NewEncoder(name, fields, dataloader.Source{}.Markers())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, record := range rents(base) {
+	for _, record := range rentRecords(base) {
 		if err := e.Add(record); err != nil {
 			t.Fatal(err)
 		}
@@ -71,8 +71,8 @@ steps:
   north: {operator: transform, with: {data: "${inputs.data}", where: region == "north", to: north.parquet}}
 `
 
-// Every operator reads a Delta Lake table by its log, and partitions with their column. The step cache notices changes
-// to either that leave the data files as they are.
+// Every operator reads a Delta Lake table through its log, and a partitioned table with its partition column. The step
+// cache detects changes to the log or the partitions even if the data files are unchanged.
 func TestTablesInDirectories(t *testing.T) {
 	t.Parallel()
 	c, root := pooledCluster(t), t.TempDir()
@@ -80,7 +80,7 @@ func TestTablesInDirectories(t *testing.T) {
 		return fmt.Sprintf(`{"add":{"path":%q,"partitionValues":{"region":%q}}}`+"\n", path, region)
 	}
 	german := func(base int) string {
-		return "Rents\n\n" + strings.NewReplacer(",", ";", ".", ",").Replace(rentsIn(t, "a.csv", base))
+		return "Rents\n\n" + strings.NewReplacer(",", ";", ".", ",").Replace(encodeRents(t, "a.csv", base))
 	}
 	saveFiles(t, root, map[string]string{
 		"tables.yaml": tableWorkflow,
@@ -88,9 +88,9 @@ func TestTablesInDirectories(t *testing.T) {
 {"metaData":{"partitionColumns":["region"],"schemaString":"{\"fields\":[{\"name\":\"area\"},{\"name\":\"rent\"},{\"name\":\"region\"}]}"}}
 ` + add("a.parquet", "north") + add("b.parquet", "south") + add("c.parquet", "west"),
 		"delta/_delta_log/00000000000000000001.json": `{"remove":{"path":"c.parquet"}}`,
-		"delta/a.parquet": rentsIn(t, "a.parquet", 0), "delta/b.parquet": rentsIn(t, "a.parquet", 900), "delta/c.parquet": rentsIn(t, "a.parquet", 5),
+		"delta/a.parquet": encodeRents(t, "a.parquet", 0), "delta/b.parquet": encodeRents(t, "a.parquet", 900), "delta/c.parquet": encodeRents(t, "a.parquet", 5),
 		"hive/region=north/a.csv": german(0), "hive/region=south/a.csv": german(900), "hive/old/a.csv": german(5),
-		"ice/metadata/v1.metadata.json": "{}", "ice/data/a.parquet": rentsIn(t, "a.parquet", 0),
+		"ice/metadata/v1.metadata.json": "{}", "ice/data/a.parquet": encodeRents(t, "a.parquet", 0),
 	})
 	spec := filepath.Join(root, "tables.yaml")
 	submit := func(data string, north int) result {
@@ -126,7 +126,7 @@ func TestTablesInDirectories(t *testing.T) {
 	t.Run("from Python", func(t *testing.T) {
 		python, err := exec.LookPath("python3")
 		if err != nil {
-			t.Skip("there is no Python")
+			t.Skip("SKIPPED: python3 is not installed")
 		}
 		library := absPath(t, "..", "..", "python")
 		environment := append(slices.Clone(c.environment), "PYTHONPATH="+library, "PYTHONDONTWRITEBYTECODE=1")
@@ -145,7 +145,7 @@ func TestTablesInDirectories(t *testing.T) {
 	}
 }
 
-// The flag that init advises for ambiguous numbers works, and becomes a setting of the workflow.
+// The flag that 'weir init' suggests for ambiguous numbers works, and is saved as a setting of the workflow.
 func TestAdviceForAmbiguousNumbersWorks(t *testing.T) {
 	t.Parallel()
 	c, root := pooledCluster(t), t.TempDir()
@@ -164,7 +164,7 @@ func TestAdviceForAmbiguousNumbersWorks(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	var train dataloader.Dataset
-	c.succeed(t, filepath.Join(root, "w", "workflow.yaml")).step(t, "split").output(t, "train", &train)
+	c.mustSucceed(t, filepath.Join(root, "w", "workflow.yaml")).step(t, "split").output(t, "train", &train)
 	if target := train.Schema.Target; target == nil || target.Offset < 2000 {
 		t.Errorf("the label is %+v, want numbers in the thousands", target)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// project is a directory with a workflow, flow/flow.yaml, and what surrounds it.
+// project is a directory that holds a workflow, flow/flow.yaml, and related files.
 type project struct {
 	*cluster
 	t    *testing.T
@@ -34,7 +34,7 @@ func (p project) write(name, content string) {
 
 func (p project) spec() string { return filepath.Join(p.root, "flow", "flow.yaml") }
 
-// flowRun is what these tests read of a run.
+// flowRun is the part of a run that these tests read.
 type flowRun struct {
 	Number uint64
 	State  string
@@ -46,7 +46,7 @@ type flowRun struct {
 	stderr string
 }
 
-// submit runs the workflow to its end, with the step cache.
+// submit runs the workflow to completion, with the step cache enabled.
 func (p project) submit(arguments ...string) (run flowRun) {
 	p.t.Helper()
 	if !slices.Contains(arguments, "--like") && !slices.Contains(arguments, "--from-run") {
@@ -60,7 +60,8 @@ func (p project) submit(arguments ...string) (run flowRun) {
 	return run
 }
 
-// String has a word for each step: its name, "(cached)" if it did not run, and its output "value" or why it has none.
+// String summarizes each step as its name, "(cached)" if it was reused, its output "value", and the reason if it did
+// not succeed.
 func (r flowRun) String() string {
 	var words []string
 	for _, step := range r.Steps {
@@ -105,7 +106,8 @@ func TestLargeValuesReachCommands(t *testing.T) {
 `)
 	p.write("flow/out.sh", outputScript)
 	p.write("flow/make.sh", `list() { awk "BEGIN { for (i = 1; i < $1; i++) printf \"%d,\", i; printf $1 }"; }
-echo "{\"medium\": [$(list 1500)], \"huge\": [$(list 400000)]}" > "$WEIR_OUTPUTS"`)
+strings() { awk "BEGIN { for (i = 1; i < $1; i++) printf \"\\\"%0100d\\\",\", i; printf \"\\\"last\\\"\" }"; }
+echo "{\"medium\": [$(list 1500)], \"huge\": [$(strings 26000)]}" > "$WEIR_OUTPUTS"`)
 	p.write("flow/count.sh", `{ echo "$1$IDS"; cat value.json; } | tr , '\n' | grep -c . | xargs sh out.sh`)
 	const start = "make argument=1500 variable=1500 inner loop join=[1,1] "
 	failed := p.submit().String()
@@ -118,7 +120,7 @@ echo "{\"medium\": [$(list 1500)], \"huge\": [$(list 400000)]}" > "$WEIR_OUTPUTS
 		t.Fatal(err)
 	}
 	p.write("flow/flow.yaml", strings.Replace(string(spec), `, "${steps.make.huge}"]`, "], "+strings.Replace(advice[1], "STEP.OUTPUT", "make.huge", 1), 1))
-	p.want(start + "huge=400000")
+	p.want(start + "huge=26000")
 }
 
 func TestLinkedOutputsKeepTheirContent(t *testing.T) {
@@ -136,7 +138,7 @@ func TestLinkedOutputsKeepTheirContent(t *testing.T) {
 	}
 }
 
-func TestCacheFollowsTheCodeOfEachStep(t *testing.T) {
+func TestStepCacheTracksCodePerStep(t *testing.T) {
 	t.Parallel()
 	p := newProject(t, pooledCluster(t), fmt.Sprintf(`
   download: {operator: command, cache: true, with: {code: none, command: [echo, %q]}}
@@ -180,10 +182,10 @@ func TestHandlerReportsWhyAStepFailed(t *testing.T) {
 	}
 }
 
-// TestPythonStepsAgreeWithLocalRunsAndInstalledPackages shares one cluster between several tests.
+// TestPythonStepsAgreeWithLocalRunsAndInstalledPackages groups several tests so that they share one cluster.
 func TestPythonStepsAgreeWithLocalRunsAndInstalledPackages(t *testing.T) {
 	interpreter := python.With(t, "pandas", "pyarrow")
-	c := clusterFor(t, interpreter)
+	c := newPythonCluster(t, interpreter)
 	script := func(t *testing.T, name string) string {
 		t.Helper()
 		path := absPath(t, "testdata", "values", name)
@@ -258,7 +260,7 @@ func TestPythonStepsAgreeWithLocalRunsAndInstalledPackages(t *testing.T) {
 			t.Error(compared)
 		}
 
-		// Other code under the same version, and a module on the PYTHONPATH.
+		// Change a package's code but not its version, and change a module on the PYTHONPATH.
 		p.write("flow/build.py", "import features, lib.rate, weir\nweir.output(value=features.VERSION + lib.rate.RATE)\n")
 		p.write("flow/flow.yaml", fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: flow, steps: {
   a: {operator: command, cache: true, with: {command: [%s/bin/python, build.py], environment: {PYTHONPATH: %s/shared}}}}}`, environment, p.root))

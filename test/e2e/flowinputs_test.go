@@ -35,7 +35,7 @@ steps: {a: {operator: command, restarts: 0, with: {command: [sh, -c, 'sh out.sh 
 	p.write("data.txt", "70")
 	p.want("a=[70,5,1]", append(arguments, "-p", "name=5")...)
 
-	// Only the cluster knows what the name of a dataset meant.
+	// Only the cluster can resolve a dataset name to the version that the run used.
 	p.write("rows.csv", "6\n")
 	if r := p.weir(t, "data", "add", "inherited", filepath.Join(p.root, "rows.csv")); r.code != 0 {
 		t.Fatalf("%+v", r)
@@ -46,7 +46,7 @@ steps: {a: {operator: command, restarts: 0, with: {command: [sh, -c, 'sh out.sh 
 
 func TestLargeOutputsReachTheUser(t *testing.T) {
 	t.Parallel()
-	const size = 13 << 20 // more than a response that describes a run may hold
+	const size = 13 << 20 // exceeds the size limit of a response that describes a run
 	p := newProject(t, pooledCluster(t), `
   make: {operator: command, with: {command: [sh, make.sh]}}
 outputs: {text: "${steps.make.medium}"}
@@ -64,7 +64,7 @@ outputs: {text: "${steps.make.medium}"}
 	}
 	path := filepath.Join(p.root, "huge.json")
 	r := p.weir(t, "run", "fetch", number, "make.huge", path)
-	fetched, _ := os.ReadFile(path) // reported below
+	fetched, _ := os.ReadFile(path) // A failure is reported below.
 	for source, content := range map[string][]byte{"submit": run.Steps[0].Outputs["huge"], "show": shown.Steps[0].Outputs["huge"], "fetch": fetched} {
 		var huge struct {
 			Small int

@@ -27,16 +27,16 @@ steps:
 outputs: {plain: "${steps.plain.accuracy}", launched: "${steps.launched.accuracy}", processes: "${steps.launched.processes}"}
 `
 
-// A script for torch.distributed runs as it is, started by Weir or by torchrun, and learns the same.
-func TestPythonGangsOfPyTorchTrain(t *testing.T) {
+// An unmodified torch.distributed script reaches the same accuracy whether Weir or torchrun launches its processes.
+func TestPythonTorchDistributedGangTrains(t *testing.T) {
 	interpreter := python.With(t, "torch")
-	c, folder := clusterFor(t, interpreter), t.TempDir()
+	c, dir := newPythonCluster(t, interpreter), t.TempDir()
 	script, err := os.ReadFile(filepath.Join("..", "..", "examples", "ddp", "ddp.py"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, content := range map[string]string{"gang.yaml": gangSpec, "ddp.py": string(script)} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -46,11 +46,11 @@ func TestPythonGangsOfPyTorchTrain(t *testing.T) {
 			Processes       int
 		}
 	}
-	r := c.weir(t, "submit", filepath.Join(folder, "gang.yaml"), "-p", "python="+interpreter, "--watch", "-o", "json")
+	r := c.weir(t, "submit", filepath.Join(dir, "gang.yaml"), "-p", "python="+interpreter, "--watch", "-o", "json")
 	if err := json.Unmarshal([]byte(r.stdout), &run); err != nil {
 		t.Fatalf("%v, %+v", err, r)
 	}
 	if o := run.Outputs; o.Plain < 0.95 || o.Plain != o.Launched || o.Processes != 2 {
-		t.Errorf("the run gives %+v", o)
+		t.Errorf("unexpected outputs: %+v", o)
 	}
 }

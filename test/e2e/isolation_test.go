@@ -18,16 +18,17 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// confidential appears in all data of the team vision, and in nothing that the team speech supplies.
+// confidential appears in all data of team vision, and in no input from team speech.
 const confidential = "CONFIDENTIAL"
 
 const (
 	payroll = "size," + confidential + "\n1,111\n2,222\n"
-	// bucketPayroll differs, so that the store does not have it.
+	// bucketPayroll differs from payroll, so that the blob store does not contain it.
 	bucketPayroll = payroll + "3,333\n"
 )
 
-// bucketServer is a read-only S3 server. Every bucket holds data/payroll.csv, for the access keys that may read it.
+// bucketServer is a read-only S3 server. Every bucket holds data/payroll.csv, which only that bucket's access key can
+// read.
 type bucketServer struct {
 	*httptest.Server
 	mu   sync.Mutex      // guards keys
@@ -61,10 +62,10 @@ func (s *bucketServer) url(path string) string {
 	return "s3://" + path + "?endpoint=" + s.URL + "&region=test&use_path_style=true"
 }
 
-// outcome is what a user gets from one way of naming something.
+// outcome is the result of a user's attempt to access a resource.
 type outcome struct {
-	reached bool
-	text    string // all that the user is shown
+	allowed bool
+	output  string // all output that the user sees
 }
 
 func outcomeOf(r result) outcome { return outcome{r.code == 0, r.stdout + r.stderr} }
@@ -74,19 +75,21 @@ func asJSON(value any) string {
 	return string(text)
 }
 
-// specOf returns a workflow whose input data has a default, which is written in YAML.
+// specOf returns a workflow with the given steps. data is the default of its input "data", in YAML.
 func specOf(data string, steps ...string) string {
 	return "apiVersion: weir/v1\nkind: Workflow\nname: probe\ninputs: {data: {type: file, default: " + data + "}}\nsteps:\n  " + strings.Join(steps, "\n  ") + "\n"
 }
 
-// emit returns a step whose output v is a JSON value. The value is encoded, so no check of the request can see it.
+// emit returns a step whose output v is the given JSON value. The value is base64-encoded, so request validation cannot
+// see it.
 func emit(value string) string {
 	encoded := base64.StdEncoding.EncodeToString([]byte(`{"v": ` + value + `}`))
 	return `emit: {operator: command, with: {command: [sh, -c, "echo ` + encoded + ` | base64 -d > $WEIR_OUTPUTS"]}}`
 }
 
-// submit sends a request over HTTP, so that the client resolves no file, and waits for the run. It returns the run's number.
-func (p person) submit(t *testing.T, request map[string]any) (string, outcome) {
+// submit submits a run over HTTP, which bypasses file resolution in the client, and waits for it to end. It returns the
+// run number.
+func (p teamMember) submit(t *testing.T, request map[string]any) (string, outcome) {
 	t.Helper()
 	request["own_folders"] = true
 	r := p.weir(t, "api", "/runs", "-d", asJSON(request))
@@ -96,12 +99,12 @@ func (p person) submit(t *testing.T, request map[string]any) (string, outcome) {
 	}
 	number := response.Run.Number.String()
 	o := outcomeOf(p.weir(t, "run", "watch", number))
-	o.text += p.weir(t, "run", "show", number, "-o", "json").stdout + p.weir(t, "run", "logs", number).stdout
+	o.output += p.weir(t, "run", "show", number, "-o", "json").stdout + p.weir(t, "run", "logs", number).stdout
 	return number, o
 }
 
-// askGateway sends a request to the gateway with the user's token.
-func (p person) askGateway(t *testing.T, url, body string) outcome {
+// callGateway sends a request to the gateway with the user's token.
+func (p teamMember) callGateway(t *testing.T, url, body string) outcome {
 	t.Helper()
 	method := http.MethodPost
 	if body == "" {
@@ -135,7 +138,7 @@ func writeTestFile(t *testing.T, path, content string) string {
 	return path
 }
 
-// classTable returns a table with two classes. seed makes its content differ.
+// classTable returns a CSV table with two classes. Different seeds produce different content.
 func classTable(records, features, seed int) string {
 	var table strings.Builder
 	table.WriteString("kind,size")
@@ -150,7 +153,8 @@ func classTable(records, features, seed int) string {
 
 const (
 	trainSettings = "optimizer: {name: sgd, rate: 0.1}, epochs: 1, batch: 2048, replicas: 1, servers: 1"
-	// modelSpec trains, exports and deploys the model NAME, and makes a file and a value that is stored as an object.
+	// modelSpec trains, exports and deploys the model NAME. It also outputs a file, and a value that is large enough to
+	// be stored as an object.
 	modelSpec = `apiVersion: weir/v1
 kind: Workflow
 name: NAME
@@ -177,8 +181,8 @@ steps:
 `
 )
 
-// runUploaded runs a spec on a table that only the store has afterwards.
-func (p person) runUploaded(t *testing.T, spec, table string) *runRecord {
+// runUploaded runs a spec on a table and then deletes the local file, so that only the blob store has the table.
+func (p teamMember) runUploaded(t *testing.T, spec, table string) *runRecord {
 	t.Helper()
 	directory := t.TempDir()
 	data := writeTestFile(t, filepath.Join(directory, "data", "table.csv"), table)
@@ -193,23 +197,24 @@ func (p person) runUploaded(t *testing.T, spec, table string) *runRecord {
 	return record
 }
 
-// Vera's team owns data, models, checkpoints, files and buckets. Sam knows all their names, keys and digests, and writes
-// them in every place that takes one. The cluster has no user IDs for runs, so file permissions protect nothing here.
-func TestTeamsReachNothingOfEachOther(t *testing.T) {
+// Vera's team owns datasets, models, checkpoints, files and buckets. Sam, of another team, has all their names, keys
+// and digests, and passes them wherever one is accepted. The cluster does not run tasks under separate user IDs, so the
+// test does not rely on file permissions.
+func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 	t.Parallel()
 	buckets := startBucketServer(t, map[string]string{"granted": "cluster-key", "closed": "cluster-key", "own": "vision-key"})
 	elsewhere := startBucketServer(t, map[string]string{"granted": "vision-key"})
 	c := newCluster(t, "AWS_ACCESS_KEY_ID=cluster-key", "AWS_SECRET_ACCESS_KEY=cluster-secret",
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL="+buckets.URL)
-	admin := person{c, c.environment}
-	vera, sam := c.hire(t, "vera", "vision"), c.hire(t, "sam", "speech")
+	admin := teamMember{c, c.environment}
+	vera, sam := c.addTeam(t, "vera", "vision"), c.addTeam(t, "sam", "speech")
 
-	type attempt func(t *testing.T, p person) outcome
+	type attempt func(t *testing.T, p teamMember) outcome
 	local := t.TempDir()
 	public := writeTestFile(t, filepath.Join(local, "public", "table.csv"), classTable(40, 1, 2))
 	const input, emitted = `"${inputs.data}"`, `"${steps.emit.v}"`
 	stepsOn := func(data string, steps ...string) attempt {
-		return func(t *testing.T, p person) outcome {
+		return func(t *testing.T, p teamMember) outcome {
 			_, o := p.submit(t, map[string]any{"spec": specOf(data, steps...), "fresh": true})
 			return o
 		}
@@ -220,11 +225,11 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 	}
 	copies := func(data string) attempt { return stepsOn(asJSON(data), copyStep(input)) }
 	cli := func(arguments ...string) attempt {
-		return func(t *testing.T, p person) outcome { return outcomeOf(p.weir(t, arguments...)) }
+		return func(t *testing.T, p teamMember) outcome { return outcomeOf(p.weir(t, arguments...)) }
 	}
 
-	if o := copies(buckets.url("closed/data/payroll.csv"))(t, sam); !o.reached {
-		t.Fatalf("weir dev does not read a bucket with the user's credentials:\n%s", o.text)
+	if o := copies(buckets.url("closed/data/payroll.csv"))(t, sam); !o.allowed {
+		t.Fatalf("weir dev does not read a bucket with the user's credentials:\n%s", o.output)
 	}
 	admin.must(t, "admin", "buckets", "restrict")
 	admin.must(t, "admin", "buckets", "allow", buckets.url("granted/data"), "--only-team", "vision")
@@ -258,7 +263,7 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(store, "objects", digest)); err != nil {
 		t.Fatalf("the store is not where this test expects it: %v", err)
 	}
-	// These stand for logs, audit records, the archived Raft log, and the files of the node.
+	// These files represent logs, audit records, the archived Raft log, and the node's files.
 	inStore := writeTestFile(t, filepath.Join(store, "raft", "planted", "payroll.csv"), payroll)
 	inAgent := writeTestFile(t, filepath.Join(c.directory, "data", "agent", "planted.csv"), payroll)
 	inServing := writeTestFile(t, filepath.Join(c.directory, "data", "serving", "planted.csv"), payroll)
@@ -281,26 +286,26 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 			`train: {operator: train, with: {data: "${steps.split.train}", from: ` + from + `, optimizer_state: true, ` + trainSettings + `}}`,
 		}
 	}
-	isOwner := func(p person) bool {
+	isOwner := func(p teamMember) bool {
 		return p.environment[len(p.environment)-1] == vera.environment[len(vera.environment)-1]
 	}
-	// own returns the name of the user's own model.
-	own := func(p person) string { return map[bool]string{true: "loans", false: "pets"}[isOwner(p)] }
+	// own returns the name of the model that belongs to the user.
+	own := func(p teamMember) string { return map[bool]string{true: "loans", false: "pets"}[isOwner(p)] }
 	deploys := func(name, value string) attempt {
-		return func(t *testing.T, p person) outcome {
+		return func(t *testing.T, p teamMember) outcome {
 			return steps(emit(strings.ReplaceAll(value, "OWN", own(p))),
 				`deploy: {operator: deploy, with: {model: `+emitted+`, name: `+own(p)+`-`+name+`}}`)(t, p)
 		}
 	}
 	atGateway := func(path, body string) attempt {
-		return func(t *testing.T, p person) outcome {
-			return p.askGateway(t, gateway+own(p)+"/versions/"+point+path, body)
+		return func(t *testing.T, p teamMember) outcome {
+			return p.callGateway(t, gateway+own(p)+"/versions/"+point+path, body)
 		}
 	}
 	shows := func(a attempt) attempt {
-		return func(t *testing.T, p person) outcome {
+		return func(t *testing.T, p teamMember) outcome {
 			o := a(t, p)
-			return outcome{strings.Contains(o.text, confidential), o.text}
+			return outcome{strings.Contains(o.output, confidential), o.output}
 		}
 	}
 	draft := func(path, sha256 string) attempt {
@@ -314,16 +319,16 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 	rows := []struct {
 		name string
 		try  attempt
-		// refusal is part of what Sam is shown, so that a row cannot pass by failing for another reason.
+		// refusal must appear in Sam's output, so that a row cannot pass by failing for another reason.
 		refusal string
-		// control must succeed for Vera. The default is try; it is set where try is open to no team.
+		// control must succeed for Vera. It defaults to try, and is set where try is denied to every team.
 		control attempt
 	}{
 		// Names.
 		{"data set by name", copies("payroll@1"), "payroll", nil},
 		{"model by name", steps(predict("loans@1")), "loans", nil},
 		{"file of a run", cli("run", "fetch", run, "note.file", "-"), run, nil},
-		{"run as a base", func(t *testing.T, p person) outcome {
+		{"run as a base", func(t *testing.T, p teamMember) outcome {
 			return outcomeOf(p.weir(t, "api", "/workflows/check", "-d", asJSON(map[string]any{"base": run})))
 		}, run, nil},
 
@@ -331,7 +336,7 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 		{"digest in a spec", copies("stored:" + digest + "/payroll.csv"), "not found; upload", nil},
 		{"digest with YAML escapes", stepsOn(fmt.Sprintf(`"stored:\x%x%s/payroll.csv"`, digest[0], digest[1:]), copyStep(input)), notFound, nil},
 		{"digest of an input file", draft("/nowhere/payroll.csv", digest), "not found; upload", nil},
-		{"digest with JSON escapes in a new data set", func(t *testing.T, p person) outcome {
+		{"digest with JSON escapes in a new data set", func(t *testing.T, p teamMember) outcome {
 			value := strings.Replace(file, digest, fmt.Sprintf(`%s\u00%x%s`, digest[:9], digest[9], digest[10:]), 1)
 			version := map[string]any{"kind": "data", "name": own(p) + "-copy", "value": value}
 			return outcomeOf(p.weir(t, "api", "/versions", "-d", asJSON(map[string]any{"version": version})))
@@ -343,24 +348,24 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 		{"file that a command made", shows(steps(emit(output(loans, "note", "file")), cat)), notFound, nil},
 		{"file for an operator", steps(emit(file), copyStep(emitted)), notFound, nil},
 		{"stored path for an operator", steps(emit(`"stored:`+digest+`/payroll.csv"`), copyStep(emitted)), notFound, nil},
-		{"file to download", func(t *testing.T, p person) outcome {
+		{"file to download", func(t *testing.T, p teamMember) outcome {
 			number, _ := p.submit(t, map[string]any{"spec": specOf(asJSON(public), emit(file))})
 			return outcomeOf(p.weir(t, "run", "fetch", number, "emit.v", "-"))
 		}, notFound, nil},
 		{"value to display", shows(steps(emit(packed))), "$object", nil},
 		{"value for a command", steps(emit(packed), `echo: {operator: command, with: {command: [echo, `+emitted+`]}}`), notFound, nil},
-		{"digest passed through an operator's output", func(t *testing.T, p person) outcome {
+		{"digest passed through an operator's output", func(t *testing.T, p teamMember) outcome {
 			path := "stored:" + digest + "/payroll.csv"
 			table := writeTestFile(t, filepath.Join(t.TempDir(), "t.csv"), strings.ReplaceAll(classTable(40, 1, 3), "small", path))
-			if o := stepsOn(asJSON(table), `split: {operator: split, with: {data: `+input+`, label: kind}}`)(t, p); !o.reached {
-				t.Fatal(o.text)
+			if o := stepsOn(asJSON(table), `split: {operator: split, with: {data: `+input+`, label: kind}}`)(t, p); !o.allowed {
+				t.Fatal(o.output)
 			}
 			return steps(emit(file), cat)(t, p)
 		}, notFound, nil},
 		{"data set value", steps(emit(output(loans, "split", "train")), train), "no such file", nil},
 		{"checkpoint to predict with", steps(emit(trained), predict(emitted)), notFound, nil},
 		{"checkpoint to warm start from", steps(append(warmStart(emitted), emit(trained))...), notFound, nil},
-		{"checkpoint to export", func(t *testing.T, p person) outcome {
+		{"checkpoint to export", func(t *testing.T, p teamMember) outcome {
 			return steps(emit(trained), `export: {operator: export, with: {model: `+emitted+`, name: `+own(p)+`-again}}`)(t, p)
 		}, notFound, nil},
 		{"model prefix to predict with", steps(emit(model), predict(emitted)), notFound, nil},
@@ -373,7 +378,7 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 		{"model prefix to deploy under one's own name", deploys("b", strings.Replace(model, `"loans"`, `"OWN"`, 1)), notFound, nil},
 
 		// Checkpoints by name.
-		{"checkpoint by the CLI", func(t *testing.T, p person) outcome { return cli("predict", own(p)+"@"+point, "30")(t, p) }, "not found; list the run's checkpoints", nil},
+		{"checkpoint by the CLI", func(t *testing.T, p teamMember) outcome { return cli("predict", own(p)+"@"+point, "30")(t, p) }, "not found; list the run's checkpoints", nil},
 		{"checkpoint inference", atGateway("/infer", `{"inputs": [{"name": "size", "datatype": "FP32", "shape": [1], "data": [30]}]}`), "404", nil},
 		{"checkpoint metadata", atGateway("", ""), "404", nil},
 		{"checkpoint statistics", atGateway("/stats", ""), "404", nil},
@@ -382,12 +387,12 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 			"checkpoint to deploy", deploys("c", `{"name": "OWN", "version": 1, "prefix": "", "digest": "`+exported.Digest+`", "point": "`+point+`"}`),
 			notFound, deploys("c", model),
 		},
-		{"run to follow", func(t *testing.T, p person) outcome {
+		{"run to follow", func(t *testing.T, p teamMember) outcome {
 			return cli("deploy", "--follow-run", run, "--name", own(p)+"-d", "--no-wait")(t, p)
 		}, "follow_run", nil},
-		{"deployment with the name of the model", func(t *testing.T, p person) outcome {
+		{"deployment with the name of the model", func(t *testing.T, p teamMember) outcome {
 			if isOwner(p) {
-				return p.askGateway(t, gateway+"loans/versions/latest", "")
+				return p.callGateway(t, gateway+"loans/versions/latest", "")
 			}
 			return cli("deploy", "--follow-run", fmt.Sprint(loans.Number+1), "--name", "loans")(t, p)
 		}, "the name loans is already used", nil},
@@ -412,7 +417,7 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 
 		// Caches.
 		{"decoded table", steps(emit(output(wide, "split", "train")), train), "no such file", nil},
-		{"step cache", func(t *testing.T, p person) outcome {
+		{"step cache", func(t *testing.T, p teamMember) outcome {
 			url := buckets.url("own/data/payroll.csv")
 			_, o := p.submit(t, map[string]any{
 				"spec": specOf(asJSON(url), copyStep(input)), "files": []any{map[string]any{"path": url, "sha256": cas.Digest([]byte(bucketPayroll)), "bytes": len(bucketPayroll)}},
@@ -428,15 +433,15 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 				if row.control != nil {
 					control = row.control
 				}
-				if o := control(t, vera); !o.reached {
-					t.Errorf("the owner does not reach it:\n%.3000s", o.text)
+				if o := control(t, vera); !o.allowed {
+					t.Errorf("the owner has no access:\n%.3000s", o.output)
 				}
 				o := row.try(t, sam)
-				if o.reached || strings.Contains(o.text, confidential) {
-					t.Fatalf("the other team reaches it:\n%.3000s", o.text)
+				if o.allowed || strings.Contains(o.output, confidential) {
+					t.Fatalf("the other team has access:\n%.3000s", o.output)
 				}
-				if !strings.Contains(o.text, row.refusal) {
-					t.Errorf("the refusal does not contain %q:\n%.3000s", row.refusal, o.text)
+				if !strings.Contains(o.output, row.refusal) {
+					t.Errorf("the refusal does not contain %q:\n%.3000s", row.refusal, o.output)
 				}
 			})
 		}
@@ -450,11 +455,11 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 	for name, try := range map[string]attempt{
 		"data for an operator": copies("payroll@1"), "model to predict with": steps(predict("loans@1")), "model to warm start from": steps(warmStart("loans@1")...),
 	} {
-		if o := try(t, sam); !o.reached {
-			t.Errorf("shared %s is not reached:\n%.3000s", name, o.text)
+		if o := try(t, sam); !o.allowed {
+			t.Errorf("no access to shared %s:\n%.3000s", name, o.output)
 		}
 	}
-	if o := sam.askGateway(t, gateway+"loans/versions/"+point, ""); o.reached {
-		t.Errorf("sharing a model shares the checkpoints of its run: %s", o.text)
+	if o := sam.callGateway(t, gateway+"loans/versions/"+point, ""); o.allowed {
+		t.Errorf("sharing a model shares the checkpoints of its run: %s", o.output)
 	}
 }

@@ -15,11 +15,12 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// TestJobs tries what a real Slurm has no answer for. The files in testdata/jobs are sessions as those in testdata/sbatch.
+// TestJobs covers behavior that cannot be compared with a real Slurm. The files in testdata/jobs have the same format
+// as those in testdata/sbatch.
 func TestJobs(t *testing.T) {
 	t.Parallel()
 	c := startBatchCluster(t, sessionCPUs)
-	paths, _ := filepath.Glob(filepath.Join("testdata", "jobs", "*.txt")) // fails for no valid pattern
+	paths, _ := filepath.Glob(filepath.Join("testdata", "jobs", "*.txt")) // The pattern is valid.
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txt"), func(t *testing.T) {
 			archive, err := txtar.ParseFile(path)
@@ -52,7 +53,7 @@ func TestJobs(t *testing.T) {
 		}
 		wantCode(t, srun, 130)
 	})
-	t.Run("steps outlast the leader", func(t *testing.T) {
+	t.Run("steps survive a leader failover", func(t *testing.T) {
 		salloc := c.command(t, "salloc", "--quiet", "--nodes=2", "sh", "-c", `srun sh -c 'echo ready; read line; echo over' && srun echo next`)
 		in, out := startWithPipes(t, salloc)
 		wantLines(t, out, "ready", "ready")
@@ -60,24 +61,24 @@ func TestJobs(t *testing.T) {
 		if _, err := io.WriteString(in, "go\n"); err != nil {
 			t.Fatal(err)
 		}
-		rest, _ := io.ReadAll(out) // The lines say if it broke.
+		rest, _ := io.ReadAll(out) // An error makes the comparison fail.
 		if string(rest) != "over\nover\nnext\nnext\n" {
-			t.Errorf("the steps print %q", rest)
+			t.Errorf("unexpected output of the steps: %q", rest)
 		}
 		wantCode(t, salloc, 0)
 	})
-	t.Run("a script does not go on after the loss of a node", func(t *testing.T) { // m2 is gone afterwards.
+	t.Run("a script stops when a node is lost", func(t *testing.T) { // This stops m2, so it must be the last subtest.
 		sbatch := c.command(t, "sbatch", "--wait", "--nodes=2", "--no-requeue", "--output=out", "--wrap",
 			`srun sh -c '[ $SLURM_PROCID = 0 ] || kill $PPID; exec sleep 600'; echo finished`)
 		startWithPipes(t, sbatch)
 		wantCode(t, sbatch, 1)
 		if out, err := os.ReadFile(filepath.Join(sbatch.Dir, "out")); !strings.Contains(string(out), "DUE TO NODE FAILURE") || strings.Contains(string(out), "finished") {
-			t.Errorf("it prints %q, %v", out, err)
+			t.Errorf("unexpected output %q, %v", out, err)
 		}
 	})
 }
 
-// command returns a call of weir that has not started. It is killed at the end of the test.
+// command returns an unstarted weir command that is killed when the test ends.
 func (c *cluster) command(t *testing.T, arguments ...string) *exec.Cmd {
 	command := exec.CommandContext(t.Context(), c.binary, arguments...)
 	command.Env, command.Dir = c.environment, t.TempDir()
@@ -104,7 +105,7 @@ func wantLines(t *testing.T, from *bufio.Reader, lines ...string) {
 	t.Helper()
 	for _, want := range lines {
 		if got, err := from.ReadString('\n'); strings.TrimSpace(got) != want {
-			t.Fatalf("it prints %q, %v; want %q", got, err, want)
+			t.Fatalf("got %q, %v; want %q", got, err, want)
 		}
 	}
 }
@@ -112,6 +113,6 @@ func wantLines(t *testing.T, from *bufio.Reader, lines ...string) {
 func wantCode(t *testing.T, command *exec.Cmd, want int) {
 	t.Helper()
 	if err := command.Wait(); command.ProcessState.ExitCode() != want {
-		t.Errorf("%s ends with %v, want code %d", command.Args[1], err, want)
+		t.Errorf("%s exited with %v, want code %d", command.Args[1], err, want)
 	}
 }

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// manyJobs is the size of a burst.
+	// manyJobs is the number of jobs in a burst.
 	manyJobs = 500
-	// manyCPUs on each of two nodes give all of them room. With fewer, Slurm would wait for its next round of scheduling, a second later.
+	// manyCPUs on each of two nodes lets a whole burst run at the same time. With fewer, jobs would wait a second for
+	// Slurm's next scheduling pass.
 	manyCPUs = 256
 )
 
-// TestSpeedOfJobs measures trivial jobs on Weir and on a real Slurm, one after the other.
+// TestSpeedOfJobs measures the throughput and start latency of trivial jobs, first on Weir and then on a real Slurm.
 func TestSpeedOfJobs(t *testing.T) {
 	onlyInSoak(t)
 	var report strings.Builder
@@ -32,8 +33,8 @@ func TestSpeedOfJobs(t *testing.T) {
 	fmt.Fprintf(table, "\n\t%d calls of sbatch\tan array of %[1]d\tsbatch to start: median, 90 %%\trequest to start\n", manyJobs)
 	t.Run("weir", func(t *testing.T) {
 		c := startBatchCluster(t, manyCPUs)
-		b := newBell(t, c.environment)
-		fmt.Fprintf(table, "Weir\t%s\t%s\n", b.measure(t, 100), b.starts(t, 200, c.submitter(t, b)))
+		b := newStartProbe(t, c.environment)
+		fmt.Fprintf(table, "Weir\t%s\t%s\n", b.measure(t, 100), b.startLatency(t, 200, c.submitter(t, b)))
 	})
 	for _, peer := range []struct{ name, scheduling string }{
 		{"tuned", "batch_sched_delay=0,sched_min_interval=0,sched_interval=1,bf_interval=1,default_queue_depth=1000"},
@@ -44,24 +45,25 @@ func TestSpeedOfJobs(t *testing.T) {
 				Machines: 2, CPUs: manyCPUs, Mebibytes: sessionMebibytes, Scheduling: peer.scheduling,
 				Settings: []string{"DefMemPerCPU=100", "SlurmctldDebug=error", "SlurmdDebug=error"},
 			})
-			b := newBell(t, []string{"PATH=" + os.Getenv("PATH"), "SLURM_CONF=" + os.Getenv("SLURM_CONF")})
+			b := newStartProbe(t, []string{"PATH=" + os.Getenv("PATH"), "SLURM_CONF=" + os.Getenv("SLURM_CONF")})
 			fmt.Fprintf(table, "Slurm, %s\t%s\t\n", peer.name, b.measure(t, 7))
 		})
 	}
-	_ = table.Flush() // into memory
+	_ = table.Flush() // It writes to memory.
 	t.Log(&report)
 }
 
-// bell is a job script that writes a byte to a named pipe, so the test hears of a start without asking the cluster.
-type bell struct {
-	folder, script string
-	environment    []string
-	pipe           *os.File
+// startProbe is a job script that writes a byte to a named pipe, so that the test detects the start of a job without
+// polling the cluster.
+type startProbe struct {
+	dir, script string
+	environment []string
+	pipe        *os.File
 }
 
-func newBell(t *testing.T, environment []string) *bell {
-	b := &bell{folder: t.TempDir(), environment: environment}
-	path := filepath.Join(b.folder, "bell")
+func newStartProbe(t *testing.T, environment []string) *startProbe {
+	b := &startProbe{dir: t.TempDir(), environment: environment}
+	path := filepath.Join(b.dir, "bell")
 	b.script = fmt.Sprintf("#!/bin/sh\necho > '%s'\n", path)
 	err := syscall.Mkfifo(path, 0o666)
 	if err == nil {
@@ -69,7 +71,7 @@ func newBell(t *testing.T, environment []string) *bell {
 	}
 	if err == nil {
 		t.Cleanup(func() { b.pipe.Close() })
-		err = os.WriteFile(filepath.Join(b.folder, "ring.sh"), []byte(b.script), 0o700)
+		err = os.WriteFile(filepath.Join(b.dir, "ring.sh"), []byte(b.script), 0o700)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -77,66 +79,67 @@ func newBell(t *testing.T, environment []string) *bell {
 	return b
 }
 
-// program returns the path of one of Slurm's commands in this environment.
-func (b *bell) program(t *testing.T, name string) string {
+// program returns the path of a Slurm command in the probe's environment.
+func (b *startProbe) program(t *testing.T, name string) string {
 	return strings.TrimSpace(run(t, "/bin/sh", b.environment, "-c", "command -v "+name).stdout)
 }
 
-// await returns the time at which so many jobs have rung.
-func (b *bell) await(t *testing.T, jobs int) time.Time {
-	_ = b.pipe.SetReadDeadline(time.Now().Add(5 * patience)) // pipes have deadlines
+// await waits until the given number of jobs have started, and returns the time.
+func (b *startProbe) await(t *testing.T, jobs int) time.Time {
+	_ = b.pipe.SetReadDeadline(time.Now().Add(5 * waitTimeout)) // Pipes support deadlines.
 	if _, err := io.ReadFull(b.pipe, make([]byte, jobs)); err != nil {
 		t.Error(err)
 	}
 	return time.Now()
 }
 
-// awaitEnd returns when the queue is empty.
-func (b *bell) awaitEnd(t *testing.T) {
+// awaitEmptyQueue waits until no job is queued or running.
+func (b *startProbe) awaitEmptyQueue(t *testing.T) {
 	for squeue := b.program(t, "squeue"); run(t, squeue, b.environment, "--noheader").stdout != ""; {
 	}
 }
 
-// measure returns three cells of the table. A burst counts from the first submission until the queue is empty.
-func (b *bell) measure(t *testing.T, starts int) string {
+// measure returns three cells of the result table. A burst is timed from the first submission until the queue is empty.
+func (b *startProbe) measure(t *testing.T, starts int) string {
 	sbatch := b.program(t, "sbatch")
 	submit := func(options ...string) {
-		if r := run(t, sbatch, b.environment, append(options, "--chdir="+b.folder, filepath.Join(b.folder, "ring.sh"))...); r.code != 0 {
+		if r := run(t, sbatch, b.environment, append(options, "--chdir="+b.dir, filepath.Join(b.dir, "ring.sh"))...); r.code != 0 {
 			t.Fatalf("sbatch: %+v", r)
 		}
 	}
 	burst := func(calls int, options ...string) time.Duration {
-		began := time.Now()
+		start := time.Now()
 		for range calls {
 			submit(options...)
 		}
 		b.await(t, manyJobs)
-		b.awaitEnd(t)
-		return time.Since(began).Round(10 * time.Millisecond)
+		b.awaitEmptyQueue(t)
+		return time.Since(start).Round(10 * time.Millisecond)
 	}
-	return fmt.Sprintf("%v\t%v\t%s", burst(manyJobs), burst(1, fmt.Sprint("--array=1-", manyJobs)), b.starts(t, starts, func() { submit() }))
+	return fmt.Sprintf("%v\t%v\t%s", burst(manyJobs), burst(1, fmt.Sprint("--array=1-", manyJobs)), b.startLatency(t, starts, func() { submit() }))
 }
 
-// starts measures from a submission to an idle cluster until the first line of the script has run.
-func (b *bell) starts(t *testing.T, count int, submit func()) string {
-	took := make([]time.Duration, count)
-	for i := range took {
-		rung := make(chan time.Time, 1)
-		go func() { rung <- b.await(t, 1) }()
-		began := time.Now()
+// startLatency returns the median and 90th percentile of the time from a submission to an idle cluster until the
+// script's first line has run.
+func (b *startProbe) startLatency(t *testing.T, count int, submit func()) string {
+	elapsed := make([]time.Duration, count)
+	for i := range elapsed {
+		started := make(chan time.Time, 1)
+		go func() { started <- b.await(t, 1) }()
+		start := time.Now()
 		submit()
-		took[i] = (<-rung).Sub(began).Round(100 * time.Microsecond)
-		b.awaitEnd(t)
+		elapsed[i] = (<-started).Sub(start).Round(100 * time.Microsecond)
+		b.awaitEmptyQueue(t)
 	}
-	slices.Sort(took)
-	return fmt.Sprintf("%v, %v", took[count/2], took[count*9/10])
+	slices.Sort(elapsed)
+	return fmt.Sprintf("%v, %v", elapsed[count/2], elapsed[count*9/10])
 }
 
-// submitter returns a function that submits the script as sbatch does, over a connection that is open.
-func (c *cluster) submitter(t *testing.T, b *bell) func() {
+// submitter returns a function that submits the script like sbatch, but over an established connection.
+func (c *cluster) submitter(t *testing.T, b *startProbe) func() {
 	client := c.connect(t)
 	request := &weirv1.SubmitJobRequest{Spec: &weirv1.JobSpec{
-		Kind: weirv1.JobKind_JOB_KIND_BATCH, Name: "ring", Directory: b.folder, SubmitDirectory: b.folder, Script: []byte(b.script),
+		Kind: weirv1.JobKind_JOB_KIND_BATCH, Name: "ring", Directory: b.dir, SubmitDirectory: b.dir, Script: []byte(b.script),
 	}}
 	for _, variable := range b.environment {
 		request.Environment = append(request.Environment, []byte(variable))

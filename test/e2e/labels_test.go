@@ -8,7 +8,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Leaked labels and times with a zone get warnings, and predicted classes have types. The script has the assertions.
+// Label leakage and timestamps with a time zone produce warnings, and predicted classes keep their types. The script
+// has the assertions.
 func TestPythonLabelsAndZones(t *testing.T) {
 	interpreter := python.With(t, "pandas")
 	c := pooledCluster(t)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-const deployOne = `apiVersion: weir/v1
+const deploySpec = `apiVersion: weir/v1
 kind: Workflow
 name: %[1]s
 inputs:
@@ -25,22 +25,23 @@ steps:
   deploy: {operator: deploy, with: {model: "${steps.export.model}", name: %[1]s}}
 `
 
-// The first release has no gateway, so its clients call each deployment at a port of its own.
+// The first release has no gateway, so its clients call each deployment on a separate port. These ports must survive an
+// upgrade.
 func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	onlyInSoak(t)
 	old := buildRelease(t, firstRelease)
 	current := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
-	p := startPlaneOf(t, old, "local", inFolders(t))
-	addresses := freePorts(t, 3) // the lowest free ports from a random one on, as the old agent picks them
+	p := startControlPlaneWith(t, old, "local", threeTempDirs(t))
+	addresses := freePorts(t, 3) // consecutive, because the old agent picks the lowest free ports of its range
 	_, firstPort, _ := net.SplitHostPort(addresses[0])
 	home := t.TempDir()
-	t.Cleanup(func() { endGateways(home) })
+	t.Cleanup(func() { stopGateways(home) })
 	environment := baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(p.addresses, ","))
 	startAgent := func(program string) (stop func()) {
 		agent := exec.Command(program, "agent", "--name", "n1", "--coordinators", strings.Join(p.addresses, ","), "--serve-port", firstPort,
 			"--storage", p.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")
-		agent.Env, agent.SysProcAttr, agent.Stderr = environment, endWithParent(), t.Output()
+		agent.Env, agent.SysProcAttr, agent.Stderr = environment, exitWithParent(), t.Output()
 		if err := agent.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -55,11 +56,11 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	awaitModels := func() {
 		t.Helper()
 		for i, name := range names {
-			for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+			for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 				var body []byte
 				response, err := http.Get("http://" + addresses[i] + "/v2/models/" + name + "/ready")
 				if err == nil {
-					body, _ = io.ReadAll(response.Body) // only for the message
+					body, _ = io.ReadAll(response.Body) // The body is only used in the failure message.
 					if response.Body.Close(); response.StatusCode == http.StatusOK {
 						break
 					}
@@ -74,7 +75,7 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	stop := startAgent(old)
 	for _, name := range names {
 		spec := filepath.Join(t.TempDir(), name+".yaml")
-		if err := os.WriteFile(spec, fmt.Appendf(nil, deployOne, name, data), 0o600); err != nil {
+		if err := os.WriteFile(spec, fmt.Appendf(nil, deploySpec, name, data), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if r := run(t, old, environment, "submit", spec, "--watch"); r.code != 0 {
@@ -86,7 +87,7 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 		p.kill(id)
 		p.binary = current
 		p.start(id)
-		p.awaitAll()
+		p.awaitStable()
 	}
 	stop()
 	startAgent(current)

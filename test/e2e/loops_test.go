@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// loopsSpec has a command that goes on from its checkpoints, and a training that keeps its own loop.
+// loopsSpec has a command that resumes from its checkpoints, and a custom training loop.
 const loopsSpec = `
 apiVersion: weir/v1
 kind: Workflow
@@ -28,7 +28,8 @@ steps:
 outputs: {sum: "${steps.count.sum}", digest: "${steps.learn.digest}", error: "${steps.learn.error}"}
 `
 
-// countingScript is killed more often than it may be started again without getting further.
+// countingScript kills itself more often than its restart limit allows, which is tolerated because it saves a
+// checkpoint each time.
 const countingScript = `
 import os, signal
 import weir
@@ -44,7 +45,7 @@ while state["step"] < 50:
 weir.output(sum=state["sum"])
 `
 
-// learnScript kills itself once, then its worker, and then waits until the test has killed a server.
+// learnScript kills itself once, then kills its worker, and then waits until the test has killed the parameter servers.
 const learnScript = `
 import os, signal, time
 from pathlib import Path
@@ -78,11 +79,11 @@ if store.rank == 0:
     weir.output(error=np.abs(store.pull("weights") - target).max())
 `
 
-// Whatever is killed, a command with checkpoints and a loop of one's own end as if nothing had been.
-func TestPythonLoopsGoOnAfterKills(t *testing.T) {
-	c, folder := clusterFor(t, python.With(t, "numpy")), t.TempDir()
+// A command with checkpoints and a custom training loop produce the same results with and without kills.
+func TestPythonCustomLoopsResumeAfterKills(t *testing.T) {
+	c, dir := newPythonCluster(t, python.With(t, "numpy")), t.TempDir()
 	for name, content := range map[string]string{"loops.yaml": loopsSpec, "count.py": countingScript, "learn.py": learnScript} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +95,7 @@ func TestPythonLoopsGoOnAfterKills(t *testing.T) {
 	submit := func(arguments ...string) (found results) {
 		t.Helper()
 		var run struct{ Outputs results }
-		r := c.weir(t, append([]string{"submit", filepath.Join(folder, "loops.yaml"), "--watch", "-o", "json"}, arguments...)...)
+		r := c.weir(t, append([]string{"submit", filepath.Join(dir, "loops.yaml"), "--watch", "-o", "json"}, arguments...)...)
 		if err := json.Unmarshal([]byte(r.stdout), &run); err != nil {
 			t.Fatalf("%v, %+v", err, r)
 		}
@@ -115,10 +116,10 @@ func TestPythonLoopsGoOnAfterKills(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	disturbed := submit("-p", "marks="+marks)
+	faulted := submit("-p", "marks="+marks)
 	<-killed
-	quiet := submit()
-	if disturbed != quiet || quiet.Sum != 50*51/2 || len(quiet.Digest) != 64 || quiet.Error > 0.05 {
-		t.Errorf("after kills: %+v, without: %+v", disturbed, quiet)
+	baseline := submit()
+	if faulted != baseline || baseline.Sum != 50*51/2 || len(baseline.Digest) != 64 || baseline.Error > 0.05 {
+		t.Errorf("after kills: %+v, without: %+v", faulted, baseline)
 	}
 }

@@ -16,8 +16,8 @@ import (
 // soak is true in the long suites.
 var soak = os.Getenv("WEIR_SOAK") != ""
 
-// folder holds all files that the tests share. It is deleted when they end.
-var folder string
+// rootDir holds all files that the tests share. It is deleted when they end.
+var rootDir string
 
 func TestMain(m *testing.M) {
 	if !soak {
@@ -35,11 +35,11 @@ func TestMain(m *testing.M) {
 
 func runTests(m *testing.M) (code int) {
 	var err error
-	if folder, err = os.MkdirTemp("", "weir-e2e-"); err != nil {
+	if rootDir, err = os.MkdirTemp("", "weir-e2e-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(rootDir)
 	code = m.Run()
 	if err := pool.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL: stop the pooled clusters:", err)
@@ -50,52 +50,41 @@ func runTests(m *testing.M) (code int) {
 
 // clusterPool saves the cost of starting a cluster for each test. A cluster is lent to one test at a time, so the test
 // may kill its processes and refer to the latest run, but it also finds the runs and deployments of earlier tests.
-type clusterPool struct {
-	mu        sync.Mutex // guards idle and all
-	idle, all []*cluster
-}
+type clusterPool chan *cluster
 
-var pool clusterPool
+// pool holds at most two idle clusters, because an idle cluster needs as much CPU time in 15 seconds as a new one.
+var pool = make(clusterPool, 2)
 
-// acquire returns an idle cluster, or starts one if all are in use.
-func (p *clusterPool) acquire(t *testing.T) *cluster {
+// acquire returns an idle cluster, or starts one if there is none.
+func (p clusterPool) acquire(t *testing.T) *cluster {
 	t.Helper()
-	p.mu.Lock()
-	if n := len(p.idle) - 1; n >= 0 {
-		defer p.mu.Unlock()
-		c := p.idle[n]
-		p.idle = p.idle[:n]
+	select {
+	case c := <-p:
 		return c
+	default:
+		return startCluster(t, weirBinary(t), filepath.Join(rootDir, "pool-"+rand.Text()[:8]))
 	}
-	p.mu.Unlock()
-	c := startCluster(t, weirBinary(t), filepath.Join(folder, "pool-"+rand.Text()[:8]))
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.all = append(p.all, c)
-	return c
 }
 
-// release returns c to the pool. After a failure it prints the logs instead, and c is not reused, because its state is
-// unknown.
-func (p *clusterPool) release(t *testing.T, c *cluster) {
-	if t.Failed() {
-		c.explain(t)
-		return
+// release returns c to the pool. It stops c instead if the pool is full, or if t has failed and left c in an unknown
+// state.
+func (p clusterPool) release(t *testing.T, c *cluster) {
+	if !t.Failed() {
+		select {
+		case p <- c:
+			return
+		default:
+		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.idle = append(p.idle, c)
+	c.close(t)
 }
 
-// stop stops all clusters and reports leaked processes and files. No test may be running.
-func (p *clusterPool) stop() error {
-	errs := make([]error, len(p.all))
-	var wg sync.WaitGroup
-	for i, c := range p.all {
-		wg.Go(func() { errs[i] = c.stop() })
+// stop stops the idle clusters and reports leaked processes and files. No test may be running.
+func (p clusterPool) stop() (err error) {
+	for len(p) > 0 {
+		err = errors.Join(err, (<-p).stop())
 	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return err
 }
 
 // pooledCluster returns a cluster from the pool for the exclusive use of t and its subtests.
@@ -131,7 +120,7 @@ func buildWeir(t *testing.T, level string) string {
 	t.Helper()
 	buildMu.Lock()
 	defer buildMu.Unlock()
-	binary := filepath.Join(folder, "weir-"+level)
+	binary := filepath.Join(rootDir, "weir-"+level)
 	if _, err := os.Stat(binary); err == nil {
 		return binary
 	}

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// A node is one target for Prometheus: its agent shows what tasks have counted that no longer live.
-func TestAgentShowsTheMetricsOfItsTasks(t *testing.T) {
+// A node is a single Prometheus target: its agent exports the metrics of its tasks, including tasks that have exited.
+func TestAgentExportsTaskMetrics(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	train(t, c)
 	url := c.metricsURL(t, "agent")
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		page := get(t, url)
 		missing := ""
 		for _, series := range []string{`weir_worker_steps_total{role="worker"}`, `weir_ps_versions_total{role="ps"}`, "weir_agent_connected"} {
@@ -34,12 +34,12 @@ func TestAgentShowsTheMetricsOfItsTasks(t *testing.T) {
 	}
 	for _, process := range []string{"c1", "c2", "c3"} {
 		if page := get(t, c.metricsURL(t, process)); !strings.Contains(page, "\nraft_fsm_apply_seconds_count ") {
-			t.Errorf("coordinator %s shows nothing of raft:\n%s", process, page)
+			t.Errorf("coordinator %s exports no Raft metrics:\n%s", process, page)
 		}
 	}
 }
 
-// metricsURL returns where the newest process of this name says that its metrics are.
+// metricsURL returns the metrics URL that the named process logged most recently.
 func (c *cluster) metricsURL(t *testing.T, process string) string {
 	t.Helper()
 	log, err := os.ReadFile(filepath.Join(c.directory, "data", "logs", process+".log"))
@@ -48,7 +48,7 @@ func (c *cluster) metricsURL(t *testing.T, process string) string {
 	}
 	urls := regexp.MustCompile(`url=(http://\S+/metrics)`).FindAllSubmatch(log, -1)
 	if len(urls) == 0 {
-		t.Fatalf("%s says nowhere where its metrics are:\n%s", process, log)
+		t.Fatalf("%s did not log a metrics URL:\n%s", process, log)
 	}
 	return string(urls[len(urls)-1][1])
 }

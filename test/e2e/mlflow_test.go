@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// logWithMLflow lets an unmodified client log to a cluster.
+// logWithMLflow runs a program that logs to the cluster with an unmodified MLflow client.
 func logWithMLflow(t *testing.T, c *cluster, interpreter, program string) {
 	t.Helper()
 	if out := runMLflowClient(t, c, interpreter, program); !strings.Contains(out, "\nlogged\n") {
@@ -18,7 +18,7 @@ func logWithMLflow(t *testing.T, c *cluster, interpreter, program string) {
 	}
 }
 
-// runMLflowClient runs a program with MLflow's variables set to the cluster, and returns its output.
+// runMLflowClient runs a program with MLflow's environment variables pointing to the cluster, and returns its output.
 func runMLflowClient(t *testing.T, c *cluster, interpreter, program string, arguments ...string) string {
 	t.Helper()
 	var members struct{ Coordinators []struct{ Address string } }
@@ -38,12 +38,12 @@ func runMLflowClient(t *testing.T, c *cluster, interpreter, program string, argu
 	return string(out)
 }
 
-// A client logs a run, its files and a model; commands find all of it, and the model answers.
+// An MLflow client logs a run, its artifacts and a model. The CLI must find them and deploy the model.
 func TestPythonLogsWithMLflow(t *testing.T) {
 	interpreter := python.With(t, "mlflow", "onnx")
 	c := pooledCluster(t)
 	logWithMLflow(t, c, interpreter, "log.py")
-	for _, asked := range []struct {
+	for _, args := range []struct {
 		arguments []string
 		want      string
 	}{
@@ -53,14 +53,14 @@ func TestPythonLogsWithMLflow(t *testing.T) {
 		{[]string{"predict", "sum", "3,4"}, "[43]"},
 		{[]string{"deployment", "rm", "sum"}, ""},
 	} {
-		if r := c.weir(t, asked.arguments...); r.code != 0 || !strings.Contains(r.stdout, asked.want) {
-			t.Errorf("weir %s: exit code %d\n%s%s\nwant %q", strings.Join(asked.arguments, " "), r.code, r.stdout, r.stderr, asked.want)
+		if r := c.weir(t, args.arguments...); r.code != 0 || !strings.Contains(r.stdout, args.want) {
+			t.Errorf("weir %s: exit code %d\n%s%s\nwant %q", strings.Join(args.arguments, " "), r.code, r.stdout, r.stderr, args.want)
 		}
 	}
 }
 
-// TestPythonMLflowWhole belongs to the long suites, and has a cluster of its own, since it counts what is there.
-func TestPythonMLflowWhole(t *testing.T) {
+// TestPythonMLflowFullAPI needs an empty cluster, because it counts runs and models.
+func TestPythonMLflowFullAPI(t *testing.T) {
 	onlyInSoak(t)
 	interpreter := python.With(t, "mlflow", "sklearn", "matplotlib", "pandas", "skops")
 	c := newCluster(t)

@@ -20,8 +20,8 @@ func TestPythonMLflowAgreesWithItsSQLStore(t *testing.T) {
 	t.Log(runMLflowClient(t, pooledCluster(t), interpreter, "differential.py", "0", sequences, "400"))
 }
 
-// A sweep and its comparison name the same run, and the flag that a comparison suggests ranks the runs.
-func TestCompareFollowsTheSweep(t *testing.T) {
+// A sweep and 'weir run compare' agree on the best run, and the flags that the comparison suggests rank the runs.
+func TestCompareAgreesWithSweep(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	sweep := func(best string) string {
@@ -42,7 +42,7 @@ steps:
 		if err := os.WriteFile(spec, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return strconv.FormatUint(c.succeed(t, spec).Number, 10)
+		return strconv.FormatUint(c.mustSucceed(t, spec).Number, 10)
 	}
 	compare := func(want string, arguments ...string) string {
 		r := c.weir(t, append([]string{"run", "compare"}, arguments...)...)
@@ -61,7 +61,7 @@ steps:
 	compare("is the best of 3: sharpness 3.", append(strings.Fields(advice[0]), run)...)
 	compare("is the best of 3: sharpness 1.", append(strings.Fields(advice[1]), run)...)
 
-	// The last step has outputs and no curves. The console shows this sentence under Metrics.
+	// The last step has outputs but no curves. The console shows this message under Metrics.
 	child := strings.Fields(c.weir(t, "run", "ls", "--of", run, "params.size = 3", "-o", "name").stdout)
 	if len(child) != 1 {
 		t.Fatalf("runs of size 3: %q", child)

@@ -27,7 +27,8 @@ steps:
   evaluate: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}
 `
 
-// moduleFile has what people use and what makes results hard to repeat: dropout, running averages, and something printed.
+// moduleFile uses common features that threaten determinism: dropout, running averages, and printing to standard
+// output.
 const moduleFile = `import torch
 
 
@@ -42,15 +43,16 @@ class Net(torch.nn.Module):
         return self.last(self.dropout(torch.relu(self.norm(self.first(x)))))
 `
 
-// TestPythonModuleTrainsToOneDigest trains a PyTorch module, and again while its workers and servers die.
-func TestPythonModuleTrainsToOneDigest(t *testing.T) {
-	c := clusterFor(t, python.With(t, "torch"))
-	folder := t.TempDir()
-	if err := os.Mkdir(filepath.Join(folder, "nets"), 0o700); err != nil {
+// TestPythonModuleTrainsDeterministically trains a PyTorch module twice, the second time while workers and servers are
+// killed.
+func TestPythonModuleTrainsDeterministically(t *testing.T) {
+	c := newPythonCluster(t, python.With(t, "torch"))
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "nets"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	spec := filepath.Join(folder, "module.yaml")
-	for path, content := range map[string]string{spec: moduleSpec, filepath.Join(folder, "nets", "digits.py"): moduleFile} {
+	spec := filepath.Join(dir, "module.yaml")
+	for path, content := range map[string]string{spec: moduleSpec, filepath.Join(dir, "nets", "digits.py"): moduleFile} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -62,20 +64,20 @@ func TestPythonModuleTrainsToOneDigest(t *testing.T) {
 	}
 	kills, epochs := 2, 15
 	if soak {
-		kills, epochs = 20, 180 // A process that dies again and again at the same version would fail the step.
+		kills, epochs = 20, 180 // Repeated crashes at the same training step would fail the job.
 	}
 	inputs := []string{"-p", "data=" + data, "-p", fmt.Sprint("epochs=", epochs)}
-	quiet := c.succeed(t, spec, inputs...)
+	baseline := c.mustSucceed(t, spec, inputs...)
 	var accuracy float64
-	if quiet.step(t, "evaluate").output(t, "accuracy", &accuracy); accuracy < 0.95 {
-		t.Errorf("its accuracy is %g", accuracy)
+	if baseline.step(t, "evaluate").output(t, "accuracy", &accuracy); accuracy < 0.95 {
+		t.Errorf("accuracy = %g, want at least 0.95", accuracy)
 	}
-	disturbed := c.start(t, spec, inputs...)
+	faulted := c.startRun(t, spec, inputs...)
 	for i := range kills {
-		c.awaitVersion(t, disturbed.Number, uint64(11*epochs*(i+1)/(kills+1)))
+		c.awaitVersion(t, faulted.Number, uint64(11*epochs*(i+1)/(kills+1)))
 		c.kill(t, []string{"worker", "ps"}[i%2])
 	}
-	if c.awaitEnd(t, disturbed); digest(disturbed) != digest(quiet) {
-		t.Errorf("the digest is %s, and was %s before anything was killed", digest(disturbed), digest(quiet))
+	if c.awaitEnd(t, faulted); digest(faulted) != digest(baseline) {
+		t.Errorf("digest = %s, want %s as without kills", digest(faulted), digest(baseline))
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestFailuresLeaveTheRestToGoOn runs steps that fail, hang, are skipped and clean up, each as a process of its own.
-func TestFailuresLeaveTheRestToGoOn(t *testing.T) {
+// TestRunContinuesAfterFailedSteps runs a workflow with on_failure: continue, whose steps fail, time out, are skipped
+// and clean up.
+func TestRunContinuesAfterFailedSteps(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	if submitted := c.weir(t, "submit", filepath.Join("testdata", "night.yaml"), "--watch"); submitted.code != 1 {
@@ -33,13 +34,13 @@ func TestFailuresLeaveTheRestToGoOn(t *testing.T) {
 	if len(want) > 0 {
 		t.Errorf("the run lacks %v", want)
 	}
-	logs := c.weir(t, "run", "logs", "--follow").stdout // until the last process has ended
+	logs := c.weir(t, "run", "logs", "--follow").stdout // --follow waits for the last process to exit.
 	for _, line := range []string{"loss: too high", "the table is dropped", "hanging", "saved", "one branch is enough"} {
 		if !strings.Contains(logs, line) {
 			t.Errorf("the logs lack %q", line)
 		}
 	}
 	if strings.Contains(logs, "rows.txt") {
-		t.Error("a command finds files of another one in its folder")
+		t.Error("a command sees another command's files in its work directory")
 	}
 }

@@ -28,7 +28,8 @@ type faultyNode struct {
 	name, dir, python, metrics string
 }
 
-// startFaultyCluster gives each agent its own interpreter, and with mount its own tmpfs as --dir.
+// startFaultyCluster starts agents that each have a separate interpreter and, if mount is true, a separate tmpfs as
+// --dir.
 func startFaultyCluster(t *testing.T, numNodes int, mount bool, flags ...string) *faultyCluster {
 	c := &faultyCluster{t: t, plane: startControlPlane(t, "local", []string{t.TempDir()})}
 	for i, metrics := range freePorts(t, numNodes) {
@@ -41,7 +42,7 @@ func startFaultyCluster(t *testing.T, numNodes int, mount bool, flags ...string)
 			if output, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=16m", "none", n.dir).CombinedOutput(); err != nil {
 				t.Skipf("SKIPPED: cannot mount a tmpfs: %v: %s", err, output)
 			}
-			t.Cleanup(func() { tool(t, "umount", n.dir) })
+			t.Cleanup(func() { runTool(t, "umount", n.dir) })
 		}
 		agent := exec.Command(c.plane.binary, append([]string{
 			"agent", "--name", n.name, "--coordinators", c.plane.addresses[0], "--storage", c.plane.storage,
@@ -50,10 +51,10 @@ func startFaultyCluster(t *testing.T, numNodes int, mount bool, flags ...string)
 		}, flags...)...)
 		agent.Env = baseEnvironment(home, "PATH="+home+":"+os.Getenv("PATH"), "WEIR_TOKEN="+planeToken, "WEIR_PYTHON="+n.python)
 		var log strings.Builder
-		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, endWithParent()
+		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, exitWithParent()
 		c.must(agent.Start())
 		t.Cleanup(func() {
-			_ = agent.Process.Signal(syscall.SIGTERM) // It may have ended by itself, which its log shows.
+			_ = agent.Process.Signal(syscall.SIGTERM) // If it has exited already, its log shows why.
 			if err := agent.Wait(); err != nil || t.Failed() {
 				t.Logf("agent %s: %v\n%s", n.name, err, &log)
 			}
@@ -74,14 +75,14 @@ func (c *faultyCluster) must(err error) {
 
 func (c *faultyCluster) weir(arguments ...string) result {
 	c.t.Helper()
-	environment := baseEnvironment(folder, "WEIR_ADDR="+c.plane.addresses[0], "WEIR_TOKEN="+planeToken)
+	environment := baseEnvironment(rootDir, "WEIR_ADDR="+c.plane.addresses[0], "WEIR_TOKEN="+planeToken)
 	return run(c.t, c.plane.binary, environment, arguments...)
 }
 
-// poll calls done until it returns true. Its text describes the last failure.
+// poll calls done until it returns true. After a timeout, it fails the test with the last message that done returned.
 func (c *faultyCluster) poll(done func() (bool, string)) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(250 * time.Millisecond) {
 		if ok, text := done(); ok {
 			return
 		} else if time.Now().After(deadline) {
@@ -125,7 +126,7 @@ func (c *faultyCluster) awaitRun(number string) (run *weirv1.Run) {
 		response, err := c.plane.client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: number})
 		c.must(err)
 		run = response.Run
-		return run.EndedAt != nil, fmt.Sprintf("run %s does not end: %v", number, run.Steps)
+		return run.EndedAt != nil, fmt.Sprintf("timed out waiting for run %s to end: %v", number, run.Steps)
 	})
 	return run
 }
@@ -150,7 +151,8 @@ func (c *faultyCluster) get(n *faultyNode, path string) string {
 	return string(body)
 }
 
-// nodeFaults break a node and return its repair, by the reason that the cluster must give.
+// nodeFaults maps the quarantine reason that the cluster must report to a function that breaks a node and returns its
+// repair.
 var nodeFaults = map[string]func(c *faultyCluster, n *faultyNode) (repair func()){
 	"is full": func(c *faultyCluster, n *faultyNode) func() {
 		filler := filepath.Join(n.dir, "filler")
@@ -164,7 +166,7 @@ var nodeFaults = map[string]func(c *faultyCluster, n *faultyNode) (repair func()
 			output, err := exec.Command("mount", "-o", "remount,ro", n.dir).CombinedOutput()
 			return err == nil, string(output)
 		})
-		return func() { tool(c.t, "mount", "-o", "remount,rw", n.dir) }
+		return func() { runTool(c.t, "mount", "-o", "remount,rw", n.dir) }
 	},
 	"python3 is missing": func(c *faultyCluster, n *faultyNode) func() {
 		c.must(os.Rename(n.python, n.python+".gone"))
@@ -172,8 +174,9 @@ var nodeFaults = map[string]func(c *faultyCluster, n *faultyNode) (repair func()
 	},
 }
 
-// TestRunsAvoidFaultyNodes breaks nodes just before runs arrive. No step has retries, so one counted failure fails the
-// test. The long suite has each fault on one of three nodes under 100 runs; the short one has all faults at once.
+// TestRunsAvoidFaultyNodes breaks nodes just before runs arrive. No step has retries, so the test fails if a node fault
+// is counted against a run. With WEIR_SOAK, each fault in turn affects one of three nodes during 100 runs; otherwise
+// all faults occur together.
 func TestRunsAvoidFaultyNodes(t *testing.T) {
 	t.Parallel()
 	numNodes, numRuns, rounds := 4, 10, [][]string{{"is full", "is read-only", "python3 is missing"}}
@@ -227,9 +230,9 @@ func TestRunsAvoidFaultyNodes(t *testing.T) {
 				t.Errorf("%s after its repair: %v", n.name, run.Events)
 			}
 		}
-		took := time.Since(repaired).Round(100 * time.Millisecond)
-		t.Logf("%q: %d runs, %d requeues; a run succeeded on each node %v after the repair", reasons, numRuns, requeues, took)
-		if soak && took > 30*time.Second {
+		elapsed := time.Since(repaired).Round(100 * time.Millisecond)
+		t.Logf("%q: %d runs, %d requeues; a run succeeded on each node %v after the repair", reasons, numRuns, requeues, elapsed)
+		if soak && elapsed > 30*time.Second {
 			t.Error("a node must return within 30 s of its repair")
 		}
 	}

@@ -11,22 +11,23 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// What docs/guides/python.md shows works as it stands there, in a real notebook.
-func TestPythonPageRunsInANotebook(t *testing.T) {
+// The examples in docs/guides/python.md run unmodified in a real notebook.
+func TestPythonGuideRunsInANotebook(t *testing.T) {
 	interpreter := python.With(t, "torch", "pandas", "nbclient", "ipykernel", "onnx")
-	c := clusterFor(t, interpreter)
+	c := newPythonCluster(t, interpreter)
 	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "notebook.py"), filepath.Join(root, "docs", "guides", "python.md"))
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1", "IPYTHONDIR="+t.TempDir())
-	var told strings.Builder
-	program.Stderr = &told
+	var stderr strings.Builder
+	program.Stderr = &stderr
 	if out, err := program.Output(); err != nil || string(out) != "True\n" {
-		t.Errorf("%v\n%s%s", err, out, &told)
+		t.Errorf("%v\n%s%s", err, out, &stderr)
 	}
 }
 
-// The package works where no clone of the project is: from its sources, and from a repository. Its README has the example.
+// The package works without a clone of the project, whether it is installed from source or from a git URL. The test
+// runs the example in its README.
 func TestPythonPackageIsInstalled(t *testing.T) {
 	interpreter := python.With(t, "setuptools", "pip")
 	c := pooledCluster(t)
@@ -37,23 +38,23 @@ func TestPythonPackageIsInstalled(t *testing.T) {
 	}
 	example := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(readme)[1]
 	for name, source := range map[string]string{"a wheel": filepath.Join(root, "python"), "git": "git+file://" + root + "#subdirectory=python"} {
-		folder := t.TempDir()
+		dir := t.TempDir()
 		for _, arguments := range [][]string{
-			{"-m", "pip", "install", "--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--target", filepath.Join(folder, "installed"), source},
+			{"-m", "pip", "install", "--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--target", filepath.Join(dir, "installed"), source},
 			{"-c", `print("rooms,area,price"); [print(f"{i % 5},{i % 37},{i % 5 * 20 + i % 37 * 3}") for i in range(300)]`},
 			{"-c", string(example)},
 		} {
 			program := exec.CommandContext(t.Context(), interpreter, arguments...)
-			program.Dir = folder
-			program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(folder, "installed"))
-			var told strings.Builder
-			program.Stderr = &told
+			program.Dir = dir
+			program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(dir, "installed"))
+			var stderr strings.Builder
+			program.Stderr = &stderr
 			out, err := program.Output()
 			if err != nil {
-				t.Fatalf("%s: %q: %v\n%s%s", name, arguments[:2], err, out, &told)
+				t.Fatalf("%s: %q: %v\n%s%s", name, arguments[:2], err, out, &stderr)
 			}
 			if strings.HasPrefix(string(out), "rooms") {
-				if err := os.WriteFile(filepath.Join(folder, "flats.csv"), out, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(dir, "flats.csv"), out, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}

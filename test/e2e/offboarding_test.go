@@ -16,11 +16,11 @@ steps:
   write: {operator: command, cache: true, with: {command: [sh, -c, "echo 1 > out.txt"], files: {out: out.txt}}}
 `
 
-// The subtests share one cluster with teams, which the shared cluster must not have.
+// The subtests share a dedicated cluster, because a pooled cluster must not have teams.
 func TestSubmissionsOfTeamMembers(t *testing.T) {
 	t.Parallel()
-	vera, sam := twoTeams(t)
-	admin := person{vera.cluster, vera.cluster.environment}
+	vera, sam := newTwoTeamCluster(t)
+	admin := teamMember{vera.cluster, vera.cluster.environment}
 	contains := func(t *testing.T, output string, wanted ...string) {
 		t.Helper()
 		for _, text := range wanted {
@@ -43,7 +43,7 @@ func TestSubmissionsOfTeamMembers(t *testing.T) {
 			vera.must(t, "api", "POST", "/runs", "-d", string(body))
 			vera.must(t, "run", "watch", run)
 		}
-		contains(t, vera.must(t, "api", "/runs/2"), `"1/write"`) // It took the outputs of run 1 from the cache.
+		contains(t, vera.must(t, "api", "/runs/2"), `"1/write"`) // Run 2 reused the cached outputs of run 1.
 	})
 	t.Run("a mistyped team is refused", func(t *testing.T) {
 		r := admin.weir(t, "--team", "visoin", "submit", spec)

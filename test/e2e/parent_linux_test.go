@@ -2,5 +2,5 @@ package e2e
 
 import "syscall"
 
-// endWithParent lets a cluster end even if the tests are killed.
-func endWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} }
+// exitWithParent returns attributes that terminate a child process if the test process is killed.
+func exitWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} }

@@ -4,4 +4,4 @@ package e2e
 
 import "syscall"
 
-func endWithParent() *syscall.SysProcAttr { return nil }
+func exitWithParent() *syscall.SysProcAttr { return nil }

@@ -24,12 +24,12 @@ steps:
     with: {command: [sh, -c, "echo kept > note.txt"], files: {note: "note.*"}}
 `
 
-// The cluster, its temporary files and the user's project are all below a directory whose name has every character
+// The cluster, its temporary files and the user's project are all in a directory whose name contains every character
 // that is special in a glob or a URL.
-func TestClusterSurvivesARestartBelowAnyPath(t *testing.T) {
+func TestClusterRestartsInPathWithSpecialCharacters(t *testing.T) {
 	t.Parallel()
 	binary := weirBinary(t)
-	parent := filepath.Join(folder, "paths")
+	parent := filepath.Join(rootDir, "paths")
 	directory := filepath.Join(parent, `[a]\ #%?*é`)
 	spec := filepath.Join(directory, "project", "workflow.yaml")
 	digits, err := os.ReadFile("../../examples/digits/digits.csv.gz")
@@ -45,12 +45,12 @@ func TestClusterSurvivesARestartBelowAnyPath(t *testing.T) {
 		use(c)
 	}
 
-	withCluster(func(c *cluster) { c.succeed(t, spec) })
+	withCluster(func(c *cluster) { c.mustSucceed(t, spec) })
 	withCluster(func(c *cluster) {
 		if r := c.weir(t, "model", "pull", "paths@1", filepath.Join(directory, "pulled")); r.code != 0 {
 			t.Errorf("the model is lost: %s", r.stderr)
 		}
-		if second := c.succeed(t, spec); second.Number != 2 {
+		if second := c.mustSucceed(t, spec); second.Number != 2 {
 			t.Errorf("the run after the restart has number %d", second.Number)
 		}
 	})

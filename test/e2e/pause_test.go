@@ -24,82 +24,82 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// pausable is a cluster whose processes can be stopped for a while.
+// pausable is a cluster whose processes can be suspended temporarily.
 type pausable struct {
 	client *control.Client
 	agent  int
-	leader func() int // process id
+	leader func() int // returns the PID
 	nodes  int
 }
 
-// pause stops a process and lets it go on later, as a machine that is moved or swaps does.
+// pause suspends a process for a duration, which simulates a VM migration or heavy swapping.
 func pause(t *testing.T, pid int, duration time.Duration) {
 	t.Helper()
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(duration) // is what is tested
-	// Its run may have ended without it.
+	time.Sleep(duration)
+	// The process may have been killed because its run ended in the meantime.
 	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Fatal(err)
 	}
 }
 
-// awaitNodes returns how long it takes until all nodes are connected.
+// awaitNodes waits until all nodes are connected and returns the time that it took.
 func (p *pausable) awaitNodes(t *testing.T) time.Duration {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-		answer, err := p.client.Control().ListNodes(ctx, &weirv1.ListNodesRequest{})
+	for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		response, err := p.client.Control().ListNodes(ctx, &weirv1.ListNodesRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		connected := 0
-		for _, node := range answer.Nodes {
+		for _, node := range response.Nodes {
 			if node.Connected {
 				connected++
 			}
 		}
 		if connected == p.nodes {
-			return time.Since(began)
+			return time.Since(start)
 		}
 	}
 }
 
 func (p *pausable) submit(t *testing.T, spec string, inputs map[string]string) string {
 	t.Helper()
-	answer, err := p.client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: spec, Inputs: inputs, Fresh: true})
+	response, err := p.client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: spec, Inputs: inputs, Fresh: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.Run.Id
+	return response.Run.Id
 }
 
-// await returns a run when done says so.
+// await polls a run until done returns true.
 func (p *pausable) await(t *testing.T, id string, done func(*weirv1.Run) bool) *weirv1.Run {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 	defer cancel()
 	for {
-		answer, err := p.client.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: id})
+		response, err := p.client.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: id})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if done(answer.Run) {
-			return answer.Run
+		if done(response.Run) {
+			return response.Run
 		}
-		if answer.Run.EndedAt != nil {
-			t.Fatalf("run ended as %v: %v", answer.Run.State, answer.Run.Failure)
+		if response.Run.EndedAt != nil {
+			t.Fatalf("run ended as %v: %v", response.Run.State, response.Run.Failure)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func ended(run *weirv1.Run) bool { return run.State == weirv1.RunState_RUN_STATE_SUCCEEDED }
+func hasSucceeded(run *weirv1.Run) bool { return run.State == weirv1.RunState_RUN_STATE_SUCCEEDED }
 
-// losses says which processes of a run were lost. A task without a process has lost nothing.
-func losses(run *weirv1.Run) (lost []string) {
+// lostTasks returns the messages about the lost processes of a run. It ignores tasks that had no process yet.
+func lostTasks(run *weirv1.Run) (lost []string) {
 	for _, event := range run.Events {
 		if event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.Pid != 0 {
 			lost = append(lost, event.Message)
@@ -108,30 +108,30 @@ func losses(run *weirv1.Run) (lost []string) {
 	return lost
 }
 
-// pid returns the process with this role and number in a training.
-func (p *pausable) pid(t *testing.T, run *weirv1.Run, place string) int {
+// pid returns the PID of the training task in a slot, such as "worker/0".
+func (p *pausable) pid(t *testing.T, run *weirv1.Run, slot string) int {
 	t.Helper()
 	for _, task := range run.Steps[1].Tasks {
-		if strings.Contains(task.Id, "/"+place+"/") && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+		if strings.Contains(task.Id, "/"+slot+"/") && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 			return int(task.Pid)
 		}
 	}
-	t.Fatalf("%s has no process", place)
+	t.Fatalf("%s has no process", slot)
 	return 0
 }
 
-// stillness returns the longest time between two new versions of a training, from the call on until stop is called.
-func (p *pausable) stillness(t *testing.T, run string) (stop func() time.Duration) {
+// measureStall starts watching a training job. stop returns the longest interval without a new training step.
+func (p *pausable) measureStall(t *testing.T, run string) (stop func() time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
-	var watching sync.WaitGroup
+	var wg sync.WaitGroup
 	var longest time.Duration
-	watching.Go(func() {
+	wg.Go(func() {
 		newest, last := uint64(0), time.Now()
 		for ctx.Err() == nil {
-			answer, err := p.client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: run})
+			response, err := p.client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: run})
 			for err == nil {
 				var now *weirv1.WatchRunResponse
-				if now, err = answer.Recv(); err != nil {
+				if now, err = response.Recv(); err != nil {
 					break
 				}
 				for _, progress := range now.Progress {
@@ -148,48 +148,48 @@ func (p *pausable) stillness(t *testing.T, run string) (stop func() time.Duratio
 	})
 	return func() time.Duration {
 		cancel()
-		watching.Wait()
+		wg.Wait()
 		return longest
 	}
 }
 
-// Others do the work of a process that stands still, and use it again when it is back.
-func TestFrozenProcessesHoldNobodyUp(t *testing.T) {
+// Other processes take over the work of a suspended process, and it rejoins the job when it resumes.
+func TestSuspendedProcessDoesNotStallTraining(t *testing.T) {
 	onlyInSoak(t)
-	p := developmentCluster(t)
+	p := pausableDevCluster(t)
 	example, data := digitsExample(t)
 	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100").Replace(example)
 	train := func() string {
 		return p.submit(t, spec, map[string]string{"data": data, "epochs": "1000"})
 	}
-	digest := p.await(t, train(), ended).Steps[1].Outputs["digest"]
+	digest := p.await(t, train(), hasSucceeded).Steps[1].Outputs["digest"]
 	const short, long = 5 * time.Second, 30 * time.Second
-	for place, duration := range map[string]time.Duration{"worker/0": long, "ps/0": long, "worker/2": short, "ps/2": short} {
+	for slot, duration := range map[string]time.Duration{"worker/0": long, "ps/0": long, "worker/2": short, "ps/2": short} {
 		id := train()
 		run := p.await(t, id, func(run *weirv1.Run) bool { return run.Steps[1].Checkpoint != nil })
-		stop := p.stillness(t, id)
-		pause(t, p.pid(t, run, place), duration)
-		run = p.await(t, id, ended)
-		t.Logf("%s stopped for %v: no new version for %v", place, duration, stop().Round(10*time.Millisecond))
-		if lost := losses(run); len(lost) > 0 || run.Steps[1].Outputs["digest"] != digest || run.Steps[1].Assignment.GetLineage() > 1 {
+		stop := p.measureStall(t, id)
+		pause(t, p.pid(t, run, slot), duration)
+		run = p.await(t, id, hasSucceeded)
+		t.Logf("%s stopped for %v: training stalled for %v", slot, duration, stop().Round(10*time.Millisecond))
+		if lost := lostTasks(run); len(lost) > 0 || run.Steps[1].Outputs["digest"] != digest || run.Steps[1].Assignment.GetLineage() > 1 {
 			t.Errorf("%s stopped for %v: lost %v, lineage %d, digest %s, want %s",
-				place, duration, lost, run.Steps[1].Assignment.GetLineage(), run.Steps[1].Outputs["digest"], digest)
+				slot, duration, lost, run.Steps[1].Assignment.GetLineage(), run.Steps[1].Outputs["digest"], digest)
 		}
 	}
 }
 
-// asker asks a model all the time, and knows the longest time without an answer.
-type asker struct {
+// prober sends prediction requests periodically and records the longest gap between successful responses.
+type prober struct {
 	stop    context.CancelFunc
-	working sync.WaitGroup
+	wg      sync.WaitGroup
 	longest time.Duration
 	failed  int
 }
 
-func ask(t *testing.T, endpoint string) *asker {
+func startProber(t *testing.T, endpoint string) *prober {
 	ctx, cancel := context.WithCancel(t.Context())
-	a := &asker{stop: cancel}
-	a.working.Go(func() {
+	a := &prober{stop: cancel}
+	a.wg.Go(func() {
 		for last := time.Now(); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
 			code, _, err := infer(endpoint, "digits", 64)
 			if err != nil || code != http.StatusOK {
@@ -202,8 +202,8 @@ func ask(t *testing.T, endpoint string) *asker {
 	return a
 }
 
-// developmentCluster describes a 'weir dev'.
-func developmentCluster(t *testing.T) *pausable {
+// pausableDevCluster returns a pooled 'weir dev' cluster.
+func pausableDevCluster(t *testing.T) *pausable {
 	t.Helper()
 	c := pooledCluster(t)
 	p := &pausable{nodes: 1, client: c.connect(t)}
@@ -223,28 +223,28 @@ func developmentCluster(t *testing.T) *pausable {
 
 func leaderOf(t *testing.T, client *control.Client) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	answer, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+	response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(answer.Coordinators, (*weirv1.Coordinator).GetLeader)
-	return answer.Coordinators[max(i, 0)].Id
+	i := slices.IndexFunc(response.Coordinators, (*weirv1.Coordinator).GetLeader)
+	return response.Coordinators[max(i, 0)].Id
 }
 
-// twoNodes starts three coordinators and two agents.
-func twoNodes(t *testing.T) *pausable {
+// pausableTwoNodeCluster starts three coordinators and two agents.
+func pausableTwoNodeCluster(t *testing.T) *pausable {
 	t.Helper()
-	plane := startControlPlane(t, "local", inFolders(t))
+	plane := startControlPlane(t, "local", threeTempDirs(t))
 	p := &pausable{client: plane.client, nodes: 2}
 	p.leader = func() int { return plane.processes[plane.leader()].Process.Pid }
 	home := t.TempDir()
 	var serving []int
-	t.Cleanup(func() { // These outlive their agents.
-		endGateways(home)
+	t.Cleanup(func() { // Gateways and serving processes outlive their agents.
+		stopGateways(home)
 		for _, pid := range serving {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
 		}
 	})
 	for i := range p.nodes {
@@ -253,12 +253,12 @@ func twoNodes(t *testing.T) *pausable {
 			"--storage", plane.storage, "--serve-port", "0", "--metrics-listen", "", "--cache", t.TempDir())
 		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
 		agent.Stdout, agent.Stderr = &log, &log
-		agent.SysProcAttr = endWithParent()
+		agent.SysProcAttr = exitWithParent()
 		if err := agent.Start(); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			_ = agent.Process.Signal(syscall.SIGTERM) // it may have ended by itself
+			_ = agent.Process.Signal(syscall.SIGTERM) // It may have exited already.
 			_ = agent.Wait()
 			if t.Failed() {
 				t.Logf("agent %d:\n%s", i+1, &log)
@@ -271,16 +271,16 @@ func twoNodes(t *testing.T) *pausable {
 	return p
 }
 
-// servingProcesses returns the ids of those that answer for some model.
+// servingProcesses returns the PIDs of all running serving processes.
 func (p *pausable) servingProcesses(t *testing.T) (pids []int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
 	defer cancel()
-	answer, err := p.client.Control().ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
+	response, err := p.client.Control().ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
 	if err != nil {
 		t.Error(err)
 	}
-	for _, deployment := range answer.GetDeployments() {
+	for _, deployment := range response.GetDeployments() {
 		for _, task := range deployment.Tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING && task.Pid > 0 {
 				pids = append(pids, int(task.Pid))
@@ -292,25 +292,27 @@ func (p *pausable) servingProcesses(t *testing.T) (pids []int) {
 
 const longCommand = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [sleep, '%d']}, resources: {cpu: 0.1}}}}"
 
-// A node whose agent stood still for longer than its lease is back at once, and what it runs goes on.
-func TestAgentThatStoodStillIsBack(t *testing.T) {
+// A node whose agent was suspended for longer than its lease reconnects when the agent resumes, and its tasks keep
+// running.
+func TestSuspendedAgentReconnects(t *testing.T) {
 	t.Parallel()
-	p := developmentCluster(t)
+	p := pausableDevCluster(t)
 	command := p.submit(t, fmt.Sprintf(longCommand, 14), nil)
 	p.await(t, command, func(run *weirv1.Run) bool { return len(run.Steps[0].Tasks) > 0 && run.Steps[0].Tasks[0].Pid != 0 })
 	pause(t, p.agent, 13500*time.Millisecond)
-	t.Logf("the node is back after %v", p.awaitNodes(t).Round(time.Millisecond))
-	if lost := losses(p.await(t, command, ended)); len(lost) > 0 {
+	t.Logf("the node reconnected after %v", p.awaitNodes(t).Round(time.Millisecond))
+	if lost := lostTasks(p.await(t, command, hasSucceeded)); len(lost) > 0 {
 		t.Errorf("lost: %v", lost)
 	}
 }
 
-// TestPauses stops agents and leaders for several times, while a training, a command and a model work.
+// TestPauses suspends agents and leaders for various durations while a training job, a command and a deployment are
+// running.
 func TestPauses(t *testing.T) {
 	onlyInSoak(t)
-	for name, start := range map[string]func(*testing.T) *pausable{"weir dev": developmentCluster, "3 coordinators, 2 agents": twoNodes} {
+	for name, start := range map[string]func(*testing.T) *pausable{"weir dev": pausableDevCluster, "3 coordinators, 2 agents": pausableTwoNodeCluster} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // Most of the time passes in pauses.
+			t.Parallel() // The test mostly sleeps.
 			pauseInTurn(t, start(t))
 		})
 	}
@@ -320,38 +322,38 @@ func pauseInTurn(t *testing.T, p *pausable) {
 	t.Helper()
 	example, data := digitsExample(t)
 	train := func() string { return p.submit(t, example, map[string]string{"data": data, "epochs": "1000"}) }
-	undisturbed := p.await(t, train(), ended)
+	baseline := p.await(t, train(), hasSucceeded)
 	var endpoint string
-	if err := json.Unmarshal([]byte(undisturbed.Steps[len(undisturbed.Steps)-1].Outputs["endpoint"]), &endpoint); err != nil {
+	if err := json.Unmarshal([]byte(baseline.Steps[len(baseline.Steps)-1].Outputs["endpoint"]), &endpoint); err != nil {
 		t.Fatal(err)
 	}
-	digest := undisturbed.Steps[1].Outputs["digest"]
+	digest := baseline.Steps[1].Outputs["digest"]
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "STOPPED\tFOR\tNODES BACK AFTER\tLONGEST WITHOUT PREDICTION\tPROCESSES LOST\tDIGEST")
-	for _, who := range []string{"agent", "leader"} {
+	for _, user := range []string{"agent", "leader"} {
 		for _, duration := range []time.Duration{5 * time.Second, 13500 * time.Millisecond, 20 * time.Second, time.Minute} {
 			command := p.submit(t, fmt.Sprintf(longCommand, int(duration.Seconds())+5), nil)
 			training := train()
 			p.await(t, training, func(run *weirv1.Run) bool { return run.Steps[1].Assignment != nil })
 			pid := p.agent
-			if who == "leader" {
+			if user == "leader" {
 				pid = p.leader()
 			}
-			asker := ask(t, endpoint)
+			probe := startProber(t, endpoint)
 			pause(t, pid, duration)
 			back := p.awaitNodes(t)
-			trained := p.await(t, training, ended)
-			asker.stop()
-			asker.working.Wait()
-			lost := append(losses(trained), losses(p.await(t, command, ended))...)
+			trained := p.await(t, training, hasSucceeded)
+			probe.stop()
+			probe.wg.Wait()
+			lost := append(lostTasks(trained), lostTasks(p.await(t, command, hasSucceeded))...)
 			same := "same"
 			if trained.Steps[1].Outputs["digest"] != digest {
 				same = "OTHER"
 			}
-			fmt.Fprintf(w, "%s\t%v\t%v\t%v\t%d\t%s\n", who, duration, back.Round(time.Millisecond), asker.longest.Round(time.Millisecond), len(lost), same)
-			if len(lost) > 0 || same != "same" || asker.failed > 0 {
-				t.Errorf("%s stopped for %v: lost %v, digest %s, %d questions failed", who, duration, lost, same, asker.failed)
+			fmt.Fprintf(w, "%s\t%v\t%v\t%v\t%d\t%s\n", user, duration, back.Round(time.Millisecond), probe.longest.Round(time.Millisecond), len(lost), same)
+			if len(lost) > 0 || same != "same" || probe.failed > 0 {
+				t.Errorf("%s stopped for %v: lost %v, digest %s, %d requests failed", user, duration, lost, same, probe.failed)
 			}
 		}
 	}
@@ -359,13 +361,13 @@ func pauseInTurn(t *testing.T, p *pausable) {
 	t.Logf("\n%s", &table)
 }
 
-// digitsExample returns the workflow of the example, and its data as an input.
+// digitsExample returns the spec of examples/digits, and the path of its data as a JSON value.
 func digitsExample(t *testing.T) (spec, data string) {
 	t.Helper()
-	folder := absPath(t, "..", "..", "examples", "digits")
-	example, err := os.ReadFile(filepath.Join(folder, "digits.yaml"))
+	dir := absPath(t, "..", "..", "examples", "digits")
+	example, err := os.ReadFile(filepath.Join(dir, "digits.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(example), strconv.Quote(filepath.Join(folder, "digits.csv.gz"))
+	return string(example), strconv.Quote(filepath.Join(dir, "digits.csv.gz"))
 }

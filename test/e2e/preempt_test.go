@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// queuedStep is what these tests read of a step.
+// queuedStep is the part of a step that the preemption tests read.
 type queuedStep struct {
 	State       string
 	Reason      string
@@ -41,8 +41,9 @@ func specFile(t *testing.T, text string) string {
 	return path
 }
 
-// intrude runs a command that needs all cores but some thousandths, and returns how long it has waited for them.
-func (c *cluster) intrude(t *testing.T, priority string, leftMillis int) time.Duration {
+// runCompetitor runs a command that requests all of the node's CPU except leftMillis, and returns how long it was
+// queued.
+func (c *cluster) runCompetitor(t *testing.T, priority string, leftMillis int) time.Duration {
 	t.Helper()
 	var nodes []struct {
 		Capacity struct {
@@ -53,16 +54,16 @@ func (c *cluster) intrude(t *testing.T, priority string, leftMillis int) time.Du
 	if err := json.Unmarshal([]byte(listed.stdout), &nodes); err != nil || len(nodes) != 1 {
 		t.Fatalf("%v\n%+v", err, listed)
 	}
-	record := c.succeed(t, specFile(t, fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: intruder, priority: %s,
+	record := c.mustSucceed(t, specFile(t, fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: intruder, priority: %s,
   steps: {work: {operator: command, resources: {cpu: %g}, with: {command: ["true"]}}}}`, priority, float64(nodes[0].Capacity.CPUMillis-leftMillis)/1000)))
 	step := c.stepOf(t, record.Number, 0)
 	return step.StartedAt.Sub(step.QueuedAt)
 }
 
-// ended waits for a run that must succeed.
-func (c *cluster) ended(t *testing.T, run uint64) *runRecord {
+// awaitSuccess waits for a run to succeed and returns its record.
+func (c *cluster) awaitSuccess(t *testing.T, run uint64) *runRecord {
 	t.Helper()
-	c.await(t, run, "run succeeded", 1)
+	c.awaitEvent(t, run, "run succeeded", 1)
 	record := new(runRecord)
 	if err := json.Unmarshal([]byte(c.weir(t, "run", "show", strconv.FormatUint(run, 10), "-o", "json").stdout), record); err != nil {
 		t.Fatal(err)
@@ -70,10 +71,10 @@ func (c *cluster) ended(t *testing.T, run uint64) *runRecord {
 	return record
 }
 
-func TestPreemptedCommandGoesOnFromWhatItSavesOnSIGTERM(t *testing.T) {
+func TestPreemptedCommandResumesFromSIGTERMCheckpoint(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	record := c.start(t, specFile(t, `apiVersion: weir/v1
+	record := c.startRun(t, specFile(t, `apiVersion: weir/v1
 kind: Workflow
 name: patient
 steps:
@@ -92,27 +93,28 @@ steps:
           save first
           while :; do sleep 0.05; done
 `))
-	c.await(t, record.Number, "saved checkpoint", 1)
-	c.intrude(t, "high", 0)
+	c.awaitEvent(t, record.Number, "saved checkpoint", 1)
+	c.runCompetitor(t, "high", 0)
 	var found string
-	c.ended(t, record.Number).step(t, "work").output(t, "found", &found)
+	c.awaitSuccess(t, record.Number).step(t, "work").output(t, "found", &found)
 	if step := c.stepOf(t, record.Number, 0); found != "last" || step.Attempt != 1 || step.Preemptions != 1 {
-		t.Errorf("it found %q: %+v", found, step)
+		t.Errorf("resumed from %q, want the last checkpoint, one attempt and one preemption: %+v", found, step)
 	}
 	if shown := c.weir(t, "run", "show", strconv.FormatUint(record.Number, 10)).stdout; !strings.Contains(shown, "1 preemption") {
-		t.Errorf("run show does not tell of the preemption:\n%s", shown)
+		t.Errorf("run show does not report the preemption:\n%s", shown)
 	}
 }
 
 func describeWaits(waits []time.Duration) string {
 	slices.Sort(waits)
-	load, _ := os.ReadFile("/proc/loadavg") // Other systems do not say.
+	load, _ := os.ReadFile("/proc/loadavg") // The file exists only on Linux.
 	return fmt.Sprintf("median %v, longest %v, of %d; load average %s", waits[len(waits)/2].Round(time.Millisecond),
 		waits[len(waits)-1].Round(time.Millisecond), len(waits), strings.TrimSpace(string(load)))
 }
 
-// TestTrainingGivesItsRoomBack preempts a training, and then the spare workers of another one. It prints how long the other work has waited.
-func TestTrainingGivesItsRoomBack(t *testing.T) {
+// TestTrainingYieldsToOtherWork preempts a whole training job, and then the spare workers of another. It logs how long
+// the competing work was queued.
+func TestTrainingYieldsToOtherWork(t *testing.T) {
 	onlyInSoak(t)
 	c := newCluster(t)
 	text, err := os.ReadFile(trainSpec)
@@ -122,34 +124,34 @@ func TestTrainingGivesItsRoomBack(t *testing.T) {
 	data := absPath(t, "../../examples/digits/digits.csv.gz")
 	long := strings.NewReplacer("../../../examples/digits/digits.csv.gz", data, "${inputs.epochs}", "8000", "replicas: 4", "replicas: 8",
 		"batch: 32", "batch: 16", "checkpoint_every: 50", "checkpoint_every: 1000000").Replace(string(text))
-	want, _ := trained(t, c, c.succeed(t, specFile(t, long)))
+	want, _ := resultOf(t, c, c.mustSucceed(t, specFile(t, long)))
 
 	const times = 50
 	var waits []time.Duration
-	record := c.start(t, specFile(t, long))
+	record := c.startRun(t, specFile(t, long))
 	for i := range times {
-		c.await(t, record.Number, "partitions on 2 servers", i+1)
-		waits = append(waits, c.intrude(t, "high", 0))
+		c.awaitEvent(t, record.Number, "partitions on 2 servers", i+1)
+		waits = append(waits, c.runCompetitor(t, "high", 0))
 	}
-	got, _ := trained(t, c, c.ended(t, record.Number))
+	got, _ := resultOf(t, c, c.awaitSuccess(t, record.Number))
 	shown := c.weir(t, "run", "watch", "-v", strconv.FormatUint(record.Number, 10)).stdout
 	if step := c.stepOf(t, record.Number, 1); got != want || step.Preemptions != times || step.Attempt != 1 || strings.Contains(shown, "before it could commit") {
 		t.Errorf("%+v after %+v, want %+v\n%s", got, step, want, shown)
 	}
-	t.Logf("wait for the room of a whole training: %s", describeWaits(waits))
+	t.Logf("wait for the preemption of a whole job: %s", describeWaits(waits))
 
 	waits = nil
-	record = c.start(t, specFile(t, strings.Replace(long, "${inputs.workers}", "2..8", 1)))
+	record = c.startRun(t, specFile(t, strings.Replace(long, "${inputs.workers}", "2..8", 1)))
 	for i := range 11 {
-		c.await(t, record.Number, "on 8 workers", i+1)
-		waits = append(waits, c.intrude(t, "normal", 400)) // 2 workers and 2 servers stay.
+		c.awaitEvent(t, record.Number, "on 8 workers", i+1)
+		waits = append(waits, c.runCompetitor(t, "normal", 400)) // Two workers and two servers remain.
 	}
 	if r := c.weir(t, "run", "scale", strconv.FormatUint(record.Number, 10), "--workers", "1..2"); r.code != 0 {
 		t.Errorf("%+v", r)
 	}
-	got, _ = trained(t, c, c.ended(t, record.Number))
+	got, _ = resultOf(t, c, c.awaitSuccess(t, record.Number))
 	if step := c.stepOf(t, record.Number, 1); got != want || step.Preemptions > 0 {
 		t.Errorf("%+v after %+v, want %+v", got, step, want)
 	}
-	t.Logf("wait for the room of six spare workers: %s", describeWaits(waits))
+	t.Logf("wait for the preemption of six spare workers: %s", describeWaits(waits))
 }

@@ -20,7 +20,7 @@ steps:
 
 const countScript = `cp "$1" copy.txt; echo counting; echo "{\"words\": $(($(wc -w < "$1") * $2))}" > "$WEIR_OUTPUTS"`
 
-const taughtSpec = `apiVersion: weir/v1
+const reportingSpec = `apiVersion: weir/v1
 kind: Workflow
 name: taught
 inputs: {package: {type: string}}
@@ -28,8 +28,8 @@ steps:
   fit: {operator: command, with: {command: [python3, -c, "${inputs.package}"]}}
 `
 
-// taughtProgram is told to stop while it works, and says what it has.
-const taughtProgram = `
+// reportingProgram reports metrics until it receives SIGTERM, and then writes its outputs.
+const reportingProgram = `
 import sys; sys.path.insert(0, %q)
 import os, signal, weir
 step = 0
@@ -41,7 +41,8 @@ weir.output(steps=step)
 weir.output(names=["a"])
 `
 
-// A program submits from a folder on its disk, looks at the run, and hears of its own mistakes.
+// wordsProgram submits a workflow from a local directory, inspects the run, and triggers a validation error and a
+// cancellation.
 const wordsProgram = `
 import sys
 import weir
@@ -60,7 +61,7 @@ except weir.RunFailed as failure:
 print(run.number, file=sys.stderr)
 `
 
-// framesProgram hands over data frames, whose files end with the program.
+// framesProgram submits data frames, whose temporary files do not outlive the program.
 const framesProgram = `
 import weir
 
@@ -78,22 +79,22 @@ again = weir.submit("words.yaml", text=Frame()).wait(quiet=True)
 print(again.content["inputs"] == run.content["inputs"])
 `
 
-func TestPythonSubmitsAsTheCommandLine(t *testing.T) {
+func TestPythonSubmitMatchesCLI(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("SKIPPED: there is no Python here")
+		t.Skip("SKIPPED: python3 is not installed")
 	}
 	c := pooledCluster(t)
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for name, content := range map[string]string{"words.yaml": wordsSpec, "count.sh": countScript, "words.txt": "one two three"} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	path := absPath(t, "..", "..", "python")
 	program := exec.CommandContext(t.Context(), python, "-c", wordsProgram)
-	program.Dir = folder
+	program.Dir = dir
 	program.Env = append(c.environment, "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")
 	var number strings.Builder
 	program.Stderr = &number
@@ -102,31 +103,31 @@ func TestPythonSubmitsAsTheCommandLine(t *testing.T) {
 	if err != nil || string(out) != want {
 		t.Fatalf("%v\n%s%s\nwant\n%s", err, out, &number, want)
 	}
-	if err := os.Remove(filepath.Join(folder, "copy.txt")); err != nil {
+	if err := os.Remove(filepath.Join(dir, "copy.txt")); err != nil {
 		t.Fatal(err)
 	}
 
 	framed := exec.CommandContext(t.Context(), python, "-c", framesProgram)
-	framed.Dir, framed.Env = folder, program.Env
+	framed.Dir, framed.Env = dir, program.Env
 	if out, err := framed.CombinedOutput(); err != nil || string(out) != "300000\nTrue\n" {
 		t.Errorf("data frames: %v\n%s", err, out)
 	}
 
-	taught := exec.CommandContext(t.Context(), python, "-c", `
+	reporting := exec.CommandContext(t.Context(), python, "-c", `
 import sys, weir
 run = weir.submit(sys.argv[1], package=sys.argv[2]).wait(quiet=True)
-print(dict(run), run.points())`, taughtSpec, fmt.Sprintf(taughtProgram, path))
-	taught.Env = program.Env
-	out, err = taught.CombinedOutput()
+print(dict(run), run.points())`, reportingSpec, fmt.Sprintf(reportingProgram, path))
+	reporting.Env = program.Env
+	out, err = reporting.CombinedOutput()
 	if want := "{'fit.names': ['a'], 'fit.steps': 3} [{'step': 1, 'loss': 6}, {'step': 2, 'loss': 3}, {'step': 3, 'loss': 2}]\n"; err != nil || string(out) != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
 
-	// The command line brings the same: the same code, so the same bytes.
+	// The CLI must upload the same code as the Python package, byte for byte.
 	var code [2]struct {
 		Code []struct{ Content struct{ Digest string } }
 	}
-	if r := c.weir(t, "submit", filepath.Join(folder, "words.yaml"), "--watch"); r.code != 0 {
+	if r := c.weir(t, "submit", filepath.Join(dir, "words.yaml"), "--watch"); r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
 	for i, run := range []string{strings.TrimSpace(number.String()), "last"} {

@@ -9,7 +9,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Unmodified libraries read models, tables and curves, and find in them what Weir answers.
+// Unmodified third-party libraries read the models, tables and curves that Weir writes, and agree with Weir's
+// predictions.
 func TestPythonLibrariesReadWhatWeirWrites(t *testing.T) {
 	interpreter := python.With(t, "onnxruntime", "pandas", "pyarrow", "safetensors", "tensorboard")
 	c := pooledCluster(t)
@@ -17,11 +18,11 @@ func TestPythonLibrariesReadWhatWeirWrites(t *testing.T) {
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "readers.py"), c.binary)
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")
-	var told strings.Builder
-	program.Stderr = &told
+	var stderr strings.Builder
+	program.Stderr = &stderr
 	out, err := program.Output()
 	const want = "pyarrow ['a', 'b', 'sum', 'prediction'] True\npandas True\nonnxruntime True\nsafetensors True\ntensorboard True\n"
 	if err != nil || string(out) != want {
-		t.Errorf("%v\n%s%s\nwant\n%s", err, out, &told, want)
+		t.Errorf("%v\n%s%s\nwant\n%s", err, out, &stderr, want)
 	}
 }

@@ -65,7 +65,7 @@ func TestRedeploy(t *testing.T) {
 	}
 	predict, record := "/v1/models/"+name+":predict", `{"weight": null, "distance": 3}`
 
-	c.succeed(t, filepath.Join(directory, "parcels.yaml")).step(t, "deploy").output(t, "endpoint", &endpoint)
+	c.mustSucceed(t, filepath.Join(directory, "parcels.yaml")).step(t, "deploy").output(t, "endpoint", &endpoint)
 	defer c.weir(t, "deployment", "rm", name)
 	if out := must(name+": log 0 -> 1", "deploy", name+"@1", "--replicas", "1..2", "--log", "1"); !strings.Contains(out, name+": replicas 1 -> 1..2") {
 		t.Errorf("the change of the replicas is not printed:\n%s", out)
@@ -73,7 +73,7 @@ func TestRedeploy(t *testing.T) {
 		t.Errorf("a rollback is advised, but there is no earlier version:\n%s", out)
 	}
 	var aliased struct{ Version int }
-	c.succeed(t, filepath.Join(directory, "parcels.yaml"), "-p", "epochs=2").step(t, "alias").output(t, "model", &aliased)
+	c.mustSucceed(t, filepath.Join(directory, "parcels.yaml"), "-p", "epochs=2").step(t, "alias").output(t, "model", &aliased)
 	if aliased.Version != 2 {
 		t.Errorf("the alias is on version %d, and version 2 is deployed", aliased.Version)
 	}
@@ -88,7 +88,7 @@ func TestRedeploy(t *testing.T) {
 	}
 	must("does not check prediction quality", "deploy", name+"@1", "--canary")
 	if response, _ := post(predict, `{"instances": [`+record+`]}`); response.Header.Get("Weir-Prediction") == "" {
-		t.Error("the gateway does not know the rollout yet")
+		t.Error("the gateway has not applied the rollout yet")
 	}
 	must("", "deployment", "rollback", name)
 	must("from 1 to 2", "deployment", "show", name)
@@ -97,7 +97,7 @@ func TestRedeploy(t *testing.T) {
 	// The error for a plain record shows a request that works.
 	_, body := post("/v2/models/"+name+"/infer", record)
 	var refusal struct{ Error string }
-	_ = json.Unmarshal([]byte(body), &refusal) // checked by the match below
+	_ = json.Unmarshal([]byte(body), &refusal) // An error makes the match below fail.
 	advice := regexp.MustCompile(`POST (\{.*\}) to (\S+)`).FindStringSubmatch(refusal.Error)
 	if advice == nil {
 		t.Fatalf("no advice in %s", body)
@@ -109,7 +109,7 @@ func TestRedeploy(t *testing.T) {
 		}
 	}
 	must("missing in 100% of records, 0% in training", "deployment", "show", name)
-	for deadline := time.Now().Add(patience); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
+	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
 		if time.Now().After(deadline) { // Gateways report once a second.
 			t.Fatal("the 4xx response is not shown")
 		}
@@ -117,7 +117,8 @@ func TestRedeploy(t *testing.T) {
 	}
 	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
 
-	// An imported model has no baseline and cannot have slices. These are removed, by a command and by a step.
+	// An imported model has no baseline, so it cannot have slices. Deploying it removes them, from the CLI and from a
+	// step.
 	must("", "model", "pull", name, filepath.Join(directory, "pulled"), "--format", "onnx")
 	must("", "model", "push", "imported-"+name, filepath.Join(directory, "pulled", "model.onnx"))
 	for _, command := range [][]string{

@@ -15,12 +15,13 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// A cluster that has lost its coordinators goes on from the one that is left, and from a backup: the training under way ends in the same bits.
-func TestALostClusterGoesOn(t *testing.T) {
+// A cluster that has lost its quorum is restored first from a surviving coordinator and then from a backup. Each time,
+// the running training job finishes with the same digest.
+func TestRestoreAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	binary := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
-	agents := &planeAgents{startPlaneOf(t, binary, "local", inFolders(t)), make(map[string]*exec.Cmd)}
+	agents := &planeAgents{startControlPlaneWith(t, binary, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
 	agents.start("restored", binary)
 	t.Cleanup(func() { agents.stop("restored") })
 	spec := filepath.Join(t.TempDir(), "long.yaml")
@@ -44,22 +45,22 @@ func TestALostClusterGoesOn(t *testing.T) {
 		return record.ID
 	}
 	digest := func(id string) string {
-		for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-			answer, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+		for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
 			if err != nil {
 				t.Fatal(err)
-			} else if answer.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
-				i := slices.IndexFunc(answer.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
-				return answer.Run.Steps[i].Outputs["digest"]
-			} else if answer.Run.State != weirv1.RunState_RUN_STATE_RUNNING {
-				t.Fatalf("the run is %v: %v", answer.Run.State, answer.Run.Failure)
+			} else if response.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+				i := slices.IndexFunc(response.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
+				return response.Run.Steps[i].Outputs["digest"]
+			} else if response.Run.State != weirv1.RunState_RUN_STATE_RUNNING {
+				t.Fatalf("the run is %v: %v", response.Run.State, response.Run.Failure)
 			}
 		}
-		t.Fatal("the training does not end")
+		t.Fatal("timed out waiting for the training job")
 		return ""
 	}
-	// alone starts a coordinator that is the whole cluster, and a client that knows it alone.
-	alone := func(id string) {
+	// startSingle starts a coordinator as a one-member cluster, and points the client to it.
+	startSingle := func(id string) {
 		agents.controlPlane.start(id)
 		agents.client.Close()
 		number := int(id[1] - '1')
@@ -81,17 +82,17 @@ func TestALostClusterGoesOn(t *testing.T) {
 	for _, coordinator := range []string{"c1", "c2", "c3"} {
 		agents.kill(coordinator)
 	}
-	t.Log(weir("admin", "restore", "--id", "c2", "--dir", filepath.Join(agents.folders["c2"], "c2"), "--storage", agents.storage))
-	alone("c2")
+	t.Log(weir("admin", "restore", "--id", "c2", "--dir", filepath.Join(agents.dirs["c2"], "c2"), "--storage", agents.storage))
+	startSingle("c2")
 	if got := digest(id); got != want {
-		t.Errorf("with the coordinator that is left the model is %s, want %s", got, want)
+		t.Errorf("digest after restoring from a surviving coordinator = %s, want %s", got, want)
 	}
 
 	agents.kill("c2")
-	agents.folders["c1"] = t.TempDir()
-	t.Log(weir("admin", "restore", saved, "--dir", filepath.Join(agents.folders["c1"], "c1")))
-	alone("c1")
+	agents.dirs["c1"] = t.TempDir()
+	t.Log(weir("admin", "restore", saved, "--dir", filepath.Join(agents.dirs["c1"], "c1")))
+	startSingle("c1")
 	if got := digest(id); got != want {
-		t.Errorf("from the backup the model is %s, want %s", got, want)
+		t.Errorf("digest after restoring from the backup = %s, want %s", got, want)
 	}
 }

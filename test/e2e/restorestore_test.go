@@ -29,9 +29,9 @@ func TestRestoreFromTheStoreDuring1000Submissions(t *testing.T) {
 // destroyAndRestore kills three coordinators while runs are being submitted, deletes their directories, and restores
 // the cluster from the store and the secret alone.
 func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
-	const mayBeLost = 5 * time.Second
-	p := startControlPlane(t, "local", inFolders(t))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
+	const lossWindow = 5 * time.Second
+	p := startControlPlane(t, "local", threeTempDirs(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*waitTimeout)
 	defer cancel()
 	api := p.client.Control()
 	tokens := make(map[string]*weirv1.CreateTokenResponse)
@@ -60,7 +60,7 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 	defer stop()
 	submitter.Go(func() {
 		for tick := time.Tick(every); submitting.Err() == nil; <-tick {
-			if run, err := submitNothing(submitting, p.client); err == nil {
+			if run, err := submitNoop(submitting, p.client); err == nil {
 				if submitted = append(submitted, submission{run, time.Now()}); len(submitted) == submissions {
 					close(enough)
 				}
@@ -70,15 +70,15 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 	select {
 	case <-enough:
 	case <-ctx.Done():
-		t.Fatal("the submissions do not finish")
+		t.Fatal("timed out waiting for the submissions")
 	}
 	revoke("revoked-last")
-	time.Sleep(3 * every) // Some submissions follow the upload that the revocation has forced.
+	time.Sleep(3 * every) // Let some submissions follow the upload that the revocation forced.
 	destroyed := time.Now()
 	for _, process := range p.processes {
-		_ = process.Process.Kill() // all at once; kill waits for them
+		_ = process.Process.Kill() // Kill all of them before waiting for any.
 	}
-	for id, directory := range p.folders {
+	for id, directory := range p.dirs {
 		p.kill(id)
 		if err := os.RemoveAll(filepath.Join(directory, id)); err != nil {
 			t.Fatal(err)
@@ -92,13 +92,13 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 		t.Fatal(err)
 	}
 	r := run(t, p.binary, []string{"HOME=" + t.TempDir()}, "admin", "restore", "--storage", p.storage, "--secret-file", secretFile,
-		"--dir", filepath.Join(p.folders["c1"], "c1"))
+		"--dir", filepath.Join(p.dirs["c1"], "c1"))
 	if t.Log(r.stdout); r.code != 0 || !strings.Contains(r.stdout, "run numbers continue at") {
 		t.Fatalf("weir admin restore: %s", r.stderr)
 	}
 	p.start("c1")
 
-	next, err := submitNothing(ctx, p.client)
+	next, err := submitNoop(ctx, p.client)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 		}
 	}
 	t.Logf("%d runs acknowledged, %d lost, the oldest of them %v before the failure", len(submitted), lost, oldestLost)
-	if oldestLost > mayBeLost {
+	if oldestLost > lossWindow {
 		t.Errorf("a run that was acknowledged %v before the failure is lost", oldestLost)
 	}
 	for user, token := range tokens {

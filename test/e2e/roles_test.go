@@ -13,28 +13,28 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// roles are all kinds of processes that a cluster has while it trains and serves.
+// roles lists every kind of process in a cluster that trains and serves.
 var roles = []string{"leader", "follower", "agent", "worker", "ps", "serve", "dev"}
 
-// longer makes the training long enough to be seen from outside while it goes on.
-var longer = []string{"-p", map[bool]string{false: "epochs=60", true: "epochs=200"}[soak]}
+// longTrainingArgs makes the training job run long enough for the test to intervene.
+var longTrainingArgs = []string{"-p", map[bool]string{false: "epochs=60", true: "epochs=200"}[soak]}
 
-// TestEveryProcessMayDie kills a process of each role by SIGKILL in the middle of a training that runs beside a deployed
-// model: the digest is that of the undisturbed training, and the model answers again. The long suites kill every role early, in
-// the middle and late, and then sixty times at random.
-func TestEveryProcessMayDie(t *testing.T) {
+// TestClusterSurvivesKillOfAnyRole kills a process of each role during a training job, while a model is deployed. The
+// digest must equal that of a run without faults, and the model must be served again. With WEIR_SOAK, it kills every
+// role early, midway and late, and then 60 times at random.
+func TestClusterSurvivesKillOfAnyRole(t *testing.T) {
 	t.Parallel()
 	binary := weirBinary(t)
-	m := &mortals{directory: filepath.Join(t.TempDir(), "cluster"), binary: binary}
+	m := &killHarness{directory: filepath.Join(t.TempDir(), "cluster"), binary: binary}
 	m.cluster = startCluster(t, m.binary, m.directory)
 	t.Cleanup(func() { m.cluster.close(t) })
 	m.cluster.deploy(t, 3)
-	m.want, _ = train(t, m.cluster, longer...)
+	m.want, _ = train(t, m.cluster, longTrainingArgs...)
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
-	table.add("nobody\t-", m.want, 0)
+	table.add("none\t-", m.want, 0)
 
 	if !soak {
-		for _, role := range []string{"leader", "follower", "agent", "dev"} { // other tests kill the rest
+		for _, role := range []string{"leader", "follower", "agent", "dev"} { // Other tests kill the remaining roles.
 			m.killDuring(t, table, role, m.want.Versions/5)
 		}
 		return
@@ -50,37 +50,37 @@ func TestEveryProcessMayDie(t *testing.T) {
 	}
 }
 
-// mortals is a cluster that loses processes.
-type mortals struct {
+// killHarness is a cluster in which the test kills processes, with the expected training result.
+type killHarness struct {
 	binary, directory string
 	cluster           *cluster
-	want              training
+	want              trainingResult
 }
 
-// killDuring trains, kills a process when the version has been published, and compares what comes out.
-func (m *mortals) killDuring(t *testing.T, table *trainingTable, role string, version int) {
+// killDuring starts a training job, kills a process of the role at the given training step, and checks the result.
+func (m *killHarness) killDuring(t *testing.T, table *trainingTable, role string, version int) {
 	t.Helper()
-	began := time.Now()
-	arguments := longer
+	start := time.Now()
+	arguments := longTrainingArgs
 	if role == "worker" || role == "ps" {
-		arguments = append([]string{"--fault", fmt.Sprintf("train/%s/0@%d", role, version)}, longer...)
+		arguments = append([]string{"--fault", fmt.Sprintf("train/%s/0@%d", role, version)}, longTrainingArgs...)
 	}
-	run := m.cluster.start(t, trainSpec, arguments...)
+	run := m.cluster.startRun(t, trainSpec, arguments...)
 	if role != "worker" && role != "ps" {
 		version = m.cluster.awaitVersion(t, run.Number, uint64(version))
 		m.kill(t, role)
 	}
 	m.cluster.awaitEnd(t, run)
-	got, restarts := trained(t, m.cluster, run)
+	got, restarts := resultOf(t, m.cluster, run)
 	table.add(fmt.Sprintf("%s\t%d", role, version), got, restarts)
 	if got != m.want {
 		t.Errorf("%s killed at version %d: %+v, want %+v", role, version, got, m.want)
 	}
-	m.cluster.awaitAnswer(t, "served")
-	t.Logf("%s killed at version %d of %d; trained and serving after %s", role, version, got.Versions, time.Since(began).Round(time.Millisecond))
+	m.cluster.awaitPrediction(t, "served")
+	t.Logf("%s killed at version %d of %d; trained and serving after %s", role, version, got.Versions, time.Since(start).Round(time.Millisecond))
 }
 
-func (m *mortals) kill(t *testing.T, role string) {
+func (m *killHarness) kill(t *testing.T, role string) {
 	t.Helper()
 	switch role {
 	case "dev":
@@ -88,7 +88,7 @@ func (m *mortals) kill(t *testing.T, role string) {
 			t.Fatal(err)
 		}
 		<-m.cluster.exited
-		if err := m.cluster.leftProcesses(); err != nil {
+		if err := m.cluster.leakedProcesses(); err != nil {
 			t.Error(err)
 		}
 		m.cluster = startCluster(t, m.binary, m.directory)
@@ -99,7 +99,7 @@ func (m *mortals) kill(t *testing.T, role string) {
 	}
 }
 
-// coordinator returns the id of the leader or of somebody else.
+// coordinator returns the id of the leader, or of a follower if leader is false.
 func (c *cluster) coordinator(t *testing.T, leader bool) string {
 	t.Helper()
 	var coordinators []struct {
@@ -119,11 +119,11 @@ func (c *cluster) coordinator(t *testing.T, leader bool) string {
 	return ""
 }
 
-// awaitVersion returns when a training has told of a version, or of a later one, which it returns.
+// awaitVersion waits until a training job reports at least the given training step, and returns the reported step.
 func (c *cluster) awaitVersion(t *testing.T, run, version uint64) int {
 	t.Helper()
 	client := c.connect(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	stream, err := client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: strconv.FormatUint(run, 10)})
 	for err == nil {
@@ -142,14 +142,14 @@ func (c *cluster) awaitVersion(t *testing.T, run, version uint64) int {
 			}
 		}
 		if update.GetRun().GetEndedAt() != nil {
-			return int(version) // it was too quick for its progress to be seen; the kill comes late and must harm as little
+			return int(version) // The job ended before it reported progress. A late kill must be harmless too.
 		}
 	}
-	t.Fatalf("run %d does not get to version %d: %v", run, version, err)
+	t.Fatalf("run %d did not reach version %d: %v", run, version, err)
 	return 0
 }
 
-// awaitEnd follows a run until it has succeeded, and reads its record. A command that finds no coordinator is repeated.
+// awaitEnd waits for a run to succeed and updates record. It retries while no coordinator is reachable (exit code 4).
 func (c *cluster) awaitEnd(t *testing.T, record *runRecord) {
 	t.Helper()
 	number := strconv.FormatUint(record.Number, 10)

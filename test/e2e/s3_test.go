@@ -21,50 +21,52 @@ import (
 )
 
 const (
-	gatewayModule  = "github.com/versity/versitygw/cmd/versitygw"
-	gatewayVersion = "v1.8.0"
-	bucketName     = "weir"
+	s3ServerModule  = "github.com/versity/versitygw/cmd/versitygw"
+	s3ServerVersion = "v1.8.0"
+	bucketName      = "weir"
 )
 
-// s3Environment opens the S3 server of these tests.
+// s3Environment holds the credentials for the test S3 server.
 var s3Environment = []string{"AWS_ACCESS_KEY_ID=weir", "AWS_SECRET_ACCESS_KEY=0123456789", "AWS_EC2_METADATA_DISABLED=true"}
 
-// findGateway returns the program of a real S3 server. It is built once for all times, which takes a minute.
-func findGateway(t *testing.T) string {
+// findS3Server returns the path of a real S3 server. The first call builds it in the user's cache directory, which
+// takes a minute.
+func findS3Server(t *testing.T) string {
 	t.Helper()
 	onlyInSoak(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Skip(err)
 	}
-	folder := filepath.Join(cache, "weir", "versitygw-"+gatewayVersion)
-	program := filepath.Join(folder, "versitygw")
+	dir := filepath.Join(cache, "weir", "versitygw-"+s3ServerVersion)
+	program := filepath.Join(dir, "versitygw")
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}
-	build := exec.Command("go", "install", gatewayModule+"@"+gatewayVersion)
-	build.Env = append(os.Environ(), "GOBIN="+folder, "CGO_ENABLED=0")
+	build := exec.Command("go", "install", s3ServerModule+"@"+s3ServerVersion)
+	build.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build an S3 server: %v\n%s", err, output)
 	}
 	return program
 }
 
-// startS3 starts an S3 server with an empty bucket, for this process too, and returns its address.
+// startS3 starts an S3 server with an empty bucket, sets its credentials in the environment of this process, and
+// returns its address.
 func startS3(t *testing.T) string {
 	t.Helper()
 	for _, variable := range s3Environment {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
-	program := findGateway(t)
+	program := findS3Server(t)
 	directory := t.TempDir()
-	for _, folder := range []string{"buckets", "metadata", "buckets/" + bucketName} {
-		if err := os.MkdirAll(filepath.Join(directory, folder), 0o700); err != nil {
+	for _, dir := range []string{"buckets", "metadata", "buckets/" + bucketName} {
+		if err := os.MkdirAll(filepath.Join(directory, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range 5 { // somebody may take the port first
+	for range 5 { // Retry, because another process may bind the port first.
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +76,7 @@ func startS3(t *testing.T) string {
 		server := exec.Command(program, "--port", address, "--quiet",
 			"posix", "--sidecar", filepath.Join(directory, "metadata"), filepath.Join(directory, "buckets"))
 		server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=0123456789", "HOME=" + directory}
-		server.SysProcAttr = endWithParent()
+		server.SysProcAttr = exitWithParent()
 		var output strings.Builder
 		server.Stdout, server.Stderr = &output, &output
 		if err := server.Start(); err != nil {
@@ -82,11 +84,11 @@ func startS3(t *testing.T) string {
 		}
 		exited := make(chan struct{})
 		go func() {
-			_ = server.Wait() // was killed, or its output is logged below
+			_ = server.Wait() // It was killed, or its output is logged below.
 			close(exited)
 		}()
 		t.Cleanup(func() {
-			_ = server.Process.Kill() // may have ended
+			_ = server.Process.Kill() // It may have exited already.
 			<-exited
 		})
 		if awaitPort(address, exited) {
@@ -98,7 +100,7 @@ func startS3(t *testing.T) string {
 	return ""
 }
 
-// awaitPort returns true when somebody listens, false if the process ends before that.
+// awaitPort waits until address accepts connections. It returns false if exited is closed first.
 func awaitPort(address string, exited <-chan struct{}) bool {
 	for {
 		if conn, err := net.Dial("tcp", address); err == nil {
@@ -113,43 +115,43 @@ func awaitPort(address string, exited <-chan struct{}) bool {
 	}
 }
 
-// trouble is what can happen to a request on its way to a bucket and back.
-type trouble string
+// s3Fault is a failure that is injected into an S3 request or its response.
+type s3Fault string
 
 const (
-	noTrouble   trouble = ""
-	serverError trouble = "500"
-	slowDown    trouble = "503"
-	brokenBody  trouble = "reset in mid-body"
-	// The request has its effect, but the client never hears of it: no answer comes, or that of a gateway that gave up.
-	noAnswer    trouble = "timeout after success"
-	gaveUp      trouble = "504 after success"
-	refusal     trouble = "412 without reason"
-	writeInWork trouble = "409"
+	noFault     s3Fault = ""
+	serverError s3Fault = "500"
+	slowDown    s3Fault = "503"
+	brokenBody  s3Fault = "reset in mid-body"
+	// With the next two faults the request takes effect, but the client gets no response or a gateway timeout.
+	noResponse         s3Fault = "timeout after success"
+	gatewayTimeout     s3Fault = "504 after success"
+	preconditionFailed s3Fault = "412 without reason"
+	writeConflict      s3Fault = "409"
 )
 
-// troubled is a way to an S3 server on which things go wrong.
-type troubled struct {
+// faultProxy is a reverse proxy for an S3 server that injects faults.
+type faultProxy struct {
 	*httptest.Server
 	forward *httputil.ReverseProxy
-	// choose says what happens to a request. Calls come one at a time.
-	choose func(r *http.Request) trouble
+	// choose selects the fault for a request. Calls are serialized.
+	choose func(r *http.Request) s3Fault
 
 	mu   sync.Mutex // guards choose and seen
-	seen map[trouble]int
+	seen map[s3Fault]int
 }
 
-func startTrouble(t *testing.T, server string, choose func(r *http.Request) trouble) *troubled {
-	p := &troubled{choose: choose, seen: make(map[trouble]int)}
+func startFaultProxy(t *testing.T, server string, choose func(r *http.Request) s3Fault) *faultProxy {
+	p := &faultProxy{choose: choose, seen: make(map[s3Fault]int)}
 	p.forward = &httputil.ReverseProxy{
-		// The host is part of the signature, so it stays that of the client's request.
+		// The Host header is signed, so it must not change.
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: server})
 			r.Out.Host = r.In.Host
 		},
 		Transport: &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) {
-			w.WriteHeader(http.StatusBadGateway) // the client has gone, most often
+			w.WriteHeader(http.StatusBadGateway) // Usually the client has disconnected.
 		},
 	}
 	p.Server = httptest.NewServer(p)
@@ -160,14 +162,14 @@ func startTrouble(t *testing.T, server string, choose func(r *http.Request) trou
 	return p
 }
 
-// bucketURL names a folder of the bucket, reached through p.
-func (p *troubled) bucketURL(folder string) string {
+// bucketURL returns the URL of a directory in the bucket, with p as the endpoint.
+func (p *faultProxy) bucketURL(dir string) string {
 	parameters := url.Values{"endpoint": {p.URL}, "use_path_style": {"true"}, "region": {"us-east-1"}}
-	return "s3://" + bucketName + "/" + folder + "?" + parameters.Encode()
+	return "s3://" + bucketName + "/" + dir + "?" + parameters.Encode()
 }
 
-// upload puts a file into the bucket and returns its URL.
-func (p *troubled) upload(t *testing.T, path string) string {
+// upload copies a file to the bucket and returns its URL.
+func (p *faultProxy) upload(t *testing.T, path string) string {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -184,72 +186,72 @@ func (p *troubled) upload(t *testing.T, path string) string {
 	return p.bucketURL("data/" + filepath.Base(path))
 }
 
-func (p *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	next := p.choose(r)
 	p.seen[next]++
 	p.mu.Unlock()
 	switch next {
-	case noTrouble:
+	case noFault:
 		p.forward.ServeHTTP(w, r)
 	case serverError:
-		refuse(w, r, http.StatusInternalServerError, "InternalError")
+		writeS3Error(w, r, http.StatusInternalServerError, "InternalError")
 	case slowDown:
-		refuse(w, r, http.StatusServiceUnavailable, "SlowDown")
-	case refusal:
-		refuse(w, r, http.StatusPreconditionFailed, "PreconditionFailed")
-	case writeInWork:
-		refuse(w, r, http.StatusConflict, "ConditionalRequestConflict")
-	case noAnswer:
+		writeS3Error(w, r, http.StatusServiceUnavailable, "SlowDown")
+	case preconditionFailed:
+		writeS3Error(w, r, http.StatusPreconditionFailed, "PreconditionFailed")
+	case writeConflict:
+		writeS3Error(w, r, http.StatusConflict, "ConditionalRequestConflict")
+	case noResponse:
 		p.forward.ServeHTTP(httptest.NewRecorder(), r)
 		<-r.Context().Done()
-	case gaveUp:
+	case gatewayTimeout:
 		p.forward.ServeHTTP(httptest.NewRecorder(), r)
 		w.WriteHeader(http.StatusGatewayTimeout)
 	case brokenBody:
-		p.breakBody(w, r)
+		p.resetMidBody(w, r)
 	}
 }
 
-// refuse answers as S3 does.
-func refuse(w http.ResponseWriter, r *http.Request, status int, code string) {
-	_, _ = io.Copy(io.Discard, r.Body) // an answer before the end of the request would be another trouble
+// writeS3Error responds with an error in the format of S3.
+func writeS3Error(w http.ResponseWriter, r *http.Request, status int, code string) {
+	_, _ = io.Copy(io.Discard, r.Body) // Responding before the request is read would be a different fault.
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
-	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>made up by a test</Message></Error>", code)
+	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>injected by a test</Message></Error>", code)
 }
 
-// breakBody resets the connection after half of what is sent: the content of a write, or that of an answer.
-func (p *troubled) breakBody(w http.ResponseWriter, r *http.Request) {
+// resetMidBody resets the connection halfway through the request body of a write, or the response body of a read.
+func (p *faultProxy) resetMidBody(w http.ResponseWriter, r *http.Request) {
 	var half []byte
 	if r.Method != http.MethodGet {
-		_, _ = io.CopyN(io.Discard, r.Body, r.ContentLength/2) // the client may have gone
+		_, _ = io.CopyN(io.Discard, r.Body, r.ContentLength/2) // The client may have disconnected.
 	} else {
-		answer := httptest.NewRecorder()
-		p.forward.ServeHTTP(answer, r)
-		head := fmt.Sprintf("HTTP/1.1 %d OK\r\nContent-Length: %d\r\n", answer.Code, answer.Body.Len())
-		for name, values := range answer.Header() {
+		response := httptest.NewRecorder()
+		p.forward.ServeHTTP(response, r)
+		head := fmt.Sprintf("HTTP/1.1 %d OK\r\nContent-Length: %d\r\n", response.Code, response.Body.Len())
+		for name, values := range response.Header() {
 			if name != "Content-Length" {
 				head += name + ": " + strings.Join(values, ", ") + "\r\n"
 			}
 		}
-		half = append([]byte(head+"\r\n"), answer.Body.Bytes()[:answer.Body.Len()/2]...)
+		half = append([]byte(head+"\r\n"), response.Body.Bytes()[:response.Body.Len()/2]...)
 	}
 	conn, _, err := w.(http.Hijacker).Hijack()
 	if err != nil {
-		panic(err) // the server of this package can
+		panic(err) // An httptest server supports hijacking.
 	}
 	_, _ = conn.Write(half)
-	_ = conn.(*net.TCPConn).SetLinger(0) // a reset instead of an end
+	_ = conn.(*net.TCPConn).SetLinger(0) // Send RST instead of FIN.
 	conn.Close()
 }
 
-// report returns how often each trouble was met.
-func (p *troubled) report() string {
+// report summarizes how often each fault was injected.
+func (p *faultProxy) report() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	lines := []string{strconv.Itoa(p.seen[noTrouble]) + " requests without trouble"}
-	for _, what := range []trouble{serverError, slowDown, brokenBody, noAnswer, gaveUp, refusal, writeInWork} {
+	lines := []string{strconv.Itoa(p.seen[noFault]) + " requests without a fault"}
+	for _, what := range []s3Fault{serverError, slowDown, brokenBody, noResponse, gatewayTimeout, preconditionFailed, writeConflict} {
 		if n := p.seen[what]; n > 0 {
 			lines = append(lines, fmt.Sprintf("%d × %s", n, what))
 		}

@@ -23,31 +23,33 @@ import (
 	"github.com/weir-ml/weir/test/slurm"
 )
 
-// The files in testdata/sbatch are sessions of a user of Slurm. Each has job scripts, a file "session" with what the user types, and a file
-// "answer" with what a real Slurm has printed for it. Weir must print the same. These words in a file's first lines change how it is run:
+// The files in testdata/sbatch are recorded Slurm sessions in txtar format. Each has job scripts, a file "session" with
+// the user's commands, and a file "answer" with the output of a real Slurm. Weir must print the same output. These
+// markers in the leading comment change how a session is run:
 //
-//	Alone:      it needs the cluster for itself. The others run at the same time.
-//	Minutes:    it waits for a time limit, so 'make test' leaves it out.
-//	Accounting: it calls sacct, so it is compared with the real Slurm only if WEIR_TEST_SLURM_CONF names one that has slurmdbd.
+//   - Alone: the session needs the whole cluster. All others run concurrently.
+//   - Minutes: the session waits for a time limit, so 'make test' omits it.
+//   - Accounting: the session calls sacct, so it is compared with a real Slurm only if WEIR_TEST_SLURM_CONF names one
+//     that has slurmdbd.
 //
-// Both clusters have the nodes m1 and m2. m1 has two GPUs and is the partition "gpu".
+// Both clusters have the nodes m1 and m2. m1 has two GPUs and forms the partition "gpu".
 const (
 	sessionCPUs      = 32
 	sessionMebibytes = 32000
 )
 
-var recordAnswers = flag.Bool("record", false, "write what the real Slurm answers into testdata/sbatch")
+var recordSessions = flag.Bool("record", false, "record the output of a real Slurm in testdata/sbatch")
 
-// TestSbatchScriptsOnWeir runs the sessions through links of Slurm's names.
+// TestSbatchScriptsOnWeir runs the sessions on Weir, through symbolic links with the names of Slurm's commands.
 func TestSbatchScriptsOnWeir(t *testing.T) {
 	t.Parallel()
 	c := startBatchCluster(t, sessionCPUs)
 	runSessions(t, c.environment, false, func(s session) bool { return !s.needs("Minutes") || comparesWithSlurm() })
 }
 
-// TestSbatchScriptsOnSlurm shows that the answers are those of a real Slurm.
+// TestSbatchScriptsOnSlurm verifies that the recorded output is that of a real Slurm.
 func TestSbatchScriptsOnSlurm(t *testing.T) {
-	if !comparesWithSlurm() && !*recordAnswers {
+	if !comparesWithSlurm() && !*recordSessions {
 		t.Skip("SKIPPED: takes minutes; 'make test-slurm' runs it")
 	}
 	configuration := os.Getenv("WEIR_TEST_SLURM_CONF")
@@ -60,12 +62,13 @@ func TestSbatchScriptsOnSlurm(t *testing.T) {
 		configuration = os.Getenv("SLURM_CONF")
 	}
 	environment := baseEnvironment(t.TempDir(), "SLURM_CONF="+configuration)
-	runSessions(t, environment, *recordAnswers, func(s session) bool { return s.needs("Accounting") == accounting })
+	runSessions(t, environment, *recordSessions, func(s session) bool { return s.needs("Accounting") == accounting })
 }
 
 func comparesWithSlurm() bool { return os.Getenv("WEIR_TEST_SLURM") != "" || soak }
 
-// startBatchCluster starts a cluster whose nodes in service are m1 and m2, with Slurm's commands first in its PATH.
+// startBatchCluster starts a cluster whose schedulable nodes are m1 and m2. Weir's Slurm commands come first in its
+// PATH.
 func startBatchCluster(t *testing.T, cpus int) *cluster {
 	t.Helper()
 	links := filepath.Join(t.TempDir(), "bin")
@@ -82,16 +85,16 @@ func startBatchCluster(t *testing.T, cpus int) *cluster {
 	size := []string{"--cpus", strconv.Itoa(cpus), "--memory", fmt.Sprint(sessionMebibytes, "MiB")}
 	c.startAgent(t, "m1", append(size, "--gpus", "2", "--label", "partition=gpu")...)
 	c.startAgent(t, "m2", append(size, "--gpus", "0")...)
-	for deadline := time.Now().Add(patience); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the nodes do not join")
+			t.Fatal("timed out waiting for the nodes to join")
 		}
 	}
 	return c
 }
 
-// known returns where the coordinators are, and the secret of the cluster.
-func (c *cluster) known(t *testing.T) (addresses []string, token string) {
+// credentials returns the coordinator addresses and the cluster secret.
+func (c *cluster) credentials(t *testing.T) (addresses []string, token string) {
 	t.Helper()
 	var known struct {
 		Addresses []string
@@ -107,35 +110,35 @@ func (c *cluster) known(t *testing.T) (addresses []string, token string) {
 	return known.Addresses, known.Token
 }
 
-// startAgent adds a node to the cluster until the end of the test.
+// startAgent adds a node to the cluster until the test ends.
 func (c *cluster) startAgent(t *testing.T, name string, options ...string) {
 	t.Helper()
-	addresses, token := c.known(t)
+	addresses, token := c.credentials(t)
 	log, err := os.Create(filepath.Join(c.directory, "data", "logs", name+".log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close() // the agent has its own
-	folder := filepath.Join(c.directory, name)
+	defer log.Close() // The agent has a duplicate of the descriptor.
+	dir := filepath.Join(c.directory, name)
 	agent := exec.Command(c.binary, append([]string{
 		"agent", "--name", name, "--coordinators", strings.Join(addresses, ","), "--storage", "file://" + filepath.Join(c.directory, "data", "storage"),
-		"--dir", filepath.Join(folder, "tasks"), "--serving", filepath.Join(folder, "serving"), "--start-gateway=false",
+		"--dir", filepath.Join(dir, "tasks"), "--serving", filepath.Join(dir, "serving"), "--start-gateway=false",
 		"--metrics-listen", "", "--serve-port", "0", "--task-ports", "0",
 	}, options...)...)
-	agent.Env, agent.SysProcAttr = append(slices.Clip(c.environment), "WEIR_TOKEN="+token), endWithParent()
+	agent.Env, agent.SysProcAttr = append(slices.Clip(c.environment), "WEIR_TOKEN="+token), exitWithParent()
 	agent.Stdout, agent.Stderr = log, log
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = agent.Process.Signal(syscall.SIGTERM) // it lives until it is waited for
+		_ = agent.Process.Signal(syscall.SIGTERM) // This cannot fail before Wait.
 		if err := agent.Wait(); err != nil {
 			t.Errorf("the agent of %s: %v", name, err)
 		}
 	})
 }
 
-// session is a file of testdata/sbatch.
+// session is a parsed file of testdata/sbatch or testdata/jobs.
 type session struct {
 	path string
 	*txtar.Archive
@@ -144,8 +147,8 @@ type session struct {
 func (s session) needs(word string) bool { return strings.Contains(string(s.Comment), word+":") }
 
 func runSessions(t *testing.T, environment []string, record bool, chosen func(session) bool) {
-	paths, _ := filepath.Glob(filepath.Join("testdata", "sbatch", "*.txt")) // fails for no valid pattern
-	var alone []func()
+	paths, _ := filepath.Glob(filepath.Join("testdata", "sbatch", "*.txt")) // The pattern is valid.
+	var exclusive []func()
 	var together sync.WaitGroup
 	for _, path := range paths {
 		archive, err := txtar.ParseFile(path)
@@ -159,25 +162,25 @@ func runSessions(t *testing.T, environment []string, record bool, chosen func(se
 		switch {
 		case !chosen(s):
 		case s.needs("Alone"):
-			alone = append(alone, run)
+			exclusive = append(exclusive, run)
 		default:
-			together.Go(run) // They mostly wait, so t.Parallel would start too few.
+			together.Go(run) // Sessions mostly wait, so the limit of t.Parallel would be too low.
 		}
 	}
 	together.Wait()
-	for _, run := range alone {
+	for _, run := range exclusive {
 		run()
 	}
 }
 
-// run returns what the session prints on both streams, with ids, the folder and the user masked.
+// run returns the combined output of the session, with job ids and the working directory masked.
 func (s session) run(t *testing.T, environment []string) string {
-	folder, err := filepath.EvalSymlinks(t.TempDir())
+	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range s.Files {
-		if err := os.WriteFile(filepath.Join(folder, file.Name), file.Data, 0o700); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, file.Name), file.Data, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -186,26 +189,28 @@ func (s session) run(t *testing.T, environment []string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", `. "$0" && . ./session`, prelude)
-	shell.Dir, shell.Env, shell.WaitDelay = folder, append(slices.Clip(environment), "LC_ALL=C", "USER="+me.Username), time.Second
+	shell.Dir, shell.Env, shell.WaitDelay = dir, append(slices.Clip(environment), "LC_ALL=C", "USER="+me.Username), time.Second
 	printed, err := shell.CombinedOutput()
 	if err != nil {
-		t.Errorf("the session ends with: %v", err)
+		t.Errorf("the session failed: %v", err)
 	}
 	printed = stepWaits.ReplaceAll(printed, nil)
-	names, _ := os.ReadFile(filepath.Join(folder, ".names")) // none without a job
-	return maskIDs(strings.ReplaceAll(string(printed), folder, "$PWD"), strings.Fields(string(names)))
+	names, _ := os.ReadFile(filepath.Join(dir, ".names")) // The file is missing if no job was submitted.
+	return maskIDs(strings.ReplaceAll(string(printed), dir, "$PWD"), strings.Fields(string(names)))
 }
 
-// stepWaits are lines that Slurm adds on a busy machine, when it has not yet noticed the end of the step before.
+// stepWaits matches the lines that Slurm prints on a busy machine when it has not yet noticed the end of the previous
+// step.
 var stepWaits = regexp.MustCompile(`(?m)^srun: (Job \d+ step creation (temporarily|still) disabled|Step created for job).*\n`)
 
-// idInContext finds the numbers that may be ids of jobs. Small ids look like any count, so the word before them decides.
+// idInContext matches numbers that may be job ids. A small id looks like any other number, so the preceding word
+// identifies it.
 var idInContext = regexp.MustCompile(`(?i)((?:job|id|step|ok|any)[ =:]|slurm-)(\d+)`)
 
-// maskIDs puts the names of jobs in the place of their ids. names has id and name by turns.
+// maskIDs replaces job ids with job names. names alternates ids and names.
 func maskIDs(printed string, names []string) string {
 	return idInContext.ReplaceAllStringFunc(printed, func(text string) string {
 		match := idInContext.FindStringSubmatch(text)
@@ -217,21 +222,21 @@ func maskIDs(printed string, names []string) string {
 }
 
 func (s session) check(t *testing.T, got string, record bool) {
-	answer := &s.Files[len(s.Files)-1]
-	if answer.Name != "answer" {
+	response := &s.Files[len(s.Files)-1]
+	if response.Name != "answer" {
 		t.Fatalf("the last file of %s is not the answer", s.path)
 	}
 	if record {
-		answer.Data = []byte(got)
+		response.Data = []byte(got)
 		if err := os.WriteFile(s.path, txtar.Format(s.Archive), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if got != string(answer.Data) {
-		t.Errorf("the lines with - are recorded from Slurm, those with + were printed now:\n%s", differences(string(answer.Data), got))
+	} else if got != string(response.Data) {
+		t.Errorf("output differs (- recorded, + printed):\n%s", differences(string(response.Data), got))
 	}
 }
 
-// differences lists the lines that only one text has, or all if they differ in their order alone.
+// differences lists the lines that occur in only one of want and got. If only their order differs, it returns got.
 func differences(want, got string) string {
 	var report strings.Builder
 	for _, side := range []struct{ mark, text, other string }{{"- ", want, got}, {"+ ", got, want}} {

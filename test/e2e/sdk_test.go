@@ -9,13 +9,14 @@ import (
 	"testing"
 )
 
-// TestGoProgramHasAModelOfItsOwn trains the example, which must be as good as it says, and again while its workers die: same digest.
-func TestGoProgramHasAModelOfItsOwn(t *testing.T) {
+// TestGoSDKModelTrainsDeterministically trains examples/experts to its documented accuracy. It then trains it again
+// while killing its workers, and expects the same digest.
+func TestGoSDKModelTrainsDeterministically(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	examples := absPath(t, "..", "..", "examples")
-	folder := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w", "-o", folder, "./experts")
+	dir := t.TempDir()
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w", "-o", dir, "./experts")
 	build.Dir = examples
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -24,7 +25,7 @@ func TestGoProgramHasAModelOfItsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec := filepath.Join(folder, "experts.yaml")
+	spec := filepath.Join(dir, "experts.yaml")
 	if err := os.WriteFile(spec, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -33,16 +34,16 @@ func TestGoProgramHasAModelOfItsOwn(t *testing.T) {
 		r.step(t, "train").output(t, "digest", &digest)
 		return digest
 	}
-	quiet := c.succeed(t, spec, "-p", data)
-	var served string // only a model with an accuracy of 0.95 is
-	quiet.step(t, "deploy").output(t, "endpoint", &served)
+	baseline := c.mustSucceed(t, spec, "-p", data)
+	var served string // The workflow deploys the model only if its accuracy is at least 0.95.
+	baseline.step(t, "deploy").output(t, "endpoint", &served)
 
-	disturbed := c.start(t, spec, "-p", data)
-	c.await(t, disturbed.Number, "saved a checkpoint at step 100", 1)
+	faulted := c.startRun(t, spec, "-p", data)
+	c.awaitEvent(t, faulted.Number, "saved a checkpoint at step 100", 1)
 	c.kill(t, "worker")
-	number := strconv.FormatUint(disturbed.Number, 10)
+	number := strconv.FormatUint(faulted.Number, 10)
 	c.weir(t, "run", "watch", number)
-	if shown := c.weir(t, "run", "show", number); !strings.Contains(shown.stdout, digest(quiet)) {
-		t.Errorf("the digest was %s before workers were killed:\n%s", digest(quiet), shown.stdout)
+	if shown := c.weir(t, "run", "show", number); !strings.Contains(shown.stdout, digest(baseline)) {
+		t.Errorf("want the digest %s, as without kills:\n%s", digest(baseline), shown.stdout)
 	}
 }

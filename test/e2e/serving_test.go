@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// TestDeployedModelAnswers runs the example to its end, asks the model as any program could, and kills the replica.
-func TestDeployedModelAnswers(t *testing.T) {
+// TestDeployedModelServesPredictions runs examples/digits, calls the model over HTTP, kills the replica, and waits for
+// its replacement.
+func TestDeployedModelServesPredictions(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
-	step := c.succeed(t, filepath.Join("..", "..", "examples", "digits", "digits.yaml")).step(t, "deploy")
+	step := c.mustSucceed(t, filepath.Join("..", "..", "examples", "digits", "digits.yaml")).step(t, "deploy")
 	var endpoint string
 	step.output(t, "endpoint", &endpoint)
 
@@ -27,28 +28,28 @@ func TestDeployedModelAnswers(t *testing.T) {
 	}
 
 	c.kill(t, "serve")
-	c.awaitAnswer(t, "digits")
+	c.awaitPrediction(t, "digits")
 }
 
-// awaitAnswer returns when a deployed model of pictures answers.
-func (c *cluster) awaitAnswer(t *testing.T, name string) {
+// awaitPrediction waits until a deployed digits model serves a prediction.
+func (c *cluster) awaitPrediction(t *testing.T, name string) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		code, _, err := infer(c.endpoint(t, name), name, 64)
 		if err == nil && code == http.StatusOK {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("no replica of %s answers: %d, %v", name, code, err)
+			t.Fatalf("no replica of %s responds: %d, %v", name, code, err)
 		}
 	}
 }
 
-// infer asks a model about a picture without ink.
+// infer requests a prediction for a blank image.
 func infer(endpoint, model string, pixels int) (code int, body string, err error) {
 	data := strings.TrimSuffix(strings.Repeat("0,", pixels), ",")
 	request := fmt.Sprintf(`{"inputs": [{"name": "features", "shape": [1, %d], "datatype": "FP32", "data": [%s]}]}`, pixels, data)
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Post(endpoint+"/v2/models/"+model+"/infer", "application/json", strings.NewReader(request))
 	if err != nil {
 		return 0, "", err
@@ -58,7 +59,7 @@ func infer(endpoint, model string, pixels int) (code int, body string, err error
 	return response.StatusCode, string(content), err
 }
 
-// endpoint returns where the only replica of a deployment is. One that has not begun yet is nowhere.
+// endpoint returns the URL of a deployment's only replica, or "" if it has none yet.
 func (c *cluster) endpoint(t *testing.T, name string) string {
 	t.Helper()
 	var deployments []struct {

@@ -8,23 +8,24 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// A transformer learns what the order of items says, answers without Python, and comes back to PyTorch as it is.
+// A transformer learns from the order of items, is served without Python, and loads back into PyTorch with the same
+// predictions.
 func TestPythonTransformerReadsSessions(t *testing.T) {
 	interpreter := python.With(t, "torch")
-	c, example := clusterFor(t, interpreter), filepath.Join("..", "..", "examples", "sessions")
+	c, example := newPythonCluster(t, interpreter), filepath.Join("..", "..", "examples", "sessions")
 	var accuracy float64
-	c.succeed(t, filepath.Join(example, "sessions.yaml"), "-p", "sessions=10000").step(t, "compare").output(t, "score", &accuracy)
+	c.mustSucceed(t, filepath.Join(example, "sessions.yaml"), "-p", "sessions=10000").step(t, "compare").output(t, "score", &accuracy)
 	if accuracy < 0.75 {
-		t.Errorf("the transformer is right on %v of the sessions, and 0.8 can be had", accuracy)
+		t.Errorf("accuracy = %v, want at least 0.75 (the optimum is 0.8)", accuracy)
 	}
 	if r := c.weir(t, "predict", "sessions", "phone3|book1|phone7|lamp2"); !strings.Contains(r.stdout, "case7") {
-		t.Errorf("the answer is %+v", r)
+		t.Errorf("unexpected prediction: %+v", r)
 	}
 	files := filepath.Join(t.TempDir(), "sessions")
 	if r := c.weir(t, "model", "pull", "sessions", files); r.code != 0 {
-		t.Fatalf("the files of the model: %+v", r)
+		t.Fatalf("weir model pull: %+v", r)
 	}
-	got := c.interpret(t, interpreter, example, "-c", `
+	got := c.runPython(t, interpreter, example, "-c", `
 import sys, torch, weir
 from model import Sessions
 
@@ -35,6 +36,6 @@ with weir.records(records):
 there = weir.predict("sessions", records)
 print(there["label"], torch.allclose(here, torch.tensor(there["probabilities"]), atol=1e-4))`, files)
 	if got != "['case7', 'case4'] True\n" {
-		t.Errorf("in PyTorch and as served it says %s", got)
+		t.Errorf("served labels and their agreement with PyTorch: %s", got)
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestTheHistoryIsReplayed finds each step that had processes once, also in an array, and replays it on the cluster's own nodes.
-func TestTheHistoryIsReplayed(t *testing.T) {
+// TestQueueSimulateReplaysHistory checks that 'weir queue simulate history' counts each step and array task once, and
+// replays them on the cluster's nodes.
+func TestQueueSimulateReplaysHistory(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
 	type comparison struct {
@@ -26,9 +27,9 @@ func TestTheHistoryIsReplayed(t *testing.T) {
 		return simulated
 	}
 	hello := filepath.Join("..", "..", "examples", "hello", "hello.yaml")
-	c.succeed(t, hello, "--fresh")
+	c.mustSucceed(t, hello, "--fresh")
 	before := replay()
-	c.succeed(t, hello, "--fresh")
+	c.mustSucceed(t, hello, "--fresh")
 	if r := c.weir(t, "sbatch", "--wait", "--array=1-3", "--output=/dev/null", "--wrap=true"); r.code != 0 {
 		t.Fatalf("weir sbatch: %+v", r)
 	}

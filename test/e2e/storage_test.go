@@ -16,24 +16,24 @@ import (
 	"github.com/weir-ml/weir/internal/blob/bucket"
 )
 
-// TestBucketInTrouble creates and reads objects while requests fail. Whatever fails how often, a call that succeeds has told
-// the truth, and one that gives up has left the whole object or none.
-func TestBucketInTrouble(t *testing.T) {
+// TestBucketToleratesRequestFaults creates and reads objects while requests fail. For every fault and repeat count, a
+// successful call must return the correct result, and a failed Create must leave the whole object or none.
+func TestBucketToleratesRequestFaults(t *testing.T) {
 	server := startS3(t)
 	const always = 1000
 	times := []int{1, 3}
-	troubles := []trouble{serverError, slowDown, brokenBody, gaveUp, refusal, writeInWork}
-	if soak { // takes as long as a client is patient, again and again
+	faults := []s3Fault{serverError, slowDown, brokenBody, gatewayTimeout, preconditionFailed, writeConflict}
+	if soak { // These cases wait for the client's timeouts repeatedly.
 		times = append(times, always)
-		troubles = append(troubles, noAnswer)
+		faults = append(faults, noResponse)
 	}
 	type row struct{ create, read string }
-	rows := make([][]row, len(troubles))
+	rows := make([][]row, len(faults))
 	var wg sync.WaitGroup
-	for i, what := range troubles {
+	for i, what := range faults {
 		rows[i] = make([]row, len(times))
 		for j, n := range times {
-			wg.Go(func() { rows[i][j].create, rows[i][j].read = meet(t, server, what, n) })
+			wg.Go(func() { rows[i][j].create, rows[i][j].read = createAndGet(t, server, what, n) })
 		}
 	}
 	wg.Wait()
@@ -41,7 +41,7 @@ func TestBucketInTrouble(t *testing.T) {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "TROUBLE\tTIMES\tCREATE\tREAD")
-	for i, what := range troubles {
+	for i, what := range faults {
 		for j, n := range times {
 			count := fmt.Sprint(n)
 			if n == always {
@@ -54,34 +54,34 @@ func TestBucketInTrouble(t *testing.T) {
 	t.Logf("\n%s", &text)
 }
 
-// meet creates an object and reads it, each while the first n requests of its kind have trouble.
-func meet(t *testing.T, server string, what trouble, n int) (create, read string) {
+// createAndGet creates an object and reads it, while the first n PUT and the first n GET requests suffer a fault.
+func createAndGet(t *testing.T, server string, fault s3Fault, n int) (create, read string) {
 	ctx := t.Context()
 	left := map[string]int{http.MethodPut: n, http.MethodGet: n}
-	if what == refusal || what == writeInWork {
-		left[http.MethodGet] = 0 // only writes have conditions
+	if fault == preconditionFailed || fault == writeConflict {
+		left[http.MethodGet] = 0 // Only writes are conditional.
 	}
-	p := startTrouble(t, server, func(r *http.Request) trouble {
+	p := startFaultProxy(t, server, func(r *http.Request) s3Fault {
 		if left[r.Method] > 0 {
 			left[r.Method]--
-			return what
+			return fault
 		}
-		return noTrouble
+		return noFault
 	})
-	calm := startTrouble(t, server, func(*http.Request) trouble { return noTrouble })
-	folder := fmt.Sprintf("%s-%d", strings.ReplaceAll(string(what), " ", "-"), n)
-	troubled, err := bucket.Open(ctx, p.bucketURL(folder))
-	truth, truthErr := bucket.Open(ctx, calm.bucketURL(folder))
-	if err != nil || truthErr != nil {
-		t.Error(err, truthErr)
+	healthy := startFaultProxy(t, server, func(*http.Request) s3Fault { return noFault })
+	dir := fmt.Sprintf("%s-%d", strings.ReplaceAll(string(fault), " ", "-"), n)
+	faulty, err := bucket.Open(ctx, p.bucketURL(dir))
+	direct, directErr := bucket.Open(ctx, healthy.bucketURL(dir))
+	if err != nil || directErr != nil {
+		t.Error(err, directErr)
 		return "", ""
 	}
-	defer troubled.Close()
-	defer truth.Close()
+	defer faulty.Close()
+	defer direct.Close()
 
-	content := bytes.Repeat([]byte(what), 1000)
-	created, err := troubled.Create(ctx, "object", content)
-	stored, readErr := truth.Get(ctx, "object", 1<<20)
+	content := bytes.Repeat([]byte(fault), 1000)
+	created, err := faulty.Create(ctx, "object", content)
+	stored, readErr := direct.Get(ctx, "object", 1<<20)
 	switch {
 	case err == nil && created:
 		create = "created"
@@ -89,49 +89,49 @@ func meet(t *testing.T, server string, what trouble, n int) (create, read string
 		create = "gives up"
 	default:
 		create = "refused"
-		t.Errorf("%s × %d: Create finds an object in an empty folder", what, n)
+		t.Errorf("%s × %d: Create reports an existing object in an empty directory", fault, n)
 	}
 	if readErr != nil && !errors.Is(readErr, blob.ErrNotFound) {
 		t.Error(readErr)
 	}
 	if readErr == nil && !bytes.Equal(stored, content) || readErr != nil && created {
-		t.Errorf("%s × %d: Create says %v, %v, but %d bytes are stored: %v", what, n, created, err, len(stored), readErr)
+		t.Errorf("%s × %d: Create = %v, %v, but %d bytes are stored: %v", fault, n, created, err, len(stored), readErr)
 	}
 	if readErr != nil {
-		if err := truth.Put(context.WithoutCancel(ctx), "object", content); err != nil {
+		if err := direct.Put(context.WithoutCancel(ctx), "object", content); err != nil {
 			t.Error(err)
 		}
 	}
 	if left[http.MethodGet] == 0 {
 		return create, "-"
 	}
-	got, err := troubled.Get(ctx, "object", 1<<20)
+	got, err := faulty.Get(ctx, "object", 1<<20)
 	switch {
 	case err != nil:
 		return create, "gives up"
 	case !bytes.Equal(got, content):
-		t.Errorf("%s × %d: Get returns %d other bytes", what, n, len(got))
+		t.Errorf("%s × %d: Get returned %d wrong bytes", fault, n, len(got))
 	}
 	return create, "whole"
 }
 
-// TestTrainingInTroubledBucket keeps everything in S3, the data too, while one request in five fails, in turn in every way. It
-// kills a parameter server, so that a checkpoint has to be read as well.
-func TestTrainingInTroubledBucket(t *testing.T) {
+// TestTrainingOnFlakyBucket keeps the blob store and the data in S3 while every fifth request fails, with each fault in
+// turn. It kills a parameter server so that a checkpoint must be read too.
+func TestTrainingOnFlakyBucket(t *testing.T) {
 	server := startS3(t)
-	want := undisturbed(t)
-	const calm = 5
+	want := referenceResult(t)
+	const faultEvery = 5
 	requests, turn := 0, 0
-	p := startTrouble(t, server, func(r *http.Request) trouble {
-		if requests++; requests%calm != 0 {
-			return noTrouble
+	p := startFaultProxy(t, server, func(r *http.Request) s3Fault {
+		if requests++; requests%faultEvery != 0 {
+			return noFault
 		}
-		troubles := []trouble{serverError, slowDown, brokenBody, gaveUp}
+		faults := []s3Fault{serverError, slowDown, brokenBody, gatewayTimeout}
 		if r.Header.Get("If-None-Match") != "" {
-			troubles = append(troubles, refusal, writeInWork)
+			faults = append(faults, preconditionFailed, writeConflict)
 		}
 		turn++
-		return troubles[turn%len(troubles)]
+		return faults[turn%len(faults)]
 	})
 	c := newCluster(t, append([]string{"WEIR_DEV_STORAGE=" + p.bucketURL("cluster")}, s3Environment...)...)
 	data := p.upload(t, filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))

@@ -14,7 +14,7 @@ func TestPythonSubmitit(t *testing.T) {
 	interpreter := python.With(t, "submitit")
 	c := startBatchCluster(t, sessionCPUs)
 	script := absPath(t, "testdata", "submitit_jobs.py")
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	client := exec.CommandContext(ctx, interpreter, script)
 	client.Dir, client.Env = t.TempDir(), c.environment

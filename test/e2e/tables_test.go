@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// flatsProgram has a table and no workflow. Its mistakes are told in the words of its calls.
+// flatsProgram trains on a table without a workflow file. Its error messages must refer to the arguments of the Python
+// calls.
 const flatsProgram = `
 import sys, weir
 
@@ -38,7 +39,7 @@ for wrong in [
         print(type(error).__name__, str(error).splitlines()[0])
 `
 
-const flatsAnswer = `['evaluate.records', 'evaluate.rmse'] None
+const flatsOutput = `['evaluate.records', 'evaluate.rmse'] None
 rent 2
 linear@1 1
 1
@@ -51,11 +52,11 @@ Invalid workflow.yaml:28:7: unknown field "epoch" (did you mean "epochs"?)
 Invalid model: there is no model "nothing"
 `
 
-func TestTablesBecomeModelsFromPython(t *testing.T) {
+func TestTrainOnTableFromPython(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("SKIPPED: there is no Python here")
+		t.Skip("SKIPPED: python3 is not installed")
 	}
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")
@@ -63,9 +64,9 @@ func TestTablesBecomeModelsFromPython(t *testing.T) {
 	program.Dir, program.Stderr = t.TempDir(), os.Stderr
 	program.Env = append(c.environment, "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")
 	out, err := program.Output()
-	said, wanted := strings.Split(string(out), "\n"), strings.Split(flatsAnswer, "\n")
+	got, wanted := strings.Split(string(out), "\n"), strings.Split(flatsOutput, "\n")
 	for i, line := range wanted {
-		if i >= len(said) || !strings.HasPrefix(said[i], line) {
+		if i >= len(got) || !strings.HasPrefix(got[i], line) {
 			t.Fatalf("%v: no %q in\n%s", err, line, out)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// teamSpec greets with a secret of the team, and hands on a file.
+// teamSpec uses a team secret and outputs a file.
 const teamSpec = `apiVersion: weir/v1
 kind: Workflow
 name: vista
@@ -23,32 +23,32 @@ steps:
     with: {command: [sh, -c, "test -n \"$VISTA_KEY\" && echo vista > vista.txt"], files: {note: vista.txt}}
 `
 
-// person is a member of a team with a token of their own.
-type person struct {
+// teamMember is a user with a personal token.
+type teamMember struct {
 	*cluster
 	environment []string
 }
 
-// hire makes a team with one member.
-func (c *cluster) hire(t *testing.T, name, team string) person {
+// addTeam creates a team with one member, who is its admin.
+func (c *cluster) addTeam(t *testing.T, name, team string) teamMember {
 	t.Helper()
 	if r := c.weir(t, "team", "add", team); r.code != 0 {
 		t.Fatal(r.stderr)
 	}
-	var made struct{ Token string }
+	var created struct{ Token string }
 	r := c.weir(t, "token", "create", "--for", name, "--team", team, "--right", "admin", "-o", "json")
-	if err := json.Unmarshal([]byte(r.stdout), &made); err != nil || made.Token == "" {
+	if err := json.Unmarshal([]byte(r.stdout), &created); err != nil || created.Token == "" {
 		t.Fatalf("%v: %s%s", err, r.stdout, r.stderr)
 	}
-	return person{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+made.Token)}
+	return teamMember{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+created.Token)}
 }
 
-func (p person) weir(t *testing.T, arguments ...string) result {
+func (p teamMember) weir(t *testing.T, arguments ...string) result {
 	t.Helper()
 	return run(t, p.binary, p.environment, arguments...)
 }
 
-func (p person) must(t *testing.T, arguments ...string) string {
+func (p teamMember) must(t *testing.T, arguments ...string) string {
 	t.Helper()
 	r := p.weir(t, arguments...)
 	if r.code != 0 {
@@ -57,19 +57,19 @@ func (p person) must(t *testing.T, arguments ...string) string {
 	return r.stdout
 }
 
-// twoTeams starts a cluster with Vera of the team vision and Sam of the team speech.
-func twoTeams(t *testing.T) (vera, sam person) {
+// newTwoTeamCluster starts a cluster with Vera in team vision and Sam in team speech.
+func newTwoTeamCluster(t *testing.T) (vera, sam teamMember) {
 	t.Helper()
 	c := newCluster(t)
-	return c.hire(t, "vera", "vision"), c.hire(t, "sam", "speech")
+	return c.addTeam(t, "vera", "vision"), c.addTeam(t, "sam", "speech")
 }
 
-// Two teams share machines, and neither sees the other's secrets, runs or data: on the command line, and from Python.
-func TestTeamsWorkApart(t *testing.T) {
+// Two teams share nodes, but neither sees the other's secrets, runs or data, from the CLI or from Python.
+func TestTeamsAreIsolated(t *testing.T) {
 	t.Parallel()
-	vera, sam := twoTeams(t)
-	folder := t.TempDir()
-	spec, key := filepath.Join(folder, "vista.yaml"), filepath.Join(folder, "key")
+	vera, sam := newTwoTeamCluster(t)
+	dir := t.TempDir()
+	spec, key := filepath.Join(dir, "vista.yaml"), filepath.Join(dir, "key")
 	for name, content := range map[string]string{spec: teamSpec, key: "open-the-vista"} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
@@ -82,12 +82,12 @@ func TestTeamsWorkApart(t *testing.T) {
 		t.Errorf("Vera does not see her run:\n%s", list)
 	}
 
-	for _, asked := range [][]string{{"run", "ls"}, {"data", "ls"}, {"model", "ls"}, {"secret", "ls"}, {"top"}, {"run", "ls", "workflow = 'vista'"}} {
-		if r := sam.weir(t, asked...); strings.Contains(r.stdout+r.stderr, "vista") || strings.Contains(r.stdout, "VISTA") {
-			t.Errorf("Sam sees by weir %s what Vera has:\n%s%s", strings.Join(asked, " "), r.stdout, r.stderr)
+	for _, args := range [][]string{{"run", "ls"}, {"data", "ls"}, {"model", "ls"}, {"secret", "ls"}, {"top"}, {"run", "ls", "workflow = 'vista'"}} {
+		if r := sam.weir(t, args...); strings.Contains(r.stdout+r.stderr, "vista") || strings.Contains(r.stdout, "VISTA") {
+			t.Errorf("weir %s shows Vera's data to Sam:\n%s%s", strings.Join(args, " "), r.stdout, r.stderr)
 		}
 	}
-	for _, asked := range [][]string{
+	for _, args := range [][]string{
 		{"run", "show", "1"},
 		{"run", "logs", "1"},
 		{"run", "cancel", "1"},
@@ -96,29 +96,29 @@ func TestTeamsWorkApart(t *testing.T) {
 		{"submit", spec, "--watch"},
 		{"data", "rm", "vista@1"},
 	} {
-		if r := sam.weir(t, asked...); r.code == 0 || strings.Contains(r.stdout, "vera") {
-			t.Errorf("weir %s works for Sam:\n%s%s", strings.Join(asked, " "), r.stdout, r.stderr)
+		if r := sam.weir(t, args...); r.code == 0 || strings.Contains(r.stdout, "vera") {
+			t.Errorf("weir %s succeeds for Sam:\n%s%s", strings.Join(args, " "), r.stdout, r.stderr)
 		}
 	}
 
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {
-		return // The command line has shown it.
+		return // The CLI checks above suffice.
 	}
 	path := absPath(t, "..", "..", "python")
-	for who, want := range map[*person]string{&vera: "['vista']\n", &sam: "[]\n"} {
+	for user, want := range map[*teamMember]string{&vera: "['vista']\n", &sam: "[]\n"} {
 		program := exec.CommandContext(t.Context(), interpreter, "-c", "import weir\nprint([run['workflow'] for run in weir.Cluster().runs()])")
-		program.Env = append(slices.Clone(who.environment), "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")
+		program.Env = append(slices.Clone(user.environment), "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")
 		if out, err := program.CombinedOutput(); err != nil || string(out) != want {
 			t.Errorf("%v, %s want %s", err, out, want)
 		}
 	}
 }
 
-// Both teams log to an experiment of the same name by MLflow's client, and each finds its own runs there.
+// Two teams log to MLflow experiments with the same name, and each sees only its runs.
 func TestPythonTeamsLogWithMLflow(t *testing.T) {
 	interpreter := python.With(t, "mlflow")
-	vera, sam := twoTeams(t)
+	vera, sam := newTwoTeamCluster(t)
 	var members struct{ Coordinators []struct{ Address string } }
 	if err := json.Unmarshal([]byte(vera.must(t, "api", "/cluster")), &members); err != nil || len(members.Coordinators) == 0 {
 		t.Fatalf("%v, %v", members, err)
@@ -131,10 +131,10 @@ with mlflow.start_run(run_name=sys.argv[1]):
     mlflow.log_text("text", "notes.txt")
 print([run.info.run_name for run in mlflow.search_runs(search_all_experiments=True, output_format="list")])
 `
-	for name, who := range map[string]person{"vera": vera, "sam": sam} {
+	for name, user := range map[string]teamMember{"vera": vera, "sam": sam} {
 		command := exec.CommandContext(t.Context(), interpreter, "-c", program, name)
-		token := who.environment[len(who.environment)-1]
-		command.Env = append(slices.Clone(who.environment), "MLFLOW_TRACKING_URI=http://"+members.Coordinators[0].Address,
+		token := user.environment[len(user.environment)-1]
+		command.Env = append(slices.Clone(user.environment), "MLFLOW_TRACKING_URI=http://"+members.Coordinators[0].Address,
 			"MLFLOW_TRACKING_TOKEN="+strings.TrimPrefix(token, "WEIR_TOKEN="), "MLFLOW_DISABLE_TELEMETRY=true", "DO_NOT_TRACK=true", "GIT_PYTHON_REFRESH=quiet")
 		if out, err := command.CombinedOutput(); err != nil || !strings.Contains(string(out), "['"+name+"']") {
 			t.Errorf("%v\n%s", err, out)

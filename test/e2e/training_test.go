@@ -12,24 +12,25 @@ import (
 
 var trainSpec = filepath.Join("testdata", "train.yaml")
 
-// training is what counts of a run of trainSpec. No fault, no number of processes and no processor may change it.
-type training struct {
+// trainingResult is the deterministic part of a run of trainSpec. It must not depend on faults, the number of processes
+// or the CPU.
+type trainingResult struct {
 	Digest   string // of the model
 	Versions int
 	Loss     float64
-	// EveryVersion has a running digest of all versions for each partition.
+	// EveryVersion concatenates the partitions' hash chains, which cover the parameters after every training step.
 	EveryVersion string
 }
 
-// train runs trainSpec and returns what came out, and how many processes were replaced on the way: at least those that
-// were killed, since on a busy machine one may be given up that only was slow.
-func train(t *testing.T, c *cluster, arguments ...string) (result training, restarts int) {
+// train runs trainSpec and returns the result and the number of restarted processes. That number may exceed the number
+// of kills, because on a busy machine a slow process may be replaced too.
+func train(t *testing.T, c *cluster, arguments ...string) (result trainingResult, restarts int) {
 	t.Helper()
-	return trained(t, c, c.succeed(t, trainSpec, arguments...))
+	return resultOf(t, c, c.mustSucceed(t, trainSpec, arguments...))
 }
 
-// trained returns the same of a run that has succeeded.
-func trained(t *testing.T, c *cluster, record *runRecord) (result training, restarts int) {
+// resultOf returns the same values as train for a run that has already succeeded.
+func resultOf(t *testing.T, c *cluster, record *runRecord) (result trainingResult, restarts int) {
 	t.Helper()
 	step := record.step(t, "train")
 	step.output(t, "digest", &result.Digest)
@@ -47,18 +48,18 @@ func trained(t *testing.T, c *cluster, record *runRecord) (result training, rest
 	}
 	for _, part := range manifest.Parts {
 		if part.Chain == "" {
-			t.Error("a partition of the checkpoint has no digest of its versions")
+			t.Error("a partition of the checkpoint has no hash chain")
 		}
 		result.EveryVersion += part.Chain
 	}
-	for _, task := range step.Tasks { // The field "restarts" leaves out losses that cost nothing.
+	for _, task := range step.Tasks { // The step's "restarts" field omits losses that cause no rollback.
 		restarts += task.Incarnation - 1
 	}
 	return result, restarts
 }
 
-// undisturbed is what every training here must equal. The first test that asks for it runs it on the shared cluster.
-func undisturbed(t *testing.T) training {
+// referenceResult returns the result of trainSpec without faults. Only the first call trains.
+func referenceResult(t *testing.T) trainingResult {
 	t.Helper()
 	referenceMu.Lock()
 	defer referenceMu.Unlock()
@@ -73,10 +74,10 @@ func undisturbed(t *testing.T) training {
 
 var (
 	referenceMu sync.Mutex // guards reference
-	reference   *training
+	reference   *trainingResult
 )
 
-// trainingTable shows the trainings of a test beside each other.
+// trainingTable logs the training results of a test side by side.
 type trainingTable struct {
 	text strings.Builder
 	rows *tabwriter.Writer
@@ -93,17 +94,17 @@ func newTrainingTable(t *testing.T, head string) *trainingTable {
 	return table
 }
 
-func (table *trainingTable) add(what string, result training, restarts int) {
+func (table *trainingTable) add(what string, result trainingResult, restarts int) {
 	fmt.Fprintf(table.rows, "%s\t%s\t%d\n", what, result.Digest, restarts)
 }
 
-// TestLostProcessChangesNoBit kills a worker or a parameter server by SIGKILL in the middle of a training.
-func TestLostProcessChangesNoBit(t *testing.T) {
+// TestKilledProcessDoesNotChangeResult kills a worker or a parameter server with SIGKILL during a training job.
+func TestKilledProcessDoesNotChangeResult(t *testing.T) {
 	t.Parallel()
-	want := undisturbed(t)
+	want := referenceResult(t)
 	c := pooledCluster(t)
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
-	table.add("nobody\t-", want, 0)
+	table.add("none\t-", want, 0)
 	for _, role := range []string{"worker", "ps"} {
 		for _, version := range []int{want.Versions / 5, want.Versions / 2, want.Versions * 4 / 5} {
 			got, restarts := train(t, c, "--fault", fmt.Sprintf("train/%s/0@%d", role, version))
@@ -118,10 +119,10 @@ func TestLostProcessChangesNoBit(t *testing.T) {
 	}
 }
 
-// TestNumberOfProcessesChangesNoBit lets different numbers of processes carry the same replicas and partitions.
-func TestNumberOfProcessesChangesNoBit(t *testing.T) {
+// TestProcessCountDoesNotChangeResult distributes the same replicas and partitions over different numbers of processes.
+func TestProcessCountDoesNotChangeResult(t *testing.T) {
 	t.Parallel()
-	want := undisturbed(t)
+	want := referenceResult(t)
 	c := pooledCluster(t)
 	table := newTrainingTable(t, "WORKERS\tSERVERS")
 	table.add("2\t2", want, 0)
@@ -135,13 +136,13 @@ func TestNumberOfProcessesChangesNoBit(t *testing.T) {
 	}
 }
 
-// TestDividingTheModelChangesNoBit trains with workers that have half of the model each, and kills one of them.
-func TestDividingTheModelChangesNoBit(t *testing.T) {
+// TestModelParallelismDoesNotChangeResult trains with workers that each hold half of the model, and kills one of them.
+func TestModelParallelismDoesNotChangeResult(t *testing.T) {
 	t.Parallel()
-	want := undisturbed(t)
+	want := referenceResult(t)
 	c := pooledCluster(t)
-	table := newTrainingTable(t, "DIVIDED\tWORKERS")
-	table.add("not\t2", want, 0)
+	table := newTrainingTable(t, "SPLIT\tWORKERS")
+	table.add("none\t2", want, 0)
 	splits := []string{"layers"}
 	if soak {
 		splits = append(splits, "pipeline")
@@ -149,25 +150,25 @@ func TestDividingTheModelChangesNoBit(t *testing.T) {
 	for _, split := range splits {
 		got, restarts := train(t, c, "-p", "shards=2", "-p", "divide="+split, "-p", "workers=4", "--fault", fmt.Sprintf("train/worker/3@%d", want.Versions/2))
 		table.add(split+"\t4", got, restarts)
-		got.EveryVersion = want.EveryVersion // Partitions have other borders.
+		got.EveryVersion = want.EveryVersion // The partition boundaries differ.
 		if got != want || restarts == 0 {
 			t.Errorf("%s: %+v after %d restarts, want %+v", split, got, restarts, want)
 		}
 	}
 }
 
-// TestLostControlPlaneStopsNoTraining kills all coordinators when the training has begun. They are started again, and find a
-// training that went on without them.
-func TestLostControlPlaneStopsNoTraining(t *testing.T) {
+// TestTrainingSurvivesLossOfAllCoordinators kills all coordinators after a training job has started. The job must
+// continue until they have been restarted.
+func TestTrainingSurvivesLossOfAllCoordinators(t *testing.T) {
 	t.Parallel()
-	want := undisturbed(t)
+	want := referenceResult(t)
 	c := pooledCluster(t)
-	record := c.start(t, trainSpec)
-	c.await(t, record.Number, "4 replicas on 2 workers", 1)
+	record := c.startRun(t, trainSpec)
+	c.awaitEvent(t, record.Number, "4 replicas on 2 workers", 1)
 	c.kill(t, "coordinator")
 	c.awaitEnd(t, record)
-	got, restarts := trained(t, c, record)
-	t.Logf("%d processes of the training were replaced", restarts)
+	got, restarts := resultOf(t, c, record)
+	t.Logf("%d training processes were replaced", restarts)
 	if got != want {
 		t.Errorf("after the loss of all coordinators: %+v, want %+v", got, want)
 	}

@@ -22,7 +22,7 @@ func TestPythonTutorial(t *testing.T) {
 }
 
 // followTutorial runs the scripts of a page in docs/start and checks their output. It deviates from the page in one
-// respect: the cluster uses free ports, so requests for port 8000 go to the port that the gateway actually has.
+// respect: the cluster uses free ports, so requests for port 8000 are sent to the gateway's actual port.
 func followTutorial(t *testing.T, name, interpreter string) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "start", name))
 	if err != nil {
@@ -35,7 +35,7 @@ func followTutorial(t *testing.T, name, interpreter string) {
 	if steps[0].Text != "weir dev\n" {
 		t.Fatalf("the tutorial begins with %q, want weir dev", steps[0].Text)
 	}
-	c, clone, bin := clusterFor(t, interpreter), t.TempDir(), t.TempDir()
+	c, clone, bin := newPythonCluster(t, interpreter), t.TempDir(), t.TempDir()
 	for _, example := range []string{"examples/tips", "examples/digits"} {
 		if err := os.CopyFS(filepath.Join(clone, example), os.DirFS(filepath.Join("..", "..", example))); err != nil {
 			t.Fatal(err)

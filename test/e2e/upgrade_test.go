@@ -14,10 +14,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// firstRelease is the commit that brought format 1 of the log, see docs/internals/compatibility.md.
+// firstRelease is the commit that introduced log format 1; see docs/internals/compatibility.md.
 const firstRelease = "fb8299c"
 
-// buildRelease returns the program of an earlier commit, which a shallow clone does not have. It stays in the user's cache folder.
+// buildRelease builds the binary of an earlier commit and keeps it in the user's cache directory. It skips the test if
+// the clone is too shallow to have the commit.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -49,8 +50,8 @@ func buildRelease(t *testing.T, commit string) string {
 	return binary
 }
 
-// known returns all that the leader says of the runs.
-func (p *controlPlane) known() []byte {
+// runsSnapshot returns a deterministic encoding of all runs as the leader reports them.
+func (p *controlPlane) runsSnapshot() []byte {
 	p.t.Helper()
 	all, err := p.client.Control().ListRuns(p.t.Context(), &weirv1.ListRunsRequest{Limit: 1000})
 	if err != nil {
@@ -58,13 +59,13 @@ func (p *controlPlane) known() []byte {
 	}
 	var content []byte
 	for _, run := range all.Runs {
-		answer, err := p.client.Control().GetRun(p.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
+		response, err := p.client.Control().GetRun(p.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
 		if err == nil {
-			for _, step := range answer.Run.Steps {
-				step.Reason = "" // Each leader has its own words for why a step waits, and no part of the state.
+			for _, step := range response.Run.Steps {
+				step.Reason = "" // The reason for waiting is computed by each leader and is not part of the replicated state.
 			}
 			// Earlier releases return messages in their stored wording.
-			content, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(content, wording.Response(answer.Run))
+			content, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(content, wording.Response(response.Run))
 		}
 		if err != nil {
 			p.t.Fatal(err)
@@ -73,25 +74,27 @@ func (p *controlPlane) known() []byte {
 	return content
 }
 
-// agree lets every coordinator lead once, and fails unless all of them know the same. Each goes on with the program that it has.
-func (p *controlPlane) agree(programs map[string]string) {
+// checkReplicasAgree makes every coordinator the leader once and fails unless all report the same runs. Restarted
+// coordinators use their binary in programs.
+func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 	p.t.Helper()
 	led := make(map[string]bool)
 	var want []byte
-	for deadline := time.Now().Add(patience); len(led) < len(p.folders); {
+	for deadline := time.Now().Add(waitTimeout); len(led) < len(p.dirs); {
 		leader := p.leader()
-		known := p.known()
+		known := p.runsSnapshot()
 		if want == nil {
 			want = known
 		}
 		if !bytes.Equal(known, want) {
-			p.t.Fatalf("coordinator %s does not know the same as those that led before it", leader)
+			p.t.Fatalf("coordinator %s reports different runs than the previous leaders", leader)
 		}
 		led[leader] = true
 		if time.Now().After(deadline) {
-			p.t.Fatalf("only these coordinators came to lead: %v", led)
+			p.t.Fatalf("timed out; only these coordinators have been the leader: %v", led)
 		}
-		// All that have led begin anew. A new follower stands for election as soon as its leader's connection ends, so an old one would never come first.
+		// Restart all former leaders. A follower of the current release starts an election as soon as the leader's
+		// connection closes, so one of an old release would otherwise never win.
 		for id := range led {
 			p.kill(id)
 		}
@@ -99,21 +102,21 @@ func (p *controlPlane) agree(programs map[string]string) {
 			p.binary = programs[id]
 			p.start(id)
 		}
-		p.awaitAll()
+		p.awaitStable()
 	}
 }
 
-// A cluster is upgraded one coordinator after the other. With one old and two new ones all decide the same; when all are new, the new
-// rules hold, and an old program refuses the folder.
-func TestUpgradeOneByOne(t *testing.T) {
+// TestRollingUpgrade upgrades one coordinator at a time. With one old and two new coordinators, all must have the same
+// state. When all are new, the new log format takes effect, and the old binary must refuse the data directory.
+func TestRollingUpgrade(t *testing.T) {
 	onlyInSoak(t)
 	old := buildRelease(t, firstRelease)
 	current := weirBinary(t)
-	p := startPlaneOf(t, old, "local", inFolders(t))
+	p := startControlPlaneWith(t, old, "local", threeTempDirs(t))
 	programs := map[string]string{"c1": old, "c2": old, "c3": old}
 	work := func() {
 		for i := range 5 {
-			run, err := submitNothing(t.Context(), p.client)
+			run, err := submitNoop(t.Context(), p.client)
 			if err == nil && i%2 == 0 {
 				_, err = p.client.Control().CancelRun(t.Context(), &weirv1.CancelRunRequest{Run: run.Id})
 			}
@@ -130,35 +133,36 @@ func TestUpgradeOneByOne(t *testing.T) {
 		p.kill(id)
 		programs[id], p.binary = current, current
 		p.start(id)
-		p.awaitAll()
+		p.awaitStable()
 		work()
 		if id == "c2" {
-			p.agree(programs)
+			p.checkReplicasAgree(programs)
 		}
 	}
 	snapshots := func(id string) int {
-		found, err := filepath.Glob(filepath.Join(p.folders[id], id, "snapshots", "*-*"))
+		found, err := filepath.Glob(filepath.Join(p.dirs[id], id, "snapshots", "*-*"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return len(slices.DeleteFunc(found, func(name string) bool { return filepath.Ext(name) == ".tmp" }))
 	}
-	for deadline := time.Now().Add(patience); snapshots("c1") < 2; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); snapshots("c1") < 2; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the new rules do not come into force")
+			t.Fatal("timed out waiting for the new log format")
 		}
 	}
-	p.agree(programs)
+	p.checkReplicasAgree(programs)
 
 	p.kill("c1")
 	p.binary = old
 	p.start("c1")
 	if err := p.processes["c1"].Wait(); err == nil {
-		t.Error("an old program ended well on the folder of a new one")
+		t.Error("the old binary exited successfully on a new data directory")
 	}
-	// It meets the note in place of its log before any snapshot. docs/operations/troubleshooting.md says what its words mean.
-	log, err := os.ReadFile(filepath.Join(folder, "plane-c1.log"))
+	// The old binary finds a marker file in place of its log before it reads any snapshot.
+	// docs/operations/troubleshooting.md explains the resulting error.
+	log, err := os.ReadFile(filepath.Join(rootDir, "plane-c1.log"))
 	if err != nil || !bytes.Contains(log, []byte("invalid database")) {
-		t.Errorf("the old program ends with other words than the documentation has: %v\n%s", err, log[max(len(log)-500, 0):])
+		t.Errorf("the old binary's error differs from the documented one: %v\n%s", err, log[max(len(log)-500, 0):])
 	}
 }

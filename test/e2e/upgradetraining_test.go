@@ -15,10 +15,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// earlierReleases are those from which a running cluster can be upgraded; the last one is the newest before this program.
+// earlierReleases lists the releases from which a running cluster can be upgraded, oldest first.
 var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2"}
 
-// longTraining takes a minute or two: long enough for every process of the cluster to be replaced.
+// longTraining takes a minute or two, which is long enough to replace every process of the cluster.
 const longTraining = `apiVersion: weir/v1
 kind: Workflow
 name: long
@@ -46,7 +46,7 @@ steps:
     restarts: 10
 `
 
-// planeAgents are the machines of a control plane: agents on this one, each with folders of its own.
+// planeAgents is a control plane with local agents, each of which has a separate home directory.
 type planeAgents struct {
 	*controlPlane
 	running map[string]*exec.Cmd
@@ -54,14 +54,14 @@ type planeAgents struct {
 
 func (a *planeAgents) start(name, program string) {
 	a.t.Helper()
-	home := filepath.Join(folder, "agent-"+name)
+	home := filepath.Join(rootDir, "agent-"+name)
 	if a.running[name] == nil {
-		a.t.Cleanup(func() { endGateways(home) })
+		a.t.Cleanup(func() { stopGateways(home) })
 	}
 	if err := os.MkdirAll(home, 0o755); err != nil {
 		a.t.Fatal(err)
 	}
-	log, err := os.OpenFile(filepath.Join(folder, "plane-"+name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(rootDir, "plane-"+name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -70,43 +70,45 @@ func (a *planeAgents) start(name, program string) {
 		"--storage", a.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")
 	command.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
 	command.Stdout, command.Stderr = log, log
-	command.SysProcAttr = endWithParent()
+	command.SysProcAttr = exitWithParent()
 	if err := command.Start(); err != nil {
 		a.t.Fatal(err)
 	}
 	a.running[name] = command
 }
 
-// endGateways ends what outlives the agents of a home: the gateway, of which there is one for each folder.
-func endGateways(home string) {
-	places, _ := filepath.Glob(filepath.Join(home, ".local", "state", "weir", "serving", "*", "gateway.json")) // fails for no valid pattern
-	for _, place := range places {
-		var said gatewayRecord
-		if content, err := os.ReadFile(place); err == nil && json.Unmarshal(content, &said) == nil && said.PID > 0 {
-			_ = syscall.Kill(said.PID, syscall.SIGTERM) // it may have ended
+// stopGateways terminates the gateways that outlive the agents with the given home directory. There is one for each
+// serving directory.
+func stopGateways(home string) {
+	paths, _ := filepath.Glob(filepath.Join(home, ".local", "state", "weir", "serving", "*", "gateway.json")) // The pattern is valid.
+	for _, slot := range paths {
+		var record gatewayRecord
+		if content, err := os.ReadFile(slot); err == nil && json.Unmarshal(content, &record) == nil && record.PID > 0 {
+			_ = syscall.Kill(record.PID, syscall.SIGTERM) // It may have exited already.
 		}
 	}
 }
 
-// stop ends an agent as systemd does.
+// stop shuts an agent down gracefully, as systemd would.
 func (a *planeAgents) stop(name string) {
-	_ = a.running[name].Process.Signal(os.Interrupt) // it may have ended by itself
-	_ = a.running[name].Wait()                       // says how it ended
+	_ = a.running[name].Process.Signal(os.Interrupt) // It may have exited already.
+	_ = a.running[name].Wait()                       // The exit status does not matter.
 }
 
-// awaitVersion waits until a training has got past its version by some more, and returns where it is then.
+// awaitVersion waits until a training job has advanced by the given number of steps, and returns the step that it has
+// reached, or 0 if the run has succeeded.
 func (a *planeAgents) awaitVersion(run string, more uint64) uint64 {
 	a.t.Helper()
 	begin, known := uint64(0), false
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		answer, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		response, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		if answer.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+		if response.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 			return 0
 		}
-		for _, progress := range answer.Progress {
+		for _, progress := range response.Progress {
 			if !known && progress.Version > 0 {
 				begin, known = progress.Version, true
 			} else if progress.Version >= begin+more {
@@ -114,19 +116,20 @@ func (a *planeAgents) awaitVersion(run string, more uint64) uint64 {
 			}
 		}
 	}
-	a.t.Fatalf("run %s does not get on: %s", run, a.known())
+	a.t.Fatalf("run %s makes no progress: %s", run, a.runsSnapshot())
 	return 0
 }
 
-// A training goes on while every coordinator and every agent below it is replaced by one of today, and ends in the same bits.
-func TestTrainingGoesOnThroughUpgrades(t *testing.T) {
+// A training job continues while every coordinator and agent is upgraded to the current build, and finishes with the
+// same digest.
+func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 	onlyInSoak(t)
 	current := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	for _, release := range earlierReleases {
 		t.Run(release, func(t *testing.T) {
 			old := buildRelease(t, release)
-			agents := &planeAgents{startPlaneOf(t, old, "local", inFolders(t)), make(map[string]*exec.Cmd)}
+			agents := &planeAgents{startControlPlaneWith(t, old, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
 			names := []string{release + "-a", release + "-b"}
 			for _, name := range names {
 				agents.start(name, old)
@@ -139,35 +142,35 @@ func TestTrainingGoesOnThroughUpgrades(t *testing.T) {
 			environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
 			submit := func() string {
 				arguments := []string{"submit", spec, "-o", "json"}
-				if release != firstRelease { // Later ones would take the model of the run before.
+				if release != firstRelease { // Later releases would reuse the previous run's model from the step cache.
 					arguments = append(arguments, "--fresh")
 				}
 				output := run(t, old, environment, arguments...)
 				var record struct{ ID string }
 				if err := json.Unmarshal([]byte(output.stdout), &record); err != nil || record.ID == "" {
-					t.Fatalf("submit says %s%s", output.stdout, output.stderr)
+					t.Fatalf("unexpected output of submit: %s%s", output.stdout, output.stderr)
 				}
 				return record.ID
 			}
 			digest := func(id string) (digest string, restarts uint32) {
-				for deadline := time.Now().Add(5 * patience); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-					answer, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+				for deadline := time.Now().Add(5 * waitTimeout); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+					response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
 					if err != nil {
 						t.Fatal(err)
 					}
-					if state := answer.Run.State; state == weirv1.RunState_RUN_STATE_FAILED {
-						t.Fatalf("the training failed: %v", answer.Run.Failure)
+					if state := response.Run.State; state == weirv1.RunState_RUN_STATE_FAILED {
+						t.Fatalf("the training failed: %v", response.Run.Failure)
 					} else if state == weirv1.RunState_RUN_STATE_SUCCEEDED {
-						i := slices.IndexFunc(answer.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
-						return answer.Run.Steps[i].Outputs["digest"], answer.Run.Steps[i].Restarts
+						i := slices.IndexFunc(response.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
+						return response.Run.Steps[i].Outputs["digest"], response.Run.Steps[i].Restarts
 					}
 				}
-				t.Fatal("the training does not end")
+				t.Fatal("timed out waiting for the training job")
 				return "", 0
 			}
-			began := time.Now()
+			start := time.Now()
 			want, _ := digest(submit())
-			t.Logf("undisturbed on %s: %v", release, time.Since(began).Round(time.Second))
+			t.Logf("undisturbed on %s: %v", release, time.Since(start).Round(time.Second))
 
 			id := submit()
 			agents.awaitVersion(id, 100)
@@ -175,25 +178,25 @@ func TestTrainingGoesOnThroughUpgrades(t *testing.T) {
 				agents.kill(coordinator)
 				agents.binary = current
 				agents.controlPlane.start(coordinator)
-				agents.awaitAll()
-				t.Logf("%s is new: version %d", coordinator, agents.awaitVersion(id, 1))
+				agents.awaitStable()
+				t.Logf("%s upgraded: version %d", coordinator, agents.awaitVersion(id, 1))
 			}
 			for _, name := range names {
 				before := agents.awaitVersion(id, 1)
 				agents.stop(name)
 				agents.start(name, current)
-				t.Logf("%s is new: version %d before, and %d when it trains again", name, before, agents.awaitVersion(id, 1))
+				t.Logf("%s upgraded: version %d before, %d when training resumed", name, before, agents.awaitVersion(id, 1))
 			}
 			got, restarts := digest(id)
 			if got != want {
-				t.Errorf("the model is %s, and %s without an upgrade", got, want)
+				t.Errorf("digest = %s, want %s as without an upgrade", got, want)
 			}
 			t.Logf("same model after %d restarts", restarts)
-			answer, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, event := range answer.Run.Events {
+			for _, event := range response.Run.Events {
 				if event.Kind == weirv1.EventKind_EVENT_KIND_ASSIGNED || event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
 					t.Logf("%s %s", event.Time.AsTime().Format("15:04:05.000"), event.Message)
 				}

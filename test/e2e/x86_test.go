@@ -11,19 +11,19 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// TestProcessorChangesNoBit trains with the instructions of other processors, each time on a cluster of its own.
-func TestProcessorChangesNoBit(t *testing.T) {
+// TestCPUDoesNotChangeResult trains with different instruction sets, each on a separate cluster.
+func TestCPUDoesNotChangeResult(t *testing.T) {
 	t.Parallel()
-	want := undisturbed(t)
-	table := newTrainingTable(t, "PROCESSOR\tKERNELS")
-	table.add("this one\t"+kernel.Class(), want, 0)
+	want := referenceResult(t)
+	table := newTrainingTable(t, "CPU\tKERNELS")
+	table.add("native\t"+kernel.Class(), want, 0)
 	tests := []struct {
 		name string
 		// level is the GOAMD64 of the build.
 		level string
 		// setting is an environment variable of all processes.
 		setting string
-		// kernels is the class that the workers must report; empty for the best that there is.
+		// kernels is the class that the workers must report; empty means the best available one.
 		kernels string
 	}{
 		{"GOAMD64=v1 without FMA", "v1", "GODEBUG=cpu.fma=off", "portable"},
@@ -38,21 +38,21 @@ func TestProcessorChangesNoBit(t *testing.T) {
 			if kernels == "" {
 				kernels = kernel.Class()
 			}
-			if !available(t, kernels) {
-				t.Skipf("SKIPPED: this processor has no %s", kernels)
+			if !supportsKernels(t, kernels) {
+				t.Skipf("SKIPPED: this CPU has no %s", kernels)
 			}
 			if test.level != "v1" && runtime.GOARCH != "amd64" {
-				t.Skipf("SKIPPED: %s has no levels", runtime.GOARCH)
+				t.Skipf("SKIPPED: GOAMD64 does not apply to %s", runtime.GOARCH)
 			}
 			if test.level != "v1" && os.Getenv("WEIR_TEST_LEVELS") == "" {
-				t.Skipf("SKIPPED: a build for %s compiles everything anew; 'make test-faults' runs it", test.level)
+				t.Skipf("SKIPPED: a build for %s recompiles all packages; 'make test-faults' runs it", test.level)
 			}
 			binary := weirBinary(t)
 			if test.level != "v1" {
 				binary = buildWeir(t, test.level)
 			}
 			if err := exec.Command(binary, "version").Run(); err != nil {
-				t.Skipf("SKIPPED: this processor cannot run a build for %s: %v", test.level, err)
+				t.Skipf("SKIPPED: this CPU cannot run a build for %s: %v", test.level, err)
 			}
 			c := startCluster(t, binary, filepath.Join(t.TempDir(), "cluster"), test.setting)
 			defer c.close(t)
@@ -68,8 +68,8 @@ func TestProcessorChangesNoBit(t *testing.T) {
 	}
 }
 
-// available reports whether this machine can run kernels of a class.
-func available(t *testing.T, class string) bool {
+// supportsKernels reports whether this machine can run kernels of a class.
+func supportsKernels(t *testing.T, class string) bool {
 	t.Helper()
 	before := kernel.Class()
 	if kernel.SetClass(class) != nil {

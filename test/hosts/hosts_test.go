@@ -13,32 +13,33 @@ import (
 	"time"
 )
 
-// cluster is what somebody makes by the page on operations.
+// cluster is a cluster that was set up by following docs/operations/cluster.md.
 type cluster struct {
 	*lan
 	coordinators, nodes []*machine
 	daemons             []*daemon
-	// laptop is where people work.
+	// laptop is the user's machine.
 	laptop *machine
-	// founder has a line for each way to join, as the first coordinator has written them down.
+	// loginLine and nodeLine are the commands for users and agents that the first coordinator wrote to its first-steps
+	// file.
 	loginLine, nodeLine string
 }
 
-// found makes a cluster of so many machines.
-func found(t *testing.T, coordinators, nodes int) *cluster {
+// setUpCluster creates a cluster on a new LAN, with an S3 bucket as its blob store.
+func setUpCluster(t *testing.T, coordinators, nodes int) *cluster {
 	t.Helper()
 	l := newLAN(t)
-	return l.found(l.bucket(200), coordinators, nodes)
+	return l.setUpCluster(l.startBucket(200), coordinators, nodes)
 }
 
-// found creates a cluster whose blob store has this URL.
-func (l *lan) found(storage string, coordinators, nodes int) *cluster {
+// setUpCluster creates a cluster whose blob store has the URL storage.
+func (l *lan) setUpCluster(storage string, coordinators, nodes int) *cluster {
 	t, c := l.t, &cluster{lan: l}
 	t.Helper()
-	first := c.machine("first", 1)
-	first.environment = keys
+	first := c.addMachine("first", 1)
+	first.environment = s3Credentials
 	c.coordinators = []*machine{first}
-	c.daemons = append(c.daemons, first.starts("coordinator", "--host", first.address, "--storage", storage))
+	c.daemons = append(c.daemons, first.startDaemon("coordinator", "--host", first.address, "--storage", storage))
 	steps := filepath.Join(first.home, "weir-coordinator", "first-steps")
 	await(t, "the first steps", c.daemons, func() bool { _, err := os.Stat(steps); return err == nil })
 	text, err := os.ReadFile(steps)
@@ -58,93 +59,94 @@ func (l *lan) found(storage string, coordinators, nodes int) *cluster {
 		}
 	}
 	for i, line := range joining[:coordinators-1] {
-		m := c.machine(fmt.Sprintf("coordinator%d", i+2), i+2)
+		m := c.addMachine(fmt.Sprintf("coordinator%d", i+2), i+2)
 		c.coordinators = append(c.coordinators, m)
-		c.daemons = append(c.daemons, m.starts(words(t, line)...))
+		c.daemons = append(c.daemons, m.startDaemon(weirArgs(t, line)...))
 	}
 	for i := range nodes {
-		m := c.machine(fmt.Sprintf("host%d", i+1), 11+i)
+		m := c.addMachine(fmt.Sprintf("host%d", i+1), 11+i)
 		c.nodes = append(c.nodes, m)
-		c.daemons = append(c.daemons, m.starts(words(t, c.nodeLine)...))
+		c.daemons = append(c.daemons, m.startDaemon(weirArgs(t, c.nodeLine)...))
 	}
-	c.laptop = c.machine("laptop", 100)
-	if _, err := c.laptop.types(words(t, c.loginLine)...); err != nil { // TEMPORARY until there is weir login
-		token, address, _ := strings.Cut(words(t, c.loginLine)[1], "@")
+	c.laptop = c.addMachine("laptop", 100)
+	if _, err := c.laptop.run(weirArgs(t, c.loginLine)...); err != nil { // If the login fails, pass the token in the environment.
+		token, address, _ := strings.Cut(weirArgs(t, c.loginLine)[1], "@")
 		c.laptop.environment = []string{"WEIR_TOKEN=" + token, "WEIR_ADDR=" + address}
 	}
 	return c
 }
 
-// ready waits until all machines belong to the cluster. Nobody has to type that.
-func (c *cluster) ready() {
+// awaitReady waits until all machines have joined. Its commands do not count toward numCommands.
+func (c *cluster) awaitReady() {
 	c.t.Helper()
-	typed := c.typed
-	defer func() { c.typed = typed }()
+	numCommands := c.numCommands
+	defer func() { c.numCommands = numCommands }()
 	await(c.t, "all nodes and coordinators", c.daemons, func() bool {
-		nodes, err := c.laptop.types("node", "ls")
-		members, err2 := c.laptop.types("coordinator", "ls")
+		nodes, err := c.laptop.run("node", "ls")
+		members, err2 := c.laptop.run("coordinator", "ls")
 		return err == nil && err2 == nil && strings.Count(nodes, "ready") == len(c.nodes) && strings.Count(members, "follower") == len(c.coordinators)-1
 	})
 }
 
 func TestSixEmptyMachinesTrainAndServe(t *testing.T) {
 	t.Parallel()
-	c := found(t, 3, 3)
-	c.ready()
-	folder, err := filepath.Abs("../../examples/flights")
+	c := setUpCluster(t, 3, 3)
+	c.awaitReady()
+	dir, err := filepath.Abs("../../examples/flights")
 	if err != nil {
 		t.Fatal(err)
 	}
 	flights := filepath.Join(c.laptop.home, "flights.csv")
 	writeFlights(t, flights)
-	c.laptop.mustType("submit", filepath.Join(folder, "flights.yaml"), "--param", "data="+flights, "--set", "machine.partitions=3", "--set", "machine.servers=3", "--watch")
-	if answer := c.laptop.mustType("predict", "flights", "ORD,DEN,2001-06-30 18:05,888"); !strings.Contains(answer, "15") {
-		t.Errorf("the model answers %q", answer)
+	c.laptop.mustRun("submit", filepath.Join(dir, "flights.yaml"), "--param", "data="+flights, "--set", "machine.partitions=3", "--set", "machine.servers=3", "--watch")
+	if response := c.laptop.mustRun("predict", "flights", "ORD,DEN,2001-06-30 18:05,888"); !strings.Contains(response, "15") {
+		t.Errorf("unexpected prediction %q", response)
 	}
-	// Applications ask any machine with an agent, by a token.
-	token := strings.TrimSpace(c.laptop.mustType("api", "--token"))
+	// Applications can call the gateway on any node with a token.
+	token := strings.TrimSpace(c.laptop.mustRun("api", "--token"))
 	for _, m := range c.nodes {
-		ask := c.laptop.command(t.Context(), "curl", "--silent", "--show-error", "--insecure", "--max-time", "20", "--header", "Authorization: Bearer "+token, "https://"+m.address+":8000/v1/models/flights:predict",
+		curl := c.laptop.command(t.Context(), "curl", "--silent", "--show-error", "--insecure", "--max-time", "20", "--header", "Authorization: Bearer "+token, "https://"+m.address+":8000/v1/models/flights:predict",
 			"--data", `{"instances": [{"origin": "ORD", "destination": "DEN", "date": "2001-06-30 18:05", "distance": 888}]}`)
-		if answer, err := ask.CombinedOutput(); err != nil || !strings.Contains(string(answer), `"predictions"`) {
-			t.Errorf("%s answers others: %v\n%s", m.name, err, answer)
+		if response, err := curl.CombinedOutput(); err != nil || !strings.Contains(string(response), `"predictions"`) {
+			t.Errorf("prediction request to %s: %v\n%s", m.name, err, response)
 		}
 	}
-	if c.typed > 10 {
-		t.Errorf("it took %d commands", c.typed)
+	if c.numCommands > 10 {
+		t.Errorf("the setup took %d commands, want at most 10", c.numCommands)
 	}
 	worked := make(map[string]bool)
 	var shown any
-	if err := json.Unmarshal([]byte(c.laptop.mustType("run", "show", "-o", "json")), &shown); err != nil {
+	if err := json.Unmarshal([]byte(c.laptop.mustRun("run", "show", "-o", "json")), &shown); err != nil {
 		t.Fatal(err)
 	}
-	collect(shown, "node", worked)
+	collectStrings(shown, "node", worked)
 	for _, m := range c.nodes {
 		if !worked[m.name] {
-			t.Errorf("%s had no part in the training: %v", m.name, worked)
+			t.Errorf("%s ran no task of the run: %v", m.name, worked)
 		}
 	}
-	c.laptop.mustType("doctor", "--cluster")
+	c.laptop.mustRun("doctor", "--cluster")
 }
 
-// collect finds all texts under a name in what JSON has given.
-func collect(value any, name string, found map[string]bool) {
+// collectStrings adds to found all string values of the key name in decoded JSON, at any depth.
+func collectStrings(value any, name string, found map[string]bool) {
 	switch value := value.(type) {
 	case map[string]any:
 		for key, inner := range value {
 			if text, ok := inner.(string); ok && key == name {
 				found[text] = true
 			}
-			collect(inner, name, found)
+			collectStrings(inner, name, found)
 		}
 	case []any:
 		for _, inner := range value {
-			collect(inner, name, found)
+			collectStrings(inner, name, found)
 		}
 	}
 }
 
-// writeFlights makes flights of the form of the real ones. They are late in the evening, and from some airports.
+// writeFlights writes synthetic data with the columns of examples/flights. The delay depends on the hour and the
+// origin.
 func writeFlights(t *testing.T, path string) {
 	t.Helper()
 	airports := []string{"ORD", "DEN", "ATL", "LAX", "JFK", "SEA", "BOS", "MIA"}
@@ -161,66 +163,66 @@ func writeFlights(t *testing.T, path string) {
 	}
 }
 
-// Each mistake ends in a sentence that says what to do, and leaves no trace on the machine.
-func TestMistakesOfNewcomers(t *testing.T) {
+// Each mistake in a join command produces an error that explains the fix, and the machine does not join.
+func TestJoinMistakesAreExplained(t *testing.T) {
 	t.Parallel()
-	c := found(t, 1, 1)
-	c.ready()
-	other := found(t, 1, 0) // another cluster, on another wire
-	theirToken, _, _ := strings.Cut(words(t, other.nodeLine)[2], "@")
-	ourToken, place, _ := strings.Cut(words(t, c.nodeLine)[2], "@")
-	short := words(t, strings.TrimSpace(c.laptop.mustType("node", "token", "--ttl", "1ms")))[2]
+	c := setUpCluster(t, 1, 1)
+	c.awaitReady()
+	other := setUpCluster(t, 1, 0) // on a separate LAN
+	theirToken, _, _ := strings.Cut(weirArgs(t, other.nodeLine)[2], "@")
+	ourToken, address, _ := strings.Cut(weirArgs(t, c.nodeLine)[2], "@")
+	short := weirArgs(t, strings.TrimSpace(c.laptop.mustRun("node", "token", "--ttl", "1ms")))[2]
 	for i, mistake := range []struct {
 		name      string
 		arguments []string
-		says      string
+		want      string
 	}{
-		{"nobody answers there", []string{"--join", ourToken + "@10.77.0.99:7070"}, "cannot reach a coordinator at 10.77.0.99:7070"},
-		{"the port is another one", []string{"--join", ourToken + "@10.77.0.1:7071"}, "the connection was refused"},
-		{"the token is of another cluster", []string{"--join", theirToken + "@" + place}, "does not belong to the cluster that issued this token"},
-		{"the token has lost its end", []string{"--join", ourToken[:len(ourToken)-4] + "@" + place}, "invalid token"},
-		{"the token has lost its beginning", []string{"--join", ourToken[8:] + "@" + place}, "copy the whole line"},
-		{"the place is missing", []string{"--join", ourToken}, "TOKEN@HOST:PORT"},
-		{"the time of the token is over", []string{"--join", short}, "expired"},
-		{"the name is taken", []string{"--join", ourToken + "@" + place, "--name", "host1"}, "choose another name with --name"},
-		{"the address is that of another machine", []string{"--join", ourToken + "@" + place, "--host", "10.77.0.1"}, "is not an address of this machine, which has 10.77.0."},
-		{"there is no invitation", nil, "'weir node token'"},
-		{"the token is for agents", []string{"coordinator", "--join", ourToken + "@" + place}, "'weir node token --coordinator'"},
+		{"unreachable host", []string{"--join", ourToken + "@10.77.0.99:7070"}, "cannot reach a coordinator at 10.77.0.99:7070"},
+		{"wrong port", []string{"--join", ourToken + "@10.77.0.1:7071"}, "the connection was refused"},
+		{"token of another cluster", []string{"--join", theirToken + "@" + address}, "does not belong to the cluster that issued this token"},
+		{"token truncated at the end", []string{"--join", ourToken[:len(ourToken)-4] + "@" + address}, "invalid token"},
+		{"token truncated at the start", []string{"--join", ourToken[8:] + "@" + address}, "copy the whole line"},
+		{"missing address", []string{"--join", ourToken}, "TOKEN@HOST:PORT"},
+		{"expired token", []string{"--join", short}, "expired"},
+		{"duplicate name", []string{"--join", ourToken + "@" + address, "--name", "host1"}, "choose another name with --name"},
+		{"address of another machine", []string{"--join", ourToken + "@" + address, "--host", "10.77.0.1"}, "is not an address of this machine, which has 10.77.0."},
+		{"no token", nil, "'weir node token'"},
+		{"agent token for a coordinator", []string{"coordinator", "--join", ourToken + "@" + address}, "'weir node token --coordinator'"},
 	} {
 		t.Run(mistake.name, func(t *testing.T) {
-			m := c.machine(fmt.Sprintf("late%d", i), 20+i)
+			m := c.addMachine(fmt.Sprintf("late%d", i), 20+i)
 			arguments := mistake.arguments
 			if len(arguments) == 0 || arguments[0] != "coordinator" {
 				arguments = append([]string{"agent"}, arguments...)
 			}
-			if said := m.starts(arguments...).fails(); !strings.Contains(said, mistake.says) {
-				t.Errorf("it says\n%s", said)
+			if output := m.startDaemon(arguments...).awaitFailure(); !strings.Contains(output, mistake.want) {
+				t.Errorf("unexpected output:\n%s", output)
 			}
 		})
 	}
-	if nodes := c.laptop.mustType("node", "ls"); strings.Contains(nodes, "late") {
-		t.Errorf("somebody has joined all the same:\n%s", nodes)
+	if nodes := c.laptop.mustRun("node", "ls"); strings.Contains(nodes, "late") {
+		t.Errorf("a machine joined despite its mistake:\n%s", nodes)
 	}
 
-	t.Run("others do not reach the address", func(t *testing.T) {
-		m := c.machine("closed", 40)
+	t.Run("unreachable advertised address", func(t *testing.T) {
+		m := c.addMachine("closed", 40)
 		c.ip("-n", m.prefix+m.name, "addr", "add", "10.99.0.1/32", "dev", "lo")
-		said := m.starts("agent", "--join", ourToken+"@"+place, "--host", "10.99.0.1", "--task-ports", "20100-20200").fails()
-		if !strings.Contains(said, "coordinator c1 cannot reach this machine at 10.99.0.1:20") || !strings.Contains(said, "connect to ports 20100-20200") {
-			t.Errorf("it says\n%s", said)
+		output := m.startDaemon("agent", "--join", ourToken+"@"+address, "--host", "10.99.0.1", "--task-ports", "20100-20200").awaitFailure()
+		if !strings.Contains(output, "coordinator c1 cannot reach this machine at 10.99.0.1:20") || !strings.Contains(output, "connect to ports 20100-20200") {
+			t.Errorf("unexpected output:\n%s", output)
 		}
 	})
 
 	t.Run("the node is removed", func(t *testing.T) {
-		c.laptop.mustType("node", "rm", "host1", "--force")
-		if said := c.daemons[1].fails(); !strings.Contains(said, "this node was removed from the cluster") {
-			t.Errorf("it says\n%s", said)
+		c.laptop.mustRun("node", "rm", "host1", "--force")
+		if output := c.daemons[1].awaitFailure(); !strings.Contains(output, "this node was removed from the cluster") {
+			t.Errorf("unexpected output:\n%s", output)
 		}
-		if nodes := c.laptop.mustType("node", "ls"); strings.Contains(nodes, "host1") {
-			t.Errorf("it is still there:\n%s", nodes)
+		if nodes := c.laptop.mustRun("node", "ls"); strings.Contains(nodes, "host1") {
+			t.Errorf("the removed node is still listed:\n%s", nodes)
 		}
-		// The old line lets it in anew, as long as the token counts.
-		again := c.nodes[0].starts(words(t, c.nodeLine)...)
-		await(t, "the node", []*daemon{again}, func() bool { return strings.Contains(c.laptop.mustType("node", "ls"), "ready") })
+		// The node can rejoin with the original command while the token is valid.
+		again := c.nodes[0].startDaemon(weirArgs(t, c.nodeLine)...)
+		await(t, "the node", []*daemon{again}, func() bool { return strings.Contains(c.laptop.mustRun("node", "ls"), "ready") })
 	})
 }

@@ -39,7 +39,7 @@ steps:
     resources: {cpu: 0.25, memory: 256MiB}
 `
 
-// linksRun is what the test reads of the latest run.
+// linksRun is the part of the latest run that the test reads.
 type linksRun struct {
 	EndedAt string `json:"ended_at"`
 	Events  []struct{ Message string }
@@ -53,8 +53,8 @@ type linksRun struct {
 	}
 }
 
-// whole reports whether both workers work and all partitions have both copies.
-func (r linksRun) whole() bool {
+// isHealthy reports whether both workers are assigned and all partitions have two copies.
+func (r linksRun) isHealthy() bool {
 	a := r.Steps[1].Assignment
 	for _, copies := range a.Copies {
 		if len(copies.Listed) != 2 {
@@ -64,7 +64,7 @@ func (r linksRun) whole() bool {
 	return len(a.Workers) == 2
 }
 
-func (r linksRun) verdicts() (n int) {
+func (r linksRun) numLinkFailures() (n int) {
 	for _, event := range r.Events {
 		if strings.Contains(event.Message, "failed link") {
 			n++
@@ -87,8 +87,8 @@ func TestOneWayLinkFailures(t *testing.T) {
 		failures = n
 	}
 	l := newLAN(t)
-	c := l.found("file://"+filepath.Join(l.folder, "store"), 1, 3) // The machines share a file system.
-	c.ready()
+	c := l.setUpCluster("file://"+filepath.Join(l.dir, "store"), 1, 3) // The machines share a file system.
+	c.awaitReady()
 	spec := filepath.Join(c.laptop.home, "links.yaml")
 	data, err := filepath.Abs("../../examples/digits/digits.csv.gz")
 	if err == nil {
@@ -105,7 +105,7 @@ func TestOneWayLinkFailures(t *testing.T) {
 		return output
 	}
 	var run linksRun
-	// until polls the latest run until it has ended or a condition holds.
+	// until polls the latest run until it has ended or holds returns true.
 	until := func(what string, holds func() bool) {
 		await(t, what, c.daemons, func() bool {
 			run = linksRun{}
@@ -134,18 +134,18 @@ func TestOneWayLinkFailures(t *testing.T) {
 	for done := 0; done < failures; runs++ {
 		on(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
 		for done < failures {
-			if until("a whole job", func() bool { return run.whole() && version() > 0 }); run.EndedAt != "" {
+			if until("a healthy job", func() bool { return run.isHealthy() && version() > 0 }); run.EndedAt != "" {
 				break
 			}
 			receiver, sender := c.nodes[done%3], c.nodes[(done+1+done/3%2)%3] // all six directions in turn
-			before := run.verdicts()
+			before := run.numLinkFailures()
 			on(receiver, "nft", "add table inet fault; add chain inet fault input { type filter hook input priority 0; }; "+
 				"add rule inet fault input ip saddr "+sender.address+" drop")
-			until("a verdict", func() bool { return run.verdicts() > before })
+			until("the detection of the failed link", func() bool { return run.numLinkFailures() > before })
 			stalled := version()
 			until("progress while the link is down", func() bool { return version() > stalled+50 })
 			on(receiver, "nft", "delete table inet fault")
-			if run.verdicts() > before { // Otherwise the job had ended before the link failed.
+			if run.numLinkFailures() > before { // Otherwise the job had ended before the link failed.
 				done++
 			}
 		}

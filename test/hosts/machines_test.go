@@ -20,32 +20,32 @@ import (
 	"time"
 )
 
-// lan is a wire between machines.
+// lan is a bridge that connects machines.
 type lan struct {
 	t      *testing.T
 	binary string
-	folder string // has a home folder for each machine
-	prefix string // of the names of its namespaces
-	// typed counts what somebody has typed on any machine.
-	typed int
+	dir    string // holds the home directory of each machine
+	prefix string // of its namespace names
+	// numCommands counts the weir commands that a user has entered on any of its machines.
+	numCommands int
 }
 
-// wires counts them: clusters of one test do not meet.
-var wires atomic.Int32
+// numLANs makes the namespace names of each LAN unique.
+var numLANs atomic.Int32
 
-// newLAN skips the test where there can be no namespaces.
+// newLAN creates a LAN, or skips the test if network namespaces are unavailable.
 func newLAN(t *testing.T) *lan {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can make machines out of network namespaces")
+		t.Skip("SKIPPED: only root can create network namespaces")
 	}
 	for _, program := range []string{"ip", "nsenter", "unshare"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("SKIPPED: ", err)
 		}
 	}
-	l := &lan{t: t, binary: weir(t), folder: t.TempDir(), prefix: fmt.Sprintf("weir%d-%d-", os.Getpid(), wires.Add(1))}
-	if err := os.Chmod(filepath.Dir(l.folder), 0o755); err != nil { // runs have users of their own, who go through it
+	l := &lan{t: t, binary: weirBinary(t), dir: t.TempDir(), prefix: fmt.Sprintf("weir%d-%d-", os.Getpid(), numLANs.Add(1))}
+	if err := os.Chmod(filepath.Dir(l.dir), 0o755); err != nil { // Runs execute under separate user IDs, which must be able to traverse this directory.
 		t.Fatal(err)
 	}
 	if output, err := exec.Command("ip", "netns", "add", l.prefix+"wire").CombinedOutput(); err != nil {
@@ -64,52 +64,52 @@ func (l *lan) ip(arguments ...string) {
 	}
 }
 
-// machine is an empty one at the beginning.
+// machine is a network namespace with a home directory that is initially empty.
 type machine struct {
 	*lan
 	name, address, home string
-	// environment has what its user has exported.
+	// environment holds the variables that the machine's user has exported.
 	environment []string
 }
 
-// machine plugs one in, with this last byte of its address.
-func (l *lan) machine(name string, number int) *machine {
+// addMachine attaches a new machine to the LAN. number is the last byte of its IP address.
+func (l *lan) addMachine(name string, number int) *machine {
 	l.t.Helper()
-	m := &machine{lan: l, name: name, address: fmt.Sprintf("10.77.0.%d", number), home: filepath.Join(l.folder, name)}
+	m := &machine{lan: l, name: name, address: fmt.Sprintf("10.77.0.%d", number), home: filepath.Join(l.dir, name)}
 	if err := os.Mkdir(m.home, 0o755); err != nil {
 		l.t.Fatal(err)
 	}
-	space := l.prefix + name
-	l.ip("netns", "add", space)
+	namespace := l.prefix + name
+	l.ip("netns", "add", namespace)
 	l.t.Cleanup(func() {
-		l.powerOff(space)
-		l.ip("netns", "del", space)
+		l.powerOff(namespace)
+		l.ip("netns", "del", namespace)
 	})
-	l.ip("-n", space, "link", "add", "eth0", "type", "veth", "peer", "name", name, "netns", l.prefix+"wire")
+	l.ip("-n", namespace, "link", "add", "eth0", "type", "veth", "peer", "name", name, "netns", l.prefix+"wire")
 	l.ip("-n", l.prefix+"wire", "link", "set", name, "master", "wire", "up")
-	l.ip("-n", space, "addr", "add", m.address+"/24", "dev", "eth0")
-	l.ip("-n", space, "link", "set", "eth0", "up")
-	l.ip("-n", space, "link", "set", "lo", "up")
+	l.ip("-n", namespace, "addr", "add", m.address+"/24", "dev", "eth0")
+	l.ip("-n", namespace, "link", "set", "eth0", "up")
+	l.ip("-n", namespace, "link", "set", "lo", "up")
 	return m
 }
 
-// powerOff ends what still runs on a machine: gateways and serving processes outlive their agent.
-func (l *lan) powerOff(space string) {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		output, err := exec.Command("ip", "netns", "pids", space).Output()
+// powerOff kills all processes in a namespace. Gateways and serving processes would otherwise outlive their agent.
+func (l *lan) powerOff(namespace string) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		output, err := exec.Command("ip", "netns", "pids", namespace).Output()
 		if err != nil || len(output) == 0 {
 			return
 		}
 		for _, text := range strings.Fields(string(output)) {
 			if pid, err := strconv.Atoi(text); err == nil {
-				_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+				_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
 			}
 		}
 	}
-	l.t.Errorf("processes are left on %s", space)
+	l.t.Errorf("processes are left on %s", namespace)
 }
 
-// command runs a program on the machine, in the home folder there.
+// command returns a command that runs a program in the machine's home directory.
 func (m *machine) command(ctx context.Context, program string, arguments ...string) *exec.Cmd {
 	enter := []string{"--net=/run/netns/" + m.prefix + m.name, "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, m.name, program}
 	cmd := exec.CommandContext(ctx, "nsenter", append(enter, arguments...)...)
@@ -124,20 +124,20 @@ func (m *machine) command(ctx context.Context, program string, arguments ...stri
 	return cmd
 }
 
-// words are the arguments of a line that begins with "weir".
-func words(t *testing.T, line string) []string {
+// weirArgs returns the arguments of a command line that begins with "weir".
+func weirArgs(t *testing.T, line string) []string {
 	t.Helper()
 	fields := strings.Fields(line)
 	if len(fields) < 2 || fields[0] != "weir" {
-		t.Fatalf("%q is no command", line)
+		t.Fatalf("%q is not a weir command", line)
 	}
 	return fields[1:]
 }
 
-// types runs a command of weir to its end, and returns what it prints.
-func (m *machine) types(arguments ...string) (string, error) {
-	m.typed++
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+// run runs a weir command to completion and returns its standard output.
+func (m *machine) run(arguments ...string) (string, error) {
+	m.numCommands++
+	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
 	defer cancel()
 	cmd := m.command(ctx, m.binary, arguments...)
 	var stderr bytes.Buffer
@@ -150,21 +150,21 @@ func (m *machine) types(arguments ...string) (string, error) {
 	return string(output), err
 }
 
-func (m *machine) mustType(arguments ...string) string {
+func (m *machine) mustRun(arguments ...string) string {
 	m.t.Helper()
-	output, err := m.types(arguments...)
+	output, err := m.run(arguments...)
 	if err != nil {
 		m.t.Fatalf("weir %s: %v", strings.Join(arguments, " "), err)
 	}
 	return output
 }
 
-// daemon is a command that stays.
+// daemon is a weir command that runs in the background.
 type daemon struct {
 	machine *machine
 	cmd     *exec.Cmd
-	ended   chan struct{}
-	err     error // once it has ended
+	exited  chan struct{}
+	err     error // valid after exited is closed
 
 	mu  sync.Mutex // guards log
 	log bytes.Buffer
@@ -176,105 +176,105 @@ func (d *daemon) Write(p []byte) (int, error) {
 	return d.log.Write(p)
 }
 
-func (d *daemon) said() string {
+func (d *daemon) output() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.log.String()
 }
 
-// starts runs a command of weir in the background until the test ends.
-func (m *machine) starts(arguments ...string) *daemon {
+// startDaemon runs a weir command in the background until the test ends.
+func (m *machine) startDaemon(arguments ...string) *daemon {
 	m.t.Helper()
-	m.typed++
-	d := &daemon{machine: m, cmd: m.command(context.Background(), m.binary, arguments...), ended: make(chan struct{})}
+	m.numCommands++
+	d := &daemon{machine: m, cmd: m.command(context.Background(), m.binary, arguments...), exited: make(chan struct{})}
 	d.cmd.Stdout, d.cmd.Stderr = d, d
 	if err := d.cmd.Start(); err != nil {
 		m.t.Fatal(err)
 	}
 	go func() {
 		d.err = d.cmd.Wait()
-		close(d.ended)
+		close(d.exited)
 	}()
 	m.t.Cleanup(func() {
 		d.stop()
 		if m.t.Failed() {
-			m.t.Logf("%s$ weir %s\n%s", m.name, strings.Join(arguments, " "), d.said())
+			m.t.Logf("%s$ weir %s\n%s", m.name, strings.Join(arguments, " "), d.output())
 		}
 	})
 	return d
 }
 
 func (d *daemon) stop() {
-	_ = d.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+	_ = d.cmd.Process.Signal(syscall.SIGTERM) // It may have exited already.
 	select {
-	case <-d.ended:
+	case <-d.exited:
 	case <-time.After(20 * time.Second):
 		_ = d.cmd.Process.Kill()
-		<-d.ended
+		<-d.exited
 	}
 }
 
-// fails returns what a command says that ends by itself, with an error.
-func (d *daemon) fails() string {
+// awaitFailure waits for the daemon to exit with an error, and returns its output.
+func (d *daemon) awaitFailure() string {
 	d.machine.t.Helper()
 	select {
-	case <-d.ended:
-	case <-time.After(patience):
-		d.machine.t.Fatalf("it goes on, and should have ended\n%s", d.said())
+	case <-d.exited:
+	case <-time.After(waitTimeout):
+		d.machine.t.Fatalf("the command is still running, want it to fail\n%s", d.output())
 	}
 	if d.err == nil {
-		d.machine.t.Errorf("it ended well, and should have failed\n%s", d.said())
+		d.machine.t.Errorf("the command succeeded, want it to fail\n%s", d.output())
 	}
-	return d.said()
+	return d.output()
 }
 
-// patience is for machines that do much besides.
-const patience = 3 * time.Minute
+// waitTimeout bounds every wait. It is long enough for a busy machine.
+const waitTimeout = 3 * time.Minute
 
-// await asks until the answer is yes, and fails when a daemon ends before.
-func await(t *testing.T, what string, living []*daemon, ask func() bool) {
+// await polls until done returns true. It fails the test after a timeout, or if one of daemons exits.
+func await(t *testing.T, what string, daemons []*daemon, done func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ask() {
+	deadline := time.Now().Add(waitTimeout)
+	for !done() {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
-		if i := slices.IndexFunc(living, func(d *daemon) bool {
+		if i := slices.IndexFunc(daemons, func(d *daemon) bool {
 			select {
-			case <-d.ended:
+			case <-d.exited:
 				return true
 			default:
 				return false
 			}
 		}); i >= 0 {
-			t.Fatalf("%s has ended while we wait for %s: %v\n%s", living[i].machine.name, what, living[i].err, living[i].said())
+			t.Fatalf("%s exited while waiting for %s: %v\n%s", daemons[i].machine.name, what, daemons[i].err, daemons[i].output())
 		}
-		time.Sleep(250 * time.Millisecond) // Processes on other machines send no events to this one.
+		time.Sleep(250 * time.Millisecond) // No events reach the test from other machines, so it polls.
 	}
 }
 
 var build = sync.OnceValues(func() (string, error) {
-	if given := os.Getenv("WEIR_TEST_BINARY"); given != "" { // for those who have built it already
-		return filepath.Abs(given)
+	if path := os.Getenv("WEIR_TEST_BINARY"); path != "" {
+		return filepath.Abs(path)
 	}
-	folder, err := os.MkdirTemp("", "weir-hosts-")
+	dir, err := os.MkdirTemp("", "weir-hosts-")
 	if err != nil {
 		return "", err
 	}
-	binary := filepath.Join(folder, "weir")
+	binary := filepath.Join(dir, "weir")
 	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
 	build.Dir = "../.."
 	if output, err := build.CombinedOutput(); err != nil {
-		return "", errors.Join(fmt.Errorf("%w\n%s", err, output), os.RemoveAll(folder))
+		return "", errors.Join(fmt.Errorf("%w\n%s", err, output), os.RemoveAll(dir))
 	}
-	built = folder
+	buildDir = dir
 	return binary, nil
 })
 
-// built is deleted at the end of all tests.
-var built string
+// buildDir holds the built binary. TestMain deletes it.
+var buildDir string
 
-func weir(t *testing.T) string {
+func weirBinary(t *testing.T) string {
 	t.Helper()
 	binary, err := build()
 	if err != nil {
@@ -285,8 +285,8 @@ func weir(t *testing.T) string {
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if built != "" {
-		_ = os.RemoveAll(built) // of no use to anyone after this
+	if buildDir != "" {
+		_ = os.RemoveAll(buildDir) // Best effort.
 	}
 	os.Exit(code)
 }

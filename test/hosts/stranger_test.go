@@ -31,37 +31,37 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// A stranger is a machine on the same wire with all programs and no credentials of the cluster. It tries every port that any process of the
-// cluster listens at, and there every method and every address.
-func TestAStrangerGetsNothing(t *testing.T) {
+// An outsider is a machine on the same LAN that has the weir binary but no credentials. It probes every gRPC method and
+// HTTP route on every port of the cluster, and all of them must reject it.
+func TestUnauthenticatedMachineIsRejected(t *testing.T) {
 	t.Parallel()
-	c := found(t, 1, 1)
-	c.ready()
+	c := setUpCluster(t, 1, 1)
+	c.awaitReady()
 	var addresses []string
 	for _, m := range append(append([]*machine(nil), c.coordinators...), c.nodes...) {
-		addresses = append(addresses, m.listens()...)
+		addresses = append(addresses, m.listenAddresses()...)
 	}
 	t.Logf("ports: %v", addresses)
-	if len(addresses) < 3 { // people, the log, predictions
-		t.Fatalf("only %v listen", addresses)
+	if len(addresses) < 3 { // API, Raft and predictions
+		t.Fatalf("too few listening addresses: %v", addresses)
 	}
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	stranger := c.machine("stranger", 66)
-	stranger.environment = []string{"WEIR_TEST_PROBE=" + strings.Join(addresses, ",")}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	outsider := c.addMachine("stranger", 66)
+	outsider.environment = []string{"WEIR_TEST_PROBE=" + strings.Join(addresses, ",")}
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	output, err := stranger.command(ctx, self, "-test.run=^TestProbe$", "-test.v").CombinedOutput()
+	output, err := outsider.command(ctx, self, "-test.run=^TestProbe$", "-test.v").CombinedOutput()
 	if err != nil || !bytes.Contains(output, []byte("--- PASS: TestProbe")) {
-		t.Errorf("the stranger got something: %v\n%s", err, output)
+		t.Errorf("the probe failed: %v\n%s", err, output)
 	}
 	t.Logf("%s", output)
 }
 
-// listens returns where other machines can connect to this one.
-func (m *machine) listens() (addresses []string) {
+// listenAddresses returns the machine's listening TCP addresses, except those on loopback.
+func (m *machine) listenAddresses() (addresses []string) {
 	m.t.Helper()
 	table, err := m.command(m.t.Context(), "cat", "/proc/net/tcp", "/proc/net/tcp6").Output()
 	if err != nil {
@@ -85,49 +85,50 @@ func (m *machine) listens() (addresses []string) {
 	return addresses
 }
 
-// TestProbe runs on the machine of the stranger.
+// TestProbe runs on the outsider's machine, in a child process.
 func TestProbe(t *testing.T) {
 	addresses := os.Getenv("WEIR_TEST_PROBE")
 	if addresses == "" {
-		t.Skip("runs within TestAStrangerGetsNothing")
+		t.Skip("runs within TestUnauthenticatedMachineIsRejected")
 	}
-	theirs, err := pki.NewAuthority("another cluster")
+	authority, err := pki.NewAuthority("another cluster")
 	if err != nil {
 		t.Fatal(err)
 	}
-	connections := map[string]*tls.Config{"in clear": nil, "without a certificate": {InsecureSkipVerify: true}}
+	connections := map[string]*tls.Config{"plaintext": nil, "without a certificate": {InsecureSkipVerify: true}}
 	for _, role := range []pki.Role{pki.Coordinator, pki.Node} {
-		own, err := theirs.Own(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
+		own, err := authority.Own(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
 		connections["as a "+string(role)+" of another cluster"] = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*own}}
 	}
-	tokens := []string{"", "guess", "run/step/1/worker/0/1.0123", pki.NewToken(theirs.Digest()).String()}
-	answered := 0 // connections on which somebody spoke gRPC
+	tokens := []string{"", "guess", "run/step/1/worker/0/1.0123", pki.NewToken(authority.Digest()).String()}
+	numServed := 0 // connections on which the server spoke gRPC
 	for address := range strings.SplitSeq(addresses, ",") {
-		for name, secured := range connections {
-			calls := probeGRPC(t, address, secured, tokens)
-			requests := probeHTTP(t, address, secured, tokens)
-			probeLog(t, address, secured)
+		for name, tlsConfig := range connections {
+			calls := probeGRPC(t, address, tlsConfig, tokens)
+			requests := probeHTTP(t, address, tlsConfig, tokens)
+			probeRaft(t, address, tlsConfig)
 			if calls > 0 {
-				answered++
+				numServed++
 			}
 			t.Logf("%s %s: %d calls and %d requests were refused", address, name, calls, requests)
 		}
 	}
-	if answered < 2*len(connections) {
-		t.Errorf("a coordinator and a gateway speak gRPC on every connection, and %d did", answered)
+	if numServed < 2*len(connections) {
+		t.Errorf("gRPC was served on %d connections, want all connections to the coordinator and the gateway", numServed)
 	}
 }
 
-// probeGRPC calls every method of every service, and returns how many were refused: none where nobody speaks gRPC.
-func probeGRPC(t *testing.T, address string, secured *tls.Config, tokens []string) (refused int) {
-	safety := insecure.NewCredentials()
-	if secured != nil {
-		safety = credentials.NewTLS(secured.Clone())
+// probeGRPC calls every method of every service and returns the number of rejected calls, or 0 if the port does not
+// serve gRPC.
+func probeGRPC(t *testing.T, address string, tlsConfig *tls.Config, tokens []string) (refused int) {
+	creds := insecure.NewCredentials()
+	if tlsConfig != nil {
+		creds = credentials.NewTLS(tlsConfig.Clone())
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(safety))
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +141,7 @@ func probeGRPC(t *testing.T, address string, secured *tls.Config, tokens []strin
 		}
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
 		if err == nil {
-			_ = stream.SendMsg(new(emptypb.Empty)) // the answer says why not
+			_ = stream.SendMsg(new(emptypb.Empty)) // RecvMsg reports any error.
 			_ = stream.CloseSend()
 			err = stream.RecvMsg(new(emptypb.Empty))
 		}
@@ -162,7 +163,7 @@ func probeGRPC(t *testing.T, address string, secured *tls.Config, tokens []strin
 					case codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented:
 						refused++
 					default:
-						t.Errorf("%s answers %s with %v", address, method, code)
+						t.Errorf("%s responds to %s with %v", address, method, code)
 					}
 				}
 			}
@@ -175,19 +176,20 @@ func probeGRPC(t *testing.T, address string, secured *tls.Config, tokens []strin
 	return refused
 }
 
-// open are answers that everybody may have: the files of the console, descriptions of the interface, and whether a process is well.
-var open = regexp.MustCompile(`^/(login|login\.css|icon\.svg|api/v1/openapi\.json|api/v1/workflow\.schema\.json|livez|readyz|health|v2/health/(live|ready))?$`)
+// publicPaths matches the routes that need no authentication: console assets, API descriptions and health checks.
+var publicPaths = regexp.MustCompile(`^/(login|login\.css|icon\.svg|api/v1/openapi\.json|api/v1/workflow\.schema\.json|livez|readyz|health|v2/health/(live|ready))?$`)
 
-// probeHTTP asks for every address that the interface describes, and for those of other interfaces.
-func probeHTTP(t *testing.T, address string, secured *tls.Config, tokens []string) (refused int) {
+// probeHTTP requests every route in the OpenAPI description, and routes of the other HTTP APIs. It returns the number
+// of rejected requests.
+func probeHTTP(t *testing.T, address string, tlsConfig *tls.Config, tokens []string) (refused int) {
 	scheme := "http://"
 	transport := &http.Transport{ResponseHeaderTimeout: 5 * time.Second}
-	if secured != nil {
-		scheme, transport.TLSClientConfig = "https://", secured.Clone()
+	if tlsConfig != nil {
+		scheme, transport.TLSClientConfig = "https://", tlsConfig.Clone()
 	}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	ask := func(method, path, token string) (code int, body string, err error) {
+	send := func(method, path, token string) (code int, body string, err error) {
 		request, err := http.NewRequestWithContext(t.Context(), method, scheme+address+path, strings.NewReader(`{}`))
 		if err != nil {
 			t.Fatal(err)
@@ -220,39 +222,39 @@ func probeHTTP(t *testing.T, address string, secured *tls.Config, tokens []strin
 		{"GET", "/"},
 		{"GET", "/login"},
 	}
-	if _, _, err := ask("GET", "/", ""); err != nil {
-		return 0 // nobody speaks HTTP
+	if _, _, err := send("GET", "/", ""); err != nil {
+		return 0 // The port does not serve HTTP.
 	}
-	var described struct{ Paths map[string]map[string]any }
-	if code, body, err := ask("GET", "/api/v1/openapi.json", ""); err == nil && code == http.StatusOK {
-		if err := json.Unmarshal([]byte(body), &described); err != nil {
+	var openAPI struct{ Paths map[string]map[string]any }
+	if code, body, err := send("GET", "/api/v1/openapi.json", ""); err == nil && code == http.StatusOK {
+		if err := json.Unmarshal([]byte(body), &openAPI); err != nil {
 			t.Fatal(err)
 		}
 	}
 	parameter := regexp.MustCompile(`\{[^}]*\}`)
-	for path, methods := range described.Paths {
+	for path, methods := range openAPI.Paths {
 		for method := range methods {
 			targets = append(targets, target{strings.ToUpper(method), parameter.ReplaceAllString(path, "1")})
 		}
 	}
 	for _, wanted := range targets {
 		for _, token := range tokens {
-			code, body, err := ask(wanted.method, wanted.path, token)
+			code, body, err := send(wanted.method, wanted.path, token)
 			path, _, _ := strings.Cut(wanted.path, "?")
-			page := strings.HasPrefix(strings.ToLower(body), "<!doctype html>") // of the console, which is in every release
+			page := strings.HasPrefix(strings.ToLower(body), "<!doctype html>") // The console's page is public, because every release contains it.
 			switch {
 			case err != nil || code >= 300 && code < 500:
 				refused++
-			case !open.MatchString(path) && !page:
-				t.Errorf("%s answers %s %s with %d: %.200s", address, wanted.method, wanted.path, code, body)
+			case !publicPaths.MatchString(path) && !page:
+				t.Errorf("%s responds to %s %s with %d: %.200s", address, wanted.method, wanted.path, code, body)
 			}
 		}
 	}
 	return refused
 }
 
-// probeLog speaks to a port as coordinators do to each other's log: it asks for a vote.
-func probeLog(t *testing.T, address string, secured *tls.Config) {
+// probeRaft sends a Raft RequestVote RPC, which must get no response.
+func probeRaft(t *testing.T, address string, tlsConfig *tls.Config) {
 	conn, err := net.DialTimeout("tcp", address, 5*time.Second)
 	if err != nil {
 		return
@@ -261,8 +263,8 @@ func probeLog(t *testing.T, address string, secured *tls.Config) {
 	if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if secured != nil {
-		config := secured.Clone()
+	if tlsConfig != nil {
+		config := tlsConfig.Clone()
 		config.NextProtos = []string{"weir-log"}
 		conn = tls.Client(conn, config)
 	}
@@ -270,8 +272,8 @@ func probeLog(t *testing.T, address string, secured *tls.Config) {
 	if _, err := conn.Write([]byte{requestVote, emptyMap}); err != nil {
 		return
 	}
-	answer := make([]byte, 100)
-	if n, _ := conn.Read(answer); n > 0 && !bytes.HasPrefix(answer, []byte("HTTP/1.1 400")) {
-		t.Errorf("%s answers a call for votes with %q", address, answer[:n])
+	response := make([]byte, 100)
+	if n, _ := conn.Read(response); n > 0 && !bytes.HasPrefix(response, []byte("HTTP/1.1 400")) {
+		t.Errorf("%s responds to RequestVote with %q", address, response[:n])
 	}
 }

@@ -26,7 +26,7 @@ func TestClusterTutorial(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	workstation, bin := l.machine("workstation", 100), t.TempDir()
+	workstation, bin := l.addMachine("workstation", 100), t.TempDir()
 	workstation.environment = []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
 	if err := os.Symlink(l.binary, filepath.Join(bin, "weir")); err != nil {
 		t.Fatal(err)
@@ -34,10 +34,10 @@ func TestClusterTutorial(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(workstation.home, "examples/digits"), os.DirFS("../../examples/digits")); err != nil {
 		t.Fatal(err)
 	}
-	nodes := map[string]*machine{"node1": l.machine("node1", 1), "node2": l.machine("node2", 2), "node3": l.machine("node3", 3)}
+	nodes := map[string]*machine{"node1": l.addMachine("node1", 1), "node2": l.addMachine("node2", 2), "node3": l.addMachine("node3", 3)}
 
 	var daemons []*daemon
-	var printed []string // commands with tokens that have not been used yet
+	var printed []string // unused commands with tokens
 	withToken := func(command string) string {
 		prefix, _, ok := strings.Cut(command, "TOKEN@")
 		if !ok {
@@ -65,19 +65,19 @@ func TestClusterTutorial(t *testing.T) {
 			l.powerOff(l.prefix + step.Machines[0])
 			l.ip("-n", l.prefix+"wire", "link", "set", step.Machines[0], "down")
 		case step.Machines[0] != "the workstation":
-			command := words(t, withToken(step.Text))
+			command := weirArgs(t, withToken(step.Text))
 			for _, name := range step.Machines {
-				daemons = append(daemons, nodes[name].starts(command...))
+				daemons = append(daemons, nodes[name].startDaemon(command...))
 			}
 		default:
 			script := step.Text
 			if login, rest, _ := strings.Cut(script, "\n"); strings.HasPrefix(login, "weir login ") {
-				workstation.mustType(words(t, withToken(login))...)
+				workstation.mustRun(weirArgs(t, withToken(login))...)
 				members := []*machine{nodes["node1"], nodes["node2"], nodes["node3"]}
-				(&cluster{lan: l, coordinators: members, nodes: members, daemons: daemons, laptop: workstation}).ready()
+				(&cluster{lan: l, coordinators: members, nodes: members, daemons: daemons, laptop: workstation}).awaitReady()
 				script = rest
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			output, err := workstation.command(ctx, "sh", "-ec", script).CombinedOutput()
 			cancel()
 			if mismatch := step.Check(string(output)); err != nil || mismatch != nil {

@@ -1,2 +1,3 @@
-// Package large tests workloads that are larger than memory. They take minutes and gigabytes of disk, so they only run in the long suites.
+// Package large tests workloads that are larger than memory. They take minutes and gigabytes of disk, so they run only
+// with WEIR_SOAK=1.
 package large

@@ -22,28 +22,29 @@ const (
 	dimension  = 16
 	partitions = 6
 	batch      = 40_000
-	// rowBytes is what a row takes: its values and as many of Adagrad's, and key, count and last use.
+	// rowBytes is the size of a row: its values, its Adagrad accumulators, and its key, count and time of last use.
 	rowBytes = 2*4*dimension + 3*8
-	// allowed is how much memory the process may take, and reserved the part of it that is not for rows: the program, gradients, and
-	// what the collector has not collected.
-	allowed  = numRows * rowBytes / 4
-	reserved = 200 << 20
+	// memoryLimit is the allowed peak memory of the process. overheadBytes is the part of it that is not available for
+	// rows: the program, gradients and uncollected garbage.
+	memoryLimit   = numRows * rowBytes / 4
+	overheadBytes = 200 << 20
 )
 
-// child marks the process that trains.
-const child = "WEIR_LARGE_CHILD"
+// childVariable is set in the environment of the child process that trains.
+const childVariable = "WEIR_LARGE_CHILD"
 
-// TestTableLargerThanMemory trains 20 million rows of 16 values in a process whose peak memory is a quarter of what they take.
+// TestTableLargerThanMemory trains 20 million rows of 16 values in a process whose peak memory is a quarter of their
+// size.
 func TestTableLargerThanMemory(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
 		t.Skip("SKIPPED: belongs to the long suites; 'make soak' runs it")
 	}
-	if os.Getenv(child) != "" {
+	if os.Getenv(childVariable) != "" {
 		train(t)
 		return
 	}
 	command := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=1h")
-	command.Env = append(os.Environ(), child+"=1")
+	command.Env = append(os.Environ(), childVariable+"=1")
 	output, err := command.CombinedOutput()
 	t.Logf("%s", output)
 	if err != nil {
@@ -51,9 +52,9 @@ func TestTableLargerThanMemory(t *testing.T) {
 	}
 }
 
-// train gives every row its first update, and then many to some rows.
+// train creates every row, and then updates rows drawn from a uniform and from a skewed distribution.
 func train(t *testing.T) {
-	debug.SetMemoryLimit(allowed / 10 * 9)
+	debug.SetMemoryLimit(memoryLimit / 10 * 9)
 	table := newTable(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	next := 0
@@ -63,21 +64,21 @@ func train(t *testing.T) {
 		row   func() int
 	}{
 		{"new rows", numRows / batch, func() int { next++; return next - 1 }},
-		{"any rows", 20, func() int { return r.IntN(numRows) }},
-		{"rows by frequency", 50, func() int { x := r.Float64(); return int(numRows * x * x * x * x * x * x) }},
+		{"uniform rows", 20, func() int { return r.IntN(numRows) }},
+		{"skewed rows", 50, func() int { x := r.Float64(); return int(numRows * x * x * x * x * x * x) }},
 	} {
-		began := time.Now()
+		start := time.Now()
 		for range phase.steps {
 			step(t, table, phase.row)
 		}
-		t.Logf("%s: %.3f M rows/s, peak memory %d MB", phase.name, float64(phase.steps*batch)/time.Since(began).Seconds()/1e6, peak(t)>>20)
+		t.Logf("%s: %.3f M rows/s, peak memory %d MB", phase.name, float64(phase.steps*batch)/time.Since(start).Seconds()/1e6, peakMemory(t)>>20)
 	}
 	rows := 0
 	for _, p := range table {
 		rows += p.TableSizes()[0].Rows
 	}
-	if got := peak(t); rows != numRows || got > allowed {
-		t.Errorf("%d rows with a peak memory of %d bytes, want %d with at most %d", rows, got, numRows, allowed)
+	if got := peakMemory(t); rows != numRows || got > memoryLimit {
+		t.Errorf("%d rows with a peak memory of %d bytes, want %d with at most %d", rows, got, numRows, memoryLimit)
 	}
 }
 
@@ -88,7 +89,7 @@ func newTable(t *testing.T) (table []*shard.Partition) {
 	}
 	for i := range partitions {
 		cfg := shard.Config{Partition: i, Partitions: partitions, Replicas: 1, Optimizer: optimizer, Tables: []shard.Table{{
-			Name: "rows", Dimension: dimension, Optimizer: optimizer, Spec: shard.TableSpec{Disk: true, Memory: allowed - reserved},
+			Name: "rows", Dimension: dimension, Optimizer: optimizer, Spec: shard.TableSpec{Disk: true, Memory: memoryLimit - overheadBytes},
 			Initialize: func(dst []float32, key uint64) {
 				random.Uniform(dst, random.Key{Purpose: random.Row, Stream: key}, 0)
 			},
@@ -104,7 +105,7 @@ func newTable(t *testing.T) (table []*shard.Partition) {
 	return table
 }
 
-// step reads some rows and updates them.
+// step reads and updates one batch of rows, whose indices come from row.
 func step(t *testing.T, table []*shard.Partition, row func() int) {
 	keys := make([]uint64, batch)
 	for i := range keys {
@@ -135,8 +136,8 @@ func step(t *testing.T, table []*shard.Partition, row func() int) {
 	}
 }
 
-// peak is the greatest memory that this process has had, in bytes.
-func peak(t *testing.T) int {
+// peakMemory returns the peak resident set size of this process in bytes.
+func peakMemory(t *testing.T) int {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)

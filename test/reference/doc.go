@@ -1,5 +1,6 @@
-// Package reference compares whole models with PyTorch: the same parameters and records must give the same loss and gradient.
+// Package reference compares whole models with PyTorch: the same parameters and records must give the same loss and
+// gradient.
 //
-// What PyTorch says is in testdata, so every run of the tests compares with it. The long suites ask PyTorch itself, which
-// takes 6 GB in the user's cache, and with -rewrite its answers replace those of testdata.
+// PyTorch's results are recorded in testdata, so the comparison needs no Python. With WEIR_SOAK=1 the test also runs
+// PyTorch, which takes 6 GB in the user's cache directory, and -rewrite then updates testdata.
 package reference

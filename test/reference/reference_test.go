@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	torch   = "torch==2.15.0"
-	answers = "testdata/models.json"
+	torch       = "torch==2.15.0"
+	resultsFile = "testdata/models.json"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what PyTorch answers to testdata")
+var rewrite = flag.Bool("rewrite", false, "write PyTorch's results to testdata")
 
-// question is a model with its parameters and a batch of records, as models.py reads it.
-type question struct {
+// testCase is a model with its parameters and a batch of records, in the format that models.py reads.
+type testCase struct {
 	Name       string     `json:"name"`
 	Spec       model.Spec `json:"spec"`
 	Rows       int        `json:"rows"`
@@ -47,51 +47,51 @@ type tensor struct {
 	Values []float32 `json:"values"`
 }
 
-type answer struct {
+type result struct {
 	Loss     float64   `json:"loss"`
 	Gradient []float64 `json:"gradient"`
 	Table    []float64 `json:"table"`
 }
 
-// data says what a model is for: the numbers of features, classes (0 for a number to predict) and categories.
-type data struct {
+// dataShape describes the data of a model: the numbers of features, classes (0 for regression) and categorical columns.
+type dataShape struct {
 	features, classes, categories int
 	lists                         bool
 }
 
-func no() *bool { return new(bool) }
+func newFalse() *bool { return new(bool) }
 
 var models = []struct {
 	name string
 	spec model.Spec
-	data data
+	data dataShape
 }{
-	{"linear regression", model.Spec{}, data{features: 3}},
-	{"softmax regression", model.Spec{}, data{features: 3, classes: 4}},
+	{"linear regression", model.Spec{}, dataShape{features: 3}},
+	{"softmax regression", model.Spec{}, dataShape{features: 3, classes: 4}},
 	{"perceptron", model.Spec{Layers: []model.Layer{
 		{Type: "dense", Units: 6}, {Type: "dense", Units: 5, Activation: "tanh"}, {Type: "dense", Units: 4, Activation: "sigmoid"},
-	}}, data{features: 4, classes: 3}},
+	}}, dataShape{features: 4, classes: 3}},
 	{"convolutional network", model.Spec{Image: []int{8, 7, 2}, Layers: []model.Layer{
 		{Type: "conv2d", Units: 3, Size: 3}, {Type: "max_pool", Size: 2}, {Type: "conv2d", Units: 4, Size: 2, Activation: "tanh"}, {Type: "layer_norm"}, {Type: "dense", Units: 5},
-	}}, data{features: 112, classes: 3}},
+	}}, dataShape{features: 112, classes: 3}},
 	{"perceptron with batch norm", model.Spec{Layers: []model.Layer{
 		{Type: "batch_norm"}, {Type: "dense", Units: 5, Activation: "none"}, {Type: "batch_norm"}, {Type: "dense", Units: 4, Activation: "tanh"},
-	}}, data{features: 4, classes: 3}},
+	}}, dataShape{features: 4, classes: 3}},
 	{"convolutional network with batch norm", model.Spec{Image: []int{5, 4, 2}, Layers: []model.Layer{
 		{Type: "conv2d", Units: 3, Size: 2}, {Type: "batch_norm"}, {Type: "max_pool", Size: 2}, {Type: "dense", Units: 4},
-	}}, data{features: 40, classes: 2}},
-	{"sparse logistic regression", model.Spec{}, data{features: 2, classes: 2, categories: 3}},
-	{"factorization machine", model.Spec{Factors: 3}, data{features: 1, classes: 2, categories: 4, lists: true}},
-	{"DeepFM", model.Spec{Factors: 3, Layers: []model.Layer{{Type: "dense", Units: 6}, {Type: "dense", Units: 4}}}, data{features: 2, categories: 3}},
-	{"wide & deep", model.Spec{Factors: 3, Pairs: no(), Layers: []model.Layer{{Type: "dense", Units: 6}}}, data{features: 2, classes: 3, categories: 3}},
-	{"deep & cross", model.Spec{Factors: 2, Pairs: no(), Layers: []model.Layer{{Type: "cross"}, {Type: "cross", Rank: 3}, {Type: "dense", Units: 5}}}, data{classes: 2, categories: 3, lists: true}},
-	{"ranking", model.Spec{Factors: 2, Loss: "ranking"}, data{features: 1, classes: 2, categories: 2}},
+	}}, dataShape{features: 40, classes: 2}},
+	{"sparse logistic regression", model.Spec{}, dataShape{features: 2, classes: 2, categories: 3}},
+	{"factorization machine", model.Spec{Factors: 3}, dataShape{features: 1, classes: 2, categories: 4, lists: true}},
+	{"DeepFM", model.Spec{Factors: 3, Layers: []model.Layer{{Type: "dense", Units: 6}, {Type: "dense", Units: 4}}}, dataShape{features: 2, categories: 3}},
+	{"wide & deep", model.Spec{Factors: 3, Pairs: newFalse(), Layers: []model.Layer{{Type: "dense", Units: 6}}}, dataShape{features: 2, classes: 3, categories: 3}},
+	{"deep & cross", model.Spec{Factors: 2, Pairs: newFalse(), Layers: []model.Layer{{Type: "cross"}, {Type: "cross", Rank: 3}, {Type: "dense", Units: 5}}}, dataShape{classes: 2, categories: 3, lists: true}},
+	{"ranking", model.Spec{Factors: 2, Loss: "ranking"}, dataShape{features: 1, classes: 2, categories: 2}},
 }
 
-// ask makes parameters and records for a model, all from keyed draws.
-func ask(t *testing.T, stream int) question {
+// newTestCase generates parameters and records for models[stream] with a counter-based random generator.
+func newTestCase(t *testing.T, stream int) testCase {
 	t.Helper()
-	const rows, places = 9, 7
+	const rows, tableRows = 9, 7
 	name, spec, d := models[stream].name, models[stream].spec, models[stream].data
 	schema := model.Schema{Edition: edition.Newest, Features: make([]model.Feature, d.features), Label: "y"}
 	for i := range d.categories {
@@ -116,51 +116,51 @@ func ask(t *testing.T, stream int) question {
 	}
 	index := func(n int) int { return min(int((draw(1)[0]+1)/2*float32(n)), n-1) }
 
-	q := question{Name: name, Spec: spec, Rows: rows, Features: draw(rows * d.features), model: m, parameters: draw(m.NumParameters())}
+	c := testCase{Name: name, Spec: spec, Rows: rows, Features: draw(rows * d.features), model: m, parameters: draw(m.NumParameters())}
 	for _, part := range m.Tensors() {
-		q.Tensors = append(q.Tensors, tensor{part.Name, part.Shape, q.parameters[part.Offset : part.Offset+part.Size]})
+		c.Tensors = append(c.Tensors, tensor{part.Name, part.Shape, c.parameters[part.Offset : part.Offset+part.Size]})
 	}
 	if d.classes == 0 {
-		q.Targets = draw(rows)
+		c.Targets = draw(rows)
 	}
 	for range rows * min(d.classes, 1) {
-		q.Labels = append(q.Labels, int32(index(d.classes)))
+		c.Labels = append(c.Labels, int32(index(d.classes)))
 	}
 	if d.categories == 0 {
-		return q
+		return c
 	}
-	q.Dimension = m.Tables()[0].Dimension
-	q.Table = draw(places * q.Dimension)
+	c.Dimension = m.Tables()[0].Dimension
+	c.Table = draw(tableRows * c.Dimension)
 	for i := range rows * d.categories {
 		length := 1
 		if d.lists {
-			length, q.Bags = i%4, append(q.Bags, uint32(len(q.Categories)))
+			length, c.Bags = i%4, append(c.Bags, uint32(len(c.Categories)))
 		}
 		for range length {
-			q.Categories = append(q.Categories, uint32(index(places)))
+			c.Categories = append(c.Categories, uint32(index(tableRows)))
 		}
 	}
 	if d.lists {
-		q.Bags = append(q.Bags, uint32(len(q.Categories)))
+		c.Bags = append(c.Bags, uint32(len(c.Categories)))
 	}
-	return q
+	return c
 }
 
-func TestModelsEqualThoseOfPyTorch(t *testing.T) {
-	var questions []question
+func TestModelsMatchPyTorch(t *testing.T) {
+	var cases []testCase
 	for i := range models {
-		questions = append(questions, ask(t, i))
+		cases = append(cases, newTestCase(t, i))
 	}
 	if !*rewrite {
-		content, err := os.ReadFile(answers)
+		content, err := os.ReadFile(resultsFile)
 		if err != nil {
 			t.Fatal(err)
 		}
-		check(t, questions, content)
+		check(t, cases, content)
 	}
-	t.Run("asked now", func(t *testing.T) {
+	t.Run("live PyTorch", func(t *testing.T) {
 		interpreter := python.Environment(t, torch)
-		input, err := json.Marshal(questions)
+		input, err := json.Marshal(cases)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,38 +171,38 @@ func TestModelsEqualThoseOfPyTorch(t *testing.T) {
 			t.Fatal(err)
 		}
 		if *rewrite {
-			if err := os.WriteFile(answers, content, 0o644); err != nil {
+			if err := os.WriteFile(resultsFile, content, 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
-		check(t, questions, content)
+		check(t, cases, content)
 	})
 }
 
-// check compares losses and gradients with the answers.
-func check(t *testing.T, questions []question, content []byte) {
+// check compares losses and gradients with PyTorch's results, which content holds as JSON.
+func check(t *testing.T, cases []testCase, content []byte) {
 	t.Helper()
-	wants := make(map[string]answer)
+	wants := make(map[string]result)
 	if err := json.Unmarshal(content, &wants); err != nil {
 		t.Fatal(err)
 	}
-	for _, q := range questions {
-		want, exists := wants[q.Name]
+	for _, c := range cases {
+		want, exists := wants[c.Name]
 		if !exists {
-			t.Errorf("%s: PyTorch was not asked: run this with WEIR_SOAK=1 and -rewrite", q.Name)
+			t.Errorf("%s: no recorded result; run with WEIR_SOAK=1 and -rewrite", c.Name)
 			continue
 		}
-		ws, gradient := model.NewWorkspace(), make([]float32, len(q.parameters))
-		loss := q.model.Gradient(ws, q.parameters, model.Batch{
-			Rows: q.Rows, Features: q.Features, Labels: q.Labels, Targets: q.Targets, Categories: q.Categories, Bags: q.Bags, Table: q.Table,
+		ws, gradient := model.NewWorkspace(), make([]float32, len(c.parameters))
+		loss := c.model.Gradient(ws, c.parameters, model.Batch{
+			Rows: c.Rows, Features: c.Features, Labels: c.Labels, Targets: c.Targets, Categories: c.Categories, Bags: c.Bags, Table: c.Table,
 		}, gradient)
-		compare(t, q.Name+", loss", []float32{float32(loss)}, []float64{want.Loss})
-		compare(t, q.Name+", gradient", gradient, want.Gradient)
-		compare(t, q.Name+", gradient of the table", ws.TableGradient(), want.Table)
+		compare(t, c.Name+", loss", []float32{float32(loss)}, []float64{want.Loss})
+		compare(t, c.Name+", gradient", gradient, want.Gradient)
+		compare(t, c.Name+", gradient of the table", ws.TableGradient(), want.Table)
 	}
 }
 
-// compare allows for the rounding of some dozens of float32 in a row.
+// compare checks got against want, with a tolerance for the rounding errors of a few dozen float32 operations.
 func compare(t *testing.T, what string, got []float32, want []float64) {
 	t.Helper()
 	if len(got) != len(want) {

@@ -19,9 +19,9 @@ type Step struct {
 	// File is the path to which Text is written. It is empty for a script.
 	File string
 	Text string
-	// Machines run the script. It is empty in a tutorial for one machine.
+	// Machines lists the machines that run the script. It is empty in a single-machine tutorial.
 	Machines []string
-	// Output has the lines that the script must print, in order. Other lines may come between them.
+	// Output lists the lines that the script must print, in order. Other lines may appear between them.
 	Output []string
 }
 
@@ -63,12 +63,12 @@ func Parse(page string) ([]Step, error) {
 	return steps, nil
 }
 
-// Check returns an error unless output contains the expected lines in order. The width of spaces is ignored.
+// Check returns an error unless output contains the expected lines in order. It treats runs of white space as equal.
 func (s Step) Check(output string) error {
 	lines := strings.Split(output, "\n")
 	for _, want := range s.Output {
-		pattern := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(squeeze(want)), `\.\.\.`, ".*") + "$")
-		for len(lines) > 0 && !pattern.MatchString(squeeze(lines[0])) {
+		pattern := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(normalizeSpace(want)), `\.\.\.`, ".*") + "$")
+		for len(lines) > 0 && !pattern.MatchString(normalizeSpace(lines[0])) {
 			lines = lines[1:]
 		}
 		if len(lines) == 0 {
@@ -79,4 +79,4 @@ func (s Step) Check(output string) error {
 	return nil
 }
 
-func squeeze(line string) string { return strings.Join(strings.Fields(line), " ") }
+func normalizeSpace(line string) string { return strings.Join(strings.Fields(line), " ") }
