@@ -1,58 +1,130 @@
 package cluster_test
 
 import (
-	"slices"
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/workflow"
 )
 
-// TestOldCheckpointsAreDeleted writes more checkpoints than are retained, and waits for garbage collection.
-func TestOldCheckpointsAreDeleted(t *testing.T) {
+// trials is a sweep that trains 20 models and selects the best by validation accuracy.
+const trials = `
+apiVersion: weir/v1
+kind: Workflow
+name: trials
+inputs:
+  data: {type: file}
+steps:
+  split:
+    operator: split
+    with: {data: "${inputs.data}", label: label, validation: 0.1}
+  trial:
+    each: {rate: [0.001, 0.003, 0.01, 0.03, 0.1], batch: [8, 16, 32, 64]}
+    at_most: 4
+    best: highest evaluate.accuracy
+    steps:
+      train:
+        operator: train
+        with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: "${each.rate}"}, batch: "${each.batch}", epochs: 1, checkpoint_every: 5}
+      evaluate:
+        operator: evaluate
+        with: {data: "${steps.split.validation}", model: "${steps.train.model}"}
+  again:
+    operator: evaluate
+    with: {data: "${steps.split.test}", model: "${steps.trial.best.train.model}"}
+  digests:
+    operator: command
+    with: {command: [echo, '{"all": ${steps.trial.train.digest}}']}
+`
+
+// TestFaultsDoNotChangeSweepResult kills a process in half of 20 trials. All scores and the winner must be unchanged.
+func TestFaultsDoNotChangeSweepResult(t *testing.T) {
 	t.Parallel()
+	baseline, _ := runSweep(t, trials, false)
+	faulted, killed := runSweep(t, trials, true)
+	if killed != 10 {
+		t.Errorf("%d of 10 processes were killed", killed)
+	}
+	if got, want := scores(faulted), scores(baseline); got != want {
+		t.Errorf("with faults:\n%s\nwithout:\n%s", got, want)
+	}
+}
+
+func runSweep(t *testing.T, spec string, withFaults bool) (run *weirv1.Run, killed int) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.network.SetLatency(5 * time.Millisecond) // This slows the job enough to commit many checkpoints.
-		c.startNode("n1")
+		c.network.SetLatency(time.Millisecond)
+		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
-		spec := strings.NewReplacer("epochs: 3", "epochs: 5", "checkpoint_every: 10", "checkpoint_every: 5\n      checkpoint_keep: 1").Replace(trainingSpec)
-		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, nil)
+		run = c.submit(client, spec, digitsInputs(t))
+		ctx, stop := context.WithCancel(t.Context())
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			if withFaults {
+				killed = killHalf(ctx, nodes)
+			}
+		}()
+		run = c.watch(client, run.Id, nil)
+		stop()
+		<-done
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(run))
 		}
-		time.Sleep(130 * time.Second) // The leader collects once a minute, and deletes what was already garbage a minute earlier.
-		response, err := client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var listed, stored []string
-		for _, known := range response.Checkpoints {
-			listed = append(listed, known.Manifest)
-		}
-		manifests, err := checkpoint.List(t.Context(), c.blobs, "checkpoints/")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range manifests {
-			stored = append(stored, m.Key())
-			if err := m.Verify(t.Context(), c.blobs); err != nil {
-				t.Error(err)
+		for _, row := range run.Steps[1].Children.List {
+			if row.Round == 0 {
+				continue
 			}
-		}
-		committed := 0
-		for _, event := range run.Events {
-			if event.Kind == weirv1.EventKind_EVENT_KIND_CHECKPOINT {
-				committed++
+			response, err := client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: row.RunId})
+			if err != nil {
+				t.Fatal(err)
 			}
-		}
-		// The newest checkpoint remains, with one or two older ones that may share chunks with it if its servers missed
-		// their commits.
-		if committed < 6 || len(listed) > 3 || !slices.Equal(listed, stored) {
-			t.Errorf("of %d checkpoints %q are listed and %q are stored, want the same few", committed, listed, stored)
+			if train := response.Run.Steps[0]; train.Assignment.GetRestore().GetVersion() == 0 {
+				t.Errorf("%s of run %d did not resume from a checkpoint", train.Name, row.Number)
+			}
 		}
 	})
+	return run, killed
+}
+
+// killHalf kills one worker or server in every second training attempt that it observes.
+func killHalf(ctx context.Context, nodes []*launcher) (killed int) {
+	seen := make(map[string]bool)
+	for ctx.Err() == nil {
+		for _, node := range nodes {
+			for _, task := range node.tasks() {
+				parts := strings.Split(task, "/")
+				if parts[1] != "train" || seen[parts[0]+"/"+parts[2]] {
+					continue
+				}
+				seen[parts[0]+"/"+parts[2]] = true
+				if len(seen)%2 == 0 && node.kill(task) {
+					killed++
+				}
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Millisecond):
+		}
+	}
+	return killed
+}
+
+// scores formats the results of a sweep for comparison.
+func scores(run *weirv1.Run) string {
+	children := run.Steps[1].Children
+	text := fmt.Sprintf("best %d", workflow.BestChild(children))
+	for _, child := range children.List {
+		text += fmt.Sprintf("\n%s: %s %s", child.Each, child.Outputs["evaluate.accuracy"], child.Outputs["train.digest"])
+	}
+	for _, name := range []string{"accuracy", "log_loss"} {
+		text += fmt.Sprintf("\n%s %s", name, run.Steps[2].Outputs[name])
+	}
+	return text
 }
