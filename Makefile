@@ -27,7 +27,7 @@ test-faults: build ## run the simulator, a one-minute fault drill and the cross-
 	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules $(SCHEDULES)
 	go test -count 1 -tags planted -run 'TestPlantedBugsAreFound|TestRestlessPartitions' ./training/sim -schedules 3000
 	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
-	WEIR_TEST_LEVELS=1 go test -count 1 -run TestProcessorChangesNoBit/GOAMD64=v3 ./test/e2e
+	WEIR_TEST_LEVELS=1 go test -count 1 -run TestCPUDoesNotChangeResult/GOAMD64=v3 ./test/e2e
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once

@@ -25,7 +25,7 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 		// triggers.
 		const spec = `{apiVersion: weir/v1, kind: Workflow, name: nightly, start: [{cron: "0 3 * * *"}, {data: clicks}], steps: {
   check: {operator: check, with: {data: clicks@latest, expect: ["unique(id)"]}},
-  tell: {operator: command, when: failed, with: {command: [tell, WHY], environment: {WHY: "run ${run.number}: ${failure.reason}"}}}}}`
+  report: {operator: command, when: failed, with: {command: [getenv, WHY], environment: {WHY: "run ${run.number}: ${failure.reason}"}}}}}`
 		if _, err := api.PutSchedule(ctx, &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{SpecName: "nightly.yaml", Spec: spec}}); err != nil {
 			t.Fatal(err)
 		}

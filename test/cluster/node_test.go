@@ -260,7 +260,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 // runFakeCommand implements the commands that test workflows use:
 //
 //   - "output JSON" writes JSON to $WEIR_OUTPUTS.
-//   - "tell VARIABLE" outputs the value of an environment variable and its length.
+//   - "getenv VARIABLE" outputs the value of an environment variable and its length.
 //   - "sleep DURATION" sleeps.
 //   - "fail TEXT" fails with that message.
 func runFakeCommand(ctx context.Context, launch agent.Launch) error {
@@ -281,7 +281,7 @@ func runFakeCommand(ctx context.Context, launch agent.Launch) error {
 			return ctx.Err()
 		}
 	}
-	if command[0] == "tell" {
+	if command[0] == "getenv" {
 		for _, variable := range launch.Environment {
 			if value, ok := strings.CutPrefix(variable, command[1]+"="); ok {
 				command = []string{"output", fmt.Sprintf(`{"value": %q, "length": %d}`, value, len(value))}

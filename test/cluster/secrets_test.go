@@ -11,9 +11,9 @@ import (
 const secretSpec = `
 apiVersion: weir/v1
 kind: Workflow
-name: telling
+name: secret
 steps:
-  tell: {operator: command, secrets: {TOKEN: HF_TOKEN}, with: {command: [tell, TOKEN]}}
+  read: {operator: command, secrets: {TOKEN: HF_TOKEN}, with: {command: [getenv, TOKEN]}}
 `
 
 // A step receives the secret that it names, and the API never returns its value.
@@ -23,7 +23,7 @@ func TestSecretsAreVisibleOnlyToSteps(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")
 		client := c.client(secret).Control()
-		submitted := &weirv1.SubmitRunRequest{RequestId: "without", SpecName: "telling.yaml", Spec: secretSpec}
+		submitted := &weirv1.SubmitRunRequest{RequestId: "without", SpecName: "secret.yaml", Spec: secretSpec}
 		if _, err := client.SubmitRun(t.Context(), submitted); err == nil || !strings.Contains(err.Error(), "weir secret set HF_TOKEN") {
 			t.Errorf("submit without the secret: %v", err)
 		}

@@ -61,7 +61,7 @@ func (c *cluster) stepTimeWithNeighbor(t *testing.T, script string) time.Duratio
 		c.awaitEvent(t, hog.Number, "command 0 runs", 1)
 		defer c.weir(t, "run", "cancel", strconv.FormatUint(hog.Number, 10))
 	}
-	r := c.weir(t, "submit", "testdata/neighbour.yaml", "--fresh", "--watch", "-o", "json")
+	r := c.weir(t, "submit", "testdata/neighbor.yaml", "--fresh", "--watch", "-o", "json")
 	var record struct {
 		Steps []struct {
 			Name      string
@@ -71,7 +71,7 @@ func (c *cluster) stepTimeWithNeighbor(t *testing.T, script string) time.Duratio
 		}
 	}
 	if err := json.Unmarshal([]byte(r.stdout), &record); err != nil || r.code != 0 {
-		t.Fatalf("submit neighbour.yaml: %v\n%+v", err, r)
+		t.Fatalf("submit neighbor.yaml: %v\n%+v", err, r)
 	}
 	for _, step := range record.Steps {
 		if step.Name == "train" && step.Outputs.Versions > 0 {

@@ -12,7 +12,7 @@ import (
 func TestRunContinuesAfterFailedSteps(t *testing.T) {
 	t.Parallel()
 	c := pooledCluster(t)
-	if submitted := c.weir(t, "submit", filepath.Join("testdata", "night.yaml"), "--watch"); submitted.code != 1 {
+	if submitted := c.weir(t, "submit", filepath.Join("testdata", "onfailure.yaml"), "--watch"); submitted.code != 1 {
 		t.Errorf("exit code %d, want 1\n%s", submitted.code, submitted.stderr)
 	}
 	var run struct {
@@ -23,7 +23,7 @@ func TestRunContinuesAfterFailedSteps(t *testing.T) {
 	}
 	want := map[string]string{
 		"load": "failed", "report": "cancelled", "cleanup": "succeeded", "hang": "failed",
-		"score": "succeeded", "good": "succeeded", "bad": "skipped", "tell": "succeeded",
+		"score": "succeeded", "good": "succeeded", "bad": "skipped", "notify": "succeeded",
 	}
 	for _, step := range run.Steps {
 		if step.State != want[step.Name] {

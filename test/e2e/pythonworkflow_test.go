@@ -104,8 +104,8 @@ func TestPythonPipelineIsServed(t *testing.T) {
 	}
 	got := c.runPython(t, interpreter, example, "-c", `
 import weir
-answer = weir.predict("tips", [{"distance": 3.2, "price": 12.5, "hour": 14, "payment": payment, "borough": "Harbour"} for payment in ("card", "cash")])
-print(answer["label"])`)
+prediction = weir.predict("tips", [{"distance": 3.2, "price": 12.5, "hour": 14, "payment": payment, "borough": "Harbour"} for payment in ("card", "cash")])
+print(prediction["label"])`)
 	if got != "[1, 0]\n" {
 		t.Errorf("predictions for card and cash = %s, want [1, 0]", got)
 	}

@@ -222,17 +222,17 @@ func maskIDs(printed string, names []string) string {
 }
 
 func (s session) check(t *testing.T, got string, record bool) {
-	response := &s.Files[len(s.Files)-1]
-	if response.Name != "answer" {
-		t.Fatalf("the last file of %s is not the answer", s.path)
+	expected := &s.Files[len(s.Files)-1]
+	if expected.Name != "answer" {
+		t.Fatalf("the last file of %s is not named \"answer\"", s.path)
 	}
 	if record {
-		response.Data = []byte(got)
+		expected.Data = []byte(got)
 		if err := os.WriteFile(s.path, txtar.Format(s.Archive), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if got != string(response.Data) {
-		t.Errorf("output differs (- recorded, + printed):\n%s", differences(string(response.Data), got))
+	} else if got != string(expected.Data) {
+		t.Errorf("output differs (- recorded, + printed):\n%s", differences(string(expected.Data), got))
 	}
 }
 

@@ -81,11 +81,11 @@ func TestDigitsTrainsOnSlurm(t *testing.T) {
 	t.Run("commands resume from checkpoints and pass files", func(t *testing.T) {
 		record := c.mustSucceed(t, filepath.Join("testdata", "slurm.yaml"))
 		var word string
-		record.step(t, "second").output(t, "said", &word)
+		record.step(t, "second").output(t, "word", &word)
 		if word != "hello" {
 			t.Errorf("the second command found %q", word)
 		}
-		if log := c.weir(t, "run", "logs", strconv.FormatUint(record.Number, 10)).stdout; !strings.Contains(log, "going on from 1") {
+		if log := c.weir(t, "run", "logs", strconv.FormatUint(record.Number, 10)).stdout; !strings.Contains(log, "resuming from 1") {
 			t.Errorf("the command did not resume from its checkpoint:\n%s", log)
 		}
 	})

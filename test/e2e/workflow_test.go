@@ -163,7 +163,7 @@ func TestHandlerReportsWhyAStepFailed(t *testing.T) {
 	t.Parallel()
 	const steps = `
   load: {operator: command, with: {command: [sh, -c, "echo disk full >&2; exit 3"]}}
-  tell: {operator: command, when: failed, with: {command: [sh, out.sh, '"%s"']}}
+  report: {operator: command, when: failed, with: {command: [sh, out.sh, '"%s"']}}
 `
 	p := newProject(t, pooledCluster(t), fmt.Sprintf(steps, "${steps.load.rows}"))
 	r := p.weir(t, "validate", p.spec())

@@ -1,4 +1,4 @@
-# Runs until it is cancelled, with a child process of its own.
+# Runs a command with a child process until it is canceled.
 apiVersion: weir/v1
 kind: Workflow
 name: endless

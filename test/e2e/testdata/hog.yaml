@@ -1,4 +1,4 @@
-# Takes all that it can get until it is cancelled. It asked for little.
+# Requests few resources, and consumes as much as it can until it is canceled.
 apiVersion: weir/v1
 kind: Workflow
 name: hog

@@ -1,4 +1,4 @@
-"""Runs the examples of a page in a notebook, one after the other, and prints how good the first model is."""
+"""Runs the examples of a page as notebook cells, and prints whether the first model is accurate enough."""
 
 import re
 import sys

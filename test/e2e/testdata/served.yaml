@@ -1,4 +1,4 @@
-# Serves a small model. Another number of epochs makes another model.
+# Trains and deploys a small model. Each number of epochs produces a different model.
 apiVersion: weir/v1
 kind: Workflow
 name: served

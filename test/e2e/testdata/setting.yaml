@@ -1,4 +1,4 @@
-# Its last step fails until a setting of it has another value.
+# The last step fails until its MODE setting is changed.
 apiVersion: weir/v1
 kind: Workflow
 name: setting

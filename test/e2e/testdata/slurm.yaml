@@ -6,13 +6,13 @@ steps:
     operator: command
     restarts: 2
     with:
-      # It saves how far it is, and its own end takes it back to that.
+      # It saves a checkpoint and kills itself, and then resumes from the checkpoint.
       command:
         - sh
         - -c
         - |
           if [ -e "$WEIR_CHECKPOINTS/done" ]; then
-            echo "going on from $(cat "$WEIR_CHECKPOINTS/done")"
+            echo "resuming from $(cat "$WEIR_CHECKPOINTS/done")"
             echo hello > word
             exit
           fi
@@ -22,4 +22,4 @@ steps:
   second:
     operator: command
     with:
-      command: [sh, -c, 'printf ''{"said": "%s"}'' "$(cat "$0")" > "$WEIR_OUTPUTS"', "${steps.first.word}"]
+      command: [sh, -c, 'printf ''{"word": "%s"}'' "$(cat "$0")" > "$WEIR_OUTPUTS"', "${steps.first.word}"]

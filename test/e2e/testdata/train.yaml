@@ -1,4 +1,4 @@
-# Trains on handwritten digits for 240 versions, unless told otherwise. Everything that must not change the model is an input.
+# Trains on handwritten digits, by default for 240 steps. Every setting that must not affect the model is an input.
 apiVersion: weir/v1
 kind: Workflow
 name: train

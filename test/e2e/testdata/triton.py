@@ -1,4 +1,4 @@
-"""Asks a model of 64 numbers with the client of Triton, in every way that it knows, and prints the conversation."""
+"""Calls a model with 64 inputs through each protocol of the Triton client, and prints a transcript."""
 
 import sys
 
@@ -15,7 +15,7 @@ def say(what, answer):
 
 
 def look(client):
-    """Calls what clients and perf_analyzer call before they predict."""
+    """Makes the calls that clients and perf_analyzer make before they predict."""
     for method in "is_server_live", "is_server_ready", "get_server_metadata", "get_model_repository_index":
         say(method, getattr(client, method)())
     for method in "is_model_ready", "get_model_metadata", "get_model_config":
@@ -23,7 +23,7 @@ def look(client):
 
 
 def check(result):
-    """Returns the answer in short."""
+    """Returns a summary of the response."""
     labels, probabilities = result.as_numpy("label"), result.as_numpy("probabilities")
     assert labels.shape == (2,) and probabilities.shape == (2, 10), (labels, probabilities)
     assert np.allclose(probabilities.sum(axis=1), 1), probabilities

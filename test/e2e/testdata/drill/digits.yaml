@@ -1,4 +1,4 @@
-# A training without categories that reaches as many points as it can.
+# A training job without embedding tables that reaches as many fault points as possible.
 apiVersion: weir/v1
 kind: Workflow
 name: drilled-digits

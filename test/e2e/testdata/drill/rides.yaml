@@ -1,4 +1,4 @@
-# A training whose categories have rows of their own.
+# A training job with an embedding table.
 apiVersion: weir/v1
 kind: Workflow
 name: drilled-rides

@@ -1,4 +1,4 @@
-"""Runs the cells that are its arguments, and prints what the last one does."""
+"""Runs its arguments as notebook cells, and prints the output of the last one."""
 
 import sys
 
@@ -9,6 +9,6 @@ cells = [nbformat.v4.new_code_cell(cell) for cell in sys.argv[1:]]
 notebook = nbformat.v4.new_notebook(cells=cells)
 client = NotebookClient(notebook, timeout=100)
 client.create_kernel_manager()
-client.km.shutdown_wait_time = 60  # The cluster that a notebook has started ends with it.
+client.km.shutdown_wait_time = 60  # A cluster that the notebook started stops with it.
 client.execute()
 print("".join(output.text for output in notebook.cells[-1].outputs if "text" in output), end="")

@@ -1,4 +1,4 @@
-"""All that people use of MLflow's client, against whatever server it is told. Nothing in it knows Weir."""
+"""Exercises the commonly used parts of MLflow's client against any tracking server."""
 
 import os
 import time

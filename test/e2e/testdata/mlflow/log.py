@@ -1,4 +1,4 @@
-"""What a program does that logs with MLflow. Nothing in it knows Weir."""
+"""Logs a run, its artifacts and a model with MLflow's client. It contains nothing specific to Weir."""
 
 import math
 import pathlib
@@ -45,7 +45,7 @@ try:
 except MlflowException as error:
     assert error.error_code == "INVALID_PARAMETER_VALUE", error
 
-# A model in ONNX answers requests once it is registered.
+# An ONNX model can be served once it is registered.
 graph = helper.make_graph(
     [helper.make_node("Gemm", ["x", "w"], ["y"])],
     "sum",

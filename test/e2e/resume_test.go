@@ -53,7 +53,7 @@ import numpy as np
 import weir
 
 def first(mark):
-    """Reports whether nobody has been here before."""
+    """Reports whether this is the first call with this mark, in any process."""
     try:
         (Path(os.environ["MARKS"]) / mark).touch(exist_ok=False)
     except FileExistsError:

@@ -1,4 +1,4 @@
-# Trains for two seconds or so with the CPU that it asked for.
+# Trains for about two seconds within the CPU that it requests.
 apiVersion: weir/v1
 kind: Workflow
 name: neighbour
