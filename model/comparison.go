@@ -24,11 +24,11 @@ const (
 // objective.
 func (m *Model) comparisonMetrics() []string {
 	switch {
-	case m.target != nil:
+	case m.loss.metrics == regressionMetrics:
 		return []string{RMSE}
-	case m.ranks && m.group >= 0:
+	case m.loss.RanksOnly() && m.group >= 0:
 		return []string{GroupROC, AreaROC}
-	case m.ranks:
+	case m.loss.RanksOnly():
 		return []string{AreaROC}
 	case m.group >= 0:
 		return []string{LogLoss, Accuracy, AreaROC, GroupROC}
@@ -80,13 +80,7 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 			}
 			o.values = append(o.values, correct)
 		case LogLoss:
-			label, loss := b.Labels[r:r+1], 0.0
-			if width == 1 {
-				loss = kernel.SigmoidCrossEntropy(of, label, gradient)
-			} else {
-				loss = kernel.SoftmaxCrossEntropy(of, 1, width, label, gradient)
-			}
-			o.values = append(o.values, loss)
+			o.values = append(o.values, logLosses(of, b.Labels[r:r+1], gradient))
 		case RMSE:
 			residual := float64(of[0]-b.Targets[r]) / float64(e.model.target.Scale)
 			o.values = append(o.values, float64(residual*residual))

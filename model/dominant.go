@@ -2,8 +2,6 @@ package model
 
 import (
 	"math"
-
-	"github.com/weir-ml/weir/internal/kernel"
 )
 
 const (
@@ -17,29 +15,25 @@ const (
 
 // Dominance describes a record that causes more than half of the loss of an evaluation.
 type Dominance struct {
-	Record  int     // its index
+	Record  int     // index in the dataset
 	Share   float64 // of the summed squared error or log loss
 	Metric  string  // rmse or log_loss
-	Without float64 // the metric of all other records
+	Without float64 // the metric without this record
 }
 
-// findWorst looks for the largest loss in a batch that is not yet counted. A ranking loss is not one of single records.
+// findWorst looks for the largest loss in a batch that is not yet counted. A ranking loss is not defined per record.
 func (e *Evaluation) findWorst(b Batch, outputs []float32) {
-	if b.Rows == 0 || e.model.ranks {
+	if e.model.loss.RanksOnly() {
 		return
 	}
 	width := len(outputs) / b.Rows
 	gradient := make([]float32, width)
 	for r := range b.Rows {
 		of, loss := outputs[r*width:(r+1)*width], 0.0
-		if e.model.target != nil {
+		if e.model.loss.metrics == regressionMetrics {
 			loss = squaredErrors(of, b.Targets[r:r+1], gradient)
-		} else if choice, _ := choose(of); choice == int(b.Labels[r]) {
-			continue // Its loss is too small to matter.
-		} else if width == 1 {
-			loss = kernel.SigmoidCrossEntropy(of, b.Labels[r:r+1], gradient)
-		} else {
-			loss = kernel.SoftmaxCrossEntropy(of, 1, width, b.Labels[r:r+1], gradient)
+		} else if choice, _ := choose(of); choice != int(b.Labels[r]) { // The loss of a correct prediction is too small to matter.
+			loss = logLosses(of, b.Labels[r:r+1], gradient)
 		}
 		if loss > e.worstLoss {
 			e.worst, e.worstLoss = e.records+r, loss
@@ -53,9 +47,9 @@ func (e *Evaluation) Dominant() (d Dominance, found bool) {
 		return d, false
 	}
 	others := max(e.loss-e.worstLoss, 0) / float64(e.records-1)
-	d = Dominance{Record: e.worst, Share: e.worstLoss / e.loss, Metric: "log_loss", Without: others}
-	if target := e.model.target; target != nil {
-		d.Metric, d.Without = "rmse", math.Sqrt(others)/float64(target.Scale)
+	d = Dominance{Record: e.worst, Share: e.worstLoss / e.loss, Metric: LogLoss, Without: others}
+	if e.model.loss.metrics == regressionMetrics {
+		d.Metric, d.Without = RMSE, math.Sqrt(others)/float64(e.model.target.Scale)
 		return d, true
 	}
 	return d, e.worstLoss >= minDominantLogLoss

@@ -64,10 +64,14 @@ func (e *Evaluation) Unknown(rows []bool) { e.isUnknown = rows }
 // Add adds the records of b. Losses are summed per batch first, so the batch size affects rounding. If the model has
 // groups, all batches must share one table. Only a Network can fail.
 func (e *Evaluation) Add(params []float32, b Batch) error {
-	loss, outputs, err := e.model.Score(e.workspace, params, b)
+	if b.Rows == 0 {
+		return nil
+	}
+	outputs, err := e.model.infer(e.workspace, params, b)
 	if err != nil {
 		return err
 	}
+	loss := e.metricLoss(b, outputs)
 	if e.invalid == 0 && !kernel.Finite(outputs) {
 		// An infinite logit is valid if the loss is finite: a module may rule out a class with it.
 		finiteLoss := loss*0 == 0
@@ -78,7 +82,7 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	e.findWorst(b, outputs)
 	e.records += b.Rows
 	e.loss += loss
-	if e.outcomes != nil && b.Rows > 0 {
+	if e.outcomes != nil {
 		e.addOutcomes(b, outputs)
 	}
 	if e.isUnknown != nil {
@@ -106,6 +110,24 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 		e.addProbabilities(b, outputs)
 	}
 	return nil
+}
+
+// metricLoss returns the sum from which rmse or log_loss derives, whatever the training loss. For regression, it first
+// converts outputs in place to normalized predictions.
+func (e *Evaluation) metricLoss(b Batch, outputs []float32) float64 {
+	m, loss := e.model, e.model.loss
+	switch loss.metrics {
+	case probabilityMetrics:
+		loss = crossEntropy
+	case regressionMetrics:
+		if loss = squaredError; m.link != IdentityLink {
+			m.link.apply(m, outputs, outputs)
+			for i, y := range outputs {
+				outputs[i] = (y - m.target.Offset) * m.target.Scale
+			}
+		}
+	}
+	return m.evalLoss(loss, e.workspace, b, outputs, resize(&e.workspace.deltas[0], len(outputs)))
 }
 
 // Invalid returns the index of the first record whose prediction is not finite. If there is one, the metrics are
@@ -168,8 +190,8 @@ func (e *Evaluation) Metrics() map[string]float64 {
 		metrics["unknown_share"] = float64(e.unknown) / float64(e.values)
 	}
 	mean := e.loss / float64(e.records)
-	if target := e.model.target; target != nil {
-		metrics["rmse"] = math.Sqrt(mean) / float64(target.Scale)
+	if e.model.loss.metrics == regressionMetrics {
+		metrics["rmse"] = math.Sqrt(mean) / float64(e.model.target.Scale)
 		return metrics
 	}
 	if auc, ok := e.auc(); ok {
@@ -178,7 +200,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	if auc, ok := groupAUC(e.grouped); ok {
 		metrics["group_auc"] = auc
 	}
-	if e.model.ranks {
+	if e.model.loss.RanksOnly() {
 		return metrics
 	}
 	metrics["accuracy"], metrics["log_loss"] = float64(e.correct)/float64(e.records), mean

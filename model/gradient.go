@@ -2,8 +2,6 @@ package model
 
 import (
 	"fmt"
-
-	"github.com/weir-ml/weir/internal/kernel"
 )
 
 // Workspace holds the buffers of a computation: every layer's outputs and gradients for one batch. It grows to the
@@ -48,7 +46,7 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	gathered := m.gather(ws, b)
 	clear(resize(&ws.table, len(gathered.Table)))
 	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
-	loss = m.loss(ws, b, delta, delta)
+	loss = m.evalLoss(m.loss, ws, b, delta, delta)
 	m.clearSums(grad)
 	ws.fresh = true
 	if m.categories > 0 {
@@ -74,16 +72,7 @@ func (m *Model) Predict(ws *Workspace, params []float32, b Batch, out []float32)
 	if err != nil {
 		return err
 	}
-	switch {
-	case m.target != nil:
-		for i, y := range outputs {
-			out[i] = y/m.target.Scale + m.target.Offset
-		}
-	case m.outputs == 1:
-		bothClasses(out, outputs)
-	default:
-		kernel.Softmax(out, outputs, b.Rows, m.classes)
-	}
+	m.link.apply(m, out, outputs)
 	return nil
 }
 
@@ -96,36 +85,7 @@ func (m *Model) Score(ws *Workspace, params []float32, b Batch) (loss float64, o
 	if outputs, err = m.infer(ws, params, b); err != nil {
 		return 0, nil, err
 	}
-	return m.loss(ws, b, outputs, resize(&ws.deltas[0], len(outputs))), outputs, nil
-}
-
-// loss returns the sum of the losses of all records and writes its gradient with respect to outputs to grad, which may be
-// outputs.
-func (m *Model) loss(ws *Workspace, b Batch, outputs, grad []float32) float64 {
-	if m.target != nil {
-		m.checkLength("targets", len(b.Targets), b.Rows)
-		return squaredErrors(outputs, b.Targets, grad)
-	}
-	m.checkLength("labels", len(b.Labels), b.Rows)
-	switch {
-	case m.ranks:
-		return m.rankingLoss(ws, b, outputs, grad)
-	case m.outputs == 1:
-		return kernel.SigmoidCrossEntropy(outputs, b.Labels, grad)
-	default:
-		return kernel.SoftmaxCrossEntropy(outputs, b.Rows, m.classes, b.Labels, grad)
-	}
-}
-
-// squaredErrors returns the sum of (output - target)² in the order of the records. Its gradient is twice the difference.
-func squaredErrors(outputs, targets, grad []float32) float64 {
-	sum := 0.0
-	for i, y := range outputs {
-		difference := y - targets[i]
-		sum += float64(float64(difference) * float64(difference))
-		grad[i] = 2 * difference
-	}
-	return sum
+	return m.evalLoss(m.loss, ws, b, outputs, resize(&ws.deltas[0], len(outputs))), outputs, nil
 }
 
 // forward returns the last layer's outputs for all records, in a buffer of ws.

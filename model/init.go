@@ -10,7 +10,7 @@ func (m *Model) initOutputLayer(spec Spec, schema Schema) {
 	if len(spec.Layers) == 0 {
 		m.initializers = m.initializers[:len(m.initializers)-1]
 	}
-	if m.ranks || m.target != nil || len(schema.ClassRecords) != m.classes {
+	if m.loss.metrics != probabilityMetrics || len(schema.ClassRecords) != m.classes {
 		return // The outputs are not probabilities, or the priors are unknown.
 	}
 	logits := make([]float32, m.classes)
@@ -18,7 +18,7 @@ func (m *Model) initOutputLayer(spec Spec, schema Schema) {
 		logits[i] = float32(records) + 1 // Add-one smoothing, for a class that occurs only in the test set.
 	}
 	kernel.Log(logits, logits)
-	if m.outputs == 1 {
+	if m.link == SigmoidLink {
 		logits = []float32{logits[1] - logits[0]}
 	} else {
 		// Softmax is shift-invariant, so center the logits.

@@ -8,6 +8,12 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
+// ranking is a pairwise loss that orders the records of the second class above those of the first.
+var ranking = defineLoss(&Loss{
+	Name: "ranking", Doc: "'ranking', which requires two classes and ranks records of the second class above those of the first",
+	label: twoClasses, link: softmaxLink, metrics: rankingMetrics, pairwise: true, eval: (*Model).rankingLoss,
+})
+
 // pairsPerRecord limits the pairs that are compared within a group, per record of the group.
 const pairsPerRecord = 32
 
@@ -48,7 +54,9 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 }
 
 // RankedWithin returns the category within which the loss compares records, if there is one.
-func (m *Model) RankedWithin() (category int, ranks bool) { return m.group, m.ranks && m.group >= 0 }
+func (m *Model) RankedWithin() (category int, ranks bool) {
+	return m.group, m.loss.pairwise && m.group >= 0
+}
 
 // groupOf returns the table index of a record's group value.
 func (m *Model) groupOf(b *Batch, record int) uint32 {

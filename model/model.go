@@ -34,8 +34,9 @@ type Model struct {
 	outputs      int      // of the last layer
 	categories   int      // per record; 0 for a model without an embedding table
 	factors      int
-	pairs        bool    // add pairwise products of factors (factorization machine)
-	ranks        bool    // whether the loss compares records
+	pairs        bool // add pairwise products of factors (factorization machine)
+	loss         *Loss
+	link         *Link   // see setOutputs
 	group        int     // index of the category within which records are compared, or -1
 	layers       []layer // in forward order
 	firstLayer   int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
@@ -71,25 +72,25 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		return nil, err
 	}
 	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A custom loop loads its own data, so it has no schema.
-		if err := schema.validate(spec.Loss); err != nil {
+		if err := schema.validate(spec.lossFor(schema)); err != nil {
 			return nil, err
 		}
 	}
 	m := &Model{
 		edition:  schema.Edition,
 		features: len(schema.Features), inputs: len(schema.Features), classes: len(schema.Classes), target: schema.Target,
-		categories: len(schema.Categories), factors: spec.Factors, ranks: spec.Loss == ranking,
+		categories: len(schema.Categories), factors: spec.Factors, loss: spec.lossFor(schema),
 	}
 	if err := m.setGroup(spec, schema); err != nil {
 		return nil, err
 	}
+	m.setOutputs(spec.Program != nil)
 	if spec.Program != nil {
 		if err := m.addProgram(spec.Program, schema); err != nil {
 			return nil, err
 		}
 		return m, nil
 	}
-	m.outputs = m.countOutputs()
 	if err := m.addTable(spec, schema); err != nil {
 		return nil, err
 	}
@@ -223,18 +224,9 @@ func (m *Model) NumFeatures() int { return m.features }
 // NumClasses returns the number of classes, or 0 for regression.
 func (m *Model) NumClasses() int { return m.classes }
 
-// countOutputs returns the number of outputs of the last layer. If there are categories, or records are ranked, two classes have
-// one output: the logit of the second.
-func (m *Model) countOutputs() int {
-	if m.classes == 2 && (m.categories > 0 || m.ranks) {
-		return 1
-	}
-	return m.NumOutputs()
-}
-
 // NumOutputs returns the number of values that Predict writes per record.
 func (m *Model) NumOutputs() int {
-	if m.target != nil {
+	if m.loss.label == numericLabel {
 		return 1
 	}
 	return m.classes

@@ -64,8 +64,8 @@ func (p Parallel) Validate(spec Spec) error {
 		if stages := spec.stages(); stages < p.Shards {
 			return fmt.Errorf("model: a pipeline of %d shards needs at least one layer per shard, but the model has %d including the output layer; use 'split: layers' or fewer shards", p.Shards, stages)
 		}
-		if spec.Loss == ranking && p.MicroBatches > 1 {
-			return errors.New("model: the ranking loss compares records across the whole batch; set 'micro_batches: 1', or use 'split: layers'")
+		if loss := LossNamed(spec.Loss); loss != nil && loss.pairwise && p.MicroBatches > 1 {
+			return fmt.Errorf("model: the %s loss compares records across the whole batch; set 'micro_batches: 1', or use 'split: layers'", loss.Name)
 		}
 		for i, l := range spec.Layers {
 			if !slices.Contains(rowwise, l.Type) {

@@ -139,7 +139,7 @@ func (m *Model) forwardPart(ws, part *Workspace, params []float32, b Batch, k in
 func (m *Model) backwardPart(ws, part *Workspace, grad []float32, b Batch, k, parts int) (loss float64) {
 	delta := part.outputs
 	if m.stage.number == m.stage.last {
-		loss = m.loss(ws, b, delta, delta)
+		loss = m.evalLoss(m.loss, ws, b, delta, delta)
 	} else {
 		// The last layer reads this buffer and writes the other.
 		delta = resize(&part.deltas[len(m.layers)%2], len(part.outputs))

@@ -83,7 +83,7 @@ func (p *Program) Title() string {
 
 // validate returns an error for the first setting that does not apply to a program.
 func (p *Program) validate(s Spec) error {
-	switch {
+	switch loss := LossNamed(s.Loss); {
 	case p.Class != "" && len(p.Command) > 0:
 		return errors.New("model: 'command' and 'class' are mutually exclusive; remove one of them")
 	case p.Class == "" && len(p.Command) == 0:
@@ -94,10 +94,16 @@ func (p *Program) validate(s Spec) error {
 		return fmt.Errorf("model: 'image' applies only to built-in models; %s receives each record unchanged", p.Title())
 	case s.Factors != 0 || s.Pairs != nil:
 		return fmt.Errorf("model: 'factors' and 'pairs' apply only to built-in models; %s declares its own embeddings", p.Title())
-	case s.Loss == ranking || s.Group != "":
-		return fmt.Errorf("model: 'group' and the ranking loss apply only to built-in models; define a custom loss in %s", p.Title())
+	case loss != nil && !loss.inPrograms:
+		return errBuiltInOnly(loss, p)
+	case s.Group != "":
+		return errBuiltInOnly(ranking, p)
 	}
 	return nil
+}
+
+func errBuiltInOnly(l *Loss, p *Program) error {
+	return fmt.Errorf("model: 'group' and the %s loss apply only to built-in models; define a custom loss in %s", l.Name, p.Title())
 }
 
 // validate checks the invariants that New relies on, since a layout comes from user code.
@@ -208,7 +214,6 @@ func (m *Model) addProgram(p *Program, schema Schema) error {
 	if err := m.addEmbeddings(l.Embeddings, schema); err != nil {
 		return err
 	}
-	m.outputs = m.NumOutputs()
 	for _, t := range l.Tensors {
 		m.tensors = append(m.tensors, Tensor{Name: t.Name, Shape: t.Shape, Offset: m.size, Size: t.Size()})
 		m.size += t.Size()

@@ -24,13 +24,6 @@ const (
 	maxFactors = 1024
 )
 
-// The losses of a Spec.
-const (
-	crossEntropy = "cross_entropy"
-	squaredError = "mse"
-	ranking      = "ranking"
-)
-
 // Spec declares a model. The input is the feature vector of the dataset's schema. The output layer is implied by the
 // label: it has one output per class, or one for a number. Softmax regression and linear regression therefore have no
 // layers.
@@ -46,7 +39,7 @@ type Spec struct {
 	// there are layers. Setting it to false yields a wide & deep model. It defaults to true for two classes or a
 	// number, and is not supported for more classes.
 	Pairs *bool `json:"pairs,omitempty"`
-	// Loss is the name of the training objective; see Losses. The default is "cross_entropy" for classes and "mse" for
+	// Loss is the name of the training objective; see LossNames. The default is "cross_entropy" for classes and "mse" for
 	// a number.
 	Loss string `json:"loss,omitempty"`
 	// Group is a category within which records are ranked; it requires two classes. The ranking loss compares only
@@ -121,8 +114,8 @@ var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs'
 // Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
 // data.
 func (s Spec) Validate() error {
-	if !slices.Contains([]string{"", crossEntropy, squaredError, ranking}, s.Loss) {
-		return fmt.Errorf("model: unknown loss %q (available: %s, %s, %s)", s.Loss, crossEntropy, squaredError, ranking)
+	if s.Loss != "" && LossNamed(s.Loss) == nil {
+		return fmt.Errorf("model: unknown loss %q (available: %s)", s.Loss, strings.Join(LossNames(), ", "))
 	}
 	if s.Program != nil {
 		return s.Program.validate(s)
@@ -195,7 +188,7 @@ type Schema struct {
 func (s Schema) IsNumber() bool { return s.Target != nil }
 
 // validate checks the invariants that New relies on, since a schema may come from a file.
-func (s Schema) validate(loss string) error {
+func (s Schema) validate(loss *Loss) error {
 	if !s.Edition.Known() {
 		return fmt.Errorf("model: the data schema requires Weir edition %d, but this release supports only editions up to %d; upgrade Weir", s.Edition, edition.Newest)
 	}
@@ -208,21 +201,8 @@ func (s Schema) validate(loss string) error {
 	if len(s.Features) > 0 && s.Features[0].Indicator {
 		return errors.New("model: the first feature is a missing-value indicator, but no feature precedes it")
 	}
-	if loss == ranking && len(s.Classes) != 2 {
-		return fmt.Errorf("model: the ranking loss needs 2 classes, but label column %q has %d; to binarize a numeric label, set 'threshold' in the split step", s.Label, len(s.Classes))
-	}
-	if !s.IsNumber() {
-		if loss == squaredError {
-			return fmt.Errorf("model: the mse loss needs a numeric label, but label column %q has classes; set 'predict: number' in the split step", s.Label)
-		}
-		if len(s.Classes) < 2 {
-			return fmt.Errorf("model: cross_entropy needs at least 2 classes, but label column %q has %d, so there is nothing to learn; "+
-				"if that is expected, list all classes in the split step, or set 'from' to warm start from an earlier model", s.Label, len(s.Classes))
-		}
-		return nil
-	}
-	if loss == crossEntropy || len(s.Classes) > 0 {
-		return fmt.Errorf("model: the cross_entropy loss needs classes, but label column %q is numeric; use mse", s.Label)
+	if err := loss.checkLabel(s); err != nil || !s.IsNumber() {
+		return err
 	}
 	if !(s.Target.Scale > 0 && s.Target.Scale <= math.MaxFloat32) {
 		return fmt.Errorf("model: the scale of label column %q must be greater than 0, got %g", s.Label, s.Target.Scale)

@@ -176,11 +176,3 @@ func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
 		}
 	}
 }
-
-// bothClasses converts each logit of the second class to the probabilities of both classes. It overwrites logits.
-func bothClasses(out, logits []float32) {
-	kernel.Sigmoid(logits, logits)
-	for r, p := range logits {
-		out[2*r], out[2*r+1] = 1-p, p
-	}
-}

@@ -325,6 +325,9 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 	if m.isProgram() || earlier.isProgram() {
 		return h, h.checkProgram()
 	}
+	if m.loss.link != earlier.loss.link {
+		return nil, fmt.Errorf("the earlier model uses the %s loss, whose outputs have a different meaning than those of %s; set model.loss to match, or train a new model", earlier.loss.Name, m.loss.Name)
+	}
 	if m.factors != earlier.factors {
 		return nil, fmt.Errorf("the earlier model has %d factors, but the new model has %d; set model.factors to match", earlier.factors, m.factors)
 	}

@@ -56,7 +56,7 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}
 	return &loadedModel{
 		engine: &nativeModel{predictor: p}, digest: bundle.Digest, protocol: protocol.New(signature, p),
-		schema: &bundle.Schema, numeric: p.Numeric, isRanking: bundle.Spec.Loss == "ranking",
+		schema: &bundle.Schema, numeric: p.Numeric, isRanking: m.Loss().RanksOnly(),
 	}, nil
 }
 

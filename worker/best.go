@@ -2,8 +2,6 @@ package worker
 
 import (
 	"math"
-
-	"github.com/weir-ml/weir/model"
 )
 
 // bestTracker tracks the best scored version, for model selection and early stopping. The result depends only on the
@@ -33,19 +31,3 @@ func (c *bestTracker) observe(version uint64, score float64) (isBest bool) {
 
 // shouldStop reports whether the early stopping patience is exhausted.
 func (c *bestTracker) shouldStop() bool { return c.patience > 0 && c.sinceBest >= c.patience }
-
-// usualScore is the metric that says which version of a model is the best, unless the settings name another one.
-func usualScore(spec model.Spec, schema model.Schema) string {
-	switch {
-	case schema.IsNumber():
-		return "rmse"
-	case spec.Loss == "ranking" && spec.Group != "":
-		return "group_auc"
-	case spec.Loss == "ranking":
-		return "auc"
-	}
-	return "log_loss"
-}
-
-// moreIsBetter reports whether a metric grows as models get better.
-func moreIsBetter(metric string) bool { return metric != "log_loss" && metric != "rmse" }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -53,10 +54,7 @@ func (t *trainer) openValidator(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
 	}
-	v := &validator{metric: t.config.Score, release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
-	if v.metric == "" {
-		v.metric = usualScore(t.config.Model, data.Schema)
-	}
+	v := &validator{metric: cmp.Or(t.config.Score, t.model.MainMetric()), release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
 		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
@@ -71,7 +69,7 @@ func (t *trainer) openValidator(ctx context.Context) error {
 
 // resume replays the stored scores of the versions before the given one.
 func (v *validator) resume(o *objective, version uint64, patience int, series *series.Series) {
-	v.bestTracker = bestTracker{higherIsBetter: moreIsBetter(v.metric), patience: patience}
+	v.bestTracker = bestTracker{higherIsBetter: !model.LowerIsBetter(v.metric), patience: patience}
 	for step, score := range series.Values(scorePrefix + v.metric) {
 		if o.versionOf(step) < version {
 			v.observe(o.versionOf(step), score)

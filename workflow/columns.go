@@ -138,7 +138,7 @@ func scoreOf(training *node) string {
 	if score := training.get("score"); score != nil {
 		return score.text
 	}
-	if loss := training.get("model").get("loss"); loss != nil && loss.text == "ranking" {
+	if loss := training.get("model").get("loss"); loss != nil && model.LossNamed(loss.text).RanksOnly() {
 		return "auc"
 	}
 	return "log_loss" // or rmse; lower is better for both

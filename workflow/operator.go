@@ -239,7 +239,7 @@ var modelType = objectOf(
 	Setting{Name: "image", Type: Type{Kind: List, Items: &Type{Kind: Integer, Range: between(1, 1<<14)}, AtMost: 3}, Doc: "For image layers: height and width of an image, followed by the number of channels if there is more than one."},
 	Setting{Name: "factors", Type: Type{Kind: Integer, Range: between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."},
 	Setting{Name: "pairs", Type: Type{Kind: Boolean}, Doc: "Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."},
-	Setting{Name: "loss", Type: oneOf("cross_entropy", "mse", "ranking"), Doc: "Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Default: cross_entropy or mse, depending on the label."},
+	Setting{Name: "loss", Type: oneOf(model.LossNames()...), Doc: lossDoc()},
 	Setting{Name: "class", Since: edition.Programs, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
 	Setting{Name: "command", Since: edition.Programs, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1}, Doc: "Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."},
 	Setting{Name: "arguments", Since: edition.Programs, Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."},
@@ -583,4 +583,19 @@ func (o *Operator) outputNames() []string {
 		names[i] = output.Name
 	}
 	return names
+}
+
+// lossDoc describes the loss setting from the losses that package model defines.
+func lossDoc() string {
+	var phrases []string
+	scores := ""
+	for _, name := range model.LossNames() {
+		loss := model.LossNamed(name)
+		phrases = append(phrases, loss.Doc)
+		if loss.RanksOnly() {
+			scores += " With '" + name + "', predictions are scores, not probabilities."
+		}
+	}
+	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
+	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Default: cross_entropy or mse, depending on the label."
 }
