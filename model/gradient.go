@@ -11,6 +11,8 @@ type Workspace struct {
 	deltas [2][]float32
 	fresh  bool // the gradient is not yet accumulated; see overwriter
 
+	lossScratch []float32 // for Loss.eval
+
 	// For a shard of a model group:
 	link    shardLink
 	parts   []*Workspace // for the micro-batches in flight in a pipeline

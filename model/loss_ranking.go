@@ -21,7 +21,6 @@ const pairsPerRecord = 32
 type ranker struct {
 	order   []uint64  // group and index of each record, sorted
 	classes [2][]int  // records of the current group, by class
-	margins []float32 // of one positive record over its negative partners
 	ones    []int32   // pair labels, all 1 because the positive record comes first
 	slopes  []float32 // gradient with respect to the output of each record
 }
@@ -93,7 +92,7 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 			r := int(uint32(w.order[first]))
 			w.classes[b.Labels[r]] = append(w.classes[b.Labels[r]], r)
 		}
-		sum, n := w.compare(outputs)
+		sum, n := w.compare(outputs, &ws.lossScratch)
 		loss, pairs = loss+sum, pairs+n
 	}
 	copy(grad, w.slopes)
@@ -106,7 +105,7 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 }
 
 // compare adds the gradient of the current group to w.slopes, and returns its summed loss and number of pairs.
-func (w *ranker) compare(outputs []float32) (loss float64, pairs int) {
+func (w *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, pairs int) {
 	negative, positive := w.classes[0], w.classes[1]
 	if len(negative) == 0 || len(positive) == 0 {
 		return 0, 0
@@ -117,7 +116,7 @@ func (w *ranker) compare(outputs []float32) (loss float64, pairs int) {
 	}
 	next := 0
 	for _, p := range positive {
-		margins := resize(&w.margins, partners)
+		margins := resize(scratch, partners) // of this positive record over its negative partners
 		for i := range margins {
 			margins[i] = outputs[p] - outputs[negative[(next+i)%len(negative)]]
 		}

@@ -75,7 +75,7 @@ func TestRankingBoundsItsPairs(t *testing.T) {
 	if math.Abs(got-want) > 0.03*want {
 		t.Errorf("loss %v, by all pairs %v", got, want)
 	}
-	if n := positive * len(ws.ranker.margins); n > pairsPerRecord*b.Rows {
+	if n := positive * len(ws.lossScratch); n > pairsPerRecord*b.Rows {
 		t.Errorf("%d pairs of %d records", n, b.Rows)
 	}
 }

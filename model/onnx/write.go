@@ -29,15 +29,14 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	opset, format := int64(writtenOpset), int64(writtenFormat)
 	if x := w.features(); b.Spec.Program != nil {
 		x, opset, format = w.program(x)
-		w.answer(x, false)
+		w.answer(x)
 	} else {
 		categories := w.categories()
 		if m.Tables() != nil && b.Spec.Factors > 0 && len(b.Spec.Layers) > 0 {
 			x = w.node("Concat", integer("axis", 1), append(present(x), categories.factors...)...)
 		}
 		x = w.layers(x)
-		_, last := w.parameter("output/bias")
-		w.answer(categories.add(w, x), last[0] == 1)
+		w.answer(categories.add(w, x))
 	}
 	columns, err := json.Marshal(featureNames(b.Schema))
 	if err != nil {
@@ -302,20 +301,27 @@ func (w *writer) image(name, x string, in []int, l model.Layer) (string, []int) 
 	return w.node("Reshape", nil, x, w.ints(-1, int64(size(out)))), out
 }
 
-// answer adds what a server makes of the outputs of the last layer. Two classes may have one: the logit of the second.
-func (w *writer) answer(x string, single bool) {
-	schema := w.bundle.Schema
+// answer adds the model's link function, which converts the outputs of the last layer to predictions.
+func (w *writer) answer(x string) {
+	schema, link := w.bundle.Schema, w.model.Link()
+	if link.Op == "" {
+		fail("the predictions of the %s loss cannot be expressed in ONNX", w.model.Loss().Name)
+	}
 	output := func(name string, kind onnxpb.TensorProto_DataType, shape ...int64) {
 		w.graph.Node[len(w.graph.Node)-1].Output[0] = name
 		w.graph.Output = append(w.graph.Output, portOf(name, kind, shape...))
 	}
 	if schema.IsNumber() {
 		x = w.node("Reshape", nil, x, w.ints(-1))
-		w.node("Add", nil, w.node("Div", nil, x, w.floats(nil, []float32{schema.Target.Scale})), w.floats(nil, []float32{schema.Target.Offset}))
+		if link == model.IdentityLink {
+			w.node("Add", nil, w.node("Div", nil, x, w.floats(nil, []float32{schema.Target.Scale})), w.floats(nil, []float32{schema.Target.Offset}))
+		} else {
+			w.node(link.Op, nil, x)
+		}
 		output(model.PredictionOutput, onnxpb.TensorProto_FLOAT)
 		return
 	}
-	if single {
+	if link == model.SigmoidLink {
 		p := w.node("Sigmoid", nil, x)
 		w.node("Concat", integer("axis", 1), w.node("Sub", nil, w.floats(nil, []float32{1}), p), p)
 	} else {

@@ -105,10 +105,11 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 		Tensors:    []model.TensorShape{{Name: "output.bias", Shape: []int{2}}, {Name: "output.weight", Shape: []int{2, 7}}},
 		Embeddings: []model.Embedding{{Name: "city", Category: "city", Dimension: 3}, {Name: "user", Category: "user", Dimension: 2}},
 	}}}
-	for name, c := range map[string]struct {
+	type testCase struct {
 		spec   model.Spec
 		schema model.Schema
-	}{
+	}
+	cases := map[string]testCase{
 		"linear":        {model.Spec{}, model.Schema{Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}},
 		"softmax":       {model.Spec{}, model.Schema{Features: numbers(3), Classes: three}},
 		"missing":       {model.Spec{}, model.Schema{Features: optional, Classes: two, MissingValues: []string{"-999"}}},
@@ -119,7 +120,15 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 		"weights":       {model.Spec{}, model.Schema{Categories: []string{"city", "user", "city * user"}, Classes: three, Vocabulary: words}},
 		"factorization": {model.Spec{Factors: 3}, model.Schema{Features: numbers(2), Categories: []string{"city", "user"}, Classes: two, Vocabulary: words}},
 		"deep":          {model.Spec{Factors: 3, Pairs: &off, Layers: []model.Layer{{Type: "dense", Units: 4}}}, model.Schema{Features: numbers(2), Categories: []string{"vocabulary(city, rome, oslo)", "user"}, Classes: two, Vocabulary: words}},
-	} {
+	}
+	for _, loss := range model.LossNames() {
+		for _, schema := range []model.Schema{{Features: numbers(3), Classes: two}, {Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}} {
+			if m, err := model.New(model.Spec{Loss: loss}, schema); err == nil && m.Link().Op != "" {
+				cases[loss] = testCase{model.Spec{Loss: loss}, schema}
+			}
+		}
+	}
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			c.schema.Label = "y"
 			p := trained(t, c.spec, c.schema)
