@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// withLists turns the places of a batch into lists of 0 to 3, without those of the first record's first category.
+// withLists turns the categories of a batch into lists of 0 to 3 values. The first list is empty.
 func withLists(b Batch) Batch {
 	indices := b.Categories
 	b.Categories, b.Bags = nil, []uint32{0}
@@ -21,7 +21,7 @@ func withLists(b Batch) Batch {
 	return b
 }
 
-// A list of one value is that value: predictions and the gradient of the layers have the same bits, wherever the list begins.
+// Single-element lists give bit-for-bit the same predictions and gradient as plain values, whatever the offset of Bags.
 func TestListsOfOneValueChangeNothing(t *testing.T) {
 	m, err := New(tableModels["deep"], tableSchema(1))
 	if err != nil {
@@ -40,11 +40,11 @@ func TestListsOfOneValueChangeNothing(t *testing.T) {
 		}
 	}
 	if !slices.Equal(results[0], results[1]) {
-		t.Errorf("%v, with lists %v", results[0], results[1])
+		t.Errorf("without lists: %v; with lists: %v", results[0], results[1])
 	}
 }
 
-// bound returns the keys of categories of the columns user, genres and tags.
+// bindKeys returns the Keys of categories over the columns user, genres and tags.
 func bound(t *testing.T, texts ...string) *Keys {
 	t.Helper()
 	categories, err := ParseCategories(texts)
@@ -70,24 +70,24 @@ func TestRecordHasAKeyForEachValueOfAList(t *testing.T) {
 	}
 	all, counts := read("ann", "comedy| drama ||", "a, b, a")
 	if want := []uint32{1, 2, 2, 3, 3}; !slices.Equal(counts, want) || len(all) != 11 {
-		t.Fatalf("%d keys, %v for each category, want %v", len(all), counts, want)
+		t.Fatalf("got %d keys with counts %v, want counts %v", len(all), counts, want)
 	}
 	if all[5] != all[7] || all[5] == all[6] || all[1] == all[2] || all[3] == all[4] {
-		t.Errorf("keys %x: want one for each value", all)
+		t.Errorf("got keys %x, want one per distinct value", all)
 	}
 	turned, _ := read("ann", "drama|comedy", "")
 	if turned[1] != all[2] || turned[2] != all[1] || turned[3] != all[4] {
-		t.Errorf("keys %x and %x: a value has another key in another place", all, turned)
+		t.Errorf("keys %x and %x: a value's key depends on its position", all, turned)
 	}
 	if _, counts := read("ann", "", ""); !slices.Equal(counts, []uint32{1, 0, 0, 0, 0}) || !keys.HasLists() || bound(t, "user").HasLists() {
-		t.Errorf("%v keys of empty lists", counts)
+		t.Errorf("got key counts %v for empty lists", counts)
 	}
 	if _, _, err := keys.Read(nil, []string{"", strings.Repeat("x|", MaxListValues+1), ""}); err == nil || !strings.Contains(err.Error(), "more than 10000 values") {
 		t.Errorf("error %v for a very long list", err)
 	}
 }
 
-// What a field gave can be kept, whatever terms read it.
+// Values and Restore round-trip a field for any combination of terms.
 func TestListsAreRestored(t *testing.T) {
 	keys := bound(t, "each(genres)", "genres", `each(genres, "a")`)
 	if err := keys.Set(0, "comedy|drama"); err != nil {
@@ -103,7 +103,7 @@ func TestListsAreRestored(t *testing.T) {
 	}
 }
 
-// FuzzParseCategory holds that a category is read again as it is written.
+// FuzzParseCategory checks that String and ParseCategory round-trip.
 func FuzzParseCategory(f *testing.F) {
 	for _, text := range []string{"origin * hour(date)", "bin(x, 1e3)", `each(genres, "\t")`, "each(genres)"} {
 		f.Add(text)
@@ -114,7 +114,7 @@ func FuzzParseCategory(f *testing.F) {
 			return
 		}
 		if again, err := ParseCategory(c.String()); err != nil || !reflect.DeepEqual(again, c) {
-			t.Errorf("%q is written as %q, which is read as %+v, %v", text, c, again, err)
+			t.Errorf("%q is formatted as %q, which parses as %+v, %v", text, c, again, err)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestBatchNormGradientAgainstFiniteDifferences takes the loss of training, since a model that answers has no batch. The whole
-// models of test/reference compare running averages too.
+// The test differentiates the training loss, because inference does not use batch statistics. test/reference also
+// compares the running averages.
 func TestBatchNormGradientAgainstFiniteDifferences(t *testing.T) {
 	for _, spec := range []Spec{
 		{Layers: []Layer{{Type: "dense", Units: 5, Activation: "tanh"}, {Type: "batch_norm"}, {Type: "dense", Units: 4, Activation: "sigmoid"}}},
@@ -36,7 +36,7 @@ func TestBatchNormGradientAgainstFiniteDifferences(t *testing.T) {
 	}
 }
 
-// Running averages that have arrived at a batch normalise it as the batch does itself.
+// Running averages that equal the batch statistics reproduce the training loss.
 func TestRunningAveragesReplaceTheBatch(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "batch_norm"}, {Type: "dense", Units: 5}, {Type: "batch_norm"}}}, 4, 3)
@@ -45,7 +45,7 @@ func TestRunningAveragesReplaceTheBatch(t *testing.T) {
 	trained := len(params) - m.NumAverages()
 	for _, tensor := range m.Tensors() {
 		if strings.HasPrefix(tensor.Name, "running/") != (tensor.Offset >= trained) {
-			t.Errorf("%s begins at %d, the averages at %d", tensor.Name, tensor.Offset, trained)
+			t.Errorf("%s starts at offset %d, but the averages start at %d", tensor.Name, tensor.Offset, trained)
 		}
 	}
 	want := m.Gradient(ws, params, b, grad)
@@ -53,6 +53,6 @@ func TestRunningAveragesReplaceTheBatch(t *testing.T) {
 		params[i] -= grad[i] / float32(b.Rows)
 	}
 	if got, _, _ := m.Score(ws, params, b); math.Abs(got-want) > 1e-4*want {
-		t.Errorf("loss %v with running averages, %v with those of the batch", got, want)
+		t.Errorf("got loss %v with running averages, want %v as with batch statistics", got, want)
 	}
 }

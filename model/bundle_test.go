@@ -31,7 +31,7 @@ func newBundle(tb testing.TB) Bundle {
 }
 
 func TestBundleComesBackWhole(t *testing.T) {
-	// What programs of the first release would read by other rules has a format that they refuse.
+	// A bundle that the first release would misinterpret must have a format version that it rejects.
 	for e, format := range map[edition.Edition]int{0: 1, edition.First: 1, edition.Newest: 2} {
 		want := newBundle(t)
 		want.Schema.Edition = e
@@ -50,7 +50,7 @@ func TestBundleComesBackWhole(t *testing.T) {
 	}
 }
 
-// A large model needs its memory once while it is read.
+// Loading must not copy the weights, which would double the memory of a large model.
 func TestWeightsStayWhereTheyWereRead(t *testing.T) {
 	description, weights, err := newBundle(t).Marshal()
 	if err != nil {
@@ -62,7 +62,7 @@ func TestWeightsStayWhereTheyWereRead(t *testing.T) {
 	}
 	clear(weights)
 	if last := b.Parameters[len(b.Parameters)-1]; last != 0 {
-		t.Errorf("the last parameter is %v still", last)
+		t.Errorf("got last parameter %v after clearing the file buffer, want 0", last)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestUnmarshalBundleNamesWhatDoesNotFit(t *testing.T) {
 	flipped[len(flipped)-1] ^= 1
 	replace := func(file []byte, old, new string) []byte {
 		if !bytes.Contains(file, []byte(old)) {
-			t.Fatalf("nothing to spoil: %q is not in %s", old, file)
+			t.Fatalf("cannot corrupt the file: %q is not in %s", old, file)
 		}
 		return bytes.Replace(file, []byte(old), []byte(new), 1)
 	}
@@ -99,7 +99,7 @@ func TestUnmarshalBundleNamesWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-// tableBundle is newBundle with a category, of which it knows two values.
+// tableBundle is newBundle with one category that has two known values.
 func tableBundle(tb testing.TB) Bundle {
 	tb.Helper()
 	b := newBundle(tb)
@@ -116,8 +116,8 @@ func tableBundle(tb testing.TB) Bundle {
 	return b
 }
 
-// FuzzBundle reads anything as a bundle. What is accepted can be computed with and is written the same; an error names the package,
-// and little memory is taken before the files agree with each other.
+// FuzzBundle parses arbitrary bytes as a bundle. An accepted bundle must be usable and round-trip. Errors must name the
+// package, and little memory may be allocated before the two files are known to match.
 func FuzzBundle(f *testing.F) {
 	for _, b := range []Bundle{newBundle(f), tableBundle(f)} {
 		description, weights, err := b.Marshal()
@@ -134,7 +134,7 @@ func FuzzBundle(f *testing.F) {
 		allocs.Limit(t, len(description)+len(weights), 200, func() { b, m, err = UnmarshalBundle(description, weights) })
 		if err != nil {
 			if !strings.HasPrefix(err.Error(), "model: ") {
-				t.Errorf("an error without its place: %v", err)
+				t.Errorf("error lacks the package prefix: %v", err)
 			}
 			return
 		}
@@ -145,10 +145,10 @@ func FuzzBundle(f *testing.F) {
 		m.Predict(NewWorkspace(), b.Parameters, batch, make([]float32, m.NumOutputs()))
 		description, weights, err = b.Marshal()
 		if err != nil {
-			t.Fatalf("what was read cannot be written: %v", err)
+			t.Fatalf("cannot marshal a parsed bundle: %v", err)
 		}
 		if again, _, err := UnmarshalBundle(description, weights); err != nil || !reflect.DeepEqual(again, b) {
-			t.Errorf("%+v came back as %+v, %v", b, again, err)
+			t.Errorf("round trip of %+v: got %+v, %v", b, again, err)
 		}
 	})
 }

@@ -13,12 +13,12 @@ func TestPointsAreReadAsTheyAreWritten(t *testing.T) {
 	}
 	for _, text := range []string{"", "3", "17.1", "17.1.400.5.6", "17.1.-4", "017.1.4", "17.1.+4", "a.1.4", "17..1.4", "17.a/b.1.4", "17.1.4 ", "17.5000000000.4"} {
 		if got, ok := ParsePoint(text); ok {
-			t.Errorf("%q was read as %+v", text, got)
+			t.Errorf("ParsePoint(%q) = %+v, want failure", text, got)
 		}
 	}
 }
 
-// After a training has gone back, a smaller version is the newer one.
+// After a rollback, a lower version can be the newer one.
 func TestPointsOfLaterLineagesAreNewer(t *testing.T) {
 	order := []Point{{Run: 1, Lineage: 1, Version: 20}, {Run: 1, Lineage: 1, Version: 30}, {Run: 1, Lineage: 2, Version: 25}}
 	for i := range order[1:] {

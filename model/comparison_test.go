@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// pair evaluates two models on the same records. Their outputs are given, as logits or numbers.
+// evaluatePair evaluates two models on the same records, given their logits or predicted numbers.
 func pair(t *testing.T, schema Schema, metric string, batch Batch, outputs, others []float32) (a, b *Evaluation) {
 	t.Helper()
 	evaluate := func(outputs []float32) *Evaluation {
@@ -27,20 +27,20 @@ func pair(t *testing.T, schema Schema, metric string, batch Batch, outputs, othe
 	return evaluate(outputs), evaluate(others)
 }
 
-// TestIntervalsHold draws sets of records from worlds in which the true difference of two models is known, and counts how often the
-// interval has it.
+// The test samples datasets from populations in which the true difference of two models is known, and measures how
+// often the interval covers it.
 func TestIntervalsHold(t *testing.T) {
 	const confidence, sets, world = 0.95, 200, 60_000
 	type universe struct {
-		shift, spread float64 // of the true logits: rare classes, easy and difficult records
+		shift, spread float64 // of the true logits; they control class balance and difficulty
 		noise         [2]float64
-		factor        float64 // by which the first model exaggerates
+		factor        float64 // overconfidence of the first model
 	}
 	for name, u := range map[string]universe{
 		"equal models":         {0, 1.5, [2]float64{0.5, 0.5}, 1},
 		"an easy problem":      {0, 4, [2]float64{1, 0.3}, 1},
 		"a rare class":         {-3, 1, [2]float64{0.5, 0.2}, 1},
-		"a model too sure":     {0, 2, [2]float64{0.3, 1}, 2.5},
+		"overconfident model":  {0, 2, [2]float64{0.3, 1}, 2.5},
 		"numbers with outlier": {2, 1, [2]float64{1, 2}, 1},
 	} {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -85,7 +85,7 @@ func TestIntervalsHold(t *testing.T) {
 					a, b := pair(t, schema, metric, batch, outputs[0], outputs[1])
 					c, err := a.Compare(b, confidence)
 					if err != nil {
-						continue // There are no two records of the rare class.
+						continue // The rare class has fewer than two records.
 					}
 					if asked++; c.Low <= all.Difference && all.Difference <= c.High {
 						held++
@@ -93,9 +93,10 @@ func TestIntervalsHold(t *testing.T) {
 				}
 				share := float64(held) / float64(asked)
 				t.Logf("%-20s %-8s %5d records: %.3f", name, metric, records, share)
-				// That leaves room for the chance of so few sets, and for the tails of small ones. Of 3,000 sets, 91 % at least hold.
+				// The threshold allows for sampling error and small datasets. Over 3,000 datasets, coverage is at least
+				// 91%.
 				if share < 0.87 || asked < sets/2 {
-					t.Errorf("%s: the interval for %s has the true difference in %.3f of %d sets of %d records", name, metric, share, asked, records)
+					t.Errorf("%s: the interval for %s has coverage %.3f over %d datasets of %d records", name, metric, share, asked, records)
 				}
 			}
 		}
@@ -103,7 +104,7 @@ func TestIntervalsHold(t *testing.T) {
 }
 
 func TestStudentQuantile(t *testing.T) {
-	// Of scipy 1.16: t.ppf(1/2 + confidence/2, freedom).
+	// Expected values are from scipy 1.16: t.ppf(1/2 + confidence/2, freedom).
 	for _, c := range []struct{ confidence, freedom, want, tolerance float64 }{
 		{0.95, math.Inf(1), 1.959963984540054, 1e-9},
 		{0.999, math.Inf(1), 3.2905267314918945, 1e-9},
@@ -118,7 +119,7 @@ func TestStudentQuantile(t *testing.T) {
 	}
 }
 
-// Of three classes, what single records have in the mean AUC adds up to it.
+// With three classes, the placement values sum to the mean AUC.
 func TestPlacementsAddUpToTheMeanAUC(t *testing.T) {
 	m := linear(t, schemaOf(3, 3))
 	e := m.NewEvaluation()
@@ -141,7 +142,7 @@ func TestPlacementsAddUpToTheMeanAUC(t *testing.T) {
 		counts[b.Labels[i]]++
 	}
 	if got := sums[0]/counts[0] + sums[1]/counts[1] + sums[2]/counts[2]; math.Abs(got-2*auc) > 1e-12 {
-		// Each pair counts once on either side.
-		t.Errorf("the parts add up to %v, want twice %v", got, auc)
+		// Each pair counts once for each of its records.
+		t.Errorf("placements sum to %v, want twice %v", got, auc)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// meeting is an exchange in memory.
+// mailbox holds the messages of an in-memory Exchange.
 type meeting struct {
 	mu      sync.Mutex // guards the fields below
 	changed *sync.Cond
@@ -24,7 +24,7 @@ func newMeeting() *meeting {
 	return m
 }
 
-// side is a shard's part of a meeting.
+// endpoint is one shard's Exchange on a mailbox.
 type side struct {
 	*meeting
 	shard int
@@ -50,13 +50,13 @@ func (s side) Take(shard, phase int, dst []float32) error {
 		s.changed.Wait()
 	}
 	if s.failure == nil && len(s.posted[name]) != len(dst) {
-		s.failure = fmt.Errorf("shard %d has %d values in phase %d, and %d are taken", shard, len(s.posted[name]), phase, len(dst))
+		s.failure = fmt.Errorf("shard %d posted %d values in phase %d, but the receiver expects %d", shard, len(s.posted[name]), phase, len(dst))
 	}
 	copy(dst, s.posted[name])
 	return s.failure
 }
 
-// together has all shards of a group work on a batch, each with memory of its own.
+// groupGradient runs all shards of a group concurrently on a batch, each with separate buffers.
 func together(t *testing.T, d *Division, spaces []*Workspace, params []float32, b Batch) (losses []float64, grad []float32) {
 	t.Helper()
 	losses, grad = make([]float64, d.NumShards()), make([]float32, len(params))
@@ -80,7 +80,7 @@ var dividedSpecs = []Spec{
 	{Layers: []Layer{{Type: "dense", Units: 9}}},
 	{Loss: "mse", Layers: []Layer{{Type: "dense", Units: 8, Activation: "tanh"}, {Type: "dropout", Rate: 0.3}, {Type: "dense", Units: 2}}},
 	{Layers: []Layer{{Type: "dropout", Rate: 0.5}, {Type: "dense", Units: 40, Activation: "sigmoid"}, {Type: "dense", Units: 3}, {Type: "dropout", Rate: 0.2}, {Type: "dense", Units: 21}}},
-	{Layers: []Layer{{Type: "dense", Units: 200}, {Type: "dense", Units: 200, Activation: "tanh"}}}, // and a small output
+	{Layers: []Layer{{Type: "dense", Units: 200}, {Type: "dense", Units: 200, Activation: "tanh"}}}, // with a small output layer
 	{Layers: []Layer{{Type: "layer_norm"}, {Type: "dense", Units: 9, Activation: "tanh"}, {Type: "layer_norm"}, {Type: "dense", Units: 4}}},
 	{Layers: []Layer{{Type: "dense", Units: 6}, {Type: "cross"}, {Type: "cross", Rank: 2}, {Type: "dense", Units: 4}}},
 	{Image: []int{5, 6, 2}, Layers: []Layer{
@@ -88,7 +88,7 @@ var dividedSpecs = []Spec{
 	}},
 }
 
-// A group has the gradient, the losses and the digest of the undivided model, to the last bit.
+// A model group reproduces the gradient, loss and digest of the unsharded model bit for bit.
 func TestAGroupComputesWhatTheWholeModelDoes(t *testing.T) {
 	for _, spec := range dividedSpecs {
 		for _, p := range []Parallel{
@@ -138,12 +138,12 @@ func TestAGroupComputesWhatTheWholeModelDoes(t *testing.T) {
 					loss := m.Gradient(NewWorkspace(), params, b, want)
 					losses, grad := together(t, d.InOnePiece(), spaces, divided, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != loss || slices.Max(losses) != loss {
-						t.Errorf("%d records: the gradient differs, or the loss: %v, want %v", rows, losses, loss)
+						t.Errorf("%d records: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
-					// Parts of a batch have losses of their own, whose sum is rounded in another way.
+					// Micro-batch losses are summed separately, which rounds differently.
 					losses, grad = together(t, d, spaces, divided, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != slices.Max(losses) || !(losses[0] >= loss*(1-1e-14) && losses[0] <= loss*(1+1e-14)) {
-						t.Errorf("%d records in parts: the gradient differs, or the loss: %v, want %v", rows, losses, loss)
+						t.Errorf("%d records in micro-batches: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
 				}
 			})
@@ -166,12 +166,12 @@ func TestAGroupBeginsLikeTheWholeModel(t *testing.T) {
 			d.Initialize(divided[first:min(first+17, len(divided))], first, 42)
 		}
 		if !slices.Equal(d.Join(divided), whole) {
-			t.Errorf("%v: other values", p)
+			t.Errorf("%v: initial parameters differ from the unsharded model", p)
 		}
 	}
 }
 
-// A broken exchange ends the work of a shard instead of letting it wait.
+// A failed exchange must not leave a shard blocked.
 func TestAShardReturnsTheErrorOfItsExchange(t *testing.T) {
 	spec := dividedSpecs[3]
 	m := mustNew(t, spec, 12, 3)

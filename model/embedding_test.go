@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// sessions is a batch of three records: lists of three, no and one value, and a city for each. The table has rows of two values.
+// sessionBatch returns three records with lists of three, zero and one items, and a city each. Table rows have up to
+// two values.
 func sessions(t *testing.T, embeddings ...Embedding) (*Model, Batch) {
 	t.Helper()
 	m := &Model{categories: 2}
@@ -27,18 +28,18 @@ func TestAnEmbeddingSeesTheLastValuesOfAListInTheirOrder(t *testing.T) {
 	values, mask := make([]float32, 3*2*2), make([]float32, 3*2)
 	m.Embed(0, b, values, mask)
 	if want := []float32{10, 11, 20, 21, 0, 0, 0, 0, 0, 0, 10, 11}; !slices.Equal(values, want) {
-		t.Errorf("the items are %v, want %v", values, want)
+		t.Errorf("got items %v, want %v", values, want)
 	}
 	if want := []float32{1, 1, 0, 0, 0, 1}; !slices.Equal(mask, want) {
-		t.Errorf("the mask is %v, want %v", mask, want)
+		t.Errorf("got mask %v, want %v", mask, want)
 	}
 	m.Embed(1, b, values[:3], nil)
 	if want := []float32{30, 40, 30}; !slices.Equal(values[:3], want) {
-		t.Errorf("the cities are %v, want %v: a smaller embedding sees the first values of a row", values[:3], want)
+		t.Errorf("got cities %v, want %v (a narrower embedding uses the start of a row)", values[:3], want)
 	}
 }
 
-// The gradient must be that of Embed: for random weights w, the sum of w·values depends on each value of the table by what the gradient says.
+// For random weights w, the gradient must equal the derivative of the sum of w·values with respect to each table value.
 func TestTheGradientOfAnEmbeddingIsThatOfItsRows(t *testing.T) {
 	m, b := sessions(t, Embedding{Name: "items", Category: "each(items)", Dimension: 2, Length: 3}, Embedding{Name: "place", Category: "city", Dimension: 1})
 	random := rand.New(rand.NewPCG(1, 2))
@@ -68,7 +69,7 @@ func TestTheGradientOfAnEmbeddingIsThatOfItsRows(t *testing.T) {
 	for i := range b.Table {
 		b.Table[i]++
 		if got, want := ws.TableGradient()[i], objective()-before; got != want {
-			t.Errorf("value %d of the table has the gradient %v, want %v", i, got, want)
+			t.Errorf("table value %d: got gradient %v, want %v", i, got, want)
 		}
 		b.Table[i]--
 	}
@@ -78,7 +79,7 @@ func TestAShortenedBatchHasWhatEmbeddingsSee(t *testing.T) {
 	m, b := sessions(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
 	short := m.Shorten(b, new(Batch))
 	if want := []uint32{1, 2, 3, 4, 1, 3}; !slices.Equal(short.Categories, want) {
-		t.Errorf("the places are %v, want %v: those of the last two items, and of the cities", short.Categories, want)
+		t.Errorf("got indices %v, want %v (the last two items and the cities)", short.Categories, want)
 	}
 	for i, e := range m.Embeddings() {
 		whole, part := make([]float32, 3*e.Rows()*e.Dimension), make([]float32, 3*e.Rows()*e.Dimension)
@@ -86,7 +87,7 @@ func TestAShortenedBatchHasWhatEmbeddingsSee(t *testing.T) {
 		m.Embed(i, b, whole, mask)
 		m.Embed(i, short, part, mask)
 		if !slices.Equal(whole, part) {
-			t.Errorf("%s sees %v of the shortened batch, and %v of the whole one", e.Name, part, whole)
+			t.Errorf("%s: got %v for the shortened batch, want %v", e.Name, part, whole)
 		}
 	}
 }
@@ -100,14 +101,14 @@ func TestAnEmbeddingThatTheDataDoesNotHaveIsRefused(t *testing.T) {
 		"unknown column":    {Embedding{"e", "city", 2, 0}, `no category "city"; add city to 'categories' in the split step (current categories: each(items), hour(day), weekday(day)`},
 		"unknown list":      {Embedding{"e", "tags", 2, 5}, "add each(tags) for a list, or words(tags) for sentences, to 'categories'"},
 		"two of one column": {Embedding{"e", "day", 2, 0}, `column "day" is ambiguous`},
-		"list without end":  {Embedding{"e", "items", 2, 0}, "set the maximum list length, such as length=50"},
+		"unbounded list":    {Embedding{"e", "items", 2, 0}, "set the maximum list length, such as length=50"},
 		"no dimension":      {Embedding{"e", "items", 0, 5}, "dimension 0 is out of range; expected 1"},
 		"negative length":   {Embedding{"e", "items", 1, -5}, "length -5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := (&Model{}).addEmbeddings([]Embedding{test.embedding}, schema)
 			if err == nil || !strings.Contains(err.Error(), test.reason) {
-				t.Errorf("the error is %v, want one that says %q", err, test.reason)
+				t.Errorf("got error %v, want one containing %q", err, test.reason)
 			}
 		})
 	}
@@ -120,7 +121,7 @@ func TestCategoriesThatNoEmbeddingReadsAreLeftOut(t *testing.T) {
 	schema := Schema{Categories: []string{"city", "each(items)", "user", "hour(day)"}}
 	got := schema.Reading([]Embedding{{"e", "items", 2, 5}, {"f", "user", 2, 0}}).Categories
 	if want := []string{"each(items)", "user"}; !slices.Equal(got, want) {
-		t.Errorf("the categories are %v, want %v", got, want)
+		t.Errorf("got categories %v, want %v", got, want)
 	}
 }
 
@@ -129,6 +130,6 @@ func TestLayoutsDifferByTheirEmbeddings(t *testing.T) {
 	now := &Layout{Embeddings: []Embedding{{"a", "items", 16, 5}, {"b", "town", 2, 0}}}
 	const want = "embedding a of items changed shape from [5 8] to [5 16], embedding b of city was removed, embedding b of town was added"
 	if got := before.Difference(now); got != want || before.Difference(before) != "" {
-		t.Errorf("the difference is %q, want %q", got, want)
+		t.Errorf("got difference %q, want %q", got, want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// linear returns a model of one feature without layers. Its parameters are the biases of all outputs, then their weights.
+// linear returns a model without hidden layers. Its parameters are the biases of all outputs, then their weights.
 func linear(t *testing.T, schema Schema) *Model {
 	t.Helper()
 	m, err := New(Spec{}, schema)
@@ -18,8 +18,8 @@ func linear(t *testing.T, schema Schema) *Model {
 	return m
 }
 
-// The wanted numbers are those of scikit-learn 1.9.1: roc_auc_score, log_loss, accuracy_score and root_mean_squared_error for
-// these labels and scores. There are equal scores within and between the classes.
+// Expected values are from scikit-learn 1.9.1: roc_auc_score, log_loss, accuracy_score and root_mean_squared_error. The
+// scores have ties within and between classes.
 func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
 	for name, c := range map[string]struct {
 		schema Schema
@@ -36,7 +36,7 @@ func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
 			},
 			map[string]float64{
 				"accuracy": 2.0 / 3, "log_loss": 0.5376740482822088, "auc": 0.75,
-				// Of numpy: mean(p) / mean(y), and the calibration error with a bin for each probability.
+				// From numpy: mean(p) / mean(y), and the calibration error with one bin per probability.
 				"calibration": 1.0982349884166316, "calibration_error": 0.16995382003264892,
 			},
 		},
@@ -50,7 +50,7 @@ func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
 			map[string]float64{"accuracy": 0.4, "log_loss": 1.4061132948016373, "auc": 0.42460317460317465},
 		},
 		"a number": {
-			// Labels 3, 5, 2.5, 7 and 10, of which the model sees (label - 5) · 0.25.
+			// The labels are 3, 5, 2.5, 7 and 10, normalized as (label - 5) · 0.25.
 			Schema{Features: []Feature{{Scale: 1}}, Label: "y", Target: &Feature{Offset: 5, Scale: 0.25}},
 			[]float32{-1.25, 0.25},
 			Batch{Rows: 5, Features: []float32{2.5, 5, 4, 8, 9}, Targets: []float32{-0.5, 0, -0.625, 0.5, 1.25}},
@@ -72,7 +72,6 @@ func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
 	}
 }
 
-// A prediction has the units of the label, whatever the model sees of it.
 func TestPredictionHasTheUnitsOfTheLabel(t *testing.T) {
 	m := linear(t, Schema{Features: []Feature{{Scale: 1}}, Label: "y", Target: &Feature{Offset: 5, Scale: 0.25}})
 	out := make([]float32, 2)
@@ -89,8 +88,8 @@ func TestCalibration(t *testing.T) {
 		negative, positive []float32
 		ratio, failure     float64
 	}{
-		"one probability, and it is right": {repeat(-log3, 300), repeat(-log3, 100), 1, 0},
-		"right on the whole, wrong everywhere": {
+		"constant and calibrated": {repeat(-log3, 300), repeat(-log3, 100), 1, 0},
+		"calibrated only on average": {
 			append(repeat(-log3, 100), repeat(log3, 100)...), append(repeat(-log3, 100), repeat(log3, 100)...), 1, 0.25,
 		},
 		"twice as high": {repeat(0, 300), repeat(0, 100), 2, 0.25},
@@ -101,7 +100,7 @@ func TestCalibration(t *testing.T) {
 	}
 }
 
-// TestAUCCountsPairs compares with the definition, pair by pair.
+// The reference is the pairwise definition.
 func TestAUCCountsPairs(t *testing.T) {
 	rng := rand.New(rand.NewPCG(9, 10))
 	for range 200 {
@@ -141,6 +140,6 @@ func TestUnknownValuesAreCounted(t *testing.T) {
 		})
 	}
 	if share := e.Metrics()["unknown_share"]; share != 3./8 {
-		t.Errorf("the share of unknown values is %v, want 3/8", share)
+		t.Errorf("got unknown_share %v, want 3/8", share)
 	}
 }

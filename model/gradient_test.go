@@ -35,12 +35,12 @@ func initialized(m *Model, rng *rand.Rand) []float32 {
 	params := make([]float32, m.NumParameters())
 	m.Initialize(params, 0, rng.Uint64())
 	for i := range params {
-		params[i] += 0.1 * float32(rng.NormFloat64()) // biases as well
+		params[i] += 0.1 * float32(rng.NormFloat64()) // Perturb the biases too.
 	}
 	return params
 }
 
-// loss is the reference: the whole model in float64 with plain loops and package math.
+// referenceLoss computes the whole model in float64, with plain loops and package math.
 func loss(m *Model, params []float64, b Batch) float64 {
 	sum := 0.0
 	for r := range b.Rows {
@@ -104,7 +104,7 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 			if want := loss(m, exact, b); math.Abs(got-want) > 1e-5*want {
 				t.Errorf("loss %v, want %v", got, want)
 			}
-			// A step of 1e-6 in float64 has an error near 1e-9; what remains is the rounding of float32 sums.
+			// A step of 1e-6 in float64 has an error near 1e-9, so the tolerance covers only float32 rounding.
 			const h = 1e-6
 			for i := range params {
 				was := exact[i]
@@ -121,7 +121,7 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 	}
 }
 
-// Prediction, scoring and training must see one model.
+// Prediction, scoring and training must compute the same function.
 func TestPredictAgreesWithLoss(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 8}}}, 5, 4)
@@ -133,7 +133,7 @@ func TestPredictAgreesWithLoss(t *testing.T) {
 	for r, label := range b.Labels {
 		row := probabilities[r*4 : r*4+4]
 		if sum := row[0] + row[1] + row[2] + row[3]; math.Abs(float64(sum)-1) > 1e-6 {
-			t.Errorf("record %d: probabilities %v have the sum %v", r, row, sum)
+			t.Errorf("record %d: probabilities %v sum to %v", r, row, sum)
 		}
 		want -= math.Log(float64(row[label]))
 		if slices.Max(row) == row[label] {
@@ -160,7 +160,8 @@ func TestEmptyBatch(t *testing.T) {
 }
 
 func TestSteadyStateAllocatesNothing(t *testing.T) {
-	// The vector kernels keep buffers in a pool, which a collection or the race detector may empty; portable code has none.
+	// The vector kernels use a buffer pool, which the garbage collector or the race detector may empty. The portable
+	// ones do not.
 	best := kernel.Class()
 	if err := kernel.SetClass("portable"); err != nil {
 		t.Fatal(err)
@@ -182,7 +183,7 @@ func TestSteadyStateAllocatesNothing(t *testing.T) {
 		m.Predict(ws, params, b, out)
 	}
 	if n := testing.AllocsPerRun(10, step); n != 0 {
-		t.Errorf("%v allocations a step", n)
+		t.Errorf("got %v allocations per step, want 0", n)
 	}
 }
 
@@ -197,7 +198,8 @@ func BenchmarkGradient(b *testing.B) {
 			for b.Loop() {
 				m.Gradient(ws, params, batch, grad)
 			}
-			// Forward and weight gradient take two operations for each weight and record, so does what goes below.
+			// The forward pass, the weight gradient and the input gradient each take two operations per weight and
+			// record.
 			operations := 2 * 32 * float64(2*m.NumParameters()+10*units) * float64(b.N)
 			b.ReportMetric(operations/b.Elapsed().Seconds()/1e9, "GFLOP/s")
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Before its first step, a model of classes gives every record the shares that the classes have in the training half.
+// An untrained classifier predicts the class frequencies of the training set for every record.
 func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -19,7 +19,7 @@ func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
 	}{
 		{"two classes", Spec{}, []int{900, 100}, nil},
 		{"four classes, one of them new", Spec{}, []int{700, 200, 100, 0}, nil},
-		{"with categories, of which two classes have one output", Spec{}, []int{10, 990}, []string{"city"}},
+		{"two classes with categories and a single logit", Spec{}, []int{10, 990}, []string{"city"}},
 	} {
 		schema := schemaOf(3, len(c.records))
 		schema.Edition, schema.ClassRecords, schema.Categories = edition.Newest, c.records, c.categories
@@ -32,7 +32,7 @@ func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
 		other := make([]float32, len(params))
 		m.Initialize(other, 0, 8)
 		if !slices.Equal(params, other) {
-			t.Errorf("%s: the seed makes a difference where there is a single minimum", c.name)
+			t.Errorf("%s: the initial parameters of a convex model depend on the seed", c.name)
 		}
 		rng := rand.New(rand.NewPCG(1, 2))
 		b := Batch{Rows: 1, Features: []float32{rng.Float32(), rng.Float32(), rng.Float32()}}
@@ -46,9 +46,9 @@ func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
 			total += n
 		}
 		for i, n := range c.records {
-			// One record more in each class keeps the logarithm finite.
+			// Add-one smoothing keeps the logarithm finite.
 			if want := float64(n+1) / float64(total+len(c.records)); math.Abs(float64(out[i])-want) > 1e-5 {
-				t.Errorf("%s: class %d has the probability %v, want %v", c.name, i, out[i], want)
+				t.Errorf("%s: class %d: got probability %v, want %v", c.name, i, out[i], want)
 			}
 		}
 	}
@@ -65,6 +65,6 @@ func TestTheFirstEditionBeginsWithRandomWeights(t *testing.T) {
 	m.Initialize(params, 0, 7)
 	m.Initialize(other, 0, 8)
 	if slices.Equal(params, other) || params[0] != 0 {
-		t.Errorf("%v and %v do not begin as released models did", params, other)
+		t.Errorf("got %v and %v, want the random initialization of the first edition", params, other)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-// after returns what layer number i makes of x in training, where x belongs to record r: all layers once more, in float64 with
-// plain loops and package math.
+// referenceForward applies layer i in training mode to x, the values of record r. It reimplements every layer in
+// float64, with plain loops and package math.
 func after(m *Model, l layer, params []float64, b Batch, i, r int, x []float64) []float64 {
 	tensor := func(i int) []float64 { return params[m.tensors[i].Offset:] }
 	switch l := l.(type) {
@@ -26,7 +26,7 @@ func after(m *Model, l layer, params []float64, b Batch, i, r int, x []float64) 
 	}
 }
 
-// crossed is what a stack of cross layers makes of a record.
+// referenceCross applies a stack of cross layers to a record.
 func crossed(m *Model, l *cross, params, first []float64) []float64 {
 	x := first
 	for _, layer := range l.layers {
@@ -43,7 +43,7 @@ func crossed(m *Model, l *cross, params, first []float64) []float64 {
 	return x
 }
 
-// activated is what an activation makes of one value.
+// referenceActivation applies an activation to one value.
 func activated(a activation, x float64) float64 {
 	switch a {
 	case relu:
@@ -68,7 +68,7 @@ func multiplied(l *dense, x, bias, weight []float64) []float64 {
 	return y
 }
 
-// dropped is what layer number i, a dropout, leaves of record r in training.
+// referenceDropout applies dropout layer i to record r in training mode.
 func dropped(d *dropout, b Batch, i, r int, x []float64) []float64 {
 	draws, y := make([]float32, len(x)), make([]float64, len(x))
 	random.Uniform(draws, b.Draws, uint64(i)*drawsOfLayer+uint64(r*len(x)))
@@ -80,7 +80,7 @@ func dropped(d *dropout, b Batch, i, r int, x []float64) []float64 {
 	return y
 }
 
-// normalized is what a layer norm makes of a record.
+// referenceLayerNorm applies layer normalization to a record.
 func normalized(x, bias, weight []float64) []float64 {
 	mean, variance, y := 0.0, 0.0, make([]float64, len(x))
 	for _, v := range x {
@@ -95,7 +95,8 @@ func normalized(x, bias, weight []float64) []float64 {
 	return y
 }
 
-// convolved and pooled are written by indices, where the layers copy and multiply.
+// referenceConvolution and referenceMaxPool index the image directly, whereas the layers copy patches and multiply
+// matrices.
 func convolved(l *convolution, x, bias, weight []float64) []float64 {
 	var y []float64
 	for top := range l.out.height {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// rankedBatch returns records of one feature, whose output is the feature, with random classes and one category of so many values.
+// rankedBatch returns records with one feature, random classes, and one category with the given number of values.
 func rankedBatch(rng *rand.Rand, rows, groups int) Batch {
 	b := Batch{
 		Rows: rows, Features: make([]float32, rows), Labels: make([]int32, rows), Categories: make([]uint32, rows), Table: make([]float32, groups),
@@ -17,12 +17,12 @@ func rankedBatch(rng *rand.Rand, rows, groups int) Batch {
 	return b
 }
 
-// comparable says which records a loss compares.
+// isPair reports whether the ranking loss compares records i and j.
 func comparable(b Batch, grouped bool, i, j int) bool {
 	return b.Labels[i] == 1 && b.Labels[j] == 0 && (!grouped || b.Categories[i] == b.Categories[j])
 }
 
-// TestRankingComparesAllPairs compares loss and gradient with the definition, pair by pair.
+// The reference is the pairwise definition of loss and gradient.
 func TestRankingComparesAllPairs(t *testing.T) {
 	schema := schemaOf(1, 2)
 	schema.Categories = []string{"user"}
@@ -45,14 +45,14 @@ func TestRankingComparesAllPairs(t *testing.T) {
 			}
 		}
 		grad, scale := make([]float32, 2), float64(b.Rows)/pairs
-		got := m.Gradient(NewWorkspace(), []float32{7 /* the bias says nothing of an order */, 1}, b, grad)
+		got := m.Gradient(NewWorkspace(), []float32{7 /* the bias does not affect the order */, 1}, b, grad)
 		if math.Abs(got-loss*scale) > 1e-4 || math.Abs(float64(grad[0])) > 1e-5 || math.Abs(float64(grad[1])-slope*scale) > 1e-4 {
 			t.Errorf("group %q: loss %v and gradient %v, want %v and %v", group, got, grad, loss*scale, slope*scale)
 		}
 	}
 }
 
-// A large batch is compared by some of its pairs, which are as good on the whole.
+// A large batch uses a subset of its pairs, whose loss is close to that of all pairs.
 func TestRankingBoundsItsPairs(t *testing.T) {
 	m, err := New(Spec{Loss: "ranking"}, schemaOf(1, 2))
 	if err != nil {
@@ -73,10 +73,10 @@ func TestRankingBoundsItsPairs(t *testing.T) {
 	positive := len(ws.ranker.classes[1])
 	want *= float64(b.Rows) / float64(positive*(b.Rows-positive))
 	if math.Abs(got-want) > 0.03*want {
-		t.Errorf("loss %v, by all pairs %v", got, want)
+		t.Errorf("got loss %v, want about %v as for all pairs", got, want)
 	}
 	if n := positive * len(ws.lossScratch); n > pairsPerRecord*b.Rows {
-		t.Errorf("%d pairs of %d records", n, b.Rows)
+		t.Errorf("got %d pairs for %d records, which exceeds the limit", n, b.Rows)
 	}
 }
 
@@ -87,11 +87,11 @@ func TestRankingWithoutPairs(t *testing.T) {
 	}
 	grad := make([]float32, 2)
 	if loss := m.Gradient(NewWorkspace(), []float32{1, 1}, Batch{Rows: 2, Features: []float32{1, 2}, Labels: []int32{1, 1}}, grad); loss != 0 || grad[1] != 0 {
-		t.Errorf("loss %v and gradient %v of records of one class", loss, grad)
+		t.Errorf("got loss %v and gradient %v for a single class, want 0", loss, grad)
 	}
 }
 
-// TestGroupAUC weighs the AUC of each group that has one, whatever lists the other categories are.
+// Group AUC is weighted by group size, and is unaffected by lists in other categories.
 func TestGroupAUC(t *testing.T) {
 	schema := schemaOf(1, 2)
 	schema.Categories = []string{"each(tags)", "user"}

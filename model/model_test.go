@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// schemaOf returns a schema with so many features and classes; without classes the label is a number.
+// schemaOf returns a schema with the given numbers of features and classes. With 0 classes, the label is numeric.
 func schemaOf(features, classes int) Schema {
 	s := Schema{Label: "label"}
 	for i := range features {
@@ -55,7 +55,7 @@ func TestTensorsFollowTheOrderOfTheirNames(t *testing.T) {
 		t.Errorf("names: %v", names)
 	}
 	if m.NumParameters() != next {
-		t.Errorf("%d parameters, the tensors have %d", m.NumParameters(), next)
+		t.Errorf("got %d parameters, but the tensors have %d", m.NumParameters(), next)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestWrongSpecs(t *testing.T) {
 	}
 }
 
-// Servers initialise their partitions alone; together they must have the vector that one call gives.
+// Servers initialize their partitions independently, and together must produce the same vector as one call.
 func TestAnySliceInitialisesByItself(t *testing.T) {
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 7}, {Type: "layer_norm"}, {Type: "dense", Units: 5, Activation: "tanh"}}}, 6, 3)
 	whole := make([]float32, m.NumParameters())
@@ -124,11 +124,11 @@ func TestAnySliceInitialisesByItself(t *testing.T) {
 	}
 	limit := float32(math.Sqrt(6.0 / 6))
 	if w := m.Tensors()[1]; slices.Max(whole[w.Offset:][:w.Size]) > limit || slices.Max(whole[w.Offset:][:w.Size]) < limit/2 {
-		t.Errorf("%s is not spread over ±%v", w.Name, limit)
+		t.Errorf("%s does not span ±%v", w.Name, limit)
 	}
 }
 
-// The digest is printed in many places and compared between versions: its definition must not change.
+// Digests are displayed and compared across releases, so their definition must not change.
 func TestDigestIsPinned(t *testing.T) {
 	m := mustNew(t, Spec{}, 2, 2)
 	params := []float32{1, -2, 0.5, 0, 3, float32(math.Copysign(0, -1))}
@@ -138,7 +138,7 @@ func TestDigestIsPinned(t *testing.T) {
 	}
 	params[5] = 0
 	if m.Digest(params) == got {
-		t.Error("the digest does not see the sign of zero")
+		t.Error("the digest ignores the sign of zero")
 	}
 }
 
@@ -153,7 +153,7 @@ func TestNormalize(t *testing.T) {
 	s.Features = []Feature{{Name: "a", Offset: 1, Scale: 2, Missing: new(float32(5))}, {Name: "a", Scale: 1, Indicator: true}, {Name: "b", Scale: 1}}
 	nan := float32(math.NaN())
 	x = make([]float32, 6)
-	s.Normalize(x, []float32{3, 7, -1, nan, 8, -1}) // Something else lies behind each record.
+	s.Normalize(x, []float32{3, 7, -1, nan, 8, -1}) // Each raw record has a trailing extra value.
 	if want := []float32{4, 0, 7, 8, 1, 8}; !slices.Equal(x, want) {
 		t.Errorf("%v, want %v", x, want)
 	}

@@ -27,7 +27,7 @@ func TestNamesOfValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.AppendNames(nil, []string{"noon"}); err == nil {
-		t.Error("noon has an hour")
+		t.Error("got no error for the hour of an invalid time")
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// double is a network that gives what the layers of a model with other parameters give.
+// fakeNetwork runs a model's layers with its own parameters.
 type double struct {
 	model  *Model
 	params []float32
@@ -40,7 +40,7 @@ func TestNetworkTakesThePlaceOfLayers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := metrics(params, &double{model: m, params: others}); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("a network has the metrics %v (%v), its layers have %v", got, err, want)
+		t.Errorf("got metrics %v (%v) from the network, want %v as from the layers", got, err, want)
 	}
 
 	p, err := NewPredictor(&Bundle{Schema: schema, Parameters: params, Network: &double{model: m, params: others}}, m)
@@ -58,10 +58,10 @@ func TestNetworkTakesThePlaceOfLayers(t *testing.T) {
 
 	broken := errors.New("broken")
 	if _, err := metrics(params, &double{m, others, broken}); !errors.Is(err, broken) {
-		t.Errorf("an evaluation says %v of a broken network", err)
+		t.Errorf("evaluation with a failing network: got error %v", err)
 	}
 	p, _ = NewPredictor(&Bundle{Schema: schema, Network: &double{m, others, broken}}, m)
 	if err := p.Predict(t.Context(), Records{Count: 1, Features: make([]float32, 2)}, got[:3], nil); !errors.Is(err, broken) {
-		t.Errorf("a predictor says %v of a broken network", err)
+		t.Errorf("prediction with a failing network: got error %v", err)
 	}
 }

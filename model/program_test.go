@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// described is a small network with a running average, as its program would describe it.
+// programSpec returns the spec of a small program with one tensor of running averages.
 func described() Spec {
 	return Spec{Program: &Program{Class: "net:Net", Layout: &Layout{
 		Tensors: []TensorShape{{"a.bias", []int{3}}, {"a.weight", []int{3, 2}}, {"scale", nil}, {"a.mean", []int{3}}}, Averages: 3,
@@ -28,7 +28,7 @@ func TestAProgramLaysOutItsTensors(t *testing.T) {
 	}
 	part := make([]float32, 6)
 	if m.BeginWith(start).Initialize(part, 4, 1); !slices.Equal(part, start[4:10]) {
-		t.Errorf("values 4 to 9 of version 0 are %v", part)
+		t.Errorf("got initial values %v at offsets 4 to 9", part)
 	}
 }
 

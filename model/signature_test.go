@@ -72,7 +72,7 @@ func TestSignaturesDifferByWhatCallersNotice(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		if reverse := b.Difference(a); (reverse == "") != (want == "") && !strings.Contains(want, "was optional") {
-			t.Errorf("%q, but the other way round %q", want, reverse)
+			t.Errorf("difference is %q, but %q in reverse", want, reverse)
 		}
 	}
 }

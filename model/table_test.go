@@ -18,7 +18,7 @@ func tableSchema(features int) Schema {
 	return s
 }
 
-// tableModels are the models that a spec can make of categories.
+// tableModels are the architectures for categorical data.
 var tableModels = map[string]Spec{
 	"logistic regression":   {},
 	"factorization machine": {Factors: 5},
@@ -27,7 +27,7 @@ var tableModels = map[string]Spec{
 	"deep & cross":          {Factors: 2, Pairs: new(bool), Layers: []Layer{{Type: "cross"}, {Type: "cross"}, {Type: "dense", Units: 4, Activation: "tanh"}}},
 }
 
-// tableBatch returns records with random categories, and parameters, for a model.
+// tableBatch returns random parameters and records with random categories for a model.
 func tableBatch(m *Model, random *rand.Rand) (params []float32, b Batch) {
 	const rows, indices = 7, 6
 	params = make([]float32, m.NumParameters())
@@ -59,7 +59,7 @@ func TestTableGradientAgainstFiniteDifferences(t *testing.T) {
 	for name, spec := range tableModels {
 		for features, schema := range []Schema{tableSchema(0), tableSchema(1), tableSchema(2)} {
 			switch {
-			case features == 1: // a number to predict
+			case features == 1: // regression
 				schema.Classes, schema.Target = nil, &Feature{Scale: 1}
 			case features == 2 && name != "factorization machine":
 				schema.Classes = []string{"no", "a little", "yes"}
@@ -96,7 +96,8 @@ func checkTableGradient(t *testing.T, m *Model, params []float32, b Batch) {
 				values[i] = v
 				return (above - below) / float64(2*h)
 			}
-			// The loss is of order 10 and has 24 bits, which takes large steps. Two of them cancel the third derivative (Richardson).
+			// The loss is of order 10 with 24 bits of precision, which requires large steps. Richardson extrapolation
+			// cancels the third-order error.
 			if want := (4*slope(1.0/64) - slope(1.0/32)) / 3; math.Abs(float64(gradient[i])-want) > 2e-3*(1+math.Abs(want)) {
 				t.Errorf("%s %d has gradient %v, want %v", what, i, gradient[i], want)
 			}
@@ -120,7 +121,7 @@ func TestPredictionsWithCategoriesAddUpToOne(t *testing.T) {
 		loss -= math.Log(float64(out[2*r+int(label)]))
 	}
 	if got, _, _ := m.Score(NewWorkspace(), params, b); math.Abs(got-loss) > 1e-5*loss {
-		t.Errorf("loss %v, want %v by the probabilities", got, loss)
+		t.Errorf("got loss %v, want %v from the probabilities", got, loss)
 	}
 }
 
@@ -161,7 +162,7 @@ func TestRowsAreBornByTheirKey(t *testing.T) {
 	}
 	first, again := row(1, 1), row(1, 1)
 	if first != again || first == row(2, 1) || first == row(1, 2) {
-		t.Error("a row does not follow from seed and key")
+		t.Error("the initial row is not determined by, or does not vary with, seed and key")
 	}
 	if !strings.HasPrefix(row(9, 9), "[0 ") {
 		t.Errorf("row %s, want weight 0", row(9, 9))
@@ -177,7 +178,7 @@ func TestCategoriesAreReadAndWritten(t *testing.T) {
 		`hash(each(tags, "*"), 50) * user`:                    `hash(each(tags, "*"), 50) * user`, "bin(each(prices), 10)": "bin(each(prices), 10)", `each(user's) * b`: `each(user's) * b`,
 	} {
 		if c, err := ParseCategory(text); err != nil || c.String() != want {
-			t.Errorf("%q is read as %q, %v; want %q", text, c, err, want)
+			t.Errorf("%q parses as %q, %v; want %q", text, c, err, want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -196,7 +197,7 @@ func TestCategoriesAreReadAndWritten(t *testing.T) {
 
 const pinnedKey = 0x79baf0ae6a5a5233
 
-// TestKeysStayTheSame pins keys: trained tables are found by them.
+// Keys address the rows of trained tables, so they must not change.
 func TestKeysStayTheSame(t *testing.T) {
 	key := func(text string, fields ...string) uint64 {
 		t.Helper()
@@ -219,7 +220,7 @@ func TestKeysStayTheSame(t *testing.T) {
 		t.Errorf("key %#x, want %#x", got, uint64(pinnedKey))
 	}
 	if key("origin", "ORD") == key("dest", "ORD") || key("a * b", "x", "y") == key("a * b", "y", "x") {
-		t.Error("different categories have one key")
+		t.Error("different categories or values share a key")
 	}
 	if key("hour(date)", "2001-01-14 21:55") != key("hour(date)", "2001/01/02 21:00") || key("bin(x, 10)", "19.5") != key("bin(x, 10)", "10") {
 		t.Error("equal values have different keys")
@@ -232,6 +233,6 @@ func TestKeysStayTheSame(t *testing.T) {
 	}
 	date := Term{Function: "weekday"}
 	if text, err := date.Text("2001-01-14"); err != nil || text != 0 || date.Time(time.Date(2001, 1, 14, 0, 0, 0, 0, time.UTC)) != 0 {
-		t.Errorf("that Sunday is day %d, %v", text, err)
+		t.Errorf("got weekday %d, %v for a Sunday, want 0", text, err)
 	}
 }

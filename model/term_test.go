@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestFunctionsOfAColumn shows which fields have one key, by the name that people read: equal names are equal keys, others are not.
+// Two fields have the same key exactly if they have the same display name.
 func TestFunctionsOfAColumn(t *testing.T) {
 	for text, names := range map[string]map[string]string{
 		"minute(x)":    {"2001-02-14 21:55": "55", "2001/02/14 20:55": "55", "2001-02-14": "0"},
@@ -39,7 +39,7 @@ func TestFunctionsOfAColumn(t *testing.T) {
 				t.Fatal(err)
 			}
 			if before, seen := known[want]; seen && before != key[0] {
-				t.Errorf("%s: %q has the key %x, another field with %s has %x", text, field, key, want, before)
+				t.Errorf("%s: %q has key %x, but another field named %s has %x", text, field, key, want, before)
 			}
 			known[want] = key[0]
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A request and a file are read by the schema of the model, so they see one instant alike.
+// Requests and files are both parsed with the model's schema, so they agree on the time zone.
 func TestTermsSeeInstantsInTheZoneOfTheSchema(t *testing.T) {
 	for _, c := range []struct {
 		schema         Schema

@@ -21,27 +21,27 @@ func TestSpellingsOfAValue(t *testing.T) {
 		"0":                {"0", "-0", "0.0", "-0.00", ".0", "0.", "false", "False", "FALSE"},
 		"1":                {"1", "1.0", "true", "True", "TRUE"},
 		"10":               {"10", "10.0"},
-		"9007199254740993": {"9007199254740993", "9007199254740993.0"}, // 2^53 + 1, which no float64 holds
+		"9007199254740993": {"9007199254740993", "9007199254740993.0"}, // 2^53 + 1, which a float64 cannot represent
 		digits:             {digits, digits + ".0"},
 		"0.1":              {"0.1", "0.10"},
-		// The same letter as one character and as two, in UTF-8 and in Windows-1252.
+		// The same letter precomposed and decomposed, in UTF-8 and in Windows-1252.
 		"Zürich":    {"Zürich", "Zu\u0308rich", "Z\xfcrich", " Zürich\u00a0", "Z\xfcrich\xa0"},
 		"10 € – ab": {"10 € – ab", "10 \x80 \x96 ab"},
-		// Texts of their own.
+		// Strings that stay distinct.
 		"": {"", "  "}, "01": {"01"}, "00": {"00"}, "01.0": {"01.0"}, "+7": {"+7"}, "7e0": {"7e0"}, "1,000": {"1,000"}, "1.2.3": {"1.2.3"},
 		"-": {"-"}, ".": {"."}, "-.": {"-."}, "--7": {"--7"}, "-7-": {"-7-"}, "7.0a": {"7.0a"}, "yes": {"yes"}, "Yes": {"Yes"}, "tRUE": {"tRUE"}, "truE": {"truE"},
 		"2026-03-12": {"2026-03-12"}, "10.0.0.1": {"10.0.0.1"}, "a.b": {"a.b"}, "７": {"７"},
 	} {
 		for _, spelling := range spellings {
 			if got := PlainValue(spelling); got != value {
-				t.Errorf("%q is %q, want %q", spelling, got, value)
+				t.Errorf("PlainValue(%q) = %q, want %q", spelling, got, value)
 			}
 		}
 	}
 }
 
-// TestPlainValuesAreNumbersOrTexts compares with big numbers: two plain ones are one value exactly if they are equal, and what is
-// plain stays as it is.
+// With math/big as the reference, two numbers have the same canonical form exactly if they are equal. PlainValue is
+// also idempotent.
 func TestPlainValuesAreNumbersOrTexts(t *testing.T) {
 	const seed = 11
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -54,21 +54,21 @@ func TestPlainValuesAreNumbersOrTexts(t *testing.T) {
 		}
 		value := PlainValue(string(text))
 		if again := PlainValue(value); again != value || !utf8.ValidString(value) {
-			t.Fatalf("seed %d: %q is %q, and that is %q", seed, text, value, again)
+			t.Fatalf("seed %d: PlainValue(%q) = %q, which maps to %q", seed, text, value, again)
 		}
 		trimmed := strings.TrimSpace(string(text))
 		if !isPlain.MatchString(trimmed) {
 			if want := DecodeText(trimmed); value != strings.TrimSpace(want) {
-				t.Fatalf("seed %d: the text %q is %q", seed, text, value)
+				t.Fatalf("seed %d: PlainValue(%q) = %q, want it unchanged", seed, text, value)
 			}
 			continue
 		}
 		ratio, ok := new(big.Rat).SetString(trimmed)
 		if !ok {
-			t.Fatalf("%q is no number", trimmed)
+			t.Fatalf("%q is not a number", trimmed)
 		}
 		if known, seen := numbers[ratio.String()]; seen && known != value {
-			t.Fatalf("seed %d: %q is %q, an equal number is %q", seed, text, value, known)
+			t.Fatalf("seed %d: PlainValue(%q) = %q, but an equal number maps to %q", seed, text, value, known)
 		}
 		numbers[ratio.String()] = value
 	}
@@ -87,12 +87,12 @@ func FuzzPlainValue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		value := PlainValue(text)
 		if again := PlainValue(value); again != value || !utf8.ValidString(value) || strings.TrimSpace(value) != value {
-			t.Errorf("%q is %q, and that is %q", text, value, again)
+			t.Errorf("PlainValue(%q) = %q, which maps to %q", text, value, again)
 		}
 	})
 }
 
-// BenchmarkKeyOfAText compares with a hash of the text as it is, which is what a key takes without spellings.
+// BenchmarkStringKey compares hashing the canonical form with hashing the raw string.
 func BenchmarkKeyOfAText(b *testing.B) {
 	for name, text := range map[string]string{"code": "A123", "integer": "12345", "long": "Mozilla/5 0 (X11; Linux x86_64; rv:109)", "decimal": "7.0", "truth": "True", "accent": "Zürich"} {
 		b.Run(name+"/plain", func(b *testing.B) {

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHeirsAnswerAlike gives models to data whose columns come in another order, with other means and with new ones among them: before
-// they have learned anything, they answer as before.
+// The new data has reordered columns, other means and additional columns. Before any training, the model must predict
+// as the earlier one did.
 func TestHeirsAnswerAlike(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		columns := []string{"a", "b", "c", "d", "e"}
@@ -81,7 +81,7 @@ func TestHeirsAnswerAlike(t *testing.T) {
 		before, after := answer(old, earlier, params), answer(heir, next, inherited)
 		for i, value := range before {
 			if math.Abs(float64(value-after[i])) > 1e-5 {
-				t.Fatalf("output %d is %v, it was %v", i, after[i], value)
+				t.Fatalf("output %d: got %v, want %v", i, after[i], value)
 			}
 		}
 	})
@@ -112,7 +112,7 @@ func TestWhatCannotBeInherited(t *testing.T) {
 	}
 }
 
-// What the earlier training has seen stays known; a column whose texts one of them lacks has none.
+// Vocabularies are merged. A column has none if its vocabulary is unknown in either schema.
 func TestVocabulariesAreJoined(t *testing.T) {
 	earlier := Schema{Categories: []string{"city", "job", "hour(at)"}, Vocabulary: map[string][]string{"city": {"oslo", "rome"}, "job": {"cook"}}}
 	now := Schema{Categories: []string{"city", "job", "user"}, Vocabulary: map[string][]string{"city": {"bern", "oslo"}, "user": {"1"}}}

@@ -34,10 +34,10 @@ func TestWordsOfATextAreAList(t *testing.T) {
 			t.Errorf("%q has the words %v, want %v", text, got, want)
 		}
 	}
-	// An accent may be a character of its own, and a letter of Windows-1252.
+	// An accent may be a combining character, or a Windows-1252 byte.
 	for _, text := range []string{"Z\u00dcRICH", "Zu\u0308rich", "Z\xfcrich"} {
 		if got := keys("words(message)", text); !slices.Equal(got, keys("words(message)", "z\u00fcrich")) {
-			t.Errorf("%q has another word than zürich", text)
+			t.Errorf("%q does not have the key of zürich", text)
 		}
 	}
 	if got := keys("hash(words(message), 10)", "a b"); len(got) != 2 || got[0] >= 10 {
@@ -45,7 +45,7 @@ func TestWordsOfATextAreAList(t *testing.T) {
 	}
 	for _, wrong := range []string{"words()", `words(a, ";")`, "words(hour(a))", "hour(a) * words"} {
 		if c, err := ParseCategory(wrong); err == nil && c.Terms[0].Words {
-			t.Errorf("%q is read as %v", wrong, c)
+			t.Errorf("%q parses as %v", wrong, c)
 		}
 	}
 }

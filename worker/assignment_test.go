@@ -18,13 +18,13 @@ func TestWhichAssignmentsLoseACheckpoint(t *testing.T) {
 		after *weirv1.Assignment
 		lost  bool
 	}{
-		"a backup is lost":                  {assignment("worker/0/1", 5, 0), false},
-		"the partition moves":               {assignment("worker/0/1", 6, 1, 0), true},
-		"it has moved there and back":       {assignment("worker/0/1", 7, 0, 1), true},
-		"another worker takes up replica 0": {assignment("worker/1/1", 5, 0, 1), true},
+		"a backup is lost":                    {assignment("worker/0/1", 5, 0), false},
+		"the partition moves":                 {assignment("worker/0/1", 6, 1, 0), true},
+		"the partition moves away and back":   {assignment("worker/0/1", 7, 0, 1), true},
+		"another worker takes over replica 0": {assignment("worker/1/1", 5, 0, 1), true},
 	} {
 		if lost := losesCheckpoint(before, c.after); lost != c.lost {
-			t.Errorf("%s: the checkpoint is lost: %v", name, lost)
+			t.Errorf("%s: losesCheckpoint = %v", name, lost)
 		}
 	}
 }

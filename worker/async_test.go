@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestAsyncReplicasLearnAsWell trains without a common step through all histories. Bits depend on timing there; what must hold is
-// that the final checkpoint is whole and the model about as good. The servers refuse whatever would count twice or leave a gap.
+// The test runs the ssp and async modes through all fault scenarios. Their results depend on timing, so it requires
+// only a complete final checkpoint and a similar loss. The servers reject duplicate and missing updates.
 func TestAsyncReplicasLearnAsWell(t *testing.T) {
 	for mode, config := range map[string]func(t *testing.T) workflow.TrainConfig{
 		workflow.ModeSSP: trainConfig,
@@ -44,8 +44,8 @@ func TestAsyncReplicasLearnAsWell(t *testing.T) {
 		_, want := train(workflow.ModeSync, func(g *gang) { g.begin(1, 1) })
 		for name, live := range histories {
 			r, loss := train(mode, live)
-			if loss > want+0.15 { // a model that has learned nothing has 0.69 or more
-				t.Errorf("%s with %s: loss %v; in step it is %v", mode, name, loss, want)
+			if loss > want+0.15 { // An untrained model has 0.69 or more.
+				t.Errorf("%s with %s: got loss %v, want about %v as in sync mode", mode, name, loss, want)
 			}
 			if name != "a lost server" && r.Lost != "0" {
 				t.Errorf("%s with %s: %s updates were lost", mode, name, r.Lost)
@@ -54,7 +54,7 @@ func TestAsyncReplicasLearnAsWell(t *testing.T) {
 	}
 }
 
-// TestTopKLearns sends one value of each partition in a step. The rest comes later, unless it is lost with a worker.
+// The codec sends one value per partition and step. The residual is sent later, unless a worker failure loses it.
 func TestTopKLearns(t *testing.T) {
 	for _, name := range []string{"three servers", "a lost worker"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -63,7 +63,7 @@ func TestTopKLearns(t *testing.T) {
 			c.Optimizer = optim.Spec{Name: "sgd", Rate: 0.5}
 			g := newGang(t, c)
 			histories[name](g)
-			// A model that has learned nothing has 1.1, one that got whole gradients 0.57.
+			// An untrained model has 1.1, and one trained on full gradients has 0.57.
 			if loss, err := strconv.ParseFloat(g.wait().Loss, 64); err != nil || loss > 0.95 {
 				t.Errorf("with %s: loss %v, %v", name, loss, err)
 			}
@@ -71,7 +71,7 @@ func TestTopKLearns(t *testing.T) {
 	}
 }
 
-// Replica 0 is far ahead, so the digest of its checkpoint waits at a server in the background. Then that server is lost.
+// Replica 0 is far ahead, so a background client waits at a server for its checkpoint. Then that server fails.
 func TestBackgroundClientsEndWithTheirLineage(t *testing.T) {
 	config := trainConfig(t)
 	config.Mode, config.Staleness, config.VerifyVersions = workflow.ModeSSP, 10, false
@@ -96,7 +96,7 @@ func TestBackgroundClientsEndWithTheirLineage(t *testing.T) {
 		time.Sleep(time.Second)
 		failed.Store(0)
 		if time.Sleep(time.Minute); failed.Load() > 0 {
-			t.Errorf("the lost server is dialled %d times a minute", failed.Load())
+			t.Errorf("the failed server was dialed %d times in a minute, want 0", failed.Load())
 		}
 		g.replaceWorker(1)
 		g.wait()

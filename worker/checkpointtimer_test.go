@@ -14,11 +14,11 @@ func TestPauseBetweenCheckpoints(t *testing.T) {
 		deaths        int
 		least, most   time.Duration
 	}{
-		"nothing known":               {least: 8 * time.Second, most: 9 * time.Second},
-		"cheap, none died":            {elapsed: time.Hour, cost: 50 * time.Millisecond, least: 18 * time.Second, most: 20 * time.Second},
-		"dear, none died":             {elapsed: time.Hour, cost: 5 * time.Second, least: time.Minute, most: time.Minute},
-		"one dies every five seconds": {elapsed: 10 * time.Minute, cost: 50 * time.Millisecond, deaths: 120, least: 700 * time.Millisecond, most: 710 * time.Millisecond},
-		"clocks differ":               {elapsed: -time.Second, deaths: 1},
+		"no history":                   {least: 8 * time.Second, most: 9 * time.Second},
+		"cheap, no failures":           {elapsed: time.Hour, cost: 50 * time.Millisecond, least: 18 * time.Second, most: 20 * time.Second},
+		"expensive, no failures":       {elapsed: time.Hour, cost: 5 * time.Second, least: time.Minute, most: time.Minute},
+		"a failure every five seconds": {elapsed: 10 * time.Minute, cost: 50 * time.Millisecond, deaths: 120, least: 700 * time.Millisecond, most: 710 * time.Millisecond},
+		"clock skew":                   {elapsed: -time.Second, deaths: 1},
 	} {
 		r := checkpointTimer{began: began, cost: test.cost, failures: test.deaths}
 		if pause := r.interval(began.Add(test.elapsed)); pause < test.least || pause > test.most {
@@ -35,22 +35,22 @@ func TestRhythmFollowsWhatHappens(t *testing.T) {
 		Servers: []*weirv1.Member{{TaskId: "run/train/2/ps/0/2"}},
 	})
 	if r.failures != 3 {
-		t.Errorf("%d deaths, want 3", r.failures)
+		t.Errorf("got %d failures, want 3", r.failures)
 	}
-	now = now.Add(6 * time.Second) // one death every two seconds
+	now = now.Add(6 * time.Second) // one failure every two seconds
 	if !r.due(now) {
-		t.Errorf("no checkpoint after 6 s, the pause is %v", r.interval(now))
+		t.Errorf("no checkpoint is due after 6 s; the interval is %v", r.interval(now))
 	}
 	r.recordRequest(now)
 	r.recordCommit(now.Add(time.Second))
 	if now = now.Add(time.Second); r.cost != time.Second || r.due(now) || !r.due(now.Add(2*time.Second)) {
-		t.Errorf("after a checkpoint that took 1 s the pause is %v", r.interval(now))
+		t.Errorf("after a checkpoint that took 1 s, got interval %v", r.interval(now))
 	}
 	r.observeAssignment(&weirv1.Assignment{Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/9"}}, Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}})
 	if now = now.Add(50 * time.Second); r.allowsPeriodic(100, now) || r.due(now) || !r.allowsPeriodic(100, now.Add(50*time.Second)) {
-		t.Errorf("where a death loses nothing a checkpoint of 1 s is due after %v, and affordable: %v", r.interval(now), r.allowsPeriodic(100, now))
+		t.Errorf("with replication and a cost of 1 s, got interval %v and allowsPeriodic %v", r.interval(now), r.allowsPeriodic(100, now))
 	}
 	if !r.allowsPeriodic(50, now) {
-		t.Error("a distance that somebody has chosen does not count")
+		t.Error("an explicit checkpoint_every is not honored")
 	}
 }

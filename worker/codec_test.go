@@ -7,8 +7,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestCodecsAreRepeatable also holds the loss to that of exact gradients: the data is easy, so a codec that lost more than it
-// may would show.
+// The test also compares the loss with that of exact gradients. The data is easy, so excessive compression error would
+// show.
 func TestCodecsAreRepeatable(t *testing.T) {
 	exact := trainUndisturbed(t)
 	want, err := strconv.ParseFloat(exact.Loss, 64)
@@ -18,7 +18,7 @@ func TestCodecsAreRepeatable(t *testing.T) {
 	for _, codec := range []string{"fp16", "bf16", "int8"} {
 		names := []string{"cut connections"}
 		if codec == "int8" {
-			names = nil // the only one that draws: by all histories
+			names = nil // int8 is the only stochastic codec, so run all scenarios.
 		}
 		r := sameThroughHistories(t, func(c *workflow.TrainConfig) { c.Codec = codec }, names...)
 		loss, err := strconv.ParseFloat(r.Loss, 64)
@@ -26,7 +26,7 @@ func TestCodecsAreRepeatable(t *testing.T) {
 			t.Errorf("%s: loss %v, %v; with exact gradients %v", codec, loss, err, want)
 		}
 		if r.Digest == exact.Digest {
-			t.Errorf("%s changed nothing", codec)
+			t.Errorf("%s: the digest equals that of exact gradients", codec)
 		}
 	}
 }

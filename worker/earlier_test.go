@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trainAfter runs a training in a store that has what others have left.
+// trainInStore runs a training job in a store that may hold the output of earlier jobs.
 func trainAfter(t *testing.T, name string, config workflow.TrainConfig, store blob.Store, disturb func(g *gang)) (r result, trained string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -46,8 +46,7 @@ func memoryStore(t *testing.T) blob.Store {
 
 func undisturbed(g *gang) { g.begin(2, 2) }
 
-// TestTwoTrainingsAreOne compares an epoch after another one with a training of both: with the optimizer's state no bit is lost between
-// them.
+// Two chained jobs of one epoch equal one job of two epochs bit for bit, because the optimizer state carries over.
 func TestTwoTrainingsAreOne(t *testing.T) {
 	for _, spec := range []optim.Spec{
 		{Name: "sgd", Rate: 0.1},
@@ -67,7 +66,7 @@ func TestTwoTrainingsAreOne(t *testing.T) {
 				want, _ := trainAfter(t, "WHOLE/train", config, store, undisturbed)
 				config.Epochs = 1
 				_, first := trainAfter(t, "FIRST/train", config, store, undisturbed)
-				// The second one has other partitions, and loses a server.
+				// The second job has a different number of partitions, and loses a server.
 				config.From, config.Again, config.Partitions = json.RawMessage(first), true, 5
 				got, trained := trainAfter(t, "SECOND/train", config, store, func(g *gang) {
 					seen := g.afterCheckpoint(1)
@@ -78,7 +77,7 @@ func TestTwoTrainingsAreOne(t *testing.T) {
 					}
 				})
 				if got.Digest != want.Digest || got.Digest == "" {
-					t.Errorf("two trainings end with %s, one with %s", got.Digest, want.Digest)
+					t.Errorf("two jobs have digest %s, but one job has %s", got.Digest, want.Digest)
 				}
 				var m model.Trained
 				if err := json.Unmarshal([]byte(trained), &m); err != nil || fmt.Sprint(m.History.Updates) != want.Versions || len(m.History.Data) != 1 {
@@ -102,12 +101,12 @@ func TestTheSameDataTwiceIsRefused(t *testing.T) {
 			t.Errorf("delivered %v", f)
 		}
 		if err := <-k.ended; err == nil {
-			t.Error("ended without an error")
+			t.Error("the task ended without an error")
 		}
 	})
 }
 
-// TestDaysAddUp trains on some days one after the other, each from the model of the day before, and on all of them at once.
+// The test compares daily warm starts with one job on all days.
 func TestDaysAddUp(t *testing.T) {
 	const days, records = 5, 12_000
 	describe := func(first, records int) dataloader.Dataset {
@@ -148,13 +147,13 @@ func TestDaysAddUp(t *testing.T) {
 	for day := range days {
 		aucs = append(aucs, train(fmt.Sprint("DAY", day), describe(day*records, records)))
 	}
-	t.Logf("day by day %.4f, all at once %.4f", aucs, all)
+	t.Logf("AUC with daily warm starts: %.4f; with one job: %.4f", aucs, all)
 	if last := aucs[days-1]; !slices.IsSorted(aucs) || last < all-0.01 {
-		t.Errorf("day by day the auc is %.4f, on all days at once %.4f", aucs, all)
+		t.Errorf("got AUCs %.4f with daily warm starts, want them to rise to about %.4f", aucs, all)
 	}
 }
 
-// TestExportedModelsOutliveTheirCheckpoint goes on from the files of an exported model when the run that trained it has lost its own.
+// A warm start from an exported model must work after the checkpoints of its run are deleted.
 func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 	for name, first := range map[string]func(t *testing.T) workflow.TrainConfig{
 		"dense": trainConfig,
@@ -163,7 +162,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			config, store := first(t), memoryStore(t)
 			config.Data.Schema.Edition, config.Epochs = edition.Newest, 2
-			config.Optimizer = optim.Spec{Name: "sgd", Rate: 0.1} // which keeps nothing that could be missed
+			config.Optimizer = optim.Spec{Name: "sgd", Rate: 0.1} // SGD has no state that the export could lack.
 			_, trained := trainAfter(t, "FIRST/train", config, store, undisturbed)
 			var m model.Trained
 			if err := json.Unmarshal([]byte(trained), &m); err != nil {
@@ -197,7 +196,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 			config.From = exported
 			got, _ := trainAfter(t, "THIRD/train", config, store, undisturbed)
 			if got.Digest != want.Digest || got.Digest == "" {
-				t.Errorf("from the exported files %s, from the checkpoint %s", got.Digest, want.Digest)
+				t.Errorf("got digest %s from the exported files, want %s as from the checkpoint", got.Digest, want.Digest)
 			}
 		})
 	}

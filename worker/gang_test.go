@@ -36,7 +36,7 @@ import (
 
 const trainingName = "01TEST/train"
 
-// trainConfig describes a small training on a file that it writes: 4 replicas, 6 partitions, some tens of versions.
+// trainConfig returns a small job on a generated file: 4 replicas, 6 partitions and 40 versions.
 func trainConfig(t *testing.T) workflow.TrainConfig {
 	t.Helper()
 	var text strings.Builder
@@ -59,7 +59,7 @@ func trainConfig(t *testing.T) workflow.TrainConfig {
 	}
 }
 
-// gang is a training's tasks, run in this process, with just enough of a coordinator to lead them.
+// gang runs the tasks of a training job in this process, with a minimal fake coordinator.
 type gang struct {
 	t       *testing.T
 	network *memnet.Network
@@ -71,11 +71,11 @@ type gang struct {
 	failure chan *weirv1.TaskFailure
 	// dial opens the connections of tasks.
 	dial func(ctx context.Context, address string) (net.Conn, error)
-	// dialAs replaces dial for a task, if it is set.
+	// dialAs, if set, returns the dial function of a task.
 	dialAs func(taskID string) func(ctx context.Context, address string) (net.Conn, error)
 
 	mu         sync.Mutex                      // guards the fields below
-	onReport   func(report *weirv1.TaskReport) // sees every delivered report before it is recorded
+	onReport   func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
 	workers    []*task
 	servers    []*task
 	assignment *weirv1.Assignment
@@ -83,17 +83,17 @@ type gang struct {
 	parts      map[[2]uint64]map[uint32]checkpoint.Part // by lineage and version, then by partition
 	digests    map[[2]uint64]string
 	progress   *weirv1.Progress
-	toldUnder  []uint64 // fences of all reports of progress
+	toldUnder  []uint64 // fences of all progress reports
 	manifest   string   // of the last version's checkpoint
-	finished   bool     // the outputs are there
+	finished   bool     // the outputs were delivered
 	trained    string   // the output "model"
 	all        map[string]string
 
-	active       int // workers that carry replicas
-	incarnations int // tasks that were replaced
+	active       int // workers that have replicas
+	incarnations int // number of replaced tasks
 }
 
-// task is a process of the gang; it is the session of itself.
+// task is one process of the gang. It implements its own Session.
 type task struct {
 	gang    *gang
 	id      string
@@ -157,13 +157,13 @@ func (g *gang) start(role string, index, incarnation int) *task {
 
 func (g *gang) tasks() []*task { return slices.Concat(g.workers, g.servers) }
 
-// kill ends a task as a lost machine would: nobody is told.
+// kill stops a task without notifying anyone, like a node failure.
 func (k *task) kill() {
 	k.cancel()
 	<-k.ended
 }
 
-// assign spreads replicas and partitions over the tasks of the moment. g.mu is held.
+// assign distributes replicas and partitions over the current tasks. g.mu is held.
 func (g *gang) assign(lineage uint32) {
 	a := &weirv1.Assignment{
 		Training: g.name, Fence: &weirv1.Fence{Index: g.assignment.GetFence().GetIndex() + 3}, Lineage: lineage,
@@ -196,7 +196,7 @@ func (g *gang) tell(order *weirv1.TaskOrder) {
 
 func (k *task) order(order *weirv1.TaskOrder) { k.orders <- proto.CloneOf(order) }
 
-// begin starts the tasks and gives them their first assignment.
+// begin starts the tasks and sends their first assignment.
 func (g *gang) begin(workers, servers int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -210,7 +210,7 @@ func (g *gang) begin(workers, servers int) {
 	g.assign(0)
 }
 
-// spread gives all replicas to the first workers; the others get none.
+// reassign distributes all replicas over the given number of workers; the others get none.
 func (g *gang) spread(workers int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -218,12 +218,12 @@ func (g *gang) spread(workers int) {
 	g.assign(g.assignment.GetLineage())
 }
 
-// replaceWorker loses a worker and puts another in its place; the lineage goes on.
+// replaceWorker kills a worker and starts a replacement in the same lineage.
 func (g *gang) replaceWorker(index int) {
 	g.replace(g.workers, "worker", index, func() { g.assign(g.assignment.GetLineage()) })
 }
 
-// loseWorker loses a worker, and gives its replicas to the others.
+// loseWorker kills a worker and reassigns its replicas to the others.
 func (g *gang) loseWorker(index int) {
 	g.workers[index].kill()
 	g.mu.Lock()
@@ -233,7 +233,7 @@ func (g *gang) loseWorker(index int) {
 	g.assign(g.assignment.GetLineage())
 }
 
-// addWorker starts a worker, and gives it some replicas of the others.
+// addWorker starts a worker and moves some replicas to it.
 func (g *gang) addWorker() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -247,7 +247,7 @@ func (g *gang) addWorker() {
 	g.assign(g.assignment.GetLineage())
 }
 
-// replaceServer loses a server: all partitions go back to the last checkpoint.
+// replaceServer kills and replaces a server, which rolls all partitions back to the last checkpoint.
 func (g *gang) replaceServer(index int) {
 	g.replace(g.servers, "ps", index, func() { g.assign(g.assignment.GetLineage() + 1) })
 }
@@ -264,8 +264,8 @@ func (g *gang) replace(tasks []*task, role string, index int, assign func()) {
 	assign()
 }
 
-// afterCheckpoint returns a channel that is closed when a partition of this version, or a later one, is written, or the training has
-// ended without one: a version whose writing takes too long gives way to the next.
+// afterCheckpoint returns a channel that is closed when a partition of the given version or a later one is written, or
+// when the job finishes. A slow checkpoint can be superseded by the next.
 func (g *gang) afterCheckpoint(version uint64) <-chan struct{} {
 	seen := make(chan struct{})
 	var once sync.Once
@@ -282,14 +282,14 @@ func (g *gang) afterCheckpoint(version uint64) <-chan struct{} {
 	return seen
 }
 
-// hasFinished reports whether the outputs are there.
+// hasFinished reports whether the outputs were delivered.
 func (g *gang) hasFinished() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.finished
 }
 
-// committed is the version of the newest checkpoint.
+// committed returns the version of the newest checkpoint.
 func (g *gang) committed() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -340,10 +340,10 @@ func (k *task) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
 	return nil
 }
 
-// commit makes a checkpoint once all its parts are in. g.mu is held.
+// commit commits a checkpoint once all its parts and its digest have arrived. g.mu is held.
 func (g *gang) commit(name [2]uint64) error {
 	if len(g.parts[name]) < g.config.Partitions || g.digests[name] == "" || uint32(name[0]) < g.assignment.GetLineage() {
-		return nil // Of an earlier lineage the coordinators take none either: its versions are made anew.
+		return nil // Like the coordinator, ignore earlier lineages, whose versions are recomputed.
 	}
 	key, err := checkpoint.Commit(context.Background(), g.store, checkpoint.Manifest{
 		Training: g.name, Lineage: uint32(name[0]), Version: name[1], ModelDigest: g.digests[name], Numerics: kernel.Numerics,
@@ -360,29 +360,29 @@ func (g *gang) commit(name [2]uint64) error {
 	return nil
 }
 
-// result is what must not depend on what happened on the way.
+// result holds the outputs that must not depend on failures.
 type result struct {
 	Digest, Loss, Versions, Skipped, Lost, Notes string
 	// Chains are the running digests of every version, by partition.
 	Chains [6]string
 }
 
-// wait returns the result of the training once its outputs are delivered, and stops all tasks.
+// wait waits for the job's outputs, stops all tasks and returns the result.
 func (g *gang) wait() result {
 	g.t.Helper()
 	var outputs map[string]string
 	select {
 	case outputs = <-g.outputs:
 	case failure := <-g.failure:
-		g.t.Errorf("the training failed: %v", failure)
+		g.t.Errorf("the job failed: %v", failure)
 	case <-time.After(time.Hour):
-		g.t.Errorf("the training hangs; its progress: %v", g.progress)
+		g.t.Errorf("the job hangs; progress: %v", g.progress)
 	}
 	g.mu.Lock()
 	g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
 	tasks := g.tasks()
 	g.mu.Unlock()
-	for _, k := range tasks { // They may still have something to deliver, which takes the lock.
+	for _, k := range tasks { // Wait without the lock, because tasks may still deliver reports.
 		if err := <-k.ended; err != nil {
 			g.t.Errorf("task %s ended with %v", k.id, err)
 		}
@@ -401,8 +401,8 @@ func (g *gang) wait() result {
 	return r
 }
 
-// cutConnections breaks every connection after a random number of bytes, until 20 have been cut. The function that it returns
-// says how many are left to cut.
+// cutConnections breaks each of the first 20 connections after a random number of bytes. The returned function reports
+// how many cuts remain.
 func (g *gang) cutConnections(seed uint64) (left func() int) {
 	var mu sync.Mutex // guards random and cuts
 	random, cuts := rand.New(rand.NewPCG(seed, 0)), 20
@@ -425,7 +425,7 @@ func (g *gang) cutConnections(seed uint64) (left func() int) {
 	}
 }
 
-// cutConn breaks after some bytes, in the middle of a write or after a read.
+// cutConn fails after a number of bytes, in the middle of a write or after a read.
 type cutConn struct {
 	net.Conn
 	left atomic.Int64

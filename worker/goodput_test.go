@@ -10,12 +10,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Where the time of a training went is known whoever has died on the way.
+// The time ledger survives the failure of the lead worker.
 func TestLedgerSurvivesItsWorker(t *testing.T) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
-		g.network.SetLatency(time.Millisecond) // Otherwise all steps may be over before the first digest is.
+		g.network.SetLatency(time.Millisecond) // Otherwise the job may finish before the first digest.
 		g.spec.StepStartedAt = timestamppb.Now()
 		died := make(chan struct{})
 		g.onReport = func(report *weirv1.TaskReport) {
@@ -28,12 +28,12 @@ func TestLedgerSurvivesItsWorker(t *testing.T) {
 		<-died
 		g.workers[0].kill()
 		time.Sleep(time.Minute)
-		g.workers[0].ended <- nil // for whoever replaces it
+		g.workers[0].ended <- nil // for replaceWorker, which kills it again
 		g.replaceWorker(0)
 		g.wait()
 		ledger := g.progress.GetLedger()
 		if recovery := ledger.GetRecoverySeconds(); recovery < 60 || recovery > 61 || len(ledger.GetCauses()) == 0 || ledger.Causes[0].Text != "worker 0 dropped out" {
-			t.Errorf("a minute without worker 0 is %v", ledger)
+			t.Errorf("got ledger %v, want a minute of recovery caused by worker 0", ledger)
 		}
 	})
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// habitReplicas is more than two, since a sum of two gradients has no order.
+// loopReplicas exceeds two, because the sum of two gradients is independent of their order.
 const habitReplicas = 3
 
-// stateDict has the values of all parameters and buffers by name.
+// stateDict holds the values of all parameters and buffers by name.
 type stateDict map[string][]float64
 
 // forkServer runs the scripts in testdata/loops without importing PyTorch for each.
@@ -75,7 +75,7 @@ func (f *forkServer) run(t *testing.T, arguments ...string) {
 	}
 }
 
-// local trains a habit in one process, with "torch" or "weir".
+// local trains a loop pattern in one process, with "torch" or "weir".
 func (f *forkServer) local(t *testing.T, with, habit string, replicas int) stateDict {
 	t.Helper()
 	directory := t.TempDir()
@@ -83,7 +83,7 @@ func (f *forkServer) local(t *testing.T, with, habit string, replicas int) state
 	return readState(t, directory, 0)
 }
 
-// replicate trains a habit on two workers and two servers. fault, if not nil, happens in step 20.
+// replicate trains a loop pattern on two workers and two servers. fault, if not nil, happens in step 20.
 func (f *forkServer) replicate(t *testing.T, habit string, e edition.Edition, fault func(*gang)) (result, []stateDict) {
 	t.Helper()
 	directory, socket := t.TempDir(), filepath.Join(f.sockets, habit)
@@ -154,7 +154,8 @@ func (s stateDict) distance(other stateDict) (largest float64) {
 	return largest
 }
 
-// TestPythonLoopHabits compares loops of replicate with plain PyTorch, and with themselves after a late fault.
+// The test compares common PyTorch loop patterns under replicate with plain PyTorch, and with themselves after a late
+// fault.
 func TestPythonLoopHabits(t *testing.T) {
 	f := startForkServer(t)
 	faults := []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// histories are things that happen to a training and must not change its result.
+// scenarios are topologies and faults that must not change the result of a job.
 var histories = map[string]func(g *gang){
 	"three servers": func(g *gang) { g.begin(2, 3) },
 	"a lost worker": func(g *gang) {
@@ -40,7 +40,7 @@ var histories = map[string]func(g *gang){
 	},
 }
 
-// trainOnce returns the result of a training that one worker and one server carry.
+// trainOnce returns the result of a job with one worker and one server.
 func trainOnce(t *testing.T, change func(config *workflow.TrainConfig)) (r result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,8 @@ func trainOnce(t *testing.T, change func(config *workflow.TrainConfig)) (r resul
 	return r
 }
 
-// sameThroughHistories returns the one result that a training has, whatever happens to it. Without names all histories are tried.
+// sameInScenarios checks that a job has the same result in the named scenarios, or in all if none is named, and returns
+// it.
 func sameThroughHistories(t *testing.T, change func(config *workflow.TrainConfig), names ...string) result {
 	t.Helper()
 	want := trainOnce(t, change)
@@ -68,7 +69,7 @@ func sameThroughHistories(t *testing.T, change func(config *workflow.TrainConfig
 			live(g)
 			got := g.wait()
 			if got != want || got.Digest == "" {
-				t.Errorf("with %s: %+v, undisturbed %+v", name, got, want)
+				t.Errorf("with %s: got %+v, want %+v", name, got, want)
 			}
 		})
 	}

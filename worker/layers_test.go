@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TestEveryLayerKeepsItsBits trains with one of each type of layer by several numbers of processes.
+// A model with every layer type must have the same digest for any number of workers and servers.
 func TestEveryLayerKeepsItsBits(t *testing.T) {
 	config := trainConfig(t)
 	config.Model = model.Spec{Image: []int{2, 3}, Layers: []model.Layer{
@@ -31,7 +31,7 @@ func TestEveryLayerKeepsItsBits(t *testing.T) {
 				first = got
 			}
 			if got.Digest == "" || got.Digest != first.Digest {
-				t.Errorf("%d workers and %d servers: digest %s, with one of each %s", processes[0], processes[1], got.Digest, first.Digest)
+				t.Errorf("%d workers and %d servers: got digest %s, want %s", processes[0], processes[1], got.Digest, first.Digest)
 			}
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestLocalTrainingIsTheSameThroughAllHistories takes rounds that do not divide the 40 training steps.
+// The round length does not divide the number of training steps.
 func TestLocalTrainingIsTheSameThroughAllHistories(t *testing.T) {
 	exact := trainUndisturbed(t)
 	for _, spec := range []optim.Spec{{Name: "momentum", Rate: 0.05, Momentum: 0.9}, {Name: "adam", Rate: 0.01}} {
@@ -20,7 +20,7 @@ func TestLocalTrainingIsTheSameThroughAllHistories(t *testing.T) {
 			loss, err := strconv.ParseFloat(r.Loss, 64)
 			want, wantErr := strconv.ParseFloat(exact.Loss, 64)
 			if err != nil || wantErr != nil || loss > 1.2*want {
-				t.Errorf("loss %v after four times the epochs, in step %v", loss, want)
+				t.Errorf("got loss %v after four times the epochs, want about %v as in sync mode", loss, want)
 			}
 			steps, _ := strconv.Atoi(exact.Versions)
 			if versions, _ := strconv.Atoi(r.Versions); versions != (4*steps+2)/3 {
@@ -30,21 +30,21 @@ func TestLocalTrainingIsTheSameThroughAllHistories(t *testing.T) {
 	}
 }
 
-// TestOneReplicaAveragesNothing trains a single replica without state: in rounds it is the same up to rounding.
+// With one replica and a stateless optimizer, local SGD equals sync mode up to rounding.
 func TestOneReplicaAveragesNothing(t *testing.T) {
 	var losses [2]float64
 	for i, mode := range []string{workflow.ModeSync, workflow.ModeLocal} {
 		r := trainOnce(t, func(c *workflow.TrainConfig) {
 			c.Replicas, c.Mode, c.AverageEvery = 1, mode, 3
 			c.Optimizer = optim.Spec{Name: "sgd", Rate: 0.05}
-			c.Data.Schema.Edition = edition.First // Later ones have the mean over the last round, of one step or of three.
+			c.Data.Schema.Edition = edition.First // Later editions report the mean loss of the last round, whose length differs.
 		})
 		var err error
 		if losses[i], err = strconv.ParseFloat(r.Loss, 64); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if d := losses[0] - losses[1]; d > 1e-4 || d < -1e-4 { // float32, some tens of steps
-		t.Errorf("loss %v in step, %v in rounds", losses[0], losses[1])
+	if d := losses[0] - losses[1]; d > 1e-4 || d < -1e-4 { // float32 rounding over 40 steps
+		t.Errorf("got loss %v in sync mode, but %v in local mode", losses[0], losses[1])
 	}
 }

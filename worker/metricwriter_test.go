@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// hangingStore takes no ledger until it is told to go on.
+// hangingStore blocks ledger writes until unblock is closed.
 type hangingStore struct {
 	blob.Store
 	goOn chan struct{}
@@ -24,7 +24,7 @@ func TestTrainingGoesOnWhileTheStoreHangs(t *testing.T) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
-		g.network.SetLatency(100 * time.Millisecond) // The training takes some seconds, so points are due several times.
+		g.network.SetLatency(100 * time.Millisecond) // The job then takes several seconds, so several metric writes are due.
 		store := hangingStore{g.store, make(chan struct{})}
 		g.store = store
 		last := g.afterCheckpoint(30)
@@ -32,7 +32,7 @@ func TestTrainingGoesOnWhileTheStoreHangs(t *testing.T) {
 		select {
 		case <-last:
 		case <-time.After(time.Hour):
-			t.Error("the training waits for the store")
+			t.Error("the job is blocked on the store")
 		}
 		close(store.goOn)
 		g.wait()

@@ -12,7 +12,7 @@ import (
 func TestClippingIsTheSameThroughAllHistories(t *testing.T) {
 	clipped := sameThroughHistories(t, func(c *workflow.TrainConfig) { c.ClipNorm = 0.05 })
 	if free := trainUndisturbed(t); clipped.Digest == free.Digest {
-		t.Error("a limit of 0.05 changes nothing")
+		t.Error("clip_norm 0.05 did not change the digest")
 	}
 }
 
@@ -35,7 +35,7 @@ func withOutlier(t *testing.T, path string) dataloader.Dataset {
 	return data
 }
 
-// TestSkippedStepsAreTheSameThroughAllHistories has records that are so far out that their gradients are not finite.
+// The data has outliers whose gradients are not finite.
 func TestSkippedStepsAreTheSameThroughAllHistories(t *testing.T) {
 	got := sameThroughHistories(t, func(c *workflow.TrainConfig) {
 		c.NonFinite, c.Model.Layers[0].Activation = "skip", "relu"

@@ -24,7 +24,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// bagOfItems sees lists, whose order counts, a single value and a number.
+// bagOfItems is a module that uses an ordered list, a single category and a number.
 const bagOfItems = `
 import torch
 import weir
@@ -42,7 +42,7 @@ class Net(torch.nn.Module):
         return self.out(torch.cat([x, items.sum(1), self.city()], 1))
 `
 
-// notebook trains the same model by PyTorch alone, and prints the loss of the last step.
+// notebook trains the same model in plain PyTorch, and prints the loss of the last step.
 const notebook = `
 import csv, sys, torch, weir
 from net import Net
@@ -63,7 +63,7 @@ with weir.records(table):
 print(loss.item())
 `
 
-// A training on a cluster has to learn what a loop of one's own learns: from the keys of values to the updates of rows, nothing differs.
+// A job on a cluster must match a plain PyTorch loop, from the keys of values to the updates of rows.
 func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	t.Setenv("WEIR_PYTHON", interpreter)
@@ -132,6 +132,6 @@ func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 		t.Fatal(err)
 	}
 	if math.Abs(got-want) > 1e-5 {
-		t.Errorf("the training ends with the loss %v, the loop in the notebook with %v", got, want)
+		t.Errorf("got loss %v from the job, want %v as from plain PyTorch", got, want)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestMain is also the program that some trainings name: see ownModel and ownLoop.
+// TestMain lets the test binary also act as a model program or a training script; see fakeProgram and fakeScript.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "model" {
 		ownModel()
@@ -30,18 +30,19 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// ownArguments are those of this program. Spec and schema say which model it computes.
+// programArguments configure fakeProgram. Spec and Schema define the model that it computes.
 type ownArguments struct {
 	Spec   model.Spec
 	Schema model.Schema
-	// Differs names what is another one in each process: layers or numerics.
+	// Differs names what varies between processes: "layers" or "numerics".
 	Differs string
 	// Raises makes every gradient fail.
 	Raises bool
 }
 
-// ownModel computes a model of layers by the functions of package model, as docs/guides/plugins.md wants it. So a training with this program has to
-// give the bits of one with these layers. If the data has categories, each is an embedding as wide as a row of that model's table.
+// fakeProgram implements the protocol of docs/guides/plugins.md with package model, so a job that uses it must be
+// bit-for-bit identical to one with built-in layers. Each category becomes an embedding as wide as a row of the
+// built-in model's table.
 func ownModel() {
 	requests, answers, memory := bufio.NewScanner(os.NewFile(3, "")), json.NewEncoder(os.NewFile(4, "")), os.NewFile(5, "")
 	requests.Buffer(nil, 1<<24)
@@ -143,7 +144,7 @@ func ownModel() {
 	}
 }
 
-// asProgram lets this program compute the model of a training.
+// asProgram replaces the model of a job with the equivalent fakeProgram.
 func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*ownArguments)) {
 	t.Helper()
 	self, err := os.Executable()
@@ -161,7 +162,7 @@ func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*ownArguments)
 	c.Model = model.Spec{Program: &model.Program{Command: []string{self, "model"}, Arguments: encoded}}
 }
 
-// Who computes a gradient changes nothing of what is made of it: not the modes, not averages, not what dies on the way.
+// The source of the gradients does not affect the result, in any mode or with running averages.
 func TestAProgramTrainsAsLayersDo(t *testing.T) {
 	for name, change := range map[string]func(*workflow.TrainConfig){
 		"sync": func(*workflow.TrainConfig) {},
@@ -183,10 +184,10 @@ func TestAProgramTrainsAsLayersDo(t *testing.T) {
 				asProgram(t, c, nil)
 			})
 			if !strings.Contains(got.Notes, "has no ONNX graph") {
-				t.Errorf("the notes are %s", got.Notes)
+				t.Errorf("got notes %s", got.Notes)
 			}
 			if got.Notes = want.Notes; got != want || got.Digest == "" {
-				t.Errorf("a program gets %+v\nlayers get     %+v", got, want)
+				t.Errorf("program: %+v\nlayers:  %+v", got, want)
 			}
 		})
 	}
@@ -204,12 +205,12 @@ func TestLossesChangeNoBitOfAProgramsModel(t *testing.T) {
 		<-g.afterCheckpoint(14)
 		g.replaceServer(1)
 		if got := g.wait(); got != want {
-			t.Errorf("with losses it gets %+v\nwithout          %+v", got, want)
+			t.Errorf("with failures: %+v\nwithout:       %+v", got, want)
 		}
 	})
 }
 
-// Processes of one program that have different models cannot work together, nor those that compute other bits.
+// All processes of a program must have the same model and the same numerics.
 func TestProgramsThatDifferInEachProcessAreRefused(t *testing.T) {
 	for what, want := range map[string]string{
 		"layers":   "builds a different model in each process: layer0/bias changed shape from [",
@@ -221,7 +222,7 @@ func TestProgramsThatDifferInEachProcessAreRefused(t *testing.T) {
 			g := newGang(t, config)
 			g.begin(2, 1)
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
-				t.Errorf("it fails by %v, want %q", failure, want)
+				t.Errorf("got failure %v, want %q", failure, want)
 			}
 			for _, k := range g.tasks() {
 				k.kill()
@@ -230,7 +231,8 @@ func TestProgramsThatDifferInEachProcessAreRefused(t *testing.T) {
 	}
 }
 
-// A training goes on from an earlier one of the same program, and no bit is lost between them. With other tensors it is refused.
+// A warm start from the same program is bit-for-bit identical to one longer job. A program with other tensors is
+// rejected.
 func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 	config, store := trainConfig(t), memoryStore(t)
 	asProgram(t, &config, nil)
@@ -240,7 +242,7 @@ func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 	_, first := trainAfter(t, "FIRST/train", config, store, undisturbed)
 	config.From, config.Again = json.RawMessage(first), true
 	if got, _ := trainAfter(t, "SECOND/train", config, store, undisturbed); got.Digest != want.Digest || got.Digest == "" {
-		t.Errorf("two trainings end in %s, one of both in %s", got.Digest, want.Digest)
+		t.Errorf("two jobs have digest %s, but one job has %s", got.Digest, want.Digest)
 	}
 	config.Model = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 5}}}
 	asProgram(t, &config, nil)
@@ -249,7 +251,7 @@ func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 		g.name, g.store = "OTHER/train", store
 		g.begin(1, 1)
 		if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "layer0/bias changed shape from [9] to [5]") {
-			t.Errorf("with other layers it fails by %v", failure)
+			t.Errorf("with other layers: got failure %v", failure)
 		}
 		for _, k := range g.tasks() {
 			k.kill()
@@ -257,7 +259,7 @@ func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 	})
 }
 
-// A model that only its program can compute is scored, applied and exported like any other.
+// A model without an ONNX graph can be evaluated, used for predictions and exported like any other.
 func TestAProgramAnswersForItsModel(t *testing.T) {
 	const digits = "../examples/digits/digits.csv.gz"
 	store := memoryStore(t)
@@ -301,7 +303,7 @@ func TestAProgramAnswersForItsModel(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%s has the scores %v, its layers have %v", name, got, want)
+			t.Errorf("%s: got scores %v, want %v as with layers", name, got, want)
 		}
 	}
 	tables := make(map[string]any)

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// tableConfig describes a small training of a model with a sparse table: many rows are named by few records, some by none
-// for a while, and the label follows from a pair of categories.
+// tableConfig returns a small job with an embedding table. Many rows are rare, some are unused for a while, and the
+// label depends on a pair of categories.
 func tableConfig(t *testing.T, spec model.Spec) workflow.TrainConfig {
 	t.Helper()
 	var text strings.Builder
@@ -46,22 +46,22 @@ func tableConfig(t *testing.T, spec model.Spec) workflow.TrainConfig {
 	}
 }
 
-// TestTablesDoNotDependOnProcesses trains models with a table in one process of each kind, in several, and with losses.
+// The test trains with one worker and server, with several, and with failures.
 func TestTablesDoNotDependOnProcesses(t *testing.T) {
 	deep := model.Spec{Factors: 4, Layers: []model.Layer{{Type: "dense", Units: 5}}}
 	for name, test := range map[string]struct {
 		spec  model.Spec
 		table shard.TableSpec
-		// program says that a program computes the model, and sees the rows as embeddings.
+		// program selects fakeProgram, which receives the rows as embeddings.
 		program bool
 	}{
-		"logistic regression":            {},
-		"deep factorization":             {spec: deep},
-		"ranking":                        {spec: model.Spec{Factors: 2, Loss: "ranking", Group: "day"}},
-		"rows of their own optimizer":    {deep, shard.TableSpec{Optimizer: optim.Spec{Name: "rowwise_adagrad", Rate: 0.05}}, false},
-		"rows that come late and expire": {deep, shard.TableSpec{AdmitAfter: 5, ExpireAfter: 3, Precision: "bf16", Memory: 1 << 20}, false},
-		"rows on disk":                   {deep, shard.TableSpec{Disk: true, Memory: 4 << 20}, false},
-		"embeddings of a program":        {deep, shard.TableSpec{AdmitAfter: 2, ExpireAfter: 8, Precision: "bf16", Disk: true, Memory: 4 << 20}, true},
+		"logistic regression":      {},
+		"deep factorization":       {spec: deep},
+		"ranking":                  {spec: model.Spec{Factors: 2, Loss: "ranking", Group: "day"}},
+		"separate row optimizer":   {deep, shard.TableSpec{Optimizer: optim.Spec{Name: "rowwise_adagrad", Rate: 0.05}}, false},
+		"row admission and expiry": {deep, shard.TableSpec{AdmitAfter: 5, ExpireAfter: 3, Precision: "bf16", Memory: 1 << 20}, false},
+		"rows on disk":             {deep, shard.TableSpec{Disk: true, Memory: 4 << 20}, false},
+		"embeddings of a program":  {deep, shard.TableSpec{AdmitAfter: 2, ExpireAfter: 8, Precision: "bf16", Disk: true, Memory: 4 << 20}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			train := func(workers, servers int, disturb func(g *gang)) (r result) {
@@ -118,7 +118,7 @@ func TestFullTableFailsTheStep(t *testing.T) {
 	})
 }
 
-// TestProcessorsDoNotChangeTables has batches that are large enough, by the spec, for one worker to use several processors.
+// The batch size is large enough for one worker to use several CPUs.
 func TestProcessorsDoNotChangeTables(t *testing.T) {
 	var results []result
 	for _, workers := range []int{1, 4} {
@@ -131,12 +131,12 @@ func TestProcessorsDoNotChangeTables(t *testing.T) {
 		})
 	}
 	if results[0].Digest == "" || results[0] != results[1] {
-		t.Errorf("one worker gets %+v, four get %+v", results[0], results[1])
+		t.Errorf("one worker: %+v; four workers: %+v", results[0], results[1])
 	}
 }
 
-// TestTablesAreScoredAndExported trains a factorization machine, which can learn what a pair of categories decides, and
-// follows the model to the place from which it is served.
+// The test trains a factorization machine, which can learn an interaction of two categories, then evaluates and exports
+// it.
 func TestTablesAreScoredAndExported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := tableConfig(t, model.Spec{Factors: 4})
@@ -156,7 +156,7 @@ func TestTablesAreScoredAndExported(t *testing.T) {
 			t.Fatal(err)
 		}
 		if accuracy := scores["accuracy"].(float64); accuracy < 0.9 {
-			t.Errorf("accuracy %v on what it was trained on", accuracy)
+			t.Errorf("got training accuracy %v, want at least 0.9", accuracy)
 		}
 		outputs, err := worker.Export(t.Context(), step(workflow.ExportConfig{Model: trained, Name: "pairs"}))
 		if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A run that began under the first release (commit fb8299c) and is repeated or goes on under this program ends in the bits that it
-// would have had. The digest is what the release made of this file, whose values are spelled in ways that later editions read anew.
+// A run from the first release (commit fb8299c) must produce the same digest when this release repeats or resumes it.
+// The file has values that later editions parse differently.
 func TestRunsOfTheFirstEditionKeepTheirBits(t *testing.T) {
 	const released = "9f82643782b35d6204f132eefb75b8b7aa47da9138eff8b72bcf984b8b7d9ab7"
 	spec, err := os.ReadFile("testdata/released/trips.yaml")
@@ -58,6 +58,6 @@ func TestRunsOfTheFirstEditionKeepTheirBits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if digest, err := training.Train(t.Context()); err != nil || digest != released {
-		t.Errorf("the training ends in %s, %v; under the release it was %s", digest, err, released)
+		t.Errorf("got digest %s, %v; want %s as in the first release", digest, err, released)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A cosine takes the whole training, as if somebody had counted its steps, and one that ends before is told.
+// A cosine schedule spans the whole job by default. One that ends earlier causes a warning.
 func TestCosineTakesTheWholeTraining(t *testing.T) {
 	train := func(steps int) result {
 		return trainOnce(t, func(c *workflow.TrainConfig) {
@@ -17,16 +17,15 @@ func TestCosineTakesTheWholeTraining(t *testing.T) {
 		})
 	}
 	whole := train(0)
-	const steps = 40 // eight epochs of some 96 records by 20
+	const steps = 40 // eight epochs of about 96 records, 20 per step
 	if counted := train(steps - 3); counted != whole {
-		t.Errorf("got %+v, and with its steps counted %+v", whole, counted)
+		t.Errorf("default steps: %+v; explicit steps: %+v", whole, counted)
 	}
 	if short := train(10); !strings.Contains(short.Notes, "0 from training step 13 of 40") {
-		t.Errorf("a rate that ends early is not told: %+v", short)
+		t.Errorf("no warning about a schedule that ends early: %+v", short)
 	}
 }
 
-// Settings that leave a training without effect are told.
 func TestTrainingsThatLearnNothingSaySo(t *testing.T) {
 	for want, change := range map[string]func(*workflow.TrainConfig){
 		"reaches only 0.1 of its full value": func(c *workflow.TrainConfig) { c.Optimizer.Schedule = optim.Schedule{Name: "constant", WarmUp: 400} },
@@ -36,7 +35,7 @@ func TestTrainingsThatLearnNothingSaySo(t *testing.T) {
 		},
 	} {
 		if got := trainOnce(t, change); !strings.Contains(got.Notes, want) {
-			t.Errorf("%q is not told: %+v", want, got)
+			t.Errorf("no warning %q in %+v", want, got)
 		}
 	}
 }

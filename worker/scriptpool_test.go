@@ -16,8 +16,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// ownLoop is the script of trainings that keep their own loop, as docs/guides/plugins.md wants it. Its gradients follow from the values, the step and
-// the replica. fails names the step in which it ends badly, or is "nan" for a line that is no JSON.
+// fakeScript is a training script that implements the protocol of docs/guides/plugins.md. Its gradients depend on the
+// values, the step and the replica. fails is the step in which it exits with an error, "nan" to send invalid JSON, or
+// "no stop" to ignore the stop field.
 func ownLoop(fails string) {
 	const steps, first, second = 40, 0, 4096
 	answers, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
@@ -67,7 +68,7 @@ func ownLoop(fails string) {
 	}
 }
 
-// newLoops returns a gang whose replicas are scripts.
+// newScriptGang returns a gang whose replicas run fakeScript.
 func newLoops(t *testing.T, arguments ...string) *gang {
 	t.Helper()
 	self, err := os.Executable()
@@ -102,10 +103,10 @@ func TestLossesChangeNoBitOfALoop(t *testing.T) {
 			lose(g)
 			got := g.wait()
 			if g.all["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
-				t.Errorf("%s: it hands on %v", name, g.all)
+				t.Errorf("%s: got outputs %v", name, g.all)
 			}
 			if want.Digest != "" && got != want {
-				t.Errorf("one gets %+v, the other %+v", got, want)
+				t.Errorf("got %+v, want %+v", got, want)
 			}
 			want = got
 		})
@@ -142,7 +143,7 @@ func TestFailureOfALoopIsToldInItsWords(t *testing.T) {
 			g := newLoops(t, fails)
 			g.begin(1, 1)
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
-				t.Errorf("it fails by %v, want %q", failure, want)
+				t.Errorf("got failure %v, want %q", failure, want)
 			}
 			for _, k := range g.tasks() {
 				k.kill()

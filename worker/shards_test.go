@@ -13,13 +13,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// deep gives a training two hidden layers and two replicas.
+// withDeepModel gives a job two hidden layers and two replicas.
 func deep(config *workflow.TrainConfig) {
 	config.Model.Layers = []model.Layer{{Type: "dense", Units: 9, Activation: "tanh"}, {Type: "dropout", Rate: 0.2}, {Type: "dense", Units: 7}}
 	config.Replicas, config.Epochs = 2, 6
 }
 
-// TestDividingAModelChangesNoBit compares trainings of divided models, whatever happens to them, with that of the whole one.
+// A sharded job must match the unsharded one in every fault scenario.
 func TestDividingAModelChangesNoBit(t *testing.T) {
 	whole := trainOnce(t, deep)
 	for _, parallel := range []model.Parallel{
@@ -30,7 +30,7 @@ func TestDividingAModelChangesNoBit(t *testing.T) {
 				deep(config)
 				config.ModelParallel = parallel
 			})
-			got.Chains = whole.Chains // The partitions have other borders.
+			got.Chains = whole.Chains // The partition boundaries differ.
 			if got != whole {
 				t.Errorf("got %+v, want %+v", got, whole)
 			}
@@ -38,7 +38,7 @@ func TestDividingAModelChangesNoBit(t *testing.T) {
 	}
 }
 
-// TestTwoReplicasOfTwoShardsFor200Steps has a worker for each shard of each replica.
+// Each shard of each replica has its own worker.
 func TestTwoReplicasOfTwoShardsFor200Steps(t *testing.T) {
 	long := func(config *workflow.TrainConfig) {
 		deep(config)
@@ -59,8 +59,8 @@ func TestTwoReplicasOfTwoShardsFor200Steps(t *testing.T) {
 	}
 }
 
-// TestEveryShardMayHaveItsWorker trains on as many workers as there are shards of replicas. It loses those of a last shard: in the
-// middle, and when the last version is there and its loss and digest are not.
+// Each shard of each replica has its own worker. Workers of the last shard fail mid-job, and again between the last
+// version and its loss and digest.
 func TestEveryShardMayHaveItsWorker(t *testing.T) {
 	whole := trainOnce(t, deep)
 	last, err := strconv.ParseUint(whole.Versions, 10, 64)
@@ -88,7 +88,7 @@ func TestEveryShardMayHaveItsWorker(t *testing.T) {
 	}
 }
 
-// evaluate scores the model that a gang has trained. The operator compares its digest with that of the training.
+// checkEvaluates evaluates a gang's model. The operator verifies its digest.
 func evaluate(t *testing.T, g *gang) {
 	var trained model.Trained
 	if err := json.Unmarshal([]byte(g.trained), &trained); err != nil {
@@ -105,7 +105,7 @@ func evaluate(t *testing.T, g *gang) {
 	}
 }
 
-// TestDividedModelsAreClippedAndEncoded does so with what changes their rounding, so that only processes can be compared.
+// Clipping and the codec depend on partition boundaries (G1), so only sharded jobs can be compared with each other.
 func TestDividedModelsAreClippedAndEncoded(t *testing.T) {
 	sameThroughHistories(t, func(config *workflow.TrainConfig) {
 		deep(config)

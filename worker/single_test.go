@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestOneProcessHasTheBitsOfAGang trains without servers what gangs train with them.
 func TestOneProcessHasTheBitsOfAGang(t *testing.T) {
 	for name, config := range map[string]workflow.TrainConfig{
 		"dense":                trainConfig(t),
@@ -39,7 +38,7 @@ func withAdam(config workflow.TrainConfig) workflow.TrainConfig {
 	return config
 }
 
-// withLists makes lists of the cities, of one to three values: what is left between the ones in them.
+// withLists turns the cities into lists of one to three values, by splitting them at the digit 1.
 func withLists(t *testing.T, config workflow.TrainConfig) workflow.TrainConfig {
 	var err error
 	config.Data, _, err = dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
@@ -77,6 +76,6 @@ func checkSingle(t *testing.T, config workflow.TrainConfig) {
 		t.Fatal(err)
 	}
 	if quoted := strconv.Quote(digest); quoted != want.Digest { // outputs are JSON
-		t.Errorf("one process gets %s, a gang %s", digest, want.Digest)
+		t.Errorf("got digest %s in one process, want %s as from a gang", digest, want.Digest)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// slowConn takes its time for every write.
+// slowConn delays every write.
 type slowConn struct{ net.Conn }
 
 func (c slowConn) Write(p []byte) (int, error) {
@@ -16,8 +16,7 @@ func (c slowConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestLateReplicasAreComputedTwice trains with workers that are much slower than others, or that hang: those who wait do their
-// work as well, and no bit changes.
+// When a worker is very slow or hangs, the waiting workers compute its replicas, and the result is unchanged.
 func TestLateReplicasAreComputedTwice(t *testing.T) {
 	want := trainUndisturbed(t)
 	for name, live := range map[string]func(g *gang){
@@ -33,7 +32,7 @@ func TestLateReplicasAreComputedTwice(t *testing.T) {
 			}
 			g.begin(3, 2)
 		},
-		"lost worker that nobody replaces": func(g *gang) {
+		"lost worker without replacement": func(g *gang) {
 			seen := g.afterCheckpoint(7)
 			g.begin(3, 2)
 			<-seen
@@ -51,9 +50,10 @@ func TestLateReplicasAreComputedTwice(t *testing.T) {
 				if got := g.wait(); got != want {
 					t.Errorf("got %+v, want %+v", got, want)
 				}
-				// 40 steps, and in each a late replica or two that others wait 200 ms for. The slow worker alone takes 300 ms for every write.
+				// 40 steps, each with one or two late replicas that others wait 200 ms for. The slow worker needs 300
+				// ms per write.
 				if took := time.Since(began); took > 30*time.Second {
-					t.Errorf("the training took %v", took)
+					t.Errorf("the job took %v, want at most 30s", took)
 				}
 			})
 		})

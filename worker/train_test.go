@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trainUndisturbed is the result that every other history must have.
+// trainUndisturbed returns the reference result, without faults.
 func trainUndisturbed(t *testing.T) result {
 	t.Helper()
 	return trainOnce(t, func(*workflow.TrainConfig) {})
@@ -38,8 +38,7 @@ func TestProcessesDoNotChangeAnyBit(t *testing.T) {
 	}
 }
 
-// TestProcessorsDoNotChangeAnyBit takes a model that is large enough for one worker to use several processors, against
-// workers with one replica each, which cannot.
+// The model is large enough for a single worker to use several CPUs, whereas workers with one replica each use one.
 func TestProcessorsDoNotChangeAnyBit(t *testing.T) {
 	var results []result
 	for _, workers := range []int{1, 4} {
@@ -52,11 +51,11 @@ func TestProcessorsDoNotChangeAnyBit(t *testing.T) {
 		})
 	}
 	if results[0] != results[1] {
-		t.Errorf("one worker gets %+v, four get %+v", results[0], results[1])
+		t.Errorf("one worker: %+v; four workers: %+v", results[0], results[1])
 	}
 }
 
-// TestLossesDoNotChangeAnyBit loses tasks at versions of all ages.
+// Tasks fail early, in the middle and late in the job.
 func TestLossesDoNotChangeAnyBit(t *testing.T) {
 	want := trainUndisturbed(t)
 	for name, lose := range map[string]func(g *gang){
@@ -65,7 +64,7 @@ func TestLossesDoNotChangeAnyBit(t *testing.T) {
 		"server":                func(g *gang) { g.replaceServer(1) },
 		"server, then a worker": func(g *gang) { g.replaceServer(0); g.replaceWorker(0) },
 	} {
-		// A checkpoint is the event to wait for: the loss comes while its version, or one soon after it, is in progress.
+		// The failure happens while the checkpointed version, or one soon after it, is in progress.
 		for _, version := range []uint64{7, 21, 35} {
 			t.Run(fmt.Sprintf("%s at version %d", name, version), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -83,8 +82,8 @@ func TestLossesDoNotChangeAnyBit(t *testing.T) {
 	}
 }
 
-// TestOptimizersAreRestoredWhole loses a server under each optimizer: the state of its slots, and for adam and schedules the
-// number of updates so far, must come back from the checkpoint.
+// A server fails under each optimizer. The checkpoint must restore the optimizer's slots, and the update count that
+// Adam and schedules use.
 func TestOptimizersAreRestoredWhole(t *testing.T) {
 	for _, spec := range []optim.Spec{
 		{Name: "sgd", Rate: 0.05, Schedule: optim.Schedule{Name: "cosine", WarmUp: 10, Steps: 30}},
@@ -114,7 +113,6 @@ func TestOptimizersAreRestoredWhole(t *testing.T) {
 	}
 }
 
-// TestCutConnectionsDoNotChangeAnyBit breaks every connection after a random number of bytes, until 20 have been cut.
 func TestCutConnectionsDoNotChangeAnyBit(t *testing.T) {
 	want := trainUndisturbed(t)
 	for seed := range uint64(5) {
@@ -134,7 +132,7 @@ func TestCutConnectionsDoNotChangeAnyBit(t *testing.T) {
 	}
 }
 
-// TestReplicasMoveWithoutChangingAnyBit gives the replicas to fewer and to more workers while they are trained.
+// Replicas are moved to fewer and to more workers during training.
 func TestReplicasMoveWithoutChangingAnyBit(t *testing.T) {
 	want := trainUndisturbed(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -153,7 +151,8 @@ func TestReplicasMoveWithoutChangingAnyBit(t *testing.T) {
 	})
 }
 
-// TestOthersTakeTheReplicasOfALostWorker lets nobody replace it for a while. The others compute its part of the step in hand, and then carry it.
+// The failed worker is not replaced for a while. The others compute its part of the current step, and then take over
+// its replicas.
 func TestOthersTakeTheReplicasOfALostWorker(t *testing.T) {
 	want := trainUndisturbed(t)
 	for _, lost := range []int{0, 2} {
@@ -176,7 +175,8 @@ func TestOthersTakeTheReplicasOfALostWorker(t *testing.T) {
 	}
 }
 
-// The coordinators tell a crash loop from bad luck by the versions between the losses. No time passes here, so no report is due by the clock.
+// The coordinator detects crash loops by the progress between failures. No virtual time passes here, so no periodic
+// report is due.
 func TestFirstVersionAfterALossIsToldAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, trainConfig(t))
@@ -188,7 +188,7 @@ func TestFirstVersionAfterALossIsToldAtOnce(t *testing.T) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if len(g.toldUnder) < 2 || g.toldUnder[0] == g.assignment.GetFence().GetIndex() {
-			t.Errorf("progress was told under the fences %v, want the first version under each", g.toldUnder)
+			t.Errorf("got progress reports under fences %v, want one for the first version under each", g.toldUnder)
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestHopelessWorkIsReportedAsSuch(t *testing.T) {
 					t.Errorf("delivered %v, want a permanent failure with %q", f, test.want)
 				}
 				if err := <-k.ended; err == nil {
-					t.Error("ended without an error")
+					t.Error("the task ended without an error")
 				}
 			})
 		})

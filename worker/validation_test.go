@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// judgedConfig is trainConfig with labels that are mostly noise, so that a model soon learns them by heart and becomes worse for others.
+// overfittingConfig is trainConfig with validation data and mostly random labels, so that the model soon overfits.
 func judgedConfig(t *testing.T) workflow.TrainConfig {
 	t.Helper()
 	config := trainConfig(t)
@@ -59,7 +59,7 @@ func writeFile(t *testing.T, name, text string) (path string) {
 	return path
 }
 
-// judged is what a training with validation data gives.
+// validatedResult is the result of a job with validation data.
 type judged struct {
 	result
 	score, best string
@@ -85,7 +85,7 @@ func (g *gang) judged(t *testing.T) judged {
 	return j
 }
 
-// winner finds the best version of a list of scores on its own: of all, or of those up to the one with which patience ends.
+// referenceBest independently finds the best step, and the last step before patience runs out.
 func winner(scores []series.Point, patience int) (best, last uint64) {
 	for i, p := range scores {
 		score := p.Values["validation_log_loss"]
@@ -115,20 +115,20 @@ func TestTheBestVersionIsTheModel(t *testing.T) {
 				}
 				best, last := winner(all.scores, patience)
 				if got.best != fmt.Sprint(best) || got.Versions != fmt.Sprint(last) || best == last {
-					t.Errorf("version %s of %s is the model, want %d of %d", got.best, got.Versions, best, last)
+					t.Errorf("got best version %s of %s, want %d of %d", got.best, got.Versions, best, last)
 				}
 				if !strings.HasPrefix(all.points, got.points) {
 					t.Errorf("points\n%s\nwant the first of\n%s", got.points, all.points)
 				}
 				if score := evaluateTrained(t, g, *config.Validation)["log_loss"]; fmt.Sprint(score) != got.score {
-					t.Errorf("evaluate gives the model a log_loss of %v, the training %s", score, got.score)
+					t.Errorf("evaluate reports log_loss %v, but the job reports %s", score, got.score)
 				}
 			})
 		})
 	}
 }
 
-// evaluateTrained scores the model that a gang has handed on.
+// evaluateTrained evaluates the output model of a gang.
 func evaluateTrained(t *testing.T, g *gang, data dataloader.Dataset) map[string]any {
 	t.Helper()
 	var trained model.Trained
@@ -146,7 +146,7 @@ func evaluateTrained(t *testing.T, g *gang, data dataloader.Dataset) map[string]
 	return metrics
 }
 
-// TestFaultsChooseNoOtherVersion loses workers and servers at versions of all ages.
+// Workers and servers fail at random versions.
 func TestFaultsChooseNoOtherVersion(t *testing.T) {
 	var want judged
 	synctest.Test(t, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestFaultsChooseNoOtherVersion(t *testing.T) {
 	}
 }
 
-// TestScoresAreThoseOfEvaluate trains models of all kinds, and scores what comes out once more.
+// The validation score of every kind of model must equal that of the evaluate operator.
 func TestScoresAreThoseOfEvaluate(t *testing.T) {
 	table := func(spec model.Spec) func(t *testing.T) workflow.TrainConfig {
 		return func(t *testing.T) workflow.TrainConfig {
@@ -219,7 +219,7 @@ func TestScoresAreThoseOfEvaluate(t *testing.T) {
 				g.begin(3, 2)
 				got := g.judged(t)
 				if score := evaluateTrained(t, g, *config.Validation)[test.metric]; fmt.Sprint(score) != got.score {
-					t.Errorf("evaluate gives the model a %s of %v, the training %s", test.metric, score, got.score)
+					t.Errorf("evaluate reports %s %v, but the job reports %s", test.metric, score, got.score)
 				}
 			})
 		})

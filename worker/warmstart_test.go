@@ -74,7 +74,7 @@ func clicksConfig() workflow.TrainConfig {
 	}
 }
 
-// chain runs jobs, each from the model of the one before.
+// chain runs a sequence of jobs, each a warm start from the previous one.
 type chain struct {
 	t     *testing.T
 	store blob.Store
@@ -109,7 +109,7 @@ func (c *chain) export() {
 	}
 }
 
-// refusal returns the message with which the first worker of the next job fails.
+// failure returns the message with which the first worker of the next job fails.
 func (c *chain) refusal(config workflow.TrainConfig, data dataloader.Dataset) (message string) {
 	c.t.Helper()
 	config.Data, config.From = data, c.from
@@ -171,8 +171,8 @@ func randomSettings(random *rand.Rand) workflow.TrainConfig {
 	return config
 }
 
-// Jobs that are chained by from have the digest of one job over the same steps. The chain gets its steps from daily
-// files, from a growing directory, or from shuffled epochs, and changes the number of partitions on the way.
+// Jobs that are chained by from have the same digest as one job over the same steps. The chain reads daily files, a
+// growing directory or shuffled epochs, and changes the number of partitions between jobs.
 func TestChainedJobsEqualOneJob(t *testing.T) {
 	seeds := uint64(45)
 	if os.Getenv("WEIR_SOAK") != "" {
@@ -211,7 +211,7 @@ func TestChainedJobsEqualOneJob(t *testing.T) {
 	}
 }
 
-// Counts and ages belong to the table, so they survive a reset of the optimizer.
+// Row counts and ages belong to the table, so they survive a reset of the optimizer.
 func TestTableStateOutlivesTheOptimizer(t *testing.T) {
 	config, files := clicksConfig(), clickFiles(t, rand.New(rand.NewPCG(1, 0)), 3, 64)
 	config.Optimizer, config.OptimizerState = optim.Spec{Name: "sgd", Rate: 0.1}, new(bool)

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// askToYield tells the workers that the training is preempted, and returns the version at which it stands still.
+// preempt orders the workers to yield, and returns the version at which the job stops.
 func (g *gang) askToYield() uint64 {
 	g.t.Helper()
 	yielded := make(chan uint64, 16)
@@ -24,7 +24,7 @@ func (g *gang) askToYield() uint64 {
 	g.onReport = func(report *weirv1.TaskReport) {
 		if said, is := report.GetReport().(*weirv1.TaskReport_Yielded); is {
 			yielded <- said.Yielded
-		} else if report.GetOutputs() != nil { // It was over before the order came.
+		} else if report.GetOutputs() != nil { // The job finished before the order arrived.
 			yielded <- g.checkpoint.GetVersion()
 		}
 	}
@@ -39,12 +39,12 @@ func (g *gang) askToYield() uint64 {
 	case version := <-yielded:
 		return version
 	case <-time.After(time.Minute):
-		g.t.Fatalf("the training does not yield; its progress: %v", g.progress)
+		g.t.Fatalf("the job did not yield; progress: %v", g.progress)
 		return 0
 	}
 }
 
-// comeBack ends all tasks, and lets new ones go on from the checkpoint.
+// restart kills all tasks and resumes from the checkpoint with new ones.
 func (g *gang) comeBack(workers, servers int) {
 	for _, k := range g.tasks() {
 		k.kill()
@@ -64,13 +64,13 @@ func (g *gang) comeBack(workers, servers int) {
 	g.assign(g.assignment.GetLineage() + 1)
 }
 
-// wantNothingUnsaved asks the servers what they have, long after the training has yielded. All of it must be in the checkpoint.
+// wantNothingUnsaved checks, long after the job has yielded, that all state on the servers is in the checkpoint.
 func (g *gang) wantNothingUnsaved(version uint64) {
 	g.t.Helper()
-	time.Sleep(5 * time.Second) // of virtual time: a worker that would go on, or stand in for another one, has done so by then
+	time.Sleep(5 * time.Second) // Virtual time. A worker that wrongly continues or speculates would have done so by then.
 	manifest, err := checkpoint.Read(g.t.Context(), g.store, g.manifest)
 	if err != nil || manifest.Version != version {
-		g.t.Fatalf("it yields at version %d, and the checkpoint is %+v: %v", version, g.checkpoint, err)
+		g.t.Fatalf("yielded at version %d, but the checkpoint is %+v: %v", version, g.checkpoint, err)
 	}
 	values := 0
 	for _, part := range manifest.Parts {
@@ -78,7 +78,7 @@ func (g *gang) wantNothingUnsaved(version uint64) {
 	}
 	async := len(manifest.Parts[0].Marks) > 0
 	ends := []int{values}
-	if shards := g.config.ModelParallel.Shards; shards > 1 { // Each has equally many partitions.
+	if shards := g.config.ModelParallel.Shards; shards > 1 { // Each shard has the same number of partitions.
 		ends = nil
 		for i, part := range manifest.Parts {
 			if (i+1)%(len(manifest.Parts)/shards) == 0 {
@@ -95,16 +95,16 @@ func (g *gang) wantNothingUnsaved(version uint64) {
 	defer client.Close()
 	newest, _, err := client.Join(make([]float32, values), func(uint64) []paramserver.Rows { return nil }, 0)
 	if err != nil || newest != version {
-		g.t.Errorf("it yields at version %d, and the servers have version %d: %v", version, newest, err)
+		g.t.Errorf("yielded at version %d, but the servers have version %d: %v", version, newest, err)
 	}
 	for _, part := range manifest.Parts {
 		if marks := client.LastMarks(); async && !slices.Equal(part.Marks, marks.Highest) {
-			g.t.Errorf("partition %d has saved %v steps of the replicas, and has taken %v", part.Partition, part.Marks, marks.Highest)
+			g.t.Errorf("partition %d saved the replica clocks %v, but has applied %v", part.Partition, part.Marks, marks.Highest)
 		}
 	}
 }
 
-// yieldTwice preempts a training at two moments, and lets it go on with other numbers of processes.
+// yieldTwice preempts a job twice, and resumes it with different numbers of tasks.
 func yieldTwice(g *gang) {
 	g.network.SetLatency(time.Millisecond)
 	seen := g.afterCheckpoint(1)
@@ -145,7 +145,7 @@ func TestPreemptedTrainingStandsStillAtItsCheckpoint(t *testing.T) {
 				}
 				if l := g.progress.GetLedger(); l.GetWaitingSeconds() < 10 || l.GetRecoverySeconds()+l.GetRepeatedSeconds() > 0 ||
 					l.Causes[0].Text != "the training job was preempted" || l.Causes[0].Times != 2 {
-					t.Errorf("ten seconds without processes are booked as %v", l)
+					t.Errorf("got ledger %v, want ten seconds of waiting caused by two preemptions", l)
 				}
 			})
 		})
@@ -155,13 +155,13 @@ func TestPreemptedTrainingStandsStillAtItsCheckpoint(t *testing.T) {
 func TestPreemptionsChangeNoBitOfALoop(t *testing.T) {
 	var results []result
 	for _, preempted := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) { // Virtual time stands still beside scripts, so nothing here waits for it.
+		synctest.Test(t, func(t *testing.T) { // Virtual time does not advance while scripts run, so nothing here may sleep.
 			g := newLoops(t)
 			seen := g.afterCheckpoint(1)
 			g.begin(2, 2)
 			if <-seen; preempted {
 				if version := g.askToYield(); version != g.committed() {
-					t.Errorf("it yields at version %d, and has a checkpoint of %d", version, g.committed())
+					t.Errorf("yielded at version %d, but the checkpoint has version %d", version, g.committed())
 				}
 				if !g.hasFinished() {
 					g.comeBack(1, 1)
@@ -175,7 +175,7 @@ func TestPreemptionsChangeNoBitOfALoop(t *testing.T) {
 	}
 }
 
-// Replicas that do not wait for each other may be far apart when the order comes.
+// In async mode, replicas may be far apart when the order arrives.
 func TestReplicasThatAreAheadLoseNothingByAPreemption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := trainConfig(t)
@@ -185,7 +185,7 @@ func TestReplicasThatAreAheadLoseNothingByAPreemption(t *testing.T) {
 		g.dialAs = func(taskID string) func(ctx context.Context, address string) (net.Conn, error) {
 			return func(ctx context.Context, address string) (net.Conn, error) {
 				if strings.HasSuffix(taskID, "/worker/0/1") {
-					time.Sleep(50 * time.Millisecond) // The other one makes many steps meanwhile.
+					time.Sleep(50 * time.Millisecond) // The other worker runs many steps meanwhile.
 				}
 				return g.dial(ctx, address)
 			}
@@ -195,7 +195,7 @@ func TestReplicasThatAreAheadLoseNothingByAPreemption(t *testing.T) {
 		<-seen
 		version := g.askToYield()
 		if version < 20 {
-			t.Errorf("it yields at version %d: no replica was far ahead", version)
+			t.Errorf("yielded at version %d, want a replica to be at least 20 steps ahead", version)
 		}
 		g.wantNothingUnsaved(version)
 		g.comeBack(2, 2)

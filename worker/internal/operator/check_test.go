@@ -53,7 +53,7 @@ func TestCheckNamesLineAndValue(t *testing.T) {
 	}
 	outputs, err := operator.Check(t.Context(), newStep(t, nil, workflow.CheckConfig{Data: path, Expect: []string{"unique(id)", "id > 0", "age > 0"}, Otherwise: "warn"}))
 	if err != nil || outputs["passed"] != false || len(outputs["failures"].([]string)) != 2 {
-		t.Fatalf("a warning: %v, %v", outputs, err)
+		t.Fatalf("otherwise: warn: got %v, %v", outputs, err)
 	}
 	if stored := outputs["failures"].([]string)[1]; !strings.Contains(stored, "1 of 5 records do not fit, the first is ") {
 		t.Errorf("the stored wording changed: %s", stored)

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// comparedModels returns an evaluation set with a model that has learned something and one that has hardly begun.
+// comparedModels returns a test set, a well-trained model and a barely trained one.
 func comparedModels(t *testing.T, store blob.Store, predict string) (exam dataloader.Dataset, good, poor model.Trained) {
 	t.Helper()
 	var text strings.Builder
@@ -66,7 +66,7 @@ func TestCompareTellsTheBetterModel(t *testing.T) {
 		}
 		down := compare(workflow.CompareConfig{Model: poor, Against: &good, Metric: metric})
 		if down["better"] != false || down["difference"].(float64) != -up["difference"].(float64) || down["score"] != up["score_against"] {
-			t.Errorf("%s of a worse model: %v, the other way: %v", metric, down, up)
+			t.Errorf("%s of a worse model: got %v; reversed: %v", metric, down, up)
 		}
 		same := compare(workflow.CompareConfig{Model: good, Against: &good, Metric: metric})
 		if same["better"] != false || same["difference"].(float64) != 0 {
@@ -82,7 +82,7 @@ func TestCompareTellsTheBetterModel(t *testing.T) {
 	}
 	first := compare(workflow.CompareConfig{Model: good})
 	if _, has := first["difference"]; has || first["better"] != true || first["metric"] != "log_loss" || first["score"] != scores["log_loss"] {
-		t.Errorf("without another model: %v, evaluate says %v", first, scores["log_loss"])
+		t.Errorf("without a baseline: got %v; evaluate reports %v", first, scores["log_loss"])
 	}
 	if much := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: "auc", AtLeast: 0.99}); much["better"] != false {
 		t.Errorf("better by 0.99: %v", much)
@@ -99,7 +99,7 @@ func TestCompareRefusesWhatCannotBeCompared(t *testing.T) {
 	numbers, good, poor := comparedModels(t, store, "number")
 	outputs, err := operator.Compare(t.Context(), newStep(t, store, workflow.CompareConfig{Data: numbers, Model: good, Against: &poor, Confidence: 0.95}))
 	if err != nil || outputs["better"] != true || outputs["metric"] != "rmse" || outputs["score"].(float64) >= outputs["score_against"].(float64) {
-		t.Errorf("models of a number: %v, %v", outputs, err)
+		t.Errorf("regression models: got %v, %v", outputs, err)
 	}
 	few := exam
 	few.Records = 2
@@ -108,10 +108,10 @@ func TestCompareRefusesWhatCannotBeCompared(t *testing.T) {
 		config workflow.CompareConfig
 		want   string
 	}{
-		"another task":         {workflow.CompareConfig{Data: exam, Model: classifier, Against: &good}, "one model is a regression model"},
-		"a metric of numbers":  {workflow.CompareConfig{Data: exam, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
-		"hardly any record":    {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
-		"a class that is rare": {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier}, ""},
+		"another task":        {workflow.CompareConfig{Data: exam, Model: classifier, Against: &good}, "one model is a regression model"},
+		"a regression metric": {workflow.CompareConfig{Data: exam, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
+		"too few records":     {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
+		"a rare class":        {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier}, ""},
 	} {
 		c.config.Confidence = 0.95
 		if _, err := operator.Compare(t.Context(), newStep(t, store, c.config)); err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), c.want) {

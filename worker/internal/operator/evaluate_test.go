@@ -28,7 +28,7 @@ const digits = "../../../examples/digits/digits.csv.gz"
 
 var openFile dataloader.Opener = source.Open
 
-// newStep returns a step of an operator with its settings.
+// newStep returns a step with the given settings.
 func newStep(t testing.TB, store blob.Store, config any, files ...*weirv1.InputFile) operator.Step {
 	t.Helper()
 	settings, err := json.Marshal(config)
@@ -42,7 +42,7 @@ func newStep(t testing.TB, store blob.Store, config any, files ...*weirv1.InputF
 	}
 }
 
-// fit trains in this one goroutine, without servers: the plain loop that the distributed training must be worth.
+// fit trains a model in a plain loop without servers, as a reference for distributed training.
 func fit(t *testing.T, spec model.Spec, data dataloader.Dataset, epochs int, rate, momentum float32) (*model.Model, []float32) {
 	t.Helper()
 	table, err := dataloader.Open(t.Context(), source.Open, data)
@@ -112,12 +112,12 @@ func TestOneHiddenLayerReadsDigits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Exactly 0.981 on every processor, and a log loss near 0.1.
+	// The accuracy is exactly 0.981 on every CPU, and the log loss is near 0.1.
 	if accuracy, loss := scores["accuracy"].(float64), scores["log_loss"].(float64); accuracy < 0.965 || loss > 0.2 || scores["records"] != test.Records {
 		t.Errorf("scores: %v", scores)
 	}
 	if auc := scores["auc"].(float64); auc < 0.99 || auc > 1 {
-		t.Errorf("each class against the others: AUC %v", auc)
+		t.Errorf("got one-vs-rest AUC %v, want 0.99 to 1", auc)
 	}
 
 	trained.Digest = strings.Repeat("0", 64)
@@ -134,7 +134,7 @@ func TestOneHiddenLayerReadsDigits(t *testing.T) {
 	if err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), "need 4960MiB of memory, but the task's limit is 4096MiB; set resources: {memory: 6199MiB}") {
 		t.Errorf("a table larger than the task's memory: %v", err)
 	}
-	// No new try can mend a checkpoint that misses something.
+	// A retry cannot repair an incomplete checkpoint.
 	keys, err := store.List(t.Context(), "checkpoints/")
 	if err != nil {
 		t.Fatal(err)
@@ -152,8 +152,8 @@ func TestOneHiddenLayerReadsDigits(t *testing.T) {
 	}
 }
 
-// Linear regression has a known best answer. The label of this table is 100·(3a - 2b + 5) and a remainder that has nothing to do
-// with either. LinearRegression of scikit-learn 1.9.1, fitted to the training half, leaves the RMSE below on the other half.
+// Linear regression has a known optimum. The label is 100·(3a - 2b + 5) plus independent noise. The expected RMSE is
+// that of scikit-learn 1.9.1's LinearRegression on the same training and test sets.
 func TestLinearRegressionFindsLeastSquares(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -181,14 +181,14 @@ func TestLinearRegressionFindsLeastSquares(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Batches leave the parameters near their best values, not on them.
+	// Mini-batch SGD ends near the optimum, not at it.
 	const want = 306.601
 	if rmse := scores["rmse"].(float64); math.Abs(rmse-want) > 0.02*want || len(scores) != 2 {
 		t.Errorf("scores %v, want an RMSE of %v", scores, want)
 	}
 }
 
-// Statistics, order of records, first values, gradients and updates together: one model, whatever computes it.
+// Statistics, record order, initialization, gradients and updates must all be independent of the CPU's instruction set.
 func TestAllProcessorsTrainOneModel(t *testing.T) {
 	best := kernel.Class()
 	defer func() {
@@ -201,7 +201,8 @@ func TestAllProcessorsTrainOneModel(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := model.Spec{Layers: []model.Layer{{Type: "dense", Units: 19, Activation: "tanh"}, {Type: "dense", Units: 13}}}
-	// Known for numerics class f32-fma-v1. It also holds what GOAMD64, GODEBUG or another architecture could change.
+	// The digest for numerics class f32-fma-v1. Pinning it also detects effects of GOAMD64, GODEBUG or the
+	// architecture.
 	const want = "3bde1d3b6eef1ce3d3286bb75fa3cc5c6589d61c888e9db4be409b4b09cfc9a5"
 	for _, class := range []string{"portable", "avx2", "avx512"} {
 		if err := kernel.SetClass(class); err != nil {
@@ -231,7 +232,7 @@ func TestSplitReadsWhatWasSubmitted(t *testing.T) {
 	recorded := []*weirv1.InputFile{{Path: path("a.csv")}, {Path: path("b.csv")}, {Path: "/elsewhere.csv"}}
 	outputs, err = operator.Split(t.Context(), newStep(t, nil, config, recorded...))
 	if err != nil || outputs["records"] != 12 {
-		t.Errorf("a file that came later counts: %v records, error %v", outputs["records"], err)
+		t.Errorf("a file added after submission was read: got %v records, error %v", outputs["records"], err)
 	}
 	recorded[0].Sha256 = strings.Repeat("0", 64)
 	_, err = operator.Split(t.Context(), newStep(t, nil, config, recorded...))
@@ -250,7 +251,7 @@ func TestSplitReadsWhatWasSubmitted(t *testing.T) {
 	}
 }
 
-// TestSlicesAddUpToTheWhole scores a model of one number by columns that it does not know.
+// The slices use columns that are not inputs of the model.
 func TestSlicesAddUpToTheWhole(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -260,7 +261,7 @@ func TestSlicesAddUpToTheWhole(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("x,city,day,tags,y\n")
 	for i := range 3000 {
-		// Nobody can tell y in Rome. The model says 1 where x is 1.
+		// y equals x, which the model predicts, except in Rome, where it is independent.
 		x, city := i%2, []string{"Bern", "Rome", ""}[i/2%3]
 		y := x
 		if city == "Rome" {
@@ -301,7 +302,7 @@ func TestSlicesAddUpToTheWhole(t *testing.T) {
 	}
 	all := scores["records"].(int)
 	if records["city"] != all || records["weekday(day)"] != all || records["weekday(day)=Sunday"] == 0 || records["city=(missing)"] == 0 {
-		t.Errorf("%d records in all, but %v", all, records)
+		t.Errorf("got %d records in total, but %v by slice", all, records)
 	}
 	if records["each(tags)=a"] <= records["each(tags)=b"] || records["each(tags)=b"] == 0 || records["each(tags)"] >= 2*all {
 		t.Errorf("lists: %v", records)

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trained writes a checkpoint of a small model in two partitions.
+// trainedModel writes a checkpoint of a small model in two partitions.
 func trained(t *testing.T, store blob.Store) model.Trained {
 	t.Helper()
 	result := model.Trained{Version: 9, Schema: model.Schema{
@@ -64,7 +64,7 @@ func TestExportWritesWhatCanBeServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	source := trained(t, store)
-	// The second try finds the files of the first, and the same model of another run those of this one.
+	// A retry, and an export of the same model from another run, both find the first export's files.
 	for _, version := range []uint64{9, 9, 10} {
 		source.Version = version
 		exported, err := export(t, store, source, "shapes")
@@ -92,7 +92,7 @@ func TestExportWritesWhatCanBeServed(t *testing.T) {
 	}
 }
 
-// TestExportMendsDamagedFiles ends a training in the same bits after something has cut a file of the first export.
+// Exporting the same model again repairs a truncated file of the first export.
 func TestExportMendsDamagedFiles(t *testing.T) {
 	for _, file := range []string{model.WeightsFile, model.DescriptionFile} {
 		store, err := blob.Open(t.Context(), "mem://")
@@ -124,7 +124,7 @@ func TestExportMendsDamagedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := model.UnmarshalBundle(description, weights); err != nil {
-			t.Errorf("after %s was cut: %v", file, err)
+			t.Errorf("after truncating %s: %v", file, err)
 		}
 	}
 }
@@ -141,9 +141,9 @@ func TestExportRefuses(t *testing.T) {
 		name, as, want string
 		model          model.Trained
 	}{
-		{"a folder as name", "a/b", "is not a valid model name", good},
-		{"a way out as name", "..", "is not a valid model name", good},
-		{"parameters that are not those of the training", "shapes", "digest", otherDigest},
+		{"a path as name", "a/b", "is not a valid model name", good},
+		{"the parent directory as name", "..", "is not a valid model name", good},
+		{"parameters that do not match the digest", "shapes", "digest", otherDigest},
 	} {
 		if _, err := export(t, store, c.model, c.as); err == nil || !strings.Contains(err.Error(), c.want) || !operator.IsPermanent(err) {
 			t.Errorf("%s: got %v, want a permanent error with %q", c.name, err, c.want)
@@ -151,7 +151,7 @@ func TestExportRefuses(t *testing.T) {
 	}
 }
 
-// The same numbers under other names of columns or classes have the same parameters, and are another model all the same.
+// Models with equal parameters but different column or class names are different models.
 func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -169,7 +169,7 @@ func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 		prefix := outputs.Prefix
 		class := m.Schema.Classes[0]
 		if before := folders[class]; before != "" && before != prefix {
-			t.Errorf("%s lies in %s, and exported again in %s", class, before, prefix)
+			t.Errorf("%s was exported to %s, and then to %s", class, before, prefix)
 		}
 		folders[class] = prefix
 		content, err := store.Get(t.Context(), path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
@@ -178,6 +178,6 @@ func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 		}
 	}
 	if folders["tall"] == folders["flat"] {
-		t.Errorf("both models lie in %s", folders["tall"])
+		t.Errorf("both models were exported to %s", folders["tall"])
 	}
 }

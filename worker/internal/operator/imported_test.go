@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// A model that a command has made is registered like one of ours; what cannot be served fails the step for good.
+// A model file from a command step is registered. One that cannot be served fails the step permanently.
 func TestExportTakesModelsOfCommands(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {

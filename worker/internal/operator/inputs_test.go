@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A file that appeared after the run was submitted is no part of it. One that two inputs mean is there once.
+// A file created after submission is not read, and a file that two inputs name is read once.
 func TestOnlySubmittedFilesAreRead(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a.csv", "b.csv"} {
@@ -29,12 +29,12 @@ func TestOnlySubmittedFilesAreRead(t *testing.T) {
 	step := Step{Spec: &weirv1.TaskSpec{Files: []*weirv1.InputFile{{Path: path}, {Path: "/other/a.csv"}, {Path: path}}}}
 	for _, name := range []string{dir, dir + "/*.csv", path} {
 		if found, err := step.resolve(t.Context(), name, dataloader.Preparation{}); err != nil || len(found) != 1 || found[0].Path != path {
-			t.Errorf("%s means %+v, error %v", name, found, err)
+			t.Errorf("%s resolves to %+v, error %v", name, found, err)
 		}
 	}
 }
 
-// A class that no record of a test half has is told: nothing else says that the metrics leave it out.
+// A class that is absent from the test set needs a warning, because the metrics silently omit it.
 func TestClassesWithoutRecordsAreFound(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.csv")
 	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,fraud\n", 3)+strings.Repeat("2,ok\n", 2000)), 0o600); err != nil {
@@ -58,7 +58,7 @@ func TestClassesWithoutRecordsAreFound(t *testing.T) {
 	}
 }
 
-// Nor does a model know a class that its training half lacks.
+// A model cannot learn a class that is absent from its training set.
 func TestClassesThatNobodyTeachesAreTold(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.csv")
 	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,a\n2,b\n", 20)+strings.Repeat("2,B.\n", 5)), 0o600); err != nil {
@@ -76,7 +76,7 @@ func TestClassesThatNobodyTeachesAreTold(t *testing.T) {
 	}
 }
 
-// The message is for a person who could read the data from another machine.
+// The submitter could read the data, so the message must point to the agent's credentials.
 func TestMissingCredentialsAreThoseOfTheAgent(t *testing.T) {
 	err := DataError(&fs.PathError{Op: "open", Path: "s3://days/a.csv", Err: bucket.ErrNoCredentials})
 	if !IsPermanent(err) || !strings.HasSuffix(err.Error(), "in the environment of the agent that ran this step, and restart the agent") {

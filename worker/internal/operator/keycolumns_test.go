@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// followKeyAdvice returns settings with the replacement that a message advises.
+// followKeyAdvice returns settings with the replacement that a message suggests.
 func followKeyAdvice(t *testing.T, message, settings string) string {
 	t.Helper()
 	advice := regexp.MustCompile(`write (\S+) instead of (\w+)`).FindStringSubmatch(message)
@@ -22,7 +22,7 @@ func followKeyAdvice(t *testing.T, message, settings string) string {
 	return strings.Replace(settings, advice[2]+`"`, advice[1]+`"`, 1)
 }
 
-// There is a warning exactly if comparing the keys as strings gives another result, and its advice gives that result.
+// A warning appears exactly if comparing the keys as strings gives another result, and following it gives that result.
 func TestKeysWarnOfMergedSpellings(t *testing.T) {
 	tables, r := newTables(t), rand.New(rand.NewPCG(3, 4))
 	versions := []string{"1.1", "1.10", "1.100", "1.2", "2", "2.0", "3.50"}
@@ -56,7 +56,7 @@ func TestKeysWarnOfMergedSpellings(t *testing.T) {
 		}
 	}
 	if warned == 0 {
-		t.Error("no step has merged spellings")
+		t.Error("no test case merged spellings")
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// readObject returns the content of a file that a step has made.
+// readObject returns the content of a step's output file.
 func readObject(t *testing.T, store blob.Store, file any) []byte {
 	t.Helper()
 	content, err := cas.In(store).Get(t.Context(), file.(cas.File).Digest, 1<<30)
@@ -31,7 +31,7 @@ func readObject(t *testing.T, store blob.Store, file any) []byte {
 	return content
 }
 
-// The answers for the test half have the accuracy that evaluate finds, in each format.
+// In every output format, the predictions have the accuracy that evaluate reports.
 func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if scores["accuracy"] == whole["accuracy"] {
-		t.Log("both halves are as difficult")
+		t.Log("the test set and the whole table have the same accuracy")
 	}
 	data := exam.Files[0].Path
 	for _, name := range []string{"predictions.csv", "p.jsonl.gz", "p.parquet"} {
@@ -88,18 +88,18 @@ func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := float64(right) / float64(record); got != whole["accuracy"] {
-			t.Errorf("%s: %v of %d predictions are right, evaluate says %v", name, got, record, whole["accuracy"])
+			t.Errorf("%s: got accuracy %v over %d predictions, but evaluate reports %v", name, got, record, whole["accuracy"])
 		}
 	}
 }
 
-// breaking is a store that fails when so many notes were written.
+// failingStore fails the write of a resume state when its countdown reaches 0.
 type breaking struct {
 	blob.Store
 	notes, created int
 }
 
-var errBroken = errors.New("the machine has gone")
+var errBroken = errors.New("injected node failure")
 
 func (b *breaking) PutUnsynced(ctx context.Context, key string, content []byte) error {
 	if b.notes--; b.notes == 0 {
@@ -172,11 +172,11 @@ func TestPredictSaysWhatIsWrong(t *testing.T) {
 	defer store.Close()
 	_, good, _ := comparedModels(t, store, "class")
 	for name, c := range map[string]struct{ text, want string }{
-		"a missing column":    {"a,c\n1,2\n", `has no column "b"`},
-		"no number":           {"a,b\n1,2\n3,x\n", `:3: column b: "x" is not a number`},
-		"a missing value":     {"a,b\n1,2\n3,\n", "record 2: column b: the value is missing, and the model was trained without imputation"},
-		"a column of answers": {"a,b,prediction\n1,2,3\n", "the data already has a column prediction; exclude it by listing only the columns to keep, as in 'columns: [a]'"},
-		"no record":           {"a,b\n", "no records in"},
+		"a missing column":              {"a,c\n1,2\n", `has no column "b"`},
+		"not a number":                  {"a,b\n1,2\n3,x\n", `:3: column b: "x" is not a number`},
+		"a missing value":               {"a,b\n1,2\n3,\n", "record 2: column b: the value is missing, and the model was trained without imputation"},
+		"an existing prediction column": {"a,b,prediction\n1,2,3\n", "the data already has a column prediction; exclude it by listing only the columns to keep, as in 'columns: [a]'"},
+		"no record":                     {"a,b\n", "no records in"},
 	} {
 		path := filepath.Join(t.TempDir(), "table.csv")
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
@@ -201,7 +201,7 @@ func TestPredictSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// BenchmarkPredict compares with reading the same columns. MB are those of the data.
+// BenchmarkPredict compares predict with only reading the same columns. Throughput refers to the input.
 func BenchmarkPredict(b *testing.B) {
 	var text strings.Builder
 	text.WriteString("id,a,b,c,d,city\n")
@@ -246,7 +246,7 @@ func BenchmarkPredict(b *testing.B) {
 	})
 }
 
-// BenchmarkTables compares the operators that read a table with reading its columns. Times are of one processor.
+// BenchmarkTables compares the table operators with only reading the columns, on one CPU.
 func BenchmarkTables(b *testing.B) {
 	var text strings.Builder
 	text.WriteString("id,a,b,c,d,city\n")

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// A registered model from elsewhere has no weights that operators could read: they say so, and what can ask it.
+// An imported model has no weights that operators could read, so they reject it and suggest alternatives.
 func TestOperatorsRefuseModelsFromElsewhere(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {

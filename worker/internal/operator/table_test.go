@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 )
 
-// A data set that is larger than the memory of a task is used from the disk, and by the next process at once.
+// A dataset that exceeds a task's memory is mapped from the disk cache, where the next process finds it.
 func TestDataLargerThanMemory(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("a,b,y\n")
@@ -39,9 +39,9 @@ func TestDataLargerThanMemory(t *testing.T) {
 		cache         *cache.Folder
 	}{
 		{"no cache", "need 5MiB of memory, but the task's limit is 1MiB", nil},
-		{"no room", "only because of an error in the dataset cache: a dataset of 4 MiB does not fit", &cache.Folder{Path: dir, MaxBytes: 1 << 20, Logger: step.Logger}},
+		{"cache too small", "only because of an error in the dataset cache: a dataset of 4 MiB does not fit", &cache.Folder{Path: dir, MaxBytes: 1 << 20, Logger: step.Logger}},
 		{"a cache", "", &cache.Folder{Path: dir, Logger: step.Logger}},
-		{"a cache that has it", "", &cache.Folder{Path: dir, Logger: step.Logger}},
+		{"a cache hit", "", &cache.Folder{Path: dir, Logger: step.Logger}},
 	} {
 		step.Cache = c.cache
 		table, release, err := OpenTable(t.Context(), step, data)
@@ -58,6 +58,6 @@ func TestDataLargerThanMemory(t *testing.T) {
 			t.Errorf("%s: %d records, want %d", c.name, table.Records(), data.Records)
 		}
 		release()
-		_ = os.Remove(path) // from the second time on it is gone
+		_ = os.Remove(path) // Later cases must not need the file.
 	}
 }

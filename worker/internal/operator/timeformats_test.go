@@ -23,7 +23,7 @@ func (t tables) transformed(e edition.Edition, data, settings string) (records, 
 	return fmt.Sprint(outputs["records"]), strings.Join(list, "\n")
 }
 
-// There is a warning exactly if the result differs from that by values, and its advice gives that result.
+// A warning appears exactly if comparing the keys as times gives another result, and following it gives that result.
 func TestKeysWarnOfTimesWithSeveralSpellings(t *testing.T) {
 	tables, r := newTables(t), rand.New(rand.NewPCG(1, 2))
 	layouts := []string{"2006-01-02", "02.01.2006", "2.1.2006", "2006-01-02T15:04:05Z", "20060102"}
@@ -69,7 +69,7 @@ func TestJoinWarnsOfTimesWithSeveralSpellings(t *testing.T) {
 	tables := newTables(t)
 	for _, c := range []struct{ left, right, want string }{
 		{"2024-01-05 2024-03-13", "13.03.2024 2024-01-05", `left.csv:3: column at: the time "2024-03-13"`},
-		{"02/01/2024", "2024-02-01", "left.csv:2"}, // The order of day and month is open.
+		{"02/01/2024", "2024-02-01", "left.csv:2"}, // The order of day and month is ambiguous.
 		{"20240201", "2024-02-01", "left.csv:2"},
 		{"2024-02-01", "2024-02-01 2024/2/1", "right.csv:3"},
 		{"2024-02-01T10:00:00+02:00", "2024-02-01T08:00:00Z", "left.csv:2"},

@@ -31,7 +31,7 @@ const loans = `n,reader,lent,due,vague,back,code,fee,pages
 4,9100000000000000011,01.03.2024,08.03.2024,01/03/2024,2024-03-09,,11,8
 `
 
-// tables runs table operators on one store.
+// tables runs table operators against one store.
 type tables struct {
 	*testing.T
 	store blob.Store
@@ -267,7 +267,7 @@ func TestPythonFormulasMatchDuckDB(t *testing.T) {
 			equal := func(got, want string) bool {
 				x, err := strconv.ParseFloat(got, 64)
 				y, other := strconv.ParseFloat(want, 64)
-				// Sums are added in another order, and a power multiplies the error of a logarithm.
+				// Sums are added in a different order, and a power amplifies the error of a logarithm.
 				return got == want || c.Real && err == nil && other == nil && math.Abs(x-y) <= 1e-12*math.Abs(y)
 			}
 			for _, name := range []string{"table.csv", "table.parquet"} {
