@@ -22,7 +22,7 @@ func withLists(b Batch) Batch {
 }
 
 // Single-element lists give bit-for-bit the same predictions and gradient as plain values, whatever the offset of Bags.
-func TestListsOfOneValueChangeNothing(t *testing.T) {
+func TestSingleElementListsEqualPlainValues(t *testing.T) {
 	m, err := New(tableModels["deep"], tableSchema(1))
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestListsOfOneValueChangeNothing(t *testing.T) {
 }
 
 // bindKeys returns the Keys of categories over the columns user, genres and tags.
-func bound(t *testing.T, texts ...string) *Keys {
+func bindKeys(t *testing.T, texts ...string) *Keys {
 	t.Helper()
 	categories, err := ParseCategories(texts)
 	if err != nil {
@@ -58,8 +58,8 @@ func bound(t *testing.T, texts ...string) *Keys {
 	return keys
 }
 
-func TestRecordHasAKeyForEachValueOfAList(t *testing.T) {
-	keys := bound(t, "user", "each(genres)", "user * each(genres)", `each(tags, ", ")`, `each(genres, " ")`)
+func TestListHasOneKeyPerElement(t *testing.T) {
+	keys := bindKeys(t, "user", "each(genres)", "user * each(genres)", `each(tags, ", ")`, `each(genres, " ")`)
 	read := func(fields ...string) (all []uint64, counts []uint32) {
 		t.Helper()
 		all, _, err := keys.Read(nil, fields)
@@ -79,7 +79,7 @@ func TestRecordHasAKeyForEachValueOfAList(t *testing.T) {
 	if turned[1] != all[2] || turned[2] != all[1] || turned[3] != all[4] {
 		t.Errorf("keys %x and %x: a value's key depends on its position", all, turned)
 	}
-	if _, counts := read("ann", "", ""); !slices.Equal(counts, []uint32{1, 0, 0, 0, 0}) || !keys.HasLists() || bound(t, "user").HasLists() {
+	if _, counts := read("ann", "", ""); !slices.Equal(counts, []uint32{1, 0, 0, 0, 0}) || !keys.HasLists() || bindKeys(t, "user").HasLists() {
 		t.Errorf("got key counts %v for empty lists", counts)
 	}
 	if _, _, err := keys.Read(nil, []string{"", strings.Repeat("x|", MaxListValues+1), ""}); err == nil || !strings.Contains(err.Error(), "more than 10000 values") {
@@ -88,8 +88,8 @@ func TestRecordHasAKeyForEachValueOfAList(t *testing.T) {
 }
 
 // Values and Restore round-trip a field for any combination of terms.
-func TestListsAreRestored(t *testing.T) {
-	keys := bound(t, "each(genres)", "genres", `each(genres, "a")`)
+func TestRestoreRoundTripsLists(t *testing.T) {
+	keys := bindKeys(t, "each(genres)", "genres", `each(genres, "a")`)
 	if err := keys.Set(0, "comedy|drama"); err != nil {
 		t.Fatal(err)
 	}

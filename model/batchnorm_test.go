@@ -37,7 +37,7 @@ func TestBatchNormGradientAgainstFiniteDifferences(t *testing.T) {
 }
 
 // Running averages that equal the batch statistics reproduce the training loss.
-func TestRunningAveragesReplaceTheBatch(t *testing.T) {
+func TestRunningAveragesReplaceBatchStatistics(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "batch_norm"}, {Type: "dense", Units: 5}, {Type: "batch_norm"}}}, 4, 3)
 	params, b := initialized(m, rng), randomBatch(rng, m, 16)

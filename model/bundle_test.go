@@ -30,7 +30,7 @@ func newBundle(tb testing.TB) Bundle {
 	return b
 }
 
-func TestBundleComesBackWhole(t *testing.T) {
+func TestBundleRoundTrip(t *testing.T) {
 	// A bundle that the first release would misinterpret must have a format version that it rejects.
 	for e, format := range map[edition.Edition]int{0: 1, edition.First: 1, edition.Newest: 2} {
 		want := newBundle(t)
@@ -51,7 +51,7 @@ func TestBundleComesBackWhole(t *testing.T) {
 }
 
 // Loading must not copy the weights, which would double the memory of a large model.
-func TestWeightsStayWhereTheyWereRead(t *testing.T) {
+func TestUnmarshalBundleDoesNotCopyWeights(t *testing.T) {
 	description, weights, err := newBundle(t).Marshal()
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestWeightsStayWhereTheyWereRead(t *testing.T) {
 	}
 }
 
-func TestUnmarshalBundleNamesWhatDoesNotFit(t *testing.T) {
+func TestUnmarshalBundleReportsMismatches(t *testing.T) {
 	description, weights, err := newBundle(t).Marshal()
 	if err != nil {
 		t.Fatal(err)

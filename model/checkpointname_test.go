@@ -2,7 +2,7 @@ package model
 
 import "testing"
 
-func TestPointsAreReadAsTheyAreWritten(t *testing.T) {
+func TestPointRoundTrip(t *testing.T) {
 	for text, want := range map[string]Point{
 		"17.1.400":       {Run: 17, Lineage: 1, Version: 400},
 		"17.train.2.400": {Run: 17, Step: "train", Lineage: 2, Version: 400},

@@ -7,7 +7,7 @@ import (
 )
 
 // evaluatePair evaluates two models on the same records, given their logits or predicted numbers.
-func pair(t *testing.T, schema Schema, metric string, batch Batch, outputs, others []float32) (a, b *Evaluation) {
+func evaluatePair(t *testing.T, schema Schema, metric string, batch Batch, outputs, others []float32) (a, b *Evaluation) {
 	t.Helper()
 	evaluate := func(outputs []float32) *Evaluation {
 		m := linear(t, schema)
@@ -29,14 +29,14 @@ func pair(t *testing.T, schema Schema, metric string, batch Batch, outputs, othe
 
 // The test samples datasets from populations in which the true difference of two models is known, and measures how
 // often the interval covers it.
-func TestIntervalsHold(t *testing.T) {
-	const confidence, sets, world = 0.95, 200, 60_000
-	type universe struct {
+func TestConfidenceIntervalCoverage(t *testing.T) {
+	const confidence, sets, populationSize = 0.95, 200, 60_000
+	type population struct {
 		shift, spread float64 // of the true logits; they control class balance and difficulty
 		noise         [2]float64
 		factor        float64 // overconfidence of the first model
 	}
-	for name, u := range map[string]universe{
+	for name, u := range map[string]population{
 		"equal models":         {0, 1.5, [2]float64{0.5, 0.5}, 1},
 		"an easy problem":      {0, 4, [2]float64{1, 0.3}, 1},
 		"a rare class":         {-3, 1, [2]float64{0.5, 0.2}, 1},
@@ -72,31 +72,31 @@ func TestIntervalsHold(t *testing.T) {
 			if metric == RMSE {
 				schema = Schema{Features: []Feature{{Scale: 1}}, Label: "y", Target: &Feature{Scale: 1}}
 			}
-			batch, outputs := draw(world, metric == RMSE)
-			a, b := pair(t, schema, metric, batch, outputs[0], outputs[1])
+			batch, outputs := draw(populationSize, metric == RMSE)
+			a, b := evaluatePair(t, schema, metric, batch, outputs[0], outputs[1])
 			all, err := a.Compare(b, confidence)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, records := range []int{60, 300} {
-				held, asked := 0, 0
+				covered, compared := 0, 0
 				for range sets {
 					batch, outputs := draw(records, metric == RMSE)
-					a, b := pair(t, schema, metric, batch, outputs[0], outputs[1])
+					a, b := evaluatePair(t, schema, metric, batch, outputs[0], outputs[1])
 					c, err := a.Compare(b, confidence)
 					if err != nil {
 						continue // The rare class has fewer than two records.
 					}
-					if asked++; c.Low <= all.Difference && all.Difference <= c.High {
-						held++
+					if compared++; c.Low <= all.Difference && all.Difference <= c.High {
+						covered++
 					}
 				}
-				share := float64(held) / float64(asked)
+				share := float64(covered) / float64(compared)
 				t.Logf("%-20s %-8s %5d records: %.3f", name, metric, records, share)
 				// The threshold allows for sampling error and small datasets. Over 3,000 datasets, coverage is at least
 				// 91%.
-				if share < 0.87 || asked < sets/2 {
-					t.Errorf("%s: the interval for %s has coverage %.3f over %d datasets of %d records", name, metric, share, asked, records)
+				if share < 0.87 || compared < sets/2 {
+					t.Errorf("%s: the interval for %s has coverage %.3f over %d datasets of %d records", name, metric, share, compared, records)
 				}
 			}
 		}

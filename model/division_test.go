@@ -11,26 +11,26 @@ import (
 )
 
 // mailbox holds the messages of an in-memory Exchange.
-type meeting struct {
+type mailbox struct {
 	mu      sync.Mutex // guards the fields below
 	changed *sync.Cond
 	posted  map[[2]int][]float32
 	failure error
 }
 
-func newMeeting() *meeting {
-	m := &meeting{posted: make(map[[2]int][]float32)}
+func newMailbox() *mailbox {
+	m := &mailbox{posted: make(map[[2]int][]float32)}
 	m.changed = sync.NewCond(&m.mu)
 	return m
 }
 
 // endpoint is one shard's Exchange on a mailbox.
-type side struct {
-	*meeting
+type endpoint struct {
+	*mailbox
 	shard int
 }
 
-func (s side) Post(phase int, values []float32) error {
+func (s endpoint) Post(phase int, values []float32) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := [2]int{s.shard, phase}
@@ -42,7 +42,7 @@ func (s side) Post(phase int, values []float32) error {
 	return s.failure
 }
 
-func (s side) Take(shard, phase int, dst []float32) error {
+func (s endpoint) Take(shard, phase int, dst []float32) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := [2]int{shard, phase}
@@ -57,16 +57,16 @@ func (s side) Take(shard, phase int, dst []float32) error {
 }
 
 // groupGradient runs all shards of a group concurrently on a batch, each with separate buffers.
-func together(t *testing.T, d *Division, spaces []*Workspace, params []float32, b Batch) (losses []float64, grad []float32) {
+func groupGradient(t *testing.T, d *Division, spaces []*Workspace, params []float32, b Batch) (losses []float64, grad []float32) {
 	t.Helper()
 	losses, grad = make([]float64, d.NumShards()), make([]float32, len(params))
-	x := newMeeting()
+	x := newMailbox()
 	var running sync.WaitGroup
 	for s := range d.NumShards() {
 		running.Go(func() {
 			first, end := d.Range(s)
 			var err error
-			if losses[s], err = d.Gradient(spaces[s], s, side{x, s}, slices.Clone(params[first:end]), b, grad[first:end]); err != nil {
+			if losses[s], err = d.Gradient(spaces[s], s, endpoint{x, s}, slices.Clone(params[first:end]), b, grad[first:end]); err != nil {
 				t.Errorf("shard %d: %v", s, err)
 			}
 		})
@@ -75,7 +75,7 @@ func together(t *testing.T, d *Division, spaces []*Workspace, params []float32, 
 	return losses, grad
 }
 
-var dividedSpecs = []Spec{
+var shardedSpecs = []Spec{
 	{},
 	{Layers: []Layer{{Type: "dense", Units: 9}}},
 	{Loss: "mse", Layers: []Layer{{Type: "dense", Units: 8, Activation: "tanh"}, {Type: "dropout", Rate: 0.3}, {Type: "dense", Units: 2}}},
@@ -89,8 +89,8 @@ var dividedSpecs = []Spec{
 }
 
 // A model group reproduces the gradient, loss and digest of the unsharded model bit for bit.
-func TestAGroupComputesWhatTheWholeModelDoes(t *testing.T) {
-	for _, spec := range dividedSpecs {
+func TestShardedModelMatchesUnsharded(t *testing.T) {
+	for _, spec := range shardedSpecs {
 		for _, p := range []Parallel{
 			{},
 			{Shards: 2, Split: SplitLayers},
@@ -136,12 +136,12 @@ func TestAGroupComputesWhatTheWholeModelDoes(t *testing.T) {
 				for _, rows := range []int{11, 32, 1, 0, 2} {
 					b := randomBatch(rng, m, rows)
 					loss := m.Gradient(NewWorkspace(), params, b, want)
-					losses, grad := together(t, d.InOnePiece(), spaces, divided, b)
+					losses, grad := groupGradient(t, d.InOnePiece(), spaces, divided, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != loss || slices.Max(losses) != loss {
 						t.Errorf("%d records: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
 					// Micro-batch losses are summed separately, which rounds differently.
-					losses, grad = together(t, d, spaces, divided, b)
+					losses, grad = groupGradient(t, d, spaces, divided, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != slices.Max(losses) || !(losses[0] >= loss*(1-1e-14) && losses[0] <= loss*(1+1e-14)) {
 						t.Errorf("%d records in micro-batches: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
@@ -151,8 +151,8 @@ func TestAGroupComputesWhatTheWholeModelDoes(t *testing.T) {
 	}
 }
 
-func TestAGroupBeginsLikeTheWholeModel(t *testing.T) {
-	spec := dividedSpecs[3]
+func TestShardedInitializationMatchesUnsharded(t *testing.T) {
+	spec := shardedSpecs[3]
 	m := mustNew(t, spec, 12, 3)
 	whole := make([]float32, m.NumParameters())
 	m.Initialize(whole, 0, 42)
@@ -172,11 +172,11 @@ func TestAGroupBeginsLikeTheWholeModel(t *testing.T) {
 }
 
 // A failed exchange must not leave a shard blocked.
-func TestAShardReturnsTheErrorOfItsExchange(t *testing.T) {
-	spec := dividedSpecs[3]
+func TestShardReturnsExchangeError(t *testing.T) {
+	spec := shardedSpecs[3]
 	m := mustNew(t, spec, 12, 3)
 	b := randomBatch(rand.New(rand.NewPCG(1, 2)), m, 8)
-	broken := newMeeting()
+	broken := newMailbox()
 	broken.failure = errors.New("cut")
 	for _, p := range []Parallel{{Shards: 2, Split: SplitLayers}, {Shards: 2, Split: SplitPipeline, MicroBatches: 3}} {
 		d, err := m.Divide(p, spec)
@@ -186,14 +186,14 @@ func TestAShardReturnsTheErrorOfItsExchange(t *testing.T) {
 		for s := range d.NumShards() {
 			first, end := d.Range(s)
 			params, grad := make([]float32, end-first), make([]float32, end-first)
-			if _, err := d.Gradient(NewWorkspace(), s, side{broken, s}, params, b, grad); !errors.Is(err, broken.failure) {
+			if _, err := d.Gradient(NewWorkspace(), s, endpoint{broken, s}, params, b, grad); !errors.Is(err, broken.failure) {
 				t.Errorf("%v, shard %d: error %v", p, s, err)
 			}
 		}
 	}
 }
 
-func TestWrongDivisions(t *testing.T) {
+func TestInvalidParallelSettings(t *testing.T) {
 	layers := []Layer{{Type: "dense", Units: 4}, {Type: "layer_norm"}}
 	for _, c := range []struct {
 		parallel Parallel

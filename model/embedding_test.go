@@ -9,7 +9,7 @@ import (
 
 // sessionBatch returns three records with lists of three, zero and one items, and a city each. Table rows have up to
 // two values.
-func sessions(t *testing.T, embeddings ...Embedding) (*Model, Batch) {
+func sessionBatch(t *testing.T, embeddings ...Embedding) (*Model, Batch) {
 	t.Helper()
 	m := &Model{categories: 2}
 	if err := m.addEmbeddings(embeddings, Schema{Categories: []string{"each(items)", "city"}}); err != nil {
@@ -23,8 +23,8 @@ func sessions(t *testing.T, embeddings ...Embedding) (*Model, Batch) {
 	return m, b
 }
 
-func TestAnEmbeddingSeesTheLastValuesOfAListInTheirOrder(t *testing.T) {
-	m, b := sessions(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
+func TestEmbeddingKeepsLastListElementsInOrder(t *testing.T) {
+	m, b := sessionBatch(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
 	values, mask := make([]float32, 3*2*2), make([]float32, 3*2)
 	m.Embed(0, b, values, mask)
 	if want := []float32{10, 11, 20, 21, 0, 0, 0, 0, 0, 0, 10, 11}; !slices.Equal(values, want) {
@@ -40,8 +40,8 @@ func TestAnEmbeddingSeesTheLastValuesOfAListInTheirOrder(t *testing.T) {
 }
 
 // For random weights w, the gradient must equal the derivative of the sum of w·values with respect to each table value.
-func TestTheGradientOfAnEmbeddingIsThatOfItsRows(t *testing.T) {
-	m, b := sessions(t, Embedding{Name: "items", Category: "each(items)", Dimension: 2, Length: 3}, Embedding{Name: "place", Category: "city", Dimension: 1})
+func TestEmbedGradientMatchesFiniteDifferences(t *testing.T) {
+	m, b := sessionBatch(t, Embedding{Name: "items", Category: "each(items)", Dimension: 2, Length: 3}, Embedding{Name: "place", Category: "city", Dimension: 1})
 	random := rand.New(rand.NewPCG(1, 2))
 	sizes := []int{3 * 3 * 2, 3}
 	weights := make([][]float32, 2)
@@ -75,8 +75,8 @@ func TestTheGradientOfAnEmbeddingIsThatOfItsRows(t *testing.T) {
 	}
 }
 
-func TestAShortenedBatchHasWhatEmbeddingsSee(t *testing.T) {
-	m, b := sessions(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
+func TestShortenPreservesEmbeddings(t *testing.T) {
+	m, b := sessionBatch(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
 	short := m.Shorten(b, new(Batch))
 	if want := []uint32{1, 2, 3, 4, 1, 3}; !slices.Equal(short.Categories, want) {
 		t.Errorf("got indices %v, want %v (the last two items and the cities)", short.Categories, want)
@@ -92,7 +92,7 @@ func TestAShortenedBatchHasWhatEmbeddingsSee(t *testing.T) {
 	}
 }
 
-func TestAnEmbeddingThatTheDataDoesNotHaveIsRefused(t *testing.T) {
+func TestInvalidEmbeddingIsRejected(t *testing.T) {
 	schema := Schema{Categories: []string{"each(items)", "hour(day)", "weekday(day)"}}
 	for name, test := range map[string]struct {
 		embedding Embedding
@@ -117,7 +117,7 @@ func TestAnEmbeddingThatTheDataDoesNotHaveIsRefused(t *testing.T) {
 	}
 }
 
-func TestCategoriesThatNoEmbeddingReadsAreLeftOut(t *testing.T) {
+func TestReadingDropsUnusedCategories(t *testing.T) {
 	schema := Schema{Categories: []string{"city", "each(items)", "user", "hour(day)"}}
 	got := schema.Reading([]Embedding{{"e", "items", 2, 5}, {"f", "user", 2, 0}}).Categories
 	if want := []string{"each(items)", "user"}; !slices.Equal(got, want) {

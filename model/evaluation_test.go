@@ -20,7 +20,7 @@ func linear(t *testing.T, schema Schema) *Model {
 
 // Expected values are from scikit-learn 1.9.1: roc_auc_score, log_loss, accuracy_score and root_mean_squared_error. The
 // scores have ties within and between classes.
-func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
+func TestMetricsMatchScikitLearn(t *testing.T) {
 	for name, c := range map[string]struct {
 		schema Schema
 		params []float32
@@ -72,7 +72,7 @@ func TestMetricsEqualThoseOfScikitLearn(t *testing.T) {
 	}
 }
 
-func TestPredictionHasTheUnitsOfTheLabel(t *testing.T) {
+func TestPredictDenormalizesLabel(t *testing.T) {
 	m := linear(t, Schema{Features: []Feature{{Scale: 1}}, Label: "y", Target: &Feature{Offset: 5, Scale: 0.25}})
 	out := make([]float32, 2)
 	m.Predict(NewWorkspace(), []float32{-1.25, 0.25}, Batch{Rows: 2, Features: []float32{8, -4}}, out)
@@ -94,8 +94,8 @@ func TestCalibration(t *testing.T) {
 		},
 		"twice as high": {repeat(0, 300), repeat(0, 100), 2, 0.25},
 	} {
-		if ratio, failure := calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(failure-c.failure) > 1e-6 {
-			t.Errorf("%s: ratio %v and error %v, want %v and %v", name, ratio, failure, c.ratio, c.failure)
+		if ratio, calibrationError := calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(calibrationError-c.failure) > 1e-6 {
+			t.Errorf("%s: ratio %v and error %v, want %v and %v", name, ratio, calibrationError, c.ratio, c.failure)
 		}
 	}
 }

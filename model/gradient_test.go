@@ -41,7 +41,7 @@ func initialized(m *Model, rng *rand.Rand) []float32 {
 }
 
 // referenceLoss computes the whole model in float64, with plain loops and package math.
-func loss(m *Model, params []float64, b Batch) float64 {
+func referenceLoss(m *Model, params []float64, b Batch) float64 {
 	sum := 0.0
 	for r := range b.Rows {
 		x := make([]float64, m.inputs)
@@ -49,7 +49,7 @@ func loss(m *Model, params []float64, b Batch) float64 {
 			x[i] = float64(b.Features[r*m.inputs+i])
 		}
 		for i, l := range m.layers {
-			x = after(m, l, params, b, i, r, x)
+			x = referenceForward(m, l, params, b, i, r, x)
 		}
 		if b.Targets != nil {
 			sum += math.Pow(x[0]-float64(b.Targets[r]), 2)
@@ -101,7 +101,7 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 			for i, p := range params {
 				exact[i] = float64(p)
 			}
-			if want := loss(m, exact, b); math.Abs(got-want) > 1e-5*want {
+			if want := referenceLoss(m, exact, b); math.Abs(got-want) > 1e-5*want {
 				t.Errorf("loss %v, want %v", got, want)
 			}
 			// A step of 1e-6 in float64 has an error near 1e-9, so the tolerance covers only float32 rounding.
@@ -109,9 +109,9 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 			for i := range params {
 				was := exact[i]
 				exact[i] = was + h
-				above := loss(m, exact, b)
+				above := referenceLoss(m, exact, b)
 				exact[i] = was - h
-				below := loss(m, exact, b)
+				below := referenceLoss(m, exact, b)
 				exact[i] = was
 				if want := (above - below) / (2 * h); math.Abs(float64(grad[i])-want) > 1e-4 {
 					t.Errorf("gradient[%d] = %v, want %v", i, grad[i], want)

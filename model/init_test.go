@@ -10,7 +10,7 @@ import (
 )
 
 // An untrained classifier predicts the class frequencies of the training set for every record.
-func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
+func TestInitialPredictionsEqualClassPriors(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		spec       Spec
@@ -54,7 +54,7 @@ func TestModelsBeginAtTheSharesOfTheClasses(t *testing.T) {
 	}
 }
 
-func TestTheFirstEditionBeginsWithRandomWeights(t *testing.T) {
+func TestFirstEditionInitializesRandomly(t *testing.T) {
 	schema := schemaOf(3, 2)
 	schema.ClassRecords = []int{900, 100}
 	m, err := New(Spec{}, schema)

@@ -8,33 +8,33 @@ import (
 
 // referenceForward applies layer i in training mode to x, the values of record r. It reimplements every layer in
 // float64, with plain loops and package math.
-func after(m *Model, l layer, params []float64, b Batch, i, r int, x []float64) []float64 {
+func referenceForward(m *Model, l layer, params []float64, b Batch, i, r int, x []float64) []float64 {
 	tensor := func(i int) []float64 { return params[m.tensors[i].Offset:] }
 	switch l := l.(type) {
 	case *dense:
-		return multiplied(l, x, tensor(l.bias), tensor(l.weight))
+		return referenceDense(l, x, tensor(l.bias), tensor(l.weight))
 	case *convolution:
-		return convolved(l, x, tensor(l.bias), tensor(l.weight))
+		return referenceConvolution(l, x, tensor(l.bias), tensor(l.weight))
 	case *maxPool:
-		return pooled(l, x)
+		return referenceMaxPool(l, x)
 	case *cross:
-		return crossed(m, l, params, x)
+		return referenceCross(m, l, params, x)
 	case *layerNorm:
-		return normalized(x, tensor(l.bias), tensor(l.weight))
+		return referenceLayerNorm(x, tensor(l.bias), tensor(l.weight))
 	default:
-		return dropped(l.(*dropout), b, i, r, x)
+		return referenceDropout(l.(*dropout), b, i, r, x)
 	}
 }
 
 // referenceCross applies a stack of cross layers to a record.
-func crossed(m *Model, l *cross, params, first []float64) []float64 {
+func referenceCross(m *Model, l *cross, params, first []float64) []float64 {
 	x := first
 	for _, layer := range l.layers {
 		linear, narrow := &dense{units: len(x)}, x
 		if layer.rank > 0 {
-			narrow = multiplied(&dense{units: layer.rank}, x, make([]float64, layer.rank), params[m.tensors[layer.bias+2].Offset:])
+			narrow = referenceDense(&dense{units: layer.rank}, x, make([]float64, layer.rank), params[m.tensors[layer.bias+2].Offset:])
 		}
-		y := multiplied(linear, narrow, params[m.tensors[layer.bias].Offset:], params[m.tensors[layer.bias+1].Offset:])
+		y := referenceDense(linear, narrow, params[m.tensors[layer.bias].Offset:], params[m.tensors[layer.bias+1].Offset:])
 		for i := range y {
 			y[i] = first[i]*y[i] + x[i]
 		}
@@ -44,7 +44,7 @@ func crossed(m *Model, l *cross, params, first []float64) []float64 {
 }
 
 // referenceActivation applies an activation to one value.
-func activated(a activation, x float64) float64 {
+func referenceActivation(a activation, x float64) float64 {
 	switch a {
 	case relu:
 		return max(x, 0)
@@ -56,20 +56,20 @@ func activated(a activation, x float64) float64 {
 	return x
 }
 
-func multiplied(l *dense, x, bias, weight []float64) []float64 {
+func referenceDense(l *dense, x, bias, weight []float64) []float64 {
 	y := make([]float64, l.units)
 	for j := range y {
 		sum := bias[j]
 		for i := range x {
 			sum += x[i] * weight[i*l.units+j]
 		}
-		y[j] = activated(l.activation, sum)
+		y[j] = referenceActivation(l.activation, sum)
 	}
 	return y
 }
 
 // referenceDropout applies dropout layer i to record r in training mode.
-func dropped(d *dropout, b Batch, i, r int, x []float64) []float64 {
+func referenceDropout(d *dropout, b Batch, i, r int, x []float64) []float64 {
 	draws, y := make([]float32, len(x)), make([]float64, len(x))
 	random.Uniform(draws, b.Draws, uint64(i)*drawsOfLayer+uint64(r*len(x)))
 	for j, draw := range draws {
@@ -81,7 +81,7 @@ func dropped(d *dropout, b Batch, i, r int, x []float64) []float64 {
 }
 
 // referenceLayerNorm applies layer normalization to a record.
-func normalized(x, bias, weight []float64) []float64 {
+func referenceLayerNorm(x, bias, weight []float64) []float64 {
 	mean, variance, y := 0.0, 0.0, make([]float64, len(x))
 	for _, v := range x {
 		mean += v / float64(len(x))
@@ -97,7 +97,7 @@ func normalized(x, bias, weight []float64) []float64 {
 
 // referenceConvolution and referenceMaxPool index the image directly, whereas the layers copy patches and multiply
 // matrices.
-func convolved(l *convolution, x, bias, weight []float64) []float64 {
+func referenceConvolution(l *convolution, x, bias, weight []float64) []float64 {
 	var y []float64
 	for top := range l.out.height {
 		for left := range l.out.width {
@@ -110,14 +110,14 @@ func convolved(l *convolution, x, bias, weight []float64) []float64 {
 						}
 					}
 				}
-				y = append(y, activated(l.activation, sum))
+				y = append(y, referenceActivation(l.activation, sum))
 			}
 		}
 	}
 	return y
 }
 
-func pooled(l *maxPool, x []float64) []float64 {
+func referenceMaxPool(l *maxPool, x []float64) []float64 {
 	var y []float64
 	for top := range l.out.height {
 		for left := range l.out.width {

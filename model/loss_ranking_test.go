@@ -18,7 +18,7 @@ func rankedBatch(rng *rand.Rand, rows, groups int) Batch {
 }
 
 // isPair reports whether the ranking loss compares records i and j.
-func comparable(b Batch, grouped bool, i, j int) bool {
+func isPair(b Batch, grouped bool, i, j int) bool {
 	return b.Labels[i] == 1 && b.Labels[j] == 0 && (!grouped || b.Categories[i] == b.Categories[j])
 }
 
@@ -35,7 +35,7 @@ func TestRankingComparesAllPairs(t *testing.T) {
 		loss, pairs, slope := 0.0, 0.0, 0.0
 		for i := range b.Rows {
 			for j := range b.Rows {
-				if !comparable(b, group != "", i, j) {
+				if !isPair(b, group != "", i, j) {
 					continue
 				}
 				difference := float64(b.Features[i] - b.Features[j])
@@ -65,7 +65,7 @@ func TestRankingBoundsItsPairs(t *testing.T) {
 	want := 0.0
 	for i, x := range b.Features {
 		for j, y := range b.Features {
-			if comparable(b, false, i, j) {
+			if isPair(b, false, i, j) {
 				want += math.Log1p(math.Exp(float64(y - x)))
 			}
 		}

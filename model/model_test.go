@@ -32,7 +32,7 @@ func mustNew(t testing.TB, spec Spec, features, classes int) *Model {
 	return m
 }
 
-func TestTensorsFollowTheOrderOfTheirNames(t *testing.T) {
+func TestTensorsAreSortedByName(t *testing.T) {
 	layers := make([]Layer, 11)
 	for i := range layers {
 		layers[i] = Layer{Type: "dense", Units: i + 1}
@@ -59,7 +59,7 @@ func TestTensorsFollowTheOrderOfTheirNames(t *testing.T) {
 	}
 }
 
-func TestWrongSpecs(t *testing.T) {
+func TestInvalidSpecs(t *testing.T) {
 	dense := func(units int, activation string) Spec {
 		return Spec{Layers: []Layer{{Type: "dense", Units: 8}, {Type: "dense", Units: units, Activation: activation}}}
 	}
@@ -103,7 +103,7 @@ func TestWrongSpecs(t *testing.T) {
 }
 
 // Servers initialize their partitions independently, and together must produce the same vector as one call.
-func TestAnySliceInitialisesByItself(t *testing.T) {
+func TestSlicesInitializeIndependently(t *testing.T) {
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 7}, {Type: "layer_norm"}, {Type: "dense", Units: 5, Activation: "tanh"}}}, 6, 3)
 	whole := make([]float32, m.NumParameters())
 	m.Initialize(whole, 0, 42)

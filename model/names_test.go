@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNamesOfValues(t *testing.T) {
+func TestValueDisplayNames(t *testing.T) {
 	for text, want := range map[string][]string{
 		"city": {"Bern"}, "empty": {"(missing)"}, "hour(date)": {"21"}, "weekday(date)": {"Sunday"}, "month(date)": {"1"}, "bin(x, 0.5)": {"[-1.5, -1)"},
 		"city * each(tags) * hour(date)": {"Bern * a * 21", "Bern * b * 21"}, "each(empty) * city": nil,

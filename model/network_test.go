@@ -7,18 +7,18 @@ import (
 )
 
 // fakeNetwork runs a model's layers with its own parameters.
-type double struct {
+type fakeNetwork struct {
 	model  *Model
 	params []float32
 	err    error
 }
 
-func (d *double) Outputs(in Arrays, out []float32) error {
+func (d *fakeNetwork) Outputs(in Arrays, out []float32) error {
 	copy(out, d.model.forward(NewWorkspace(), d.params, Batch{Rows: in.Rows, Features: in.Features}, false))
 	return d.err
 }
 
-func TestNetworkTakesThePlaceOfLayers(t *testing.T) {
+func TestNetworkReplacesLayers(t *testing.T) {
 	schema := Schema{Features: make([]Feature, 2), Classes: []string{"a", "b", "c"}}
 	m, err := New(Spec{Layers: []Layer{{Type: "dense", Units: 4}}}, schema)
 	if err != nil {
@@ -39,11 +39,11 @@ func TestNetworkTakesThePlaceOfLayers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := metrics(params, &double{model: m, params: others}); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := metrics(params, &fakeNetwork{model: m, params: others}); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got metrics %v (%v) from the network, want %v as from the layers", got, err, want)
 	}
 
-	p, err := NewPredictor(&Bundle{Schema: schema, Parameters: params, Network: &double{model: m, params: others}}, m)
+	p, err := NewPredictor(&Bundle{Schema: schema, Parameters: params, Network: &fakeNetwork{model: m, params: others}}, m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,10 +57,10 @@ func TestNetworkTakesThePlaceOfLayers(t *testing.T) {
 	}
 
 	broken := errors.New("broken")
-	if _, err := metrics(params, &double{m, others, broken}); !errors.Is(err, broken) {
+	if _, err := metrics(params, &fakeNetwork{m, others, broken}); !errors.Is(err, broken) {
 		t.Errorf("evaluation with a failing network: got error %v", err)
 	}
-	p, _ = NewPredictor(&Bundle{Schema: schema, Network: &double{m, others, broken}}, m)
+	p, _ = NewPredictor(&Bundle{Schema: schema, Network: &fakeNetwork{m, others, broken}}, m)
 	if err := p.Predict(t.Context(), Records{Count: 1, Features: make([]float32, 2)}, got[:3], nil); !errors.Is(err, broken) {
 		t.Errorf("prediction with a failing network: got error %v", err)
 	}

@@ -8,14 +8,14 @@ import (
 )
 
 // programSpec returns the spec of a small program with one tensor of running averages.
-func described() Spec {
+func programSpec() Spec {
 	return Spec{Program: &Program{Class: "net:Net", Layout: &Layout{
 		Tensors: []TensorShape{{"a.bias", []int{3}}, {"a.weight", []int{3, 2}}, {"scale", nil}, {"a.mean", []int{3}}}, Averages: 3,
 	}}}
 }
 
-func TestAProgramLaysOutItsTensors(t *testing.T) {
-	m, err := New(described(), schemaOf(2, 3))
+func TestProgramLayoutDefinesTensors(t *testing.T) {
+	m, err := New(programSpec(), schemaOf(2, 3))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestAProgramLaysOutItsTensors(t *testing.T) {
 	}
 }
 
-func TestAWrongLayoutIsRefused(t *testing.T) {
+func TestInvalidLayoutIsRejected(t *testing.T) {
 	for name, change := range map[string]func(*Spec){
 		"sorted by name":           func(s *Spec) { s.Program.Layout.Tensors[0].Name = "b" },
 		"is empty":                 func(s *Spec) { s.Program.Layout.Tensors[0].Shape = []int{0} },
@@ -41,13 +41,13 @@ func TestAWrongLayoutIsRefused(t *testing.T) {
 		"'layers' applies only to": func(s *Spec) { s.Layers = []Layer{{Type: typeDense, Units: 1}} },
 		"mutually exclusive":       func(s *Spec) { s.Program.Command = []string{"./net"} },
 	} {
-		spec := described()
+		spec := programSpec()
 		change(&spec)
 		if _, err := New(spec, schemaOf(2, 3)); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	spec := described()
+	spec := programSpec()
 	spec.Program.Layout = nil
 	if _, err := New(spec, schemaOf(2, 3)); !errors.Is(err, ErrNoLayout) {
 		t.Errorf("without a layout: %v", err)

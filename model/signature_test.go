@@ -42,7 +42,7 @@ func TestSignatureNamesColumnsAndClasses(t *testing.T) {
 	}
 }
 
-func TestSignaturesDifferByWhatCallersNotice(t *testing.T) {
+func TestSignatureDifferenceReportsIncompatibilities(t *testing.T) {
 	base := func() model.Schema {
 		return model.Schema{
 			Features: []model.Feature{{Name: "area", Scale: 1, Missing: new(float32)}, {Name: "rooms", Scale: 1}}, Categories: []string{"city"}, Classes: []string{"no", "yes"},

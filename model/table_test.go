@@ -125,7 +125,7 @@ func TestPredictionsWithCategoriesAddUpToOne(t *testing.T) {
 	}
 }
 
-func TestModelsThatCategoriesRuleOut(t *testing.T) {
+func TestInvalidEmbeddingSettings(t *testing.T) {
 	layer := []Layer{{Type: "dense", Units: 2}}
 	three := tableSchema(0)
 	three.Classes = []string{"a", "b", "c"}
@@ -150,7 +150,7 @@ func TestModelsThatCategoriesRuleOut(t *testing.T) {
 	}
 }
 
-func TestRowsAreBornByTheirKey(t *testing.T) {
+func TestInitialRowDependsOnSeedAndKey(t *testing.T) {
 	m, err := New(Spec{Factors: 4}, tableSchema(0))
 	if err != nil {
 		t.Fatal(err)
@@ -169,7 +169,7 @@ func TestRowsAreBornByTheirKey(t *testing.T) {
 	}
 }
 
-func TestCategoriesAreReadAndWritten(t *testing.T) {
+func TestCategoryParseAndFormat(t *testing.T) {
 	for text, want := range map[string]string{
 		"origin": "origin", " origin*dest ": "origin * dest", "bin( distance ,100)": "bin(distance, 100)", "hour(date) * weekday(date)": "hour(date) * weekday(date)",
 		`each( genres )`: "each(genres)", `each(genres, "|")`: "each(genres)", `user * each(genres,';')`: `user * each(genres, ";")`, `each(genres, ",")`: `each(genres, ",")`,
@@ -198,7 +198,7 @@ func TestCategoriesAreReadAndWritten(t *testing.T) {
 const pinnedKey = 0x79baf0ae6a5a5233
 
 // Keys address the rows of trained tables, so they must not change.
-func TestKeysStayTheSame(t *testing.T) {
+func TestKeysArePinned(t *testing.T) {
 	key := func(text string, fields ...string) uint64 {
 		t.Helper()
 		c, err := ParseCategory(text)

@@ -7,7 +7,7 @@ import (
 )
 
 // Two fields have the same key exactly if they have the same display name.
-func TestFunctionsOfAColumn(t *testing.T) {
+func TestTermKeysMatchDisplayNames(t *testing.T) {
 	for text, names := range map[string]map[string]string{
 		"minute(x)":    {"2001-02-14 21:55": "55", "2001/02/14 20:55": "55", "2001-02-14": "0"},
 		"day(x)":       {"2001-02-14 21:55": "14", "2002-03-14": "14", "": "(missing)"},
@@ -53,8 +53,8 @@ func TestFunctionsOfAColumn(t *testing.T) {
 	}
 }
 
-func TestHashHasSoManySlots(t *testing.T) {
-	keys := bound(t, "hash(user, 8)", "hash(each(genres), 8)", "each(genres)")
+func TestHashUsesGivenNumberOfBuckets(t *testing.T) {
+	keys := bindKeys(t, "hash(user, 8)", "hash(each(genres), 8)", "each(genres)")
 	seen := map[uint64]bool{}
 	for i := range 1000 {
 		all, _, err := keys.Read(nil, []string{fmt.Sprint(i), "", ""})

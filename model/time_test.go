@@ -9,7 +9,7 @@ import (
 )
 
 // Requests and files are both parsed with the model's schema, so they agree on the time zone.
-func TestTermsSeeInstantsInTheZoneOfTheSchema(t *testing.T) {
+func TestTermsUseSchemaTimeZone(t *testing.T) {
 	for _, c := range []struct {
 		schema         Schema
 		category, text string
@@ -40,7 +40,7 @@ func TestTermsSeeInstantsInTheZoneOfTheSchema(t *testing.T) {
 	}
 }
 
-func TestFunctionsOfTimeNameTheOrder(t *testing.T) {
+func TestTimeFunctionsParseDateOrder(t *testing.T) {
 	c, err := ParseCategory("month( day ,MDY) * weekday(each(days), unix)")
 	if err != nil || c.String() != "month(day, MDY) * weekday(each(days), unix)" || c.Terms[0].Order != datetime.MDY {
 		t.Errorf("%v, %v", c, err)

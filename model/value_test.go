@@ -11,7 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-func TestSpellingsOfAValue(t *testing.T) {
+func TestPlainValueMergesSpellings(t *testing.T) {
 	digits := strings.Repeat("1234567890", 30)
 	for value, spellings := range map[string][]string{
 		"7":                {"7", "7.0", "7.00", " 7 ", "7.", "\t7.0\r"},
@@ -42,7 +42,7 @@ func TestSpellingsOfAValue(t *testing.T) {
 
 // With math/big as the reference, two numbers have the same canonical form exactly if they are equal. PlainValue is
 // also idempotent.
-func TestPlainValuesAreNumbersOrTexts(t *testing.T) {
+func TestPlainValueMatchesBigRationals(t *testing.T) {
 	const seed = 11
 	random := rand.New(rand.NewPCG(seed, 0))
 	isPlain := regexp.MustCompile(`^-?((0|[1-9][0-9]*)(\.[0-9]*)?|\.[0-9]+)$`)
@@ -93,7 +93,7 @@ func FuzzPlainValue(f *testing.F) {
 }
 
 // BenchmarkStringKey compares hashing the canonical form with hashing the raw string.
-func BenchmarkKeyOfAText(b *testing.B) {
+func BenchmarkStringKey(b *testing.B) {
 	for name, text := range map[string]string{"code": "A123", "integer": "12345", "long": "Mozilla/5 0 (X11; Linux x86_64; rv:109)", "decimal": "7.0", "truth": "True", "accent": "Zürich"} {
 		b.Run(name+"/plain", func(b *testing.B) {
 			for b.Loop() {

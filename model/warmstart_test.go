@@ -13,7 +13,7 @@ import (
 
 // The new data has reordered columns, other means and additional columns. Before any training, the model must predict
 // as the earlier one did.
-func TestHeirsAnswerAlike(t *testing.T) {
+func TestWarmStartPreservesPredictions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		columns := []string{"a", "b", "c", "d", "e"}
 		features := func(names []string, label string) (f []Feature) {
@@ -43,7 +43,7 @@ func TestHeirsAnswerAlike(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if told := strings.Contains(strings.Join(notes, " "), "new columns"); told != (len(more) > len(earlier.Features)) {
+		if warned := strings.Contains(strings.Join(notes, " "), "new columns"); warned != (len(more) > len(earlier.Features)) {
 			t.Fatalf("notes %q", notes)
 		}
 		old, err := New(spec, earlier)
@@ -66,7 +66,7 @@ func TestHeirsAnswerAlike(t *testing.T) {
 		inheritance.Parameters(inherited, params)
 
 		values := make(map[string]float32)
-		answer := func(m *Model, s Schema, params []float32) []float32 {
+		predict := func(m *Model, s Schema, params []float32) []float32 {
 			raw := make([]float32, len(s.Features))
 			for i, f := range s.Features {
 				if _, known := values[f.Name]; !known {
@@ -78,7 +78,7 @@ func TestHeirsAnswerAlike(t *testing.T) {
 			_, outputs, _ := m.Score(NewWorkspace(), params, Batch{Rows: 1, Features: raw, Labels: []int32{0}})
 			return slices.Clone(outputs)
 		}
-		before, after := answer(old, earlier, params), answer(heir, next, inherited)
+		before, after := predict(old, earlier, params), predict(heir, next, inherited)
 		for i, value := range before {
 			if math.Abs(float64(value-after[i])) > 1e-5 {
 				t.Fatalf("output %d: got %v, want %v", i, after[i], value)
@@ -87,7 +87,7 @@ func TestHeirsAnswerAlike(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeInherited(t *testing.T) {
+func TestIncompatibleWarmStartIsRejected(t *testing.T) {
 	threshold := float32(3)
 	base := Schema{Label: "y", Classes: []string{"0", "1"}, Features: []Feature{{Name: "a", Scale: 1}}, Categories: []string{"city", "hour( t )"}}
 	for want, change := range map[string]func(s *Schema){

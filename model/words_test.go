@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWordsOfATextAreAList(t *testing.T) {
+func TestWordsTokenizesText(t *testing.T) {
 	c, err := ParseCategory("words( message )")
 	if err != nil || c.String() != "words(message)" || !c.IsList() {
 		t.Fatalf("%v, %v", c, err)

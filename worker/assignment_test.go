@@ -6,7 +6,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestWhichAssignmentsLoseACheckpoint(t *testing.T) {
+func TestLosesCheckpoint(t *testing.T) {
 	assignment := func(first string, promoted uint64, listed ...uint32) *weirv1.Assignment {
 		return &weirv1.Assignment{
 			Partitions: 1, Workers: []*weirv1.Member{{TaskId: first, Indices: []uint32{0, 1}}}, Servers: []*weirv1.Member{{TaskId: "ps/0/1"}, {TaskId: "ps/1/1"}},

@@ -18,7 +18,7 @@ import (
 
 // The test runs the ssp and async modes through all fault scenarios. Their results depend on timing, so it requires
 // only a complete final checkpoint and a similar loss. The servers reject duplicate and missing updates.
-func TestAsyncReplicasLearnAsWell(t *testing.T) {
+func TestAsyncModesConverge(t *testing.T) {
 	for mode, config := range map[string]func(t *testing.T) workflow.TrainConfig{
 		workflow.ModeSSP: trainConfig,
 		workflow.ModeAsync: func(t *testing.T) workflow.TrainConfig {
@@ -27,12 +27,12 @@ func TestAsyncReplicasLearnAsWell(t *testing.T) {
 			return c
 		},
 	} {
-		train := func(mode string, live func(g *gang)) (r result, loss float64) {
+		train := func(mode string, runScenario func(g *gang)) (r result, loss float64) {
 			synctest.Test(t, func(t *testing.T) {
 				c := config(t)
 				c.Mode, c.Staleness, c.VerifyVersions = mode, 2, false
 				g := newGang(t, c)
-				live(g)
+				runScenario(g)
 				r = g.wait()
 			})
 			loss, err := strconv.ParseFloat(r.Loss, 64)
@@ -42,8 +42,8 @@ func TestAsyncReplicasLearnAsWell(t *testing.T) {
 			return r, loss
 		}
 		_, want := train(workflow.ModeSync, func(g *gang) { g.begin(1, 1) })
-		for name, live := range histories {
-			r, loss := train(mode, live)
+		for name, runScenario := range scenarios {
+			r, loss := train(mode, runScenario)
 			if loss > want+0.15 { // An untrained model has 0.69 or more.
 				t.Errorf("%s with %s: got loss %v, want about %v as in sync mode", mode, name, loss, want)
 			}
@@ -55,14 +55,14 @@ func TestAsyncReplicasLearnAsWell(t *testing.T) {
 }
 
 // The codec sends one value per partition and step. The residual is sent later, unless a worker failure loses it.
-func TestTopKLearns(t *testing.T) {
+func TestTopKConverges(t *testing.T) {
 	for _, name := range []string{"three servers", "a lost worker"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := trainConfig(t)
 			c.Mode, c.Codec, c.VerifyVersions, c.Epochs = workflow.ModeAsync, "topk", false, 30
 			c.Optimizer = optim.Spec{Name: "sgd", Rate: 0.5}
 			g := newGang(t, c)
-			histories[name](g)
+			scenarios[name](g)
 			// An untrained model has 1.1, and one trained on full gradients has 0.57.
 			if loss, err := strconv.ParseFloat(g.wait().Loss, 64); err != nil || loss > 0.95 {
 				t.Errorf("with %s: loss %v, %v", name, loss, err)

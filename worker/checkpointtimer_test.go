@@ -7,7 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestPauseBetweenCheckpoints(t *testing.T) {
+func TestCheckpointInterval(t *testing.T) {
 	began := time.Unix(1_800_000_000, 0)
 	for name, test := range map[string]struct {
 		elapsed, cost time.Duration
@@ -27,7 +27,7 @@ func TestPauseBetweenCheckpoints(t *testing.T) {
 	}
 }
 
-func TestRhythmFollowsWhatHappens(t *testing.T) {
+func TestCheckpointTimerAdaptsToFailuresAndCost(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	r := checkpointTimer{began: now}
 	r.observeAssignment(&weirv1.Assignment{

@@ -9,7 +9,7 @@ import (
 
 // The test also compares the loss with that of exact gradients. The data is easy, so excessive compression error would
 // show.
-func TestCodecsAreRepeatable(t *testing.T) {
+func TestCodecsAreDeterministic(t *testing.T) {
 	exact := trainUndisturbed(t)
 	want, err := strconv.ParseFloat(exact.Loss, 64)
 	if err != nil {
@@ -20,7 +20,7 @@ func TestCodecsAreRepeatable(t *testing.T) {
 		if codec == "int8" {
 			names = nil // int8 is the only stochastic codec, so run all scenarios.
 		}
-		r := sameThroughHistories(t, func(c *workflow.TrainConfig) { c.Codec = codec }, names...)
+		r := sameInScenarios(t, func(c *workflow.TrainConfig) { c.Codec = codec }, names...)
 		loss, err := strconv.ParseFloat(r.Loss, 64)
 		if err != nil || loss > 1.1*want {
 			t.Errorf("%s: loss %v, %v; with exact gradients %v", codec, loss, err, want)

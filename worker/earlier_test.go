@@ -23,7 +23,7 @@ import (
 )
 
 // trainInStore runs a training job in a store that may hold the output of earlier jobs.
-func trainAfter(t *testing.T, name string, config workflow.TrainConfig, store blob.Store, disturb func(g *gang)) (r result, trained string) {
+func trainInStore(t *testing.T, name string, config workflow.TrainConfig, store blob.Store, disturb func(g *gang)) (r result, trained string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
@@ -47,7 +47,7 @@ func memoryStore(t *testing.T) blob.Store {
 func undisturbed(g *gang) { g.begin(2, 2) }
 
 // Two chained jobs of one epoch equal one job of two epochs bit for bit, because the optimizer state carries over.
-func TestTwoTrainingsAreOne(t *testing.T) {
+func TestWarmStartEqualsLongerJob(t *testing.T) {
 	for _, spec := range []optim.Spec{
 		{Name: "sgd", Rate: 0.1},
 		{Name: "momentum", Rate: 0.05, Momentum: 0.9},
@@ -63,12 +63,12 @@ func TestTwoTrainingsAreOne(t *testing.T) {
 				config, store := make(t), memoryStore(t)
 				config.Data.Schema.Edition = edition.Newest
 				config.Optimizer, config.Order, config.Epochs = spec, "file", 2
-				want, _ := trainAfter(t, "WHOLE/train", config, store, undisturbed)
+				want, _ := trainInStore(t, "WHOLE/train", config, store, undisturbed)
 				config.Epochs = 1
-				_, first := trainAfter(t, "FIRST/train", config, store, undisturbed)
+				_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
 				// The second job has a different number of partitions, and loses a server.
 				config.From, config.Again, config.Partitions = json.RawMessage(first), true, 5
-				got, trained := trainAfter(t, "SECOND/train", config, store, func(g *gang) {
+				got, trained := trainInStore(t, "SECOND/train", config, store, func(g *gang) {
 					seen := g.afterCheckpoint(1)
 					g.begin(3, 2)
 					<-seen
@@ -88,10 +88,10 @@ func TestTwoTrainingsAreOne(t *testing.T) {
 	}
 }
 
-func TestTheSameDataTwiceIsRefused(t *testing.T) {
+func TestWarmStartRejectsRepeatedData(t *testing.T) {
 	config, store := trainConfig(t), memoryStore(t)
 	config.Epochs = 1
-	_, first := trainAfter(t, "FIRST/train", config, store, undisturbed)
+	_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
 	config.From = json.RawMessage(first)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
@@ -107,7 +107,7 @@ func TestTheSameDataTwiceIsRefused(t *testing.T) {
 }
 
 // The test compares daily warm starts with one job on all days.
-func TestDaysAddUp(t *testing.T) {
+func TestDailyWarmStartsMatchFullTraining(t *testing.T) {
 	const days, records = 5, 12_000
 	describe := func(first, records int) dataloader.Dataset {
 		path := filepath.Join(t.TempDir(), fmt.Sprintf("from-%d.csv", first))
@@ -126,7 +126,7 @@ func TestDaysAddUp(t *testing.T) {
 		}
 		return data
 	}
-	exam, store := describe(days*records, 20_000), memoryStore(t)
+	testSet, store := describe(days*records, 20_000), memoryStore(t)
 	config := workflow.TrainConfig{
 		Model: model.Spec{Factors: 8}, Optimizer: optim.Spec{Name: "adagrad", Rate: 0.2}, Replicas: 4, Partitions: 4, Batch: 64, Epochs: 2, CheckpointEvery: 1000,
 	}
@@ -137,7 +137,7 @@ func TestDaysAddUp(t *testing.T) {
 			g.name, g.store = name+"/train", store
 			g.begin(2, 2)
 			g.wait()
-			config.From, auc = json.RawMessage(g.trained), evaluateTrained(t, g, exam)["auc"].(float64)
+			config.From, auc = json.RawMessage(g.trained), evaluateTrained(t, g, testSet)["auc"].(float64)
 		})
 		return auc
 	}
@@ -163,7 +163,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 			config, store := first(t), memoryStore(t)
 			config.Data.Schema.Edition, config.Epochs = edition.Newest, 2
 			config.Optimizer = optim.Spec{Name: "sgd", Rate: 0.1} // SGD has no state that the export could lack.
-			_, trained := trainAfter(t, "FIRST/train", config, store, undisturbed)
+			_, trained := trainInStore(t, "FIRST/train", config, store, undisturbed)
 			var m model.Trained
 			if err := json.Unmarshal([]byte(trained), &m); err != nil {
 				t.Fatal(err)
@@ -183,7 +183,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 			no := false
 			config.Again, config.OptimizerState = true, &no
 			config.From = json.RawMessage(trained)
-			want, _ := trainAfter(t, "SECOND/train", config, store, undisturbed)
+			want, _ := trainInStore(t, "SECOND/train", config, store, undisturbed)
 			objects, err := store.List(t.Context(), "checkpoints/FIRST/")
 			if err != nil || len(objects) == 0 {
 				t.Fatal(objects, err)
@@ -194,7 +194,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 				}
 			}
 			config.From = exported
-			got, _ := trainAfter(t, "THIRD/train", config, store, undisturbed)
+			got, _ := trainInStore(t, "THIRD/train", config, store, undisturbed)
 			if got.Digest != want.Digest || got.Digest == "" {
 				t.Errorf("got digest %s from the exported files, want %s as from the checkpoint", got.Digest, want.Digest)
 			}

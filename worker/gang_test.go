@@ -74,20 +74,20 @@ type gang struct {
 	// dialAs, if set, returns the dial function of a task.
 	dialAs func(taskID string) func(ctx context.Context, address string) (net.Conn, error)
 
-	mu         sync.Mutex                      // guards the fields below
-	onReport   func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
-	workers    []*task
-	servers    []*task
-	assignment *weirv1.Assignment
-	checkpoint *weirv1.Checkpoint
-	parts      map[[2]uint64]map[uint32]checkpoint.Part // by lineage and version, then by partition
-	digests    map[[2]uint64]string
-	progress   *weirv1.Progress
-	toldUnder  []uint64 // fences of all progress reports
-	manifest   string   // of the last version's checkpoint
-	finished   bool     // the outputs were delivered
-	trained    string   // the output "model"
-	all        map[string]string
+	mu             sync.Mutex                      // guards the fields below
+	onReport       func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
+	workers        []*task
+	servers        []*task
+	assignment     *weirv1.Assignment
+	checkpoint     *weirv1.Checkpoint
+	parts          map[[2]uint64]map[uint32]checkpoint.Part // by lineage and version, then by partition
+	digests        map[[2]uint64]string
+	progress       *weirv1.Progress
+	progressFences []uint64 // fences of all progress reports
+	manifest       string   // of the last version's checkpoint
+	finished       bool     // the outputs were delivered
+	trained        string   // the output "model"
+	all            map[string]string
 
 	active       int // workers that have replicas
 	incarnations int // number of replaced tasks
@@ -185,10 +185,10 @@ func (g *gang) assign(lineage uint32) {
 	}
 	a.Workers, a.Servers = spread(g.workers[:g.active], g.config.Replicas*max(g.config.ModelParallel.Shards, 1)), spread(g.servers, g.config.Partitions)
 	g.assignment = a
-	g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
+	g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
 }
 
-func (g *gang) tell(order *weirv1.TaskOrder) {
+func (g *gang) broadcast(order *weirv1.TaskOrder) {
 	for _, k := range g.tasks() {
 		k.order(order)
 	}
@@ -211,7 +211,7 @@ func (g *gang) begin(workers, servers int) {
 }
 
 // reassign distributes all replicas over the given number of workers; the others get none.
-func (g *gang) spread(workers int) {
+func (g *gang) reassign(workers int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.active = workers
@@ -303,7 +303,7 @@ func (k *task) Tell(report *weirv1.TaskReport) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := report.GetProgress(); p != nil {
-		g.progress, g.toldUnder = p, append(g.toldUnder, p.GetFence().GetIndex())
+		g.progress, g.progressFences = p, append(g.progressFences, p.GetFence().GetIndex())
 	}
 }
 
@@ -355,7 +355,7 @@ func (g *gang) commit(name [2]uint64) error {
 	if name[1] >= g.checkpoint.GetVersion() {
 		g.manifest = key
 		g.checkpoint = &weirv1.Checkpoint{Training: g.name, Lineage: uint32(name[0]), Version: name[1], Manifest: key, ModelDigest: g.digests[name]}
-		g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
+		g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
 	}
 	return nil
 }
@@ -379,7 +379,7 @@ func (g *gang) wait() result {
 		g.t.Errorf("the job hangs; progress: %v", g.progress)
 	}
 	g.mu.Lock()
-	g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
+	g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
 	tasks := g.tasks()
 	g.mu.Unlock()
 	for _, k := range tasks { // Wait without the lock, because tasks may still deliver reports.

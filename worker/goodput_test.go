@@ -11,7 +11,7 @@ import (
 )
 
 // The time ledger survives the failure of the lead worker.
-func TestLedgerSurvivesItsWorker(t *testing.T) {
+func TestLedgerSurvivesLeadWorkerFailure(t *testing.T) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)

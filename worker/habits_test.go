@@ -23,7 +23,7 @@ import (
 )
 
 // loopReplicas exceeds two, because the sum of two gradients is independent of their order.
-const habitReplicas = 3
+const loopReplicas = 3
 
 // stateDict holds the values of all parameters and buffers by name.
 type stateDict map[string][]float64
@@ -76,26 +76,26 @@ func (f *forkServer) run(t *testing.T, arguments ...string) {
 }
 
 // local trains a loop pattern in one process, with "torch" or "weir".
-func (f *forkServer) local(t *testing.T, with, habit string, replicas int) stateDict {
+func (f *forkServer) local(t *testing.T, with, pattern string, replicas int) stateDict {
 	t.Helper()
 	directory := t.TempDir()
-	f.run(t, "train", with, habit, strconv.Itoa(replicas), directory)
+	f.run(t, "train", with, pattern, strconv.Itoa(replicas), directory)
 	return readState(t, directory, 0)
 }
 
 // replicate trains a loop pattern on two workers and two servers. fault, if not nil, happens in step 20.
-func (f *forkServer) replicate(t *testing.T, habit string, e edition.Edition, fault func(*gang)) (result, []stateDict) {
+func (f *forkServer) replicate(t *testing.T, pattern string, e edition.Edition, fault func(*gang)) (result, []stateDict) {
 	t.Helper()
-	directory, socket := t.TempDir(), filepath.Join(f.sockets, habit)
-	clipNorm := map[string]float64{"ClippedMean": 0.5}[habit]
+	directory, socket := t.TempDir(), filepath.Join(f.sockets, pattern)
+	clipNorm := map[string]float64{"ClippedMean": 0.5}[pattern]
 	encoded, err := json.Marshal(workflow.ReplicateConfig{
-		Command:     append(f.command[:len(f.command):len(f.command)], "train", "weir", habit, strconv.Itoa(habitReplicas), directory),
-		Environment: map[string]string{"FAULT": socket}, Replicas: habitReplicas, Partitions: 6, CheckpointEvery: 7, ClipNorm: clipNorm,
+		Command:     append(f.command[:len(f.command):len(f.command)], "train", "weir", pattern, strconv.Itoa(loopReplicas), directory),
+		Environment: map[string]string{"FAULT": socket}, Replicas: loopReplicas, Partitions: 6, CheckpointEvery: 7, ClipNorm: clipNorm,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := newGang(t, workflow.TrainConfig{Replicas: habitReplicas, Partitions: 6, ClipNorm: clipNorm})
+	g := newGang(t, workflow.TrainConfig{Replicas: loopReplicas, Partitions: 6, ClipNorm: clipNorm})
 	g.spec.Operator, g.spec.Config, g.spec.Edition = "replicate", string(encoded), uint32(e)
 	if fault == nil {
 		g.begin(2, 2)
@@ -122,7 +122,7 @@ func (f *forkServer) replicate(t *testing.T, habit string, e edition.Edition, fa
 	}
 	r := g.wait()
 	storedState(t, g)
-	states := make([]stateDict, habitReplicas)
+	states := make([]stateDict, loopReplicas)
 	for rank := range states {
 		states[rank] = readState(t, directory, rank)
 	}
@@ -156,7 +156,7 @@ func (s stateDict) distance(other stateDict) (largest float64) {
 
 // The test compares common PyTorch loop patterns under replicate with plain PyTorch, and with themselves after a late
 // fault.
-func TestPythonLoopHabits(t *testing.T) {
+func TestPythonLoopPatterns(t *testing.T) {
 	f := startForkServer(t)
 	faults := []struct {
 		name   string
@@ -166,29 +166,29 @@ func TestPythonLoopHabits(t *testing.T) {
 		{"rollback to a checkpoint", func(g *gang) { g.replaceServer(1) }},
 		{"lost worker of other replicas", func(g *gang) { g.replaceWorker(1) }},
 	}
-	for i, habit := range []string{
+	for i, pattern := range []string{
 		"BatchNorm", "StepSchedule", "CumulativeBatchNorm", "FrozenBatchNorm", "OneCycle", "WarmUpFromZero", "Plateau", "ManualDecay",
 		"Groups", "Unfreezing", "AlternatingHeads", "ZeroedGradients", "Clamping", "Nesterov", "RMSprop", "AccumulatedAdagrad", "Named",
 		"Dropout", "MovingAverage", "ShuffledLoader", "ShardedLoader", "LossScaling", "ClippedMean",
 	} {
-		t.Run(habit, func(t *testing.T) {
+		t.Run(pattern, func(t *testing.T) {
 			const tolerance = 1e-5 // float32 rounding over some 30 steps
-			alone := f.local(t, "weir", habit, 1).distance(f.local(t, "torch", habit, 1))
-			want, states := f.replicate(t, habit, edition.Newest, nil)
-			together := states[0].distance(f.local(t, "torch", habit, habitReplicas))
+			alone := f.local(t, "weir", pattern, 1).distance(f.local(t, "torch", pattern, 1))
+			want, states := f.replicate(t, pattern, edition.Newest, nil)
+			together := states[0].distance(f.local(t, "torch", pattern, loopReplicas))
 			if t.Logf("difference from PyTorch: %.1e alone, %.1e replicated", alone, together); !(max(alone, together) < tolerance) {
 				t.Errorf("the difference exceeds %g", tolerance)
 			}
-			if expected := habit == "Clamping"; expected != (want.Notes != "") || expected && !strings.Contains(want.Notes, "after its last opt.step()") {
+			if expected := pattern == "Clamping"; expected != (want.Notes != "") || expected && !strings.Contains(want.Notes, "after its last opt.step()") {
 				t.Errorf("notes: %s", want.Notes)
 			}
 			for j, fault := range faults {
 				if j != i%len(faults) && os.Getenv("WEIR_SOAK") == "" {
 					continue
 				}
-				got, after := f.replicate(t, habit, edition.Newest, fault.inject)
+				got, after := f.replicate(t, pattern, edition.Newest, fault.inject)
 				notes := got.Notes
-				if strings.Count(notes, "not restored: gradients") != 1 || strings.Contains(notes, "can differ") != (habit == "Plateau") ||
+				if strings.Count(notes, "not restored: gradients") != 1 || strings.Contains(notes, "can differ") != (pattern == "Plateau") ||
 					!strings.Contains(notes, strings.Trim(want.Notes, `[]"`)) {
 					t.Errorf("%s: notes: %s", fault.name, notes)
 				}
@@ -203,14 +203,14 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
-	for habit, note := range map[string]string{
+	for pattern, note := range map[string]string{
 		"UnseededDropout": "draws random numbers", "OwnGenerator": "draws random numbers", "PlainLoader": "did not resume at the same batch",
 		"UnkeptAverage": "call opt.keep(module)", "LateScheduler": "create schedulers before the loop", "RatePerRank": "the replicas disagree",
 		"CarriedGradients": "carries gradients", "ClippedNorm": "set clip_norm", "ClippedSpike": "set clip_norm",
 		"ResetMoments": "clears or changes has no effect",
 	} {
-		t.Run(habit, func(t *testing.T) { // The note must reach replica 0 from the replicas of another worker.
-			if got, _ := f.replicate(t, habit, edition.Newest, faults[2].inject); !strings.Contains(got.Notes, note) {
+		t.Run(pattern, func(t *testing.T) { // The note must reach replica 0 from the replicas of another worker.
+			if got, _ := f.replicate(t, pattern, edition.Newest, faults[2].inject); !strings.Contains(got.Notes, note) {
 				t.Errorf("notes: %q, want %q", got.Notes, note)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 )
 
 // scenarios are topologies and faults that must not change the result of a job.
-var histories = map[string]func(g *gang){
+var scenarios = map[string]func(g *gang){
 	"three servers": func(g *gang) { g.begin(2, 3) },
 	"a lost worker": func(g *gang) {
 		seen := g.afterCheckpoint(14)
@@ -34,7 +34,7 @@ var histories = map[string]func(g *gang){
 			if <-seen; g.hasFinished() {
 				return
 			}
-			g.spread(workers)
+			g.reassign(workers)
 			seen = g.afterCheckpoint(g.committed() + 1)
 		}
 	},
@@ -55,10 +55,10 @@ func trainOnce(t *testing.T, change func(config *workflow.TrainConfig)) (r resul
 
 // sameInScenarios checks that a job has the same result in the named scenarios, or in all if none is named, and returns
 // it.
-func sameThroughHistories(t *testing.T, change func(config *workflow.TrainConfig), names ...string) result {
+func sameInScenarios(t *testing.T, change func(config *workflow.TrainConfig), names ...string) result {
 	t.Helper()
 	want := trainOnce(t, change)
-	for name, live := range histories {
+	for name, runScenario := range scenarios {
 		if len(names) > 0 && !slices.Contains(names, name) {
 			continue
 		}
@@ -66,7 +66,7 @@ func sameThroughHistories(t *testing.T, change func(config *workflow.TrainConfig
 			config := trainConfig(t)
 			change(&config)
 			g := newGang(t, config)
-			live(g)
+			runScenario(g)
 			got := g.wait()
 			if got != want || got.Digest == "" {
 				t.Errorf("with %s: got %+v, want %+v", name, got, want)

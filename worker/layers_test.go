@@ -8,7 +8,7 @@ import (
 )
 
 // A model with every layer type must have the same digest for any number of workers and servers.
-func TestEveryLayerKeepsItsBits(t *testing.T) {
+func TestEveryLayerIsDeterministic(t *testing.T) {
 	config := trainConfig(t)
 	config.Model = model.Spec{Image: []int{2, 3}, Layers: []model.Layer{
 		{Type: "conv2d", Size: 1, Units: 4},

@@ -10,11 +10,11 @@ import (
 )
 
 // The round length does not divide the number of training steps.
-func TestLocalTrainingIsTheSameThroughAllHistories(t *testing.T) {
+func TestLocalSGDIsDeterministicUnderFaults(t *testing.T) {
 	exact := trainUndisturbed(t)
 	for _, spec := range []optim.Spec{{Name: "momentum", Rate: 0.05, Momentum: 0.9}, {Name: "adam", Rate: 0.01}} {
 		t.Run(spec.Name, func(t *testing.T) {
-			r := sameThroughHistories(t, func(c *workflow.TrainConfig) {
+			r := sameInScenarios(t, func(c *workflow.TrainConfig) {
 				c.Mode, c.AverageEvery, c.Optimizer, c.Epochs = workflow.ModeLocal, 3, spec, 4*c.Epochs
 			})
 			loss, err := strconv.ParseFloat(r.Loss, 64)
@@ -31,7 +31,7 @@ func TestLocalTrainingIsTheSameThroughAllHistories(t *testing.T) {
 }
 
 // With one replica and a stateless optimizer, local SGD equals sync mode up to rounding.
-func TestOneReplicaAveragesNothing(t *testing.T) {
+func TestLocalSGDWithOneReplicaMatchesSync(t *testing.T) {
 	var losses [2]float64
 	for i, mode := range []string{workflow.ModeSync, workflow.ModeLocal} {
 		r := trainOnce(t, func(c *workflow.TrainConfig) {

@@ -12,15 +12,15 @@ import (
 // hangingStore blocks ledger writes until unblock is closed.
 type hangingStore struct {
 	blob.Store
-	goOn chan struct{}
+	unblock chan struct{}
 }
 
 func (s hangingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	<-s.goOn
+	<-s.unblock
 	return s.Store.PutUnsynced(ctx, key, content)
 }
 
-func TestTrainingGoesOnWhileTheStoreHangs(t *testing.T) {
+func TestTrainingContinuesWhileStoreHangs(t *testing.T) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
@@ -34,7 +34,7 @@ func TestTrainingGoesOnWhileTheStoreHangs(t *testing.T) {
 		case <-time.After(time.Hour):
 			t.Error("the job is blocked on the store")
 		}
-		close(store.goOn)
+		close(store.unblock)
 		g.wait()
 	})
 }

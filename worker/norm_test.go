@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-func TestClippingIsTheSameThroughAllHistories(t *testing.T) {
-	clipped := sameThroughHistories(t, func(c *workflow.TrainConfig) { c.ClipNorm = 0.05 })
+func TestClippingIsDeterministicUnderFaults(t *testing.T) {
+	clipped := sameInScenarios(t, func(c *workflow.TrainConfig) { c.ClipNorm = 0.05 })
 	if free := trainUndisturbed(t); clipped.Digest == free.Digest {
 		t.Error("clip_norm 0.05 did not change the digest")
 	}
@@ -36,8 +36,8 @@ func withOutlier(t *testing.T, path string) dataloader.Dataset {
 }
 
 // The data has outliers whose gradients are not finite.
-func TestSkippedStepsAreTheSameThroughAllHistories(t *testing.T) {
-	got := sameThroughHistories(t, func(c *workflow.TrainConfig) {
+func TestSkippedStepsAreDeterministicUnderFaults(t *testing.T) {
+	got := sameInScenarios(t, func(c *workflow.TrainConfig) {
 		c.NonFinite, c.Model.Layers[0].Activation = "skip", "relu"
 		c.Data = withOutlier(t, c.Data.Files[0].Path)
 	})

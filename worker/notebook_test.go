@@ -64,7 +64,7 @@ print(loss.item())
 `
 
 // A job on a cluster must match a plain PyTorch loop, from the keys of values to the updates of rows.
-func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
+func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	t.Setenv("WEIR_PYTHON", interpreter)
 	dir := t.TempDir()

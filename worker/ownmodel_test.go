@@ -20,18 +20,18 @@ import (
 // TestMain lets the test binary also act as a model program or a training script; see fakeProgram and fakeScript.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "model" {
-		ownModel()
+		fakeProgram()
 		return
 	}
 	if len(os.Args) >= 2 && os.Args[1] == "loop" {
-		ownLoop(strings.Join(os.Args[2:], ""))
+		fakeScript(strings.Join(os.Args[2:], ""))
 		return
 	}
 	os.Exit(m.Run())
 }
 
 // programArguments configure fakeProgram. Spec and Schema define the model that it computes.
-type ownArguments struct {
+type programArguments struct {
 	Spec   model.Spec
 	Schema model.Schema
 	// Differs names what varies between processes: "layers" or "numerics".
@@ -43,8 +43,8 @@ type ownArguments struct {
 // fakeProgram implements the protocol of docs/guides/plugins.md with package model, so a job that uses it must be
 // bit-for-bit identical to one with built-in layers. Each category becomes an embedding as wide as a row of the
 // built-in model's table.
-func ownModel() {
-	requests, answers, memory := bufio.NewScanner(os.NewFile(3, "")), json.NewEncoder(os.NewFile(4, "")), os.NewFile(5, "")
+func fakeProgram() {
+	requests, responses, memory := bufio.NewScanner(os.NewFile(3, "")), json.NewEncoder(os.NewFile(4, "")), os.NewFile(5, "")
 	requests.Buffer(nil, 1<<24)
 	must := func(err error) {
 		if err != nil {
@@ -68,14 +68,14 @@ func ownModel() {
 	for requests.Scan() {
 		var r struct {
 			Verb                       string
-			Arguments                  ownArguments
+			Arguments                  programArguments
 			Seed                       uint64
 			Parameters, Result, Target index
 			Inputs                     []index
 			InputGradients             []index `json:"input_gradients"`
 		}
 		must(json.Unmarshal(requests.Bytes(), &r))
-		answer := map[string]any{}
+		response := map[string]any{}
 		batch := func() model.Batch {
 			b := model.Batch{Features: read(r.Inputs[0])}
 			b.Rows = len(b.Features) / m.NumFeatures()
@@ -109,14 +109,14 @@ func ownModel() {
 			start := make([]float32, m.NumParameters())
 			m.Initialize(start, 0, r.Seed)
 			write(start, 0)
-			answer["tensors"], answer["averages"], answer["numerics"], answer["repeatable"] = tensors, m.NumAverages(), "own", true
+			response["tensors"], response["averages"], response["numerics"], response["repeatable"] = tensors, m.NumAverages(), "own", true
 			if r.Arguments.Differs == "numerics" {
-				answer["numerics"] = fmt.Sprint("own ", os.Getpid())
+				response["numerics"] = fmt.Sprint("own ", os.Getpid())
 			}
-			answer["embeddings"] = embeddings
+			response["embeddings"] = embeddings
 		case "gradient":
 			if raises {
-				answer["error"] = "a mistake in forward"
+				response["error"] = "a mistake in forward"
 				break
 			}
 			b := batch()
@@ -124,7 +124,7 @@ func ownModel() {
 			b.Labels = make([]int32, b.Rows)
 			copy(raw.Bytes(b.Labels), raw.Bytes(labels))
 			gradient := make([]float32, m.NumParameters())
-			answer["loss"] = m.Gradient(ws, read(r.Parameters), b, gradient)
+			response["loss"] = m.Gradient(ws, read(r.Parameters), b, gradient)
 			write(gradient, r.Result.Offset)
 			rows := ws.TableGradient()
 			for _, p := range r.InputGradients {
@@ -138,20 +138,20 @@ func ownModel() {
 			must(err)
 			write(outputs, r.Result.Offset)
 		default:
-			answer["error"] = "unknown verb " + r.Verb
+			response["error"] = "unknown verb " + r.Verb
 		}
-		must(answers.Encode(answer))
+		must(responses.Encode(response))
 	}
 }
 
 // asProgram replaces the model of a job with the equivalent fakeProgram.
-func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*ownArguments)) {
+func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*programArguments)) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	arguments := ownArguments{Spec: c.Model, Schema: c.Data.Schema}
+	arguments := programArguments{Spec: c.Model, Schema: c.Data.Schema}
 	if change != nil {
 		change(&arguments)
 	}
@@ -163,7 +163,7 @@ func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*ownArguments)
 }
 
 // The source of the gradients does not affect the result, in any mode or with running averages.
-func TestAProgramTrainsAsLayersDo(t *testing.T) {
+func TestProgramMatchesBuiltInLayers(t *testing.T) {
 	for name, change := range map[string]func(*workflow.TrainConfig){
 		"sync": func(*workflow.TrainConfig) {},
 		"batch_norm": func(c *workflow.TrainConfig) {
@@ -193,7 +193,7 @@ func TestAProgramTrainsAsLayersDo(t *testing.T) {
 	}
 }
 
-func TestLossesChangeNoBitOfAProgramsModel(t *testing.T) {
+func TestProgramIsDeterministicUnderFaults(t *testing.T) {
 	want := trainOnce(t, func(c *workflow.TrainConfig) { asProgram(t, c, nil) })
 	synctest.Test(t, func(t *testing.T) {
 		config := trainConfig(t)
@@ -211,14 +211,14 @@ func TestLossesChangeNoBitOfAProgramsModel(t *testing.T) {
 }
 
 // All processes of a program must have the same model and the same numerics.
-func TestProgramsThatDifferInEachProcessAreRefused(t *testing.T) {
+func TestInconsistentProgramIsRejected(t *testing.T) {
 	for what, want := range map[string]string{
 		"layers":   "builds a different model in each process: layer0/bias changed shape from [",
 		"numerics": "would not be reproducible; install the same versions on all nodes",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			config := trainConfig(t)
-			asProgram(t, &config, func(a *ownArguments) { a.Differs = what })
+			asProgram(t, &config, func(a *programArguments) { a.Differs = what })
 			g := newGang(t, config)
 			g.begin(2, 1)
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
@@ -233,15 +233,15 @@ func TestProgramsThatDifferInEachProcessAreRefused(t *testing.T) {
 
 // A warm start from the same program is bit-for-bit identical to one longer job. A program with other tensors is
 // rejected.
-func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
+func TestProgramWarmStart(t *testing.T) {
 	config, store := trainConfig(t), memoryStore(t)
 	asProgram(t, &config, nil)
 	config.Order, config.Epochs = "file", 2
-	want, _ := trainAfter(t, "WHOLE/train", config, store, undisturbed)
+	want, _ := trainInStore(t, "WHOLE/train", config, store, undisturbed)
 	config.Epochs = 1
-	_, first := trainAfter(t, "FIRST/train", config, store, undisturbed)
+	_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
 	config.From, config.Again = json.RawMessage(first), true
-	if got, _ := trainAfter(t, "SECOND/train", config, store, undisturbed); got.Digest != want.Digest || got.Digest == "" {
+	if got, _ := trainInStore(t, "SECOND/train", config, store, undisturbed); got.Digest != want.Digest || got.Digest == "" {
 		t.Errorf("two jobs have digest %s, but one job has %s", got.Digest, want.Digest)
 	}
 	config.Model = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 5}}}
@@ -260,7 +260,7 @@ func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 }
 
 // A model without an ONNX graph can be evaluated, used for predictions and exported like any other.
-func TestAProgramAnswersForItsModel(t *testing.T) {
+func TestOperatorsRunProgramWithoutGraph(t *testing.T) {
 	const digits = "../examples/digits/digits.csv.gz"
 	store := memoryStore(t)
 	split, err := worker.Split(t.Context(), stepOf(t, store, workflow.SplitConfig{Data: digits, Label: "label", Holdout: 0.2}))
@@ -270,7 +270,7 @@ func TestAProgramAnswersForItsModel(t *testing.T) {
 	train, test := split["train"].(dataloader.Dataset), split["test"].(dataloader.Dataset)
 	config := trainConfig(t)
 	config.Model, config.Data, config.Epochs = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 16}}}, train, 1
-	_, output := trainAfter(t, trainingName, config, store, undisturbed)
+	_, output := trainInStore(t, trainingName, config, store, undisturbed)
 	var layers model.Trained
 	if err := json.Unmarshal([]byte(output), &layers); err != nil {
 		t.Fatal(err)

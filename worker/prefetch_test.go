@@ -47,7 +47,7 @@ func tableConfig(t *testing.T, spec model.Spec) workflow.TrainConfig {
 }
 
 // The test trains with one worker and server, with several, and with failures.
-func TestTablesDoNotDependOnProcesses(t *testing.T) {
+func TestTablesAreDeterministicUnderFaults(t *testing.T) {
 	deep := model.Spec{Factors: 4, Layers: []model.Layer{{Type: "dense", Units: 5}}}
 	for name, test := range map[string]struct {
 		spec  model.Spec
@@ -86,16 +86,16 @@ func TestTablesDoNotDependOnProcesses(t *testing.T) {
 			if want.Digest == "" || want.Chains[5] == "" {
 				t.Fatalf("no digest: %+v", want)
 			}
-			for history, got := range map[string]result{
+			for scenario, got := range map[string]result{
 				"2 workers, 2 servers": train(2, 2, nil),
 				"3 workers, 1 server":  train(3, 1, nil),
 				"4 workers, 3 servers": train(4, 3, nil),
 				"a lost worker":        train(2, 2, func(g *gang) { g.replaceWorker(0) }),
 				"a lost server":        train(2, 2, func(g *gang) { g.replaceServer(1) }),
-				"fewer workers":        train(3, 2, func(g *gang) { g.spread(1) }),
+				"fewer workers":        train(3, 2, func(g *gang) { g.reassign(1) }),
 			} {
 				if got != want {
-					t.Errorf("%s: got %+v, want %+v", history, got, want)
+					t.Errorf("%s: got %+v, want %+v", scenario, got, want)
 				}
 			}
 		})
@@ -119,7 +119,7 @@ func TestFullTableFailsTheStep(t *testing.T) {
 }
 
 // The batch size is large enough for one worker to use several CPUs.
-func TestProcessorsDoNotChangeTables(t *testing.T) {
+func TestTablesAreIndependentOfCPUCount(t *testing.T) {
 	var results []result
 	for _, workers := range []int{1, 4} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 )
 
 // A cosine schedule spans the whole job by default. One that ends earlier causes a warning.
-func TestCosineTakesTheWholeTraining(t *testing.T) {
+func TestCosineScheduleSpansJobByDefault(t *testing.T) {
 	train := func(steps int) result {
 		return trainOnce(t, func(c *workflow.TrainConfig) {
 			c.Optimizer.Schedule = optim.Schedule{Name: "cosine", WarmUp: 3, Steps: steps}
@@ -26,7 +26,7 @@ func TestCosineTakesTheWholeTraining(t *testing.T) {
 	}
 }
 
-func TestTrainingsThatLearnNothingSaySo(t *testing.T) {
+func TestIneffectiveSettingsCauseWarnings(t *testing.T) {
 	for want, change := range map[string]func(*workflow.TrainConfig){
 		"reaches only 0.1 of its full value": func(c *workflow.TrainConfig) { c.Optimizer.Schedule = optim.Schedule{Name: "constant", WarmUp: 400} },
 		"batch_norm maps all records to the same value": func(c *workflow.TrainConfig) {

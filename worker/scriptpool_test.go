@@ -19,9 +19,9 @@ import (
 // fakeScript is a training script that implements the protocol of docs/guides/plugins.md. Its gradients depend on the
 // values, the step and the replica. fails is the step in which it exits with an error, "nan" to send invalid JSON, or
 // "no stop" to ignore the stop field.
-func ownLoop(fails string) {
+func fakeScript(fails string) {
 	const steps, first, second = 40, 0, 4096
-	answers, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
+	responses, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
 	lines := json.NewEncoder(output)
 	must := func(err error) {
 		if err != nil {
@@ -40,9 +40,9 @@ func ownLoop(fails string) {
 		"tensors": []any{map[string]any{"name": "bias", "shape": []int{3}}, map[string]any{"name": "weight", "shape": []int{5, 3}}},
 	}))
 	rank := float64(os.Getenv("WEIR_RANK")[0])
-	for answers.Scan() {
+	for responses.Scan() {
 		var a struct{ Version, Stop int }
-		must(json.Unmarshal(answers.Bytes(), &a))
+		must(json.Unmarshal(responses.Bytes(), &a))
 		if fmt.Sprint(a.Version) == fails {
 			fmt.Fprintln(os.Stderr, "nothing left to learn")
 			os.Exit(3)
@@ -69,7 +69,7 @@ func ownLoop(fails string) {
 }
 
 // newScriptGang returns a gang whose replicas run fakeScript.
-func newLoops(t *testing.T, arguments ...string) *gang {
+func newScriptGang(t *testing.T, arguments ...string) *gang {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -84,7 +84,7 @@ func newLoops(t *testing.T, arguments ...string) *gang {
 	return g
 }
 
-func TestLossesChangeNoBitOfALoop(t *testing.T) {
+func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 	var want result
 	for name, lose := range map[string]func(g *gang){
 		"": func(*gang) {},
@@ -98,7 +98,7 @@ func TestLossesChangeNoBitOfALoop(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := newLoops(t)
+			g := newScriptGang(t)
 			g.begin(2, 2)
 			lose(g)
 			got := g.wait()
@@ -115,7 +115,7 @@ func TestLossesChangeNoBitOfALoop(t *testing.T) {
 
 func TestHalvingPausesCustomLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newLoops(t)
+		g := newScriptGang(t)
 		g.spec.Fraction = 3
 		g.begin(2, 2)
 		if got := g.wait(); got.Versions != "14" || g.all["said"] != `"done"` {
@@ -123,7 +123,7 @@ func TestHalvingPausesCustomLoop(t *testing.T) {
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		g := newLoops(t, "no stop")
+		g := newScriptGang(t, "no stop")
 		g.spec.Fraction = 3
 		g.begin(1, 1)
 		if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "continued after step 14") {
@@ -135,12 +135,12 @@ func TestHalvingPausesCustomLoop(t *testing.T) {
 	})
 }
 
-func TestFailureOfALoopIsToldInItsWords(t *testing.T) {
+func TestScriptFailureIncludesItsOutput(t *testing.T) {
 	for fails, want := range map[string]string{
 		"12": "failed (exit status 3): nothing left to learn", "nan": `": invalid character 'N'`,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := newLoops(t, fails)
+			g := newScriptGang(t, fails)
 			g.begin(1, 1)
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
 				t.Errorf("got failure %v, want %q", failure, want)

@@ -14,20 +14,20 @@ import (
 )
 
 // withDeepModel gives a job two hidden layers and two replicas.
-func deep(config *workflow.TrainConfig) {
+func withDeepModel(config *workflow.TrainConfig) {
 	config.Model.Layers = []model.Layer{{Type: "dense", Units: 9, Activation: "tanh"}, {Type: "dropout", Rate: 0.2}, {Type: "dense", Units: 7}}
 	config.Replicas, config.Epochs = 2, 6
 }
 
 // A sharded job must match the unsharded one in every fault scenario.
-func TestDividingAModelChangesNoBit(t *testing.T) {
-	whole := trainOnce(t, deep)
+func TestShardingDoesNotChangeResult(t *testing.T) {
+	whole := trainOnce(t, withDeepModel)
 	for _, parallel := range []model.Parallel{
 		{Shards: 2, Split: model.SplitLayers}, {Shards: 2, Split: model.SplitPipeline, MicroBatches: 3},
 	} {
 		t.Run(parallel.Split, func(t *testing.T) {
-			got := sameThroughHistories(t, func(config *workflow.TrainConfig) {
-				deep(config)
+			got := sameInScenarios(t, func(config *workflow.TrainConfig) {
+				withDeepModel(config)
 				config.ModelParallel = parallel
 			})
 			got.Chains = whole.Chains // The partition boundaries differ.
@@ -41,7 +41,7 @@ func TestDividingAModelChangesNoBit(t *testing.T) {
 // Each shard of each replica has its own worker.
 func TestTwoReplicasOfTwoShardsFor200Steps(t *testing.T) {
 	long := func(config *workflow.TrainConfig) {
-		deep(config)
+		withDeepModel(config)
 		config.Epochs, config.CheckpointEvery = 20, 1000
 	}
 	whole := trainOnce(t, long)
@@ -61,8 +61,8 @@ func TestTwoReplicasOfTwoShardsFor200Steps(t *testing.T) {
 
 // Each shard of each replica has its own worker. Workers of the last shard fail mid-job, and again between the last
 // version and its loss and digest.
-func TestEveryShardMayHaveItsWorker(t *testing.T) {
-	whole := trainOnce(t, deep)
+func TestShardWorkerFailuresDoNotChangeResult(t *testing.T) {
+	whole := trainOnce(t, withDeepModel)
 	last, err := strconv.ParseUint(whole.Versions, 10, 64)
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestEveryShardMayHaveItsWorker(t *testing.T) {
 	for _, split := range []string{model.SplitLayers, model.SplitPipeline} {
 		synctest.Test(t, func(t *testing.T) {
 			config := trainConfig(t)
-			deep(&config)
+			withDeepModel(&config)
 			config.ModelParallel = model.Parallel{Shards: 3, Split: split}
 			g := newGang(t, config)
 			seen := g.afterCheckpoint(14)
@@ -83,13 +83,13 @@ func TestEveryShardMayHaveItsWorker(t *testing.T) {
 			if got := g.wait(); got.Digest != whole.Digest || got.Loss != whole.Loss {
 				t.Errorf("%s: got %+v, want %+v", split, got, whole)
 			}
-			evaluate(t, g)
+			checkEvaluates(t, g)
 		})
 	}
 }
 
 // checkEvaluates evaluates a gang's model. The operator verifies its digest.
-func evaluate(t *testing.T, g *gang) {
+func checkEvaluates(t *testing.T, g *gang) {
 	var trained model.Trained
 	if err := json.Unmarshal([]byte(g.trained), &trained); err != nil {
 		t.Fatal(err)
@@ -106,9 +106,9 @@ func evaluate(t *testing.T, g *gang) {
 }
 
 // Clipping and the codec depend on partition boundaries (G1), so only sharded jobs can be compared with each other.
-func TestDividedModelsAreClippedAndEncoded(t *testing.T) {
-	sameThroughHistories(t, func(config *workflow.TrainConfig) {
-		deep(config)
+func TestShardingWithClippingAndCodecIsDeterministic(t *testing.T) {
+	sameInScenarios(t, func(config *workflow.TrainConfig) {
+		withDeepModel(config)
 		config.ModelParallel = model.Parallel{Shards: 2, Split: model.SplitLayers}
 		config.ClipNorm, config.Codec, config.NonFinite = 0.1, "int8", "skip"
 	}, "a lost worker", "three servers")

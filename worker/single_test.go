@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-func TestOneProcessHasTheBitsOfAGang(t *testing.T) {
+func TestSingleMatchesDistributedJob(t *testing.T) {
 	for name, config := range map[string]workflow.TrainConfig{
 		"dense":                trainConfig(t),
 		"weights of keys":      tableConfig(t, model.Spec{}),

@@ -17,9 +17,9 @@ func (c slowConn) Write(p []byte) (int, error) {
 }
 
 // When a worker is very slow or hangs, the waiting workers compute its replicas, and the result is unchanged.
-func TestLateReplicasAreComputedTwice(t *testing.T) {
+func TestStragglersAreComputedSpeculatively(t *testing.T) {
 	want := trainUndisturbed(t)
-	for name, live := range map[string]func(g *gang){
+	for name, runScenario := range map[string]func(g *gang){
 		"slow worker with replica 0": func(g *gang) {
 			g.dialAs = func(taskID string) func(ctx context.Context, address string) (net.Conn, error) {
 				if taskID != trainingName+"/1/worker/0/1" {
@@ -46,7 +46,7 @@ func TestLateReplicasAreComputedTwice(t *testing.T) {
 				config.DoubleAfter = 3
 				g := newGang(t, config)
 				began := time.Now()
-				live(g)
+				runScenario(g)
 				if got := g.wait(); got != want {
 					t.Errorf("got %+v, want %+v", got, want)
 				}

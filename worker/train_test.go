@@ -18,7 +18,7 @@ func trainUndisturbed(t *testing.T) result {
 	return trainOnce(t, func(*workflow.TrainConfig) {})
 }
 
-func TestProcessesDoNotChangeAnyBit(t *testing.T) {
+func TestResultIsIndependentOfTaskCount(t *testing.T) {
 	want := trainUndisturbed(t)
 	if want.Digest == "" || want.Chains[5] == "" {
 		t.Fatalf("no digest: %+v", want)
@@ -39,7 +39,7 @@ func TestProcessesDoNotChangeAnyBit(t *testing.T) {
 }
 
 // The model is large enough for a single worker to use several CPUs, whereas workers with one replica each use one.
-func TestProcessorsDoNotChangeAnyBit(t *testing.T) {
+func TestResultIsIndependentOfCPUCount(t *testing.T) {
 	var results []result
 	for _, workers := range []int{1, 4} {
 		synctest.Test(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestProcessorsDoNotChangeAnyBit(t *testing.T) {
 }
 
 // Tasks fail early, in the middle and late in the job.
-func TestLossesDoNotChangeAnyBit(t *testing.T) {
+func TestTaskFailuresDoNotChangeResult(t *testing.T) {
 	want := trainUndisturbed(t)
 	for name, lose := range map[string]func(g *gang){
 		"worker with replica 0": func(g *gang) { g.replaceWorker(0) },
@@ -84,7 +84,7 @@ func TestLossesDoNotChangeAnyBit(t *testing.T) {
 
 // A server fails under each optimizer. The checkpoint must restore the optimizer's slots, and the update count that
 // Adam and schedules use.
-func TestOptimizersAreRestoredWhole(t *testing.T) {
+func TestRollbackRestoresOptimizerState(t *testing.T) {
 	for _, spec := range []optim.Spec{
 		{Name: "sgd", Rate: 0.05, Schedule: optim.Schedule{Name: "cosine", WarmUp: 10, Steps: 30}},
 		{Name: "adagrad", Rate: 0.05, WeightDecay: 0.01},
@@ -113,7 +113,7 @@ func TestOptimizersAreRestoredWhole(t *testing.T) {
 	}
 }
 
-func TestCutConnectionsDoNotChangeAnyBit(t *testing.T) {
+func TestBrokenConnectionsDoNotChangeResult(t *testing.T) {
 	want := trainUndisturbed(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestCutConnectionsDoNotChangeAnyBit(t *testing.T) {
 }
 
 // Replicas are moved to fewer and to more workers during training.
-func TestReplicasMoveWithoutChangingAnyBit(t *testing.T) {
+func TestReassignmentDoesNotChangeResult(t *testing.T) {
 	want := trainUndisturbed(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, trainConfig(t))
@@ -143,7 +143,7 @@ func TestReplicasMoveWithoutChangingAnyBit(t *testing.T) {
 				g.begin(4, 2)
 			}
 			<-seen
-			g.spread(workers)
+			g.reassign(workers)
 		}
 		if got := g.wait(); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -153,7 +153,7 @@ func TestReplicasMoveWithoutChangingAnyBit(t *testing.T) {
 
 // The failed worker is not replaced for a while. The others compute its part of the current step, and then take over
 // its replicas.
-func TestOthersTakeTheReplicasOfALostWorker(t *testing.T) {
+func TestWorkersAdoptReplicasOfFailedWorker(t *testing.T) {
 	want := trainUndisturbed(t)
 	for _, lost := range []int{0, 2} {
 		for _, version := range []uint64{7, 21} {
@@ -177,7 +177,7 @@ func TestOthersTakeTheReplicasOfALostWorker(t *testing.T) {
 
 // The coordinator detects crash loops by the progress between failures. No virtual time passes here, so no periodic
 // report is due.
-func TestFirstVersionAfterALossIsToldAtOnce(t *testing.T) {
+func TestProgressIsReportedImmediatelyAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, trainConfig(t))
 		seen := g.afterCheckpoint(7)
@@ -187,13 +187,13 @@ func TestFirstVersionAfterALossIsToldAtOnce(t *testing.T) {
 		g.wait()
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if len(g.toldUnder) < 2 || g.toldUnder[0] == g.assignment.GetFence().GetIndex() {
-			t.Errorf("got progress reports under fences %v, want one for the first version under each", g.toldUnder)
+		if len(g.progressFences) < 2 || g.progressFences[0] == g.assignment.GetFence().GetIndex() {
+			t.Errorf("got progress reports under fences %v, want one for the first version under each", g.progressFences)
 		}
 	})
 }
 
-func TestHopelessWorkIsReportedAsSuch(t *testing.T) {
+func TestInvalidSpecFailsPermanently(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(spec *weirv1.TaskSpec, config *workflow.TrainConfig)
 		want  string

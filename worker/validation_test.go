@@ -23,7 +23,7 @@ import (
 )
 
 // overfittingConfig is trainConfig with validation data and mostly random labels, so that the model soon overfits.
-func judgedConfig(t *testing.T) workflow.TrainConfig {
+func overfittingConfig(t *testing.T) workflow.TrainConfig {
 	t.Helper()
 	config := trainConfig(t)
 	random := rand.New(rand.NewPCG(5, 0))
@@ -60,16 +60,16 @@ func writeFile(t *testing.T, name, text string) (path string) {
 }
 
 // validatedResult is the result of a job with validation data.
-type judged struct {
+type validatedResult struct {
 	result
 	score, best string
 	points      string
 	scores      []series.Point
 }
 
-func (g *gang) judged(t *testing.T) judged {
+func (g *gang) waitValidated(t *testing.T) validatedResult {
 	t.Helper()
-	j := judged{result: g.wait(), score: g.all["score"], best: g.all["best"]}
+	j := validatedResult{result: g.wait(), score: g.all["score"], best: g.all["best"]}
 	series, err := series.Read(t.Context(), g.store, "01TEST", "train")
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func (g *gang) judged(t *testing.T) judged {
 }
 
 // referenceBest independently finds the best step, and the last step before patience runs out.
-func winner(scores []series.Point, patience int) (best, last uint64) {
+func referenceBest(scores []series.Point, patience int) (best, last uint64) {
 	for i, p := range scores {
 		score := p.Values["validation_log_loss"]
 		index := slices.IndexFunc(scores[:i], func(q series.Point) bool { return q.Step == best })
@@ -100,20 +100,20 @@ func winner(scores []series.Point, patience int) (best, last uint64) {
 	return best, last
 }
 
-func TestTheBestVersionIsTheModel(t *testing.T) {
-	var all judged
+func TestValidationSelectsBestVersion(t *testing.T) {
+	var all validatedResult
 	for _, patience := range []int{0, 1, 2, 4} {
 		t.Run(fmt.Sprint("patience=", patience), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				config := judgedConfig(t)
+				config := overfittingConfig(t)
 				config.Patience = patience
 				g := newGang(t, config)
 				g.begin(2, 2)
-				got := g.judged(t)
+				got := g.waitValidated(t)
 				if patience == 0 {
 					all = got
 				}
-				best, last := winner(all.scores, patience)
+				best, last := referenceBest(all.scores, patience)
 				if got.best != fmt.Sprint(best) || got.Versions != fmt.Sprint(last) || best == last {
 					t.Errorf("got best version %s of %s, want %d of %d", got.best, got.Versions, best, last)
 				}
@@ -147,20 +147,20 @@ func evaluateTrained(t *testing.T, g *gang, data dataloader.Dataset) map[string]
 }
 
 // Workers and servers fail at random versions.
-func TestFaultsChooseNoOtherVersion(t *testing.T) {
-	var want judged
+func TestBestVersionIsIndependentOfFaults(t *testing.T) {
+	var want validatedResult
 	synctest.Test(t, func(t *testing.T) {
-		config := judgedConfig(t)
+		config := overfittingConfig(t)
 		config.Patience = 3
 		g := newGang(t, config)
 		g.begin(1, 1)
-		want = g.judged(t)
+		want = g.waitValidated(t)
 	})
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 1))
-				config := judgedConfig(t)
+				config := overfittingConfig(t)
 				config.Patience = 3
 				g := newGang(t, config)
 				workers, servers := 1+random.IntN(4), 1+random.IntN(3)
@@ -176,7 +176,7 @@ func TestFaultsChooseNoOtherVersion(t *testing.T) {
 						g.replaceServer(random.IntN(servers))
 					}
 				}
-				if got := g.judged(t); got.result != want.result || got.best != want.best || got.points != want.points {
+				if got := g.waitValidated(t); got.result != want.result || got.best != want.best || got.points != want.points {
 					t.Errorf("%d workers, %d servers: got\n%+v\nwant\n%+v", workers, servers, got, want)
 				}
 			})
@@ -185,7 +185,7 @@ func TestFaultsChooseNoOtherVersion(t *testing.T) {
 }
 
 // The validation score of every kind of model must equal that of the evaluate operator.
-func TestScoresAreThoseOfEvaluate(t *testing.T) {
+func TestValidationScoresMatchEvaluate(t *testing.T) {
 	table := func(spec model.Spec) func(t *testing.T) workflow.TrainConfig {
 		return func(t *testing.T) workflow.TrainConfig {
 			config := tableConfig(t, spec)
@@ -204,9 +204,9 @@ func TestScoresAreThoseOfEvaluate(t *testing.T) {
 		change func(c *workflow.TrainConfig)
 		metric string
 	}{
-		"rounds":        {judgedConfig, func(c *workflow.TrainConfig) { c.Mode, c.AverageEvery, c.ValidateEvery = workflow.ModeLocal, 5, 11 }, "log_loss"},
-		"auc":           {judgedConfig, func(c *workflow.TrainConfig) { c.Score = "auc" }, "auc"},
-		"late replicas": {judgedConfig, func(c *workflow.TrainConfig) { c.DoubleAfter = 1 }, "log_loss"},
+		"rounds":        {overfittingConfig, func(c *workflow.TrainConfig) { c.Mode, c.AverageEvery, c.ValidateEvery = workflow.ModeLocal, 5, 11 }, "log_loss"},
+		"auc":           {overfittingConfig, func(c *workflow.TrainConfig) { c.Score = "auc" }, "auc"},
+		"late replicas": {overfittingConfig, func(c *workflow.TrainConfig) { c.DoubleAfter = 1 }, "log_loss"},
 		"factors":       {table(model.Spec{Factors: 4}), func(*workflow.TrainConfig) {}, "log_loss"},
 		"ranking":       {table(model.Spec{Factors: 2, Loss: "ranking", Group: "day"}), func(*workflow.TrainConfig) {}, "group_auc"},
 		"rare rows":     {table(model.Spec{}), func(c *workflow.TrainConfig) { c.Table.AdmitAfter, c.Table.ExpireAfter = 3, 8 }, "log_loss"},
@@ -217,7 +217,7 @@ func TestScoresAreThoseOfEvaluate(t *testing.T) {
 				test.change(&config)
 				g := newGang(t, config)
 				g.begin(3, 2)
-				got := g.judged(t)
+				got := g.waitValidated(t)
 				if score := evaluateTrained(t, g, *config.Validation)[test.metric]; fmt.Sprint(score) != got.score {
 					t.Errorf("evaluate reports %s %v, but the job reports %s", test.metric, score, got.score)
 				}

@@ -89,7 +89,7 @@ func (c *chain) train(config workflow.TrainConfig, data dataloader.Dataset) resu
 	c.t.Helper()
 	c.jobs++
 	config.Data, config.From = data, c.from
-	r, trained := trainAfter(c.t, fmt.Sprintf("JOB%d/train", c.jobs), config, c.store, func(g *gang) { g.begin(1, 1) })
+	r, trained := trainInStore(c.t, fmt.Sprintf("JOB%d/train", c.jobs), config, c.store, func(g *gang) { g.begin(1, 1) })
 	c.from, c.last = json.RawMessage(trained), model.Trained{}
 	if err := json.Unmarshal(c.from, &c.last); err != nil {
 		c.t.Fatal(err)
@@ -110,7 +110,7 @@ func (c *chain) export() {
 }
 
 // failure returns the message with which the first worker of the next job fails.
-func (c *chain) refusal(config workflow.TrainConfig, data dataloader.Dataset) (message string) {
+func (c *chain) failure(config workflow.TrainConfig, data dataloader.Dataset) (message string) {
 	c.t.Helper()
 	config.Data, config.From = data, c.from
 	synctest.Test(c.t, func(t *testing.T) {
@@ -242,15 +242,15 @@ func TestGrownDirectoryIsReadOnce(t *testing.T) {
 			c.train(config, splitClicks(t, files[:70], split))
 			data := splitClicks(t, files[:71], split)
 			wantText(t, c.train(config, data).Notes, "of the 71 files (0.csv, 1.csv")
-			wantText(t, c.refusal(config, data), "already trained on this data: 0.csv")
+			wantText(t, c.failure(config, data), "already trained on this data: 0.csv")
 
 			data = splitClicks(t, files, split)
 			if err := os.Remove(files[0].Path); err != nil { // The job must not open it.
 				t.Fatal(err)
 			}
 			steps := c.train(config, data).Versions
-			if history := c.last.History; history.Steps != uint64(data.Records) || !strings.Contains(history.Schedule, `"steps":`+steps+"}") {
-				t.Errorf("%d steps for %d records; the last %s have the schedule %s", history.Steps, data.Records, steps, history.Schedule)
+			if scenario := c.last.History; scenario.Steps != uint64(data.Records) || !strings.Contains(scenario.Schedule, `"steps":`+steps+"}") {
+				t.Errorf("%d steps for %d records; the last %s have the schedule %s", scenario.Steps, data.Records, steps, scenario.Schedule)
 			}
 		})
 	}
@@ -284,7 +284,7 @@ func TestLabelWithOneValue(t *testing.T) {
 			}
 		})
 	}
-	wantText(t, newChain(t).refusal(clicksConfig(), splitClicks(t, quiet)), `column "click"`, "nothing to learn")
+	wantText(t, newChain(t).failure(clicksConfig(), splitClicks(t, quiet)), `column "click"`, "nothing to learn")
 }
 
 // A chain that began under edition 2 continues after an upgrade.
@@ -294,8 +294,8 @@ func TestChainContinuesAcrossEditions(t *testing.T) {
 	second := func(d *dataloader.Description) { d.Edition, d.Holdout = 2, 1e-9; d.Test = files[72:] }
 	first := splitClicks(t, files[:70], second)
 	c.train(config, first)
-	if history := c.last.History; len(history.Data) != 1 || history.Steps != 0 {
-		t.Fatalf("edition 2 writes the history %+v", history)
+	if scenario := c.last.History; len(scenario.Data) != 1 || scenario.Steps != 0 {
+		t.Fatalf("edition 2 writes the history %+v", scenario)
 	}
 	c.export()
 	wantText(t, c.train(config, splitClicks(t, files[:71])).Notes, "uses edition 2", "already trained on 70 of the 71 files")
@@ -309,7 +309,7 @@ func TestChainContinuesAcrossEditions(t *testing.T) {
 	if c.last.Schema.Edition != edition.Third || !c.last.History.RestartsSchedule || strings.Contains(got.Notes, "schedule") {
 		t.Errorf("edition %d, history %+v, notes %s", c.last.Schema.Edition, c.last.History, got.Notes)
 	}
-	wantText(t, c.refusal(config, splitClicks(t, clickFiles(t, rand.New(rand.NewPCG(6, 0)), 1, 8), second)), "upgrade all nodes")
+	wantText(t, c.failure(config, splitClicks(t, clickFiles(t, rand.New(rand.NewPCG(6, 0)), 1, 8), second)), "upgrade all nodes")
 }
 
 func TestInputsOfAProgramAreMatchedByName(t *testing.T) {
@@ -329,7 +329,7 @@ func TestInputsOfAProgramAreMatchedByName(t *testing.T) {
 	c := newChain(t)
 	c.train(config, config.Data)
 	from := c.from
-	wantText(t, c.refusal(config, day("b", "c", "d")), "the earlier model has: a (new columns: d)")
+	wantText(t, c.failure(config, day("b", "c", "d")), "the earlier model has: a (new columns: d)")
 	want := c.train(config, day("a", "b", "c"))
 	c.from = from
 	if got := c.train(config, day("c", "a", "b")); got.Digest != want.Digest {
@@ -340,8 +340,8 @@ func TestInputsOfAProgramAreMatchedByName(t *testing.T) {
 func TestExceptionInAProgramWithEmbeddingsIsReported(t *testing.T) {
 	config := clicksConfig()
 	config.Data = splitClicks(t, clickFiles(t, rand.New(rand.NewPCG(6, 0)), 1, 40))
-	asProgram(t, &config, func(a *ownArguments) { a.Raises = true })
-	wantText(t, newChain(t).refusal(config, config.Data), "a mistake in forward")
+	asProgram(t, &config, func(a *programArguments) { a.Raises = true })
+	wantText(t, newChain(t).failure(config, config.Data), "a mistake in forward")
 }
 
 func TestTrainWarnsOfSkippedStepsAndUnusedGPUs(t *testing.T) {
@@ -349,7 +349,7 @@ func TestTrainWarnsOfSkippedStepsAndUnusedGPUs(t *testing.T) {
 	config := clicksConfig()
 	config.Data = splitClicks(t, []dataloader.File{file}, func(d *dataloader.Description) { d.Normalize = "none" })
 	config.Replicas, config.Batch, config.NonFinite = 1, 1, "skip"
-	got, _ := trainAfter(t, trainingName, config, memoryStore(t), func(g *gang) {
+	got, _ := trainInStore(t, trainingName, config, memoryStore(t), func(g *gang) {
 		g.spec.Resources = &weirv1.Resources{Gpus: 1}
 		g.begin(1, 1)
 	})

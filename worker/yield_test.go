@@ -17,13 +17,13 @@ import (
 )
 
 // preempt orders the workers to yield, and returns the version at which the job stops.
-func (g *gang) askToYield() uint64 {
+func (g *gang) preempt() uint64 {
 	g.t.Helper()
 	yielded := make(chan uint64, 16)
 	g.mu.Lock()
 	g.onReport = func(report *weirv1.TaskReport) {
-		if said, is := report.GetReport().(*weirv1.TaskReport_Yielded); is {
-			yielded <- said.Yielded
+		if message, is := report.GetReport().(*weirv1.TaskReport_Yielded); is {
+			yielded <- message.Yielded
 		} else if report.GetOutputs() != nil { // The job finished before the order arrived.
 			yielded <- g.checkpoint.GetVersion()
 		}
@@ -45,7 +45,7 @@ func (g *gang) askToYield() uint64 {
 }
 
 // restart kills all tasks and resumes from the checkpoint with new ones.
-func (g *gang) comeBack(workers, servers int) {
+func (g *gang) restart(workers, servers int) {
 	for _, k := range g.tasks() {
 		k.kill()
 	}
@@ -60,7 +60,7 @@ func (g *gang) comeBack(workers, servers int) {
 	for i := range servers {
 		g.servers = append(g.servers, g.start("ps", i, 1+g.incarnations))
 	}
-	g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
+	g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
 	g.assign(g.assignment.GetLineage() + 1)
 }
 
@@ -111,14 +111,14 @@ func yieldTwice(g *gang) {
 	g.begin(2, 2)
 	for _, workers := range []int{4, 1} {
 		<-seen
-		version := g.askToYield()
+		version := g.preempt()
 		g.wantNothingUnsaved(version)
 		seen = g.afterCheckpoint(version + 1)
-		g.comeBack(workers, 1+workers%3)
+		g.restart(workers, 1+workers%3)
 	}
 }
 
-func TestPreemptedTrainingStandsStillAtItsCheckpoint(t *testing.T) {
+func TestPreemptedJobStopsAtCheckpoint(t *testing.T) {
 	for name, change := range map[string]func(c *workflow.TrainConfig){
 		"sync":         func(*workflow.TrainConfig) {},
 		"double_after": func(c *workflow.TrainConfig) { c.DoubleAfter = 2 },
@@ -126,7 +126,7 @@ func TestPreemptedTrainingStandsStillAtItsCheckpoint(t *testing.T) {
 		"ssp":          func(c *workflow.TrainConfig) { c.Mode, c.Staleness, c.VerifyVersions = workflow.ModeSSP, 2, false },
 		"async":        func(c *workflow.TrainConfig) { c.Mode, c.VerifyVersions = workflow.ModeAsync, false },
 		"divided": func(c *workflow.TrainConfig) {
-			deep(c)
+			withDeepModel(c)
 			c.ModelParallel, c.Epochs = model.Parallel{Shards: 2, Split: model.SplitLayers}, 12
 		},
 	} {
@@ -152,19 +152,19 @@ func TestPreemptedTrainingStandsStillAtItsCheckpoint(t *testing.T) {
 	}
 }
 
-func TestPreemptionsChangeNoBitOfALoop(t *testing.T) {
+func TestScriptsAreDeterministicUnderPreemption(t *testing.T) {
 	var results []result
 	for _, preempted := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) { // Virtual time does not advance while scripts run, so nothing here may sleep.
-			g := newLoops(t)
+			g := newScriptGang(t)
 			seen := g.afterCheckpoint(1)
 			g.begin(2, 2)
 			if <-seen; preempted {
-				if version := g.askToYield(); version != g.committed() {
+				if version := g.preempt(); version != g.committed() {
 					t.Errorf("yielded at version %d, but the checkpoint has version %d", version, g.committed())
 				}
 				if !g.hasFinished() {
-					g.comeBack(1, 1)
+					g.restart(1, 1)
 				}
 			}
 			results = append(results, g.wait())
@@ -176,7 +176,7 @@ func TestPreemptionsChangeNoBitOfALoop(t *testing.T) {
 }
 
 // In async mode, replicas may be far apart when the order arrives.
-func TestReplicasThatAreAheadLoseNothingByAPreemption(t *testing.T) {
+func TestAsyncPreemptionLosesNoUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := trainConfig(t)
 		config.Mode, config.VerifyVersions, config.Epochs = workflow.ModeAsync, false, 40
@@ -193,12 +193,12 @@ func TestReplicasThatAreAheadLoseNothingByAPreemption(t *testing.T) {
 		seen := g.afterCheckpoint(1)
 		g.begin(2, 2)
 		<-seen
-		version := g.askToYield()
+		version := g.preempt()
 		if version < 20 {
 			t.Errorf("yielded at version %d, want a replica to be at least 20 steps ahead", version)
 		}
 		g.wantNothingUnsaved(version)
-		g.comeBack(2, 2)
+		g.restart(2, 2)
 		g.wait()
 	})
 }

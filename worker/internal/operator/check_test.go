@@ -20,7 +20,7 @@ const people = `id,age,city,joined,left
 5,n/k,Rome,2024-01-05,2024-02-01
 `
 
-func TestCheckNamesLineAndValue(t *testing.T) {
+func TestCheckReportsLineAndValue(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "people.csv")
 	if err := os.WriteFile(path, []byte(people), 0o600); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 )
 
 // comparedModels returns a test set, a well-trained model and a barely trained one.
-func comparedModels(t *testing.T, store blob.Store, predict string) (exam dataloader.Dataset, good, poor model.Trained) {
+func comparedModels(t *testing.T, store blob.Store, predict string) (testSet dataloader.Dataset, good, poor model.Trained) {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString("a,b,outcome\n")
@@ -43,16 +43,16 @@ func comparedModels(t *testing.T, store blob.Store, predict string) (exam datalo
 	return split["test"].(dataloader.Dataset), trained(5, 0.1), trained(1, 1e-3)
 }
 
-func TestCompareTellsTheBetterModel(t *testing.T) {
+func TestCompareIdentifiesBetterModel(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	exam, good, poor := comparedModels(t, store, "class")
+	testSet, good, poor := comparedModels(t, store, "class")
 	compare := func(config workflow.CompareConfig) map[string]any {
 		t.Helper()
-		config.Data, config.Confidence = exam, 0.95
+		config.Data, config.Confidence = testSet, 0.95
 		outputs, err := operator.Compare(t.Context(), newStep(t, store, config))
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func TestCompareTellsTheBetterModel(t *testing.T) {
 			t.Errorf("%s of the same model, with a tolerance: %v", metric, same)
 		}
 	}
-	scores, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: exam, Model: good}))
+	scores, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: testSet, Model: good}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,27 +89,27 @@ func TestCompareTellsTheBetterModel(t *testing.T) {
 	}
 }
 
-func TestCompareRefusesWhatCannotBeCompared(t *testing.T) {
+func TestCompareRejectsIncomparableModels(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	exam, classifier, _ := comparedModels(t, store, "class")
+	testSet, classifier, _ := comparedModels(t, store, "class")
 	numbers, good, poor := comparedModels(t, store, "number")
 	outputs, err := operator.Compare(t.Context(), newStep(t, store, workflow.CompareConfig{Data: numbers, Model: good, Against: &poor, Confidence: 0.95}))
 	if err != nil || outputs["better"] != true || outputs["metric"] != "rmse" || outputs["score"].(float64) >= outputs["score_against"].(float64) {
 		t.Errorf("regression models: got %v, %v", outputs, err)
 	}
-	few := exam
+	few := testSet
 	few.Records = 2
-	few.Selection = &dataloader.Selection{Seed: exam.Selection.Seed, Holdout: 0.002, Test: true}
+	few.Selection = &dataloader.Selection{Seed: testSet.Selection.Seed, Holdout: 0.002, Test: true}
 	for name, c := range map[string]struct {
 		config workflow.CompareConfig
 		want   string
 	}{
-		"another task":        {workflow.CompareConfig{Data: exam, Model: classifier, Against: &good}, "one model is a regression model"},
-		"a regression metric": {workflow.CompareConfig{Data: exam, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
+		"another task":        {workflow.CompareConfig{Data: testSet, Model: classifier, Against: &good}, "one model is a regression model"},
+		"a regression metric": {workflow.CompareConfig{Data: testSet, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
 		"too few records":     {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
 		"a rare class":        {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier}, ""},
 	} {

@@ -90,7 +90,7 @@ func commitModel(t testing.TB, store blob.Store, m *model.Model, params []float3
 	return key
 }
 
-func TestOneHiddenLayerReadsDigits(t *testing.T) {
+func TestEvaluateDigitsClassifier(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -189,7 +189,7 @@ func TestLinearRegressionFindsLeastSquares(t *testing.T) {
 }
 
 // Statistics, record order, initialization, gradients and updates must all be independent of the CPU's instruction set.
-func TestAllProcessorsTrainOneModel(t *testing.T) {
+func TestAllKernelClassesTrainSameModel(t *testing.T) {
 	best := kernel.Class()
 	defer func() {
 		if err := kernel.SetClass(best); err != nil {
@@ -216,7 +216,7 @@ func TestAllProcessorsTrainOneModel(t *testing.T) {
 	}
 }
 
-func TestSplitReadsWhatWasSubmitted(t *testing.T) {
+func TestSplitReadsSubmittedFiles(t *testing.T) {
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 	for _, name := range []string{"a.csv", "b.csv", "later.csv"} {

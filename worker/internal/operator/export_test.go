@@ -17,7 +17,7 @@ import (
 )
 
 // trainedModel writes a checkpoint of a small model in two partitions.
-func trained(t *testing.T, store blob.Store) model.Trained {
+func trainedModel(t *testing.T, store blob.Store) model.Trained {
 	t.Helper()
 	result := model.Trained{Version: 9, Schema: model.Schema{
 		Features: []model.Feature{{Name: "width", Scale: 1}}, Label: "shape", Classes: []string{"flat", "tall"},
@@ -58,12 +58,12 @@ func export(t *testing.T, store blob.Store, m model.Trained, name string) (model
 	return exported, err
 }
 
-func TestExportWritesWhatCanBeServed(t *testing.T) {
+func TestExportWritesLoadableBundle(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := trained(t, store)
+	source := trainedModel(t, store)
 	// A retry, and an export of the same model from another run, both find the first export's files.
 	for _, version := range []uint64{9, 9, 10} {
 		source.Version = version
@@ -93,13 +93,13 @@ func TestExportWritesWhatCanBeServed(t *testing.T) {
 }
 
 // Exporting the same model again repairs a truncated file of the first export.
-func TestExportMendsDamagedFiles(t *testing.T) {
+func TestExportRepairsDamagedFiles(t *testing.T) {
 	for _, file := range []string{model.WeightsFile, model.DescriptionFile} {
 		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
 			t.Fatal(err)
 		}
-		source := trained(t, store)
+		source := trainedModel(t, store)
 		first, err := export(t, store, source, "shapes")
 		if err != nil {
 			t.Fatal(err)
@@ -129,12 +129,12 @@ func TestExportMendsDamagedFiles(t *testing.T) {
 	}
 }
 
-func TestExportRefuses(t *testing.T) {
+func TestExportRejectsInvalidInput(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := trained(t, store)
+	good := trainedModel(t, store)
 	otherDigest := good
 	otherDigest.Digest = strings.Repeat("0", 64)
 	for _, c := range []struct {
@@ -157,10 +157,10 @@ func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := trained(t, store)
+	first := trainedModel(t, store)
 	second := first
 	second.Schema.Classes = []string{"tall", "flat"}
-	folders := make(map[string]string)
+	dirs := make(map[string]string)
 	for _, m := range []model.Trained{first, second, first, second} {
 		outputs, err := export(t, store, m, "shapes")
 		if err != nil {
@@ -168,16 +168,16 @@ func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 		}
 		prefix := outputs.Prefix
 		class := m.Schema.Classes[0]
-		if before := folders[class]; before != "" && before != prefix {
+		if before := dirs[class]; before != "" && before != prefix {
 			t.Errorf("%s was exported to %s, and then to %s", class, before, prefix)
 		}
-		folders[class] = prefix
+		dirs[class] = prefix
 		content, err := store.Get(t.Context(), path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 		if err != nil || !strings.Contains(string(content), "\"classes\": [\n      \""+class) {
 			t.Errorf("%s has %s, %v", prefix, content, err)
 		}
 	}
-	if folders["tall"] == folders["flat"] {
-		t.Errorf("both models were exported to %s", folders["tall"])
+	if dirs["tall"] == dirs["flat"] {
+		t.Errorf("both models were exported to %s", dirs["tall"])
 	}
 }

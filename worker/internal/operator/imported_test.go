@@ -17,7 +17,7 @@ import (
 )
 
 // A model file from a command step is registered. One that cannot be served fails the step permanently.
-func TestExportTakesModelsOfCommands(t *testing.T) {
+func TestExportRegistersModelFileFromCommand(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func TestOnlySubmittedFilesAreRead(t *testing.T) {
 }
 
 // A class that is absent from the test set needs a warning, because the metrics silently omit it.
-func TestClassesWithoutRecordsAreFound(t *testing.T) {
+func TestAbsentClasses(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.csv")
 	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,fraud\n", 3)+strings.Repeat("2,ok\n", 2000)), 0o600); err != nil {
 		t.Fatal(err)
@@ -44,40 +44,40 @@ func TestClassesWithoutRecordsAreFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, half := range []struct {
+	for _, part := range []struct {
 		data dataloader.Dataset
 		want []string
 	}{{train, nil}, {test, []string{"fraud"}}} {
-		table, err := dataloader.Open(t.Context(), source.Open, half.data)
+		table, err := dataloader.Open(t.Context(), source.Open, part.data)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := absentClasses(table, half.data.Schema.Classes); !slices.Equal(got, half.want) {
-			t.Errorf("%d records lack %q, want %q", table.Records(), got, half.want)
+		if got := absentClasses(table, part.data.Schema.Classes); !slices.Equal(got, part.want) {
+			t.Errorf("%d records lack %q, want %q", table.Records(), got, part.want)
 		}
 	}
 }
 
 // A model cannot learn a class that is absent from its training set.
-func TestClassesThatNobodyTeachesAreTold(t *testing.T) {
+func TestSplitWarnsOfClassAbsentFromTrainingSet(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.csv")
 	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,a\n2,b\n", 20)+strings.Repeat("2,B.\n", 5)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for order, isTold := range map[string]bool{"last": true, "random": false} {
+	for order, wantWarning := range map[string]bool{"last": true, "random": false} {
 		logger := slog.New(slog.DiscardHandler)
 		step := Step{Spec: &weirv1.TaskSpec{Edition: uint32(edition.Newest), Config: fmt.Sprintf(`{"data": %q, "label": "y", "holdout": 0.2, "hold_out": %q}`, path, order)}, Logger: logger, Notes: &Notes{logger: logger}}
 		if _, err := Split(t.Context(), step); err != nil {
 			t.Fatal(err)
 		}
-		if told := strings.Contains(strings.Join(step.Notes.messages, "\n"), `has the class "B."`); told != isTold {
+		if warned := strings.Contains(strings.Join(step.Notes.messages, "\n"), `has the class "B."`); warned != wantWarning {
 			t.Errorf("%s: %q", order, step.Notes.messages)
 		}
 	}
 }
 
 // The submitter could read the data, so the message must point to the agent's credentials.
-func TestMissingCredentialsAreThoseOfTheAgent(t *testing.T) {
+func TestMissingCredentialsErrorNamesAgent(t *testing.T) {
 	err := DataError(&fs.PathError{Op: "open", Path: "s3://days/a.csv", Err: bucket.ErrNoCredentials})
 	if !IsPermanent(err) || !strings.HasSuffix(err.Error(), "in the environment of the agent that ran this step, and restart the agent") {
 		t.Errorf("%v", err)

@@ -32,18 +32,18 @@ func readObject(t *testing.T, store blob.Store, file any) []byte {
 }
 
 // In every output format, the predictions have the accuracy that evaluate reports.
-func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
+func TestPredictAgreesWithEvaluate(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	exam, good, _ := comparedModels(t, store, "class")
-	scores, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: exam, Model: good}))
+	testSet, good, _ := comparedModels(t, store, "class")
+	scores, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: testSet, Model: good}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := exam
+	all := testSet
 	all.Selection, all.Records = nil, 2000
 	whole, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: all, Model: good}))
 	if err != nil {
@@ -52,7 +52,7 @@ func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 	if scores["accuracy"] == whole["accuracy"] {
 		t.Log("the test set and the whole table have the same accuracy")
 	}
-	data := exam.Files[0].Path
+	data := testSet.Files[0].Path
 	for _, name := range []string{"predictions.csv", "p.jsonl.gz", "p.parquet"} {
 		outputs, err := operator.Predict(t.Context(), newStep(t, store, workflow.PredictConfig{Data: data, Model: good, To: name}))
 		if err != nil {
@@ -94,26 +94,26 @@ func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 }
 
 // failingStore fails the write of a resume state when its countdown reaches 0.
-type breaking struct {
+type failingStore struct {
 	blob.Store
-	notes, created int
+	countdown, created int
 }
 
 var errBroken = errors.New("injected node failure")
 
-func (b *breaking) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	if b.notes--; b.notes == 0 {
+func (b *failingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	if b.countdown--; b.countdown == 0 {
 		return errBroken
 	}
 	return b.Store.PutUnsynced(ctx, key, content)
 }
 
-func (b *breaking) Create(ctx context.Context, key string, content []byte) (bool, error) {
+func (b *failingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
 	b.created++
 	return b.Store.Create(ctx, key, content)
 }
 
-func TestPredictGoesOnWhereItWasInterrupted(t *testing.T) {
+func TestPredictResumesAfterInterruption(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestPredictGoesOnWhereItWasInterrupted(t *testing.T) {
 		if err := store.Delete(t.Context(), cas.Prefix+whole["table"].(cas.File).Digest); err != nil {
 			t.Fatal(err)
 		}
-		b := &breaking{Store: store, notes: 3}
+		b := &failingStore{Store: store, countdown: 3}
 		if _, err := predict(b, name); !errors.Is(err, errBroken) || operator.IsPermanent(err) {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -164,7 +164,7 @@ func TestPredictGoesOnWhereItWasInterrupted(t *testing.T) {
 	}
 }
 
-func TestPredictSaysWhatIsWrong(t *testing.T) {
+func TestPredictReportsInvalidInput(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

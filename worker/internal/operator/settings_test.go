@@ -12,7 +12,7 @@ import (
 )
 
 // An imported model has no weights that operators could read, so they reject it and suggest alternatives.
-func TestOperatorsRefuseModelsFromElsewhere(t *testing.T) {
+func TestOperatorsRejectImportedModels(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	orderState = `id,customer,amount,at,note
+	orders = `id,customer,amount,at,note
 007,a,1.10,2024-03-31T01:30:00+02:00,"say ""hi"", twice"
 12,b,20,2024-02-01,
 3,a,3.5,2024-02-02," x"
@@ -36,7 +36,7 @@ func TestTransform(t *testing.T) {
 	defer store.Close()
 	dir := t.TempDir()
 	data, other := filepath.Join(dir, "orders.csv"), filepath.Join(dir, "customers.csv")
-	for path, text := range map[string]string{data: orderState, other: customers} {
+	for path, text := range map[string]string{data: orders, other: customers} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestTransform(t *testing.T) {
 		config workflow.TransformConfig
 		want   string // the table, or the error
 	}{
-		"nothing": {workflow.TransformConfig{}, orderState},
+		"nothing": {workflow.TransformConfig{}, orders},
 		"new columns use each other": {
 			workflow.TransformConfig{New: map[string]string{"a_net": "gross / 1.1", "gross": "amount * 2", "month": "month(at)"}, Columns: []string{"id", "gross", "a_net", "month"}},
 			"id,gross,a_net,month\n007,2.2,2,3\n12,40,36.36363636363636,2\n3,7,6.363636363636363,2\n4,,,1\n",
@@ -88,7 +88,7 @@ func TestTransform(t *testing.T) {
 	}
 }
 
-func TestTransformRefusesWhatMemoryCannotHold(t *testing.T) {
+func TestTransformEnforcesMemoryLimit(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestTransformRefusesWhatMemoryCannotHold(t *testing.T) {
 	}
 }
 
-func TestSamplesAreRepeatable(t *testing.T) {
+func TestSampleIsDeterministic(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

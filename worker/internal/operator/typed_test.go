@@ -146,7 +146,7 @@ func TestFormulasReadTypedValues(t *testing.T) {
 	}
 }
 
-func TestFormulasSeeNumbersAsTheReaderDeliversThem(t *testing.T) {
+func TestFormulasReadLocalizedNumbers(t *testing.T) {
 	tables := newTables(t)
 	data := tables.write("a.csv", "at;price;limit\n28.01.2024;1.200,5;9,5\nn/a;9,25;10,0\n02.03.2024;--;3,5\n")
 	for settings, want := range map[string]string{
