@@ -446,8 +446,8 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	}
 	clear(a.unreported)
 	for _, id := range slices.Sorted(maps.Keys(a.unreportedWaits)) {
-		waits := &weirv1.TaskWaits{TaskId: id, Reason: a.waitReasons[id]}
-		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Waits{Waits: waits}})
+		waiting := &weirv1.TaskWaits{TaskId: id, Reason: a.waitReasons[id]}
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Waits{Waits: waiting}})
 	}
 	clear(a.unreportedWaits)
 	for _, seen := range a.fileReplies {

@@ -176,3 +176,15 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 		}
 	}
 }
+
+// heartbeat returns the report that is sent every second: the gateway's load if there is a new one, or else a plain
+// heartbeat.
+func (a *Agent) heartbeat() *weirv1.NodeReport {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	load := a.load
+	if a.load = nil; load != nil {
+		return &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}}
+	}
+	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}
+}

@@ -198,17 +198,17 @@ func TestEngineReasonsAreReported(t *testing.T) {
 	e.rejections["account"] = fmt.Errorf("it has %w the account", engine.ErrRefused)
 	l, _ := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
-	const waits, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
+	const waiting, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
 	s.order(t, nil, commandTask(refused, "true"))
 	if exit := s.exit(t, refused).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
 		t.Errorf("exit of the rejected task = %v", exit)
 	}
-	s.order(t, nil, commandTask(waits, "true"))
-	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waits })
+	s.order(t, nil, commandTask(waiting, "true"))
+	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waiting })
 	if report.GetWaits().GetReason() != "the queue is long" {
 		t.Errorf("wait reason = %q", report.GetWaits().GetReason())
 	}
-	s.order(t, nil, commandTask(waits, "true"), commandTask(taken, "sleep", "1000"))
+	s.order(t, nil, commandTask(waiting, "true"), commandTask(taken, "sleep", "1000"))
 	s.awaitRunning(t, taken)
 	e.mu.Lock()
 	end := e.cancels[taken]

@@ -11,7 +11,7 @@ import (
 // process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
 // failure, workers start their programs themselves.
 func (r *runner) startForkServer() (stop func()) {
-	if _, real := r.launcher.(process.Local); !real {
+	if _, isLocal := r.launcher.(process.Local); !isLocal {
 		return func() {} // fake processes do not use it
 	}
 	source, err := plugin.PythonPackage()

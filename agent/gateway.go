@@ -89,15 +89,3 @@ func (a *Agent) setLoad(load *weirv1.ServingLoad) {
 	defer a.mu.Unlock()
 	a.load = load
 }
-
-// heartbeat returns the report that is sent every second: the gateway's load if there is a new one, or else a plain
-// heartbeat.
-func (a *Agent) heartbeat() *weirv1.NodeReport {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	load := a.load
-	if a.load = nil; load != nil {
-		return &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}}
-	}
-	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/scratch"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -32,8 +33,8 @@ const (
 // probes returns the health probes of this node, the most severe first.
 func (a *Agent) probes() []nodehealth.Probe {
 	probes := []nodehealth.Probe{{Name: diskProbe, Run: nodehealth.Writable(a.cfg.Directory)}}
-	processes, real := a.launcher.(process.Local)
-	if !real {
+	processes, isLocal := a.launcher.(process.Local)
+	if !isLocal {
 		return probes
 	}
 	if a.cfg.Cache != "" {
@@ -43,12 +44,7 @@ func (a *Agent) probes() []nodehealth.Probe {
 		probes = append(probes, nodehealth.Probe{Name: "serving", Partial: true, Run: nodehealth.WritableOnDemand(a.cfg.Serving)})
 	}
 	self, _ := os.Executable() // if the path is unknown, the probe never passes and so never counts
-	python := ""
-	for _, variable := range a.cfg.Environment {
-		if value, ok := strings.CutPrefix(variable, "WEIR_PYTHON="); ok {
-			python = value
-		}
-	}
+	python := taskenv.Lookup(a.cfg.Environment, "WEIR_PYTHON")
 	return append(probes,
 		nodehealth.Probe{Name: "executable", Partial: true, Optional: true, Run: nodehealth.Executable("the Weir binary", cmp.Or(processes.Program, self))},
 		nodehealth.Probe{Name: "interpreter", Partial: true, Optional: python == "", Run: nodehealth.Executable("the Python interpreter", cmp.Or(python, "python3"))},

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/scope"
 )
 
 // Permissions of "other" users, which are all that apply to runs: each has its own user and group.
@@ -121,4 +123,19 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 		findings = append(findings, &weirv1.Examined{Check: "gpus", State: enroll.Warning, Text: warning})
 	}
 	return findings
+}
+
+// private returns the directories of this node that steps must not read as data.
+func (c *Config) private() scope.Private {
+	directories := append([]string{c.Directory, c.Serving}, c.Private...)
+	if c.Cache != "" { // The cache directory itself can be a disk that also holds input data.
+		directories = append(directories, filepath.Join(c.Cache, "files"))
+	}
+	return scope.NewPrivate(c.Storage, directories...)
+}
+
+// privateVariable passes the private directories to a worker.
+func (c *Config) privateVariable() string {
+	encoded, _ := json.Marshal(c.private()) // A list of strings always encodes.
+	return scope.PrivateVariable + "=" + string(encoded)
 }

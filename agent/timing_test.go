@@ -79,10 +79,10 @@ func TestTaskIsKilledAfterGracePeriod(t *testing.T) {
 		s, _ := l.accept(t)
 		s.order(t, nil, &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS})
 		s.status(t)
-		asked := time.Now()
+		requestedAt := time.Now()
 		s.order(t, nil)
 		s.exit(t, "r/train/1/ps/0/1")
-		if took := time.Since(asked); took != workflow.DefaultGrace {
+		if took := time.Since(requestedAt); took != workflow.DefaultGrace {
 			t.Errorf("the task was killed after %v, want %v", took, workflow.DefaultGrace)
 		}
 		if want := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}; !slices.Equal(launcher.signals, want) {

@@ -60,10 +60,10 @@ func openUserPool(ids uid.Range, dir string) (*userPool, error) {
 	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), locks: uid.LockDir, byRun: make(map[string]*userLease)}
 	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // a random start makes early reuse unlikely
 	// A coordinator on this machine looks up ids there, and need not be root.
-	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // see above
+	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // other users must traverse them
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil { //nolint:gosec // see above
+	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil { //nolint:gosec // other users must traverse them
 		return nil, err
 	}
 	return u, u.checkReachable()
@@ -91,8 +91,8 @@ func (u *userPool) checkInterpreter(logger *slog.Logger) {
 	}
 	found, err := exec.LookPath(plugin.Interpreter())
 	if err == nil && !uid.IsPublic(found) {
-		if real, err := filepath.EvalSymlinks(found); err == nil {
-			found = real
+		if resolved, err := filepath.EvalSymlinks(found); err == nil {
+			found = resolved
 		}
 		logger.Warn("runs on this node use separate user ids, which cannot execute this Python interpreter; install Python system-wide and point WEIR_PYTHON to it", "python", found)
 	}

@@ -74,19 +74,19 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 	// Another run has a file and a process.
 	other := commandTask("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
 	s.order(t, nil, other)
-	neighbour := s.awaitRunning(t, other.TaskId)
+	otherPID := s.awaitRunning(t, other.TaskId)
 
 	attempts := map[string]string{
 		"key of the node":             "cat " + key,
 		"environment of the agent":    fmt.Sprintf("cat /proc/%d/environ", os.Getpid()),
 		"memory of the agent":         fmt.Sprintf("dd if=/proc/%d/mem bs=1 count=1 skip=4194304", os.Getpid()),
 		"files that the agent holds":  fmt.Sprintf("ls /proc/%d/fd/", os.Getpid()),
-		"environment of another run":  fmt.Sprintf("cat /proc/%d/environ", neighbour),
-		"files of another run":        fmt.Sprintf("ls /proc/%d/cwd/ && cat /proc/%d/cwd/*", neighbour, neighbour),
+		"environment of another run":  fmt.Sprintf("cat /proc/%d/environ", otherPID),
+		"files of another run":        fmt.Sprintf("ls /proc/%d/cwd/ && cat /proc/%d/cwd/*", otherPID, otherPID),
 		"folders of other tasks":      "ls " + filepath.Join(dir, "tasks"),
 		"homes of other runs":         "ls " + filepath.Join(dir, "tasks", "users"),
 		"what the store has":          "ls " + filepath.Join(dir, "store"),
-		"the end of another run":      fmt.Sprintf("kill %d && echo killed", neighbour),
+		"the end of another run":      fmt.Sprintf("kill %d && echo killed", otherPID),
 		"the end of the agent":        fmt.Sprintf("kill -0 %d && echo killed", os.Getpid()),
 		"the passwords of the system": "cat /etc/shadow",
 	}
@@ -107,10 +107,10 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 	if exit := s.exit(t, links.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("$WEIR_OUTPUTS linked to the node's key: %v", exit)
 	}
-	handed := commandSpec(t, map[string]any{"command": []string{"ln", "-s", key, "handed"}, "files": map[string]string{"key": "handed"}})
-	handed.TaskId, handed.Folder = "links/files/1/command/0/1", &weirv1.TaskFolder{}
-	s.order(t, nil, other, handed)
-	if exit := s.exit(t, handed.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
+	fileOutput := commandSpec(t, map[string]any{"command": []string{"ln", "-s", key, "handed"}, "files": map[string]string{"key": "handed"}})
+	fileOutput.TaskId, fileOutput.Folder = "links/files/1/command/0/1", &weirv1.TaskFolder{}
+	s.order(t, nil, other, fileOutput)
+	if exit := s.exit(t, fileOutput.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("file output linked to the node's key: %v", exit)
 	}
 }
@@ -120,13 +120,13 @@ func TestRunGetsPrivateUserAndHome(t *testing.T) {
 	t.Parallel()
 	l, dir, stop := startWithUsers(t)
 	s, _ := l.accept(t)
-	waits := commandTask("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
-	looks := commandTask("run/two/1/command/0/1", "sh", "-c", `
+	waiting := commandTask("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
+	reader := commandTask("run/two/1/command/0/1", "sh", "-c", `
 		while [ ! -s "$HOME/shared" ]; do sleep 0.05; done
 		touch "$HOME/seen" "$TMPDIR/x"
 		python3 -c 'import getpass, weir; getpass.getuser()' || exit 1
 		echo "{\"read\": \"$(cat "$HOME/shared")\", \"user\": $(id -u), \"groups\": \"$(id -G)\", \"key\": \"$STORE_KEY\"}" > "$WEIR_OUTPUTS"`)
-	s.order(t, nil, waits, looks)
+	s.order(t, nil, waiting, reader)
 	ended := map[string]*weirv1.TaskStatus{}
 	for range 2 {
 		exit := s.until(t, "an exit", func(r *weirv1.NodeReport) bool {
@@ -134,10 +134,10 @@ func TestRunGetsPrivateUserAndHome(t *testing.T) {
 		}).GetStatus()
 		ended[exit.TaskId] = exit
 	}
-	outputs := ended[looks.TaskId].GetOutputs()
+	outputs := ended[reader.TaskId].GetOutputs()
 	var user uint32
 	if err := json.Unmarshal([]byte(outputs["user"]), &user); err != nil || user < testIDs.First || user > testIDs.Last {
-		t.Fatalf("the second step ended with %v", ended[looks.TaskId])
+		t.Fatalf("the second step ended with %v", ended[reader.TaskId])
 	}
 	if outputs["read"] != `"from one"` || outputs["groups"] != fmt.Sprintf("%q", fmt.Sprint(user)) || outputs["key"] != `""` {
 		t.Errorf("outputs = %v", outputs)
@@ -165,10 +165,10 @@ func TestSecretsAreRedacted(t *testing.T) {
 	if message := s.exit(t, fails.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
 		t.Errorf("failure message = %q", message)
 	}
-	lacks := commandTask("r/l/1/command/0/1", "true")
-	lacks.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}
-	s.order(t, nil, lacks)
-	if exit := s.exit(t, lacks.TaskId).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "there is no secret TOKEN") {
+	missingSecret := commandTask("r/l/1/command/0/1", "true")
+	missingSecret.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}
+	s.order(t, nil, missingSecret)
+	if exit := s.exit(t, missingSecret.TaskId).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "there is no secret TOKEN") {
 		t.Errorf("without its secret a task ends with %v", exit)
 	}
 }

@@ -120,11 +120,11 @@ func (e *Engine) deleteOrphans(ctx context.Context) {
 	e.mu.Lock()
 	var waiting []pod
 	for _, p := range e.pods {
-		ours := false
+		tracked := false
 		for _, g := range e.gangs {
-			ours = ours || slices.ContainsFunc(g.members, func(m member) bool { return m.uid == p.Metadata.UID })
+			tracked = tracked || slices.ContainsFunc(g.members, func(m member) bool { return m.uid == p.Metadata.UID })
 		}
-		if p.Status.Phase == "Pending" && !ours {
+		if p.Status.Phase == "Pending" && !tracked {
 			waiting = append(waiting, p)
 		}
 	}

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/goccy/go-yaml"
 )
@@ -80,9 +81,7 @@ func list(in object, name string) []any {
 // merge merges two objects recursively. The values of upper take precedence.
 func merge(upper, lower object) object {
 	joined := make(object, len(upper)+len(lower))
-	for name, value := range lower {
-		joined[name] = value
-	}
+	maps.Copy(joined, lower)
 	for name, value := range upper {
 		above, ok := value.(object)
 		below, ok2 := joined[name].(object)

@@ -23,7 +23,7 @@ import (
 // and keeps them from outliving the task.
 //
 // The tasks' cgroups are children of one named "weir-*", which is below the agent's own cgroup, so limits on the agent
-// also apply to its tasks. The agent holds a flock on that parent, by which the next agent can tell whether it was
+// also apply to its tasks. The agent holds a flock on that parent, by which the next agent can determine whether it was
 // abandoned.
 //
 // A nil Manager creates no cgroups.

@@ -81,15 +81,15 @@ func (d *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found A
 		return Allocation{managed: d != nil}, func() {}, nil
 	}
 	found.managed = true
-	holder, together := spec.GetTaskId(), 1
+	holder, numTasks := spec.GetTaskId(), 1
 	if gang := spec.GetGang(); gang.GetLocalSize() > 1 {
-		holder, together = taskspec.RoundID(spec.GetTaskId()), int(gang.GetLocalSize())
+		holder, numTasks = taskspec.RoundID(spec.GetTaskId()), int(gang.GetLocalSize())
 	}
 	for {
 		d.mu.Lock()
 		g := d.grants[holder]
 		if g == nil {
-			if free := d.pickFree(needs, together); free != nil {
+			if free := d.pickFree(needs, numTasks); free != nil {
 				g = &grant{devices: free}
 				d.grants[holder] = g
 			}

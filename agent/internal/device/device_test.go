@@ -90,7 +90,7 @@ func TestEnvironmentExposesOnlyAllocatedDevices(t *testing.T) {
 		spec.Gang = &weirv1.GangPlace{Rank: rank, Size: 2, LocalRank: rank, LocalSize: 2}
 		return spec
 	}
-	stated := &weirv1.TaskSpec{TaskId: "c", Environment: map[string]string{"CUDA_VISIBLE_DEVICES": "3"}}
+	explicit := &weirv1.TaskSpec{TaskId: "c", Environment: map[string]string{"CUDA_VISIBLE_DEVICES": "3"}}
 	fpga := &weirv1.TaskSpec{TaskId: "d", Resources: &weirv1.Resources{Devices: map[string]uint32{"fpga": 1}}}
 	amd := []Device{{Kind: KindGPU, ID: "GPU-00ab", AMD: true}}
 	many := append(Numbered(KindGPU, 4), Numbered("fpga", 2)...)
@@ -103,7 +103,7 @@ func TestEnvironmentExposesOnlyAllocatedDevices(t *testing.T) {
 	}{
 		{"none", many, gpuSpec("a", 0), "CUDA_VISIBLE_DEVICES=0,1", "CUDA_VISIBLE_DEVICES= ROCR_VISIBLE_DEVICES="},
 		{"two", many, gpuSpec("b", 2), "CUDA_VISIBLE_DEVICES=7", "CUDA_VISIBLE_DEVICES=0,1 ROCR_VISIBLE_DEVICES="},
-		{"set by the step", many, stated, "CUDA_VISIBLE_DEVICES=3", "CUDA_VISIBLE_DEVICES=3 ROCR_VISIBLE_DEVICES="},
+		{"set by the step", many, explicit, "CUDA_VISIBLE_DEVICES=3", "CUDA_VISIBLE_DEVICES=3 ROCR_VISIBLE_DEVICES="},
 		{"another kind", many, fpga, "", "CUDA_VISIBLE_DEVICES= ROCR_VISIBLE_DEVICES= WEIR_DEVICES_FPGA=0"},
 		{"AMD", amd, gpuSpec("e", 1), "", "ROCR_VISIBLE_DEVICES=GPU-00ab"},
 		{"one per rank, all visible", many, gang(1, 1), "", "CUDA_VISIBLE_DEVICES=0,1 ROCR_VISIBLE_DEVICES="},
@@ -161,7 +161,7 @@ func TestFindGPUsReadsDriverFiles(t *testing.T) {
 		"proc/driver/nvidia/gpus/0000:17:00.0/information": information("NVIDIA H100 80GB HBM3", "GPU-aaaa", "1"),
 		"proc/driver/nvidia/gpus/0000:65:00.0/information": information("NVIDIA H100 80GB HBM3", "GPU-bbbb", "0"),
 	}
-	divided := fstest.MapFS{
+	partitioned := fstest.MapFS{
 		"proc/driver/nvidia/gpus/0000:17:00.0/information":             information("NVIDIA A100-SXM4-40GB", "GPU-aaaa", "0"),
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi1/ci0/access":      {},
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi2/ci0/access":      {},
@@ -187,7 +187,7 @@ func TestFindGPUsReadsDriverFiles(t *testing.T) {
 		{"the agent may use the second one", nvidia, "1", true, "[GPU-bbbb]", "h100"},
 		{"selected by UUID prefix", nvidia, "GPU-bb", true, "[GPU-bbbb]", "h100"},
 		{"the agent may use none", nvidia, "", true, "[]", ""},
-		{"MIG instances", divided, "", false, "[MIG-GPU-aaaa/1/0 MIG-GPU-aaaa/2/0 GPU-cccc]", ""},
+		{"MIG instances", partitioned, "", false, "[MIG-GPU-aaaa/1/0 MIG-GPU-aaaa/2/0 GPU-cccc]", ""},
 		{"AMD", amd, "", false, "[GPU-0000000000000abc]", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {

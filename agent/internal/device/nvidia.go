@@ -60,30 +60,30 @@ func readNVIDIA(root fs.FS) (found []Device, unknown []string) {
 	const driver = "proc/driver/nvidia"
 	entries, _ := fs.ReadDir(root, driver+"/gpus") // in bus order, as nvidia-smi numbers them
 	for _, entry := range entries {
-		facts := make(map[string]string)
+		info := make(map[string]string)
 		for line := range strings.Lines(procfs.Read(root, path.Join(driver, "gpus", entry.Name(), "information"))) {
 			name, value, _ := strings.Cut(line, ":")
-			facts[strings.TrimSpace(name)] = strings.TrimSpace(value)
+			info[strings.TrimSpace(name)] = strings.TrimSpace(value)
 		}
-		if facts["GPU Excluded"] == "Yes" || facts["Blacklisted"] == "Yes" {
+		if info["GPU Excluded"] == "Yes" || info["Blacklisted"] == "Yes" {
 			continue
 		}
-		uuid := facts["GPU UUID"]
+		uuid := info["GPU UUID"]
 		if uuid == "" || strings.Contains(uuid, "?") {
 			unknown = append(unknown, entry.Name())
 			continue
 		}
-		pattern := path.Join(driver, "capabilities", "gpu"+facts["Device Minor"], "mig", "gi*", "ci*")
+		pattern := path.Join(driver, "capabilities", "gpu"+info["Device Minor"], "mig", "gi*", "ci*")
 		instances, _ := fs.Glob(root, pattern) // fails only for an invalid pattern
 		for _, instance := range instances {
 			compute, gpu := path.Base(instance), path.Base(path.Dir(instance))
 			found = append(found, Device{
-				Kind: KindGPU, Model: facts["Model"], MIG: unknownProfile,
+				Kind: KindGPU, Model: info["Model"], MIG: unknownProfile,
 				ID: fmt.Sprintf("MIG-%s/%s/%s", uuid, strings.TrimPrefix(gpu, "gi"), strings.TrimPrefix(compute, "ci")),
 			})
 		}
 		if len(instances) == 0 {
-			found = append(found, Device{Kind: KindGPU, ID: uuid, Model: facts["Model"]})
+			found = append(found, Device{Kind: KindGPU, ID: uuid, Model: info["Model"]})
 		}
 	}
 	return found, unknown

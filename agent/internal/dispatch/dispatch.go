@@ -233,9 +233,9 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 		wakeAt(d.nextPoll)
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
-		if c := d.tasks[id]; c.due.IsZero() && !c.submitting && !c.ended {
+		if t := d.tasks[id]; t.due.IsZero() && !t.submitting && !t.ended {
 			at, known := listed[id]
-			d.checkExit(c, at, known, listedAt, now)
+			d.checkExit(t, at, known, listedAt, now)
 		}
 	}
 	d.submit(ctx, now, wakeAt)
@@ -255,8 +255,8 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 
 // hasActiveTasks reports whether any submitted task may still store a status.
 func (d *Dispatcher) hasActiveTasks() bool {
-	for _, c := range d.tasks {
-		if !c.ended && c.due.IsZero() {
+	for _, t := range d.tasks {
+		if !t.ended && t.due.IsZero() {
 			return true
 		}
 	}
@@ -274,12 +274,12 @@ func (d *Dispatcher) applyQueued() (listed map[string]engine.TaskInfo, listedAt 
 	for _, response := range callbacks {
 		response()
 	}
-	for _, c := range added {
-		d.tasks[c.spec.GetTaskId()] = c
-		delete(d.cleanupAt, c.spec.GetTaskId()) // a poll may have taken it for a stray
+	for _, t := range added {
+		d.tasks[t.spec.GetTaskId()] = t
+		delete(d.cleanupAt, t.spec.GetTaskId()) // a poll may have taken it for a stray
 		for _, other := range d.tasks {         // a gang is due when its last task is
-			if !other.due.IsZero() && taskspec.GangID(other.spec.GetTaskId()) == taskspec.GangID(c.spec.GetTaskId()) {
-				other.due = c.due
+			if !other.due.IsZero() && taskspec.GangID(other.spec.GetTaskId()) == taskspec.GangID(t.spec.GetTaskId()) {
+				other.due = t.due
 			}
 		}
 	}

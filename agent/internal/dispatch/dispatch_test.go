@@ -85,7 +85,7 @@ func TestUnknownTasksAreRemovedOnlyWithLeader(t *testing.T) {
 func TestEngineOutageLosesNoTask(t *testing.T) {
 	submitted := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
-		answered time.Duration // time of the engine's last list, after the submission
+		listedAt time.Duration // time of the engine's last list, after the submission
 		lost     bool
 	}{{-time.Second, false}, {missingAfter, false}, {missingAfter + time.Second, true}} {
 		lost := false
@@ -93,11 +93,11 @@ func TestEngineOutageLosesNoTask(t *testing.T) {
 		d.cfg.OnStatus = func(status *weirv1.TaskStatus) { lost = status.GetState() == weirv1.TaskState_TASK_STATE_LOST }
 		submittedTask := &task{spec: &weirv1.TaskSpec{TaskId: "r/work/1/command/0/1"}, ctx: t.Context(), submitted: submitted}
 		for _, now := range []time.Time{submitted.Add(time.Hour), submitted.Add(2 * time.Hour)} {
-			d.checkExit(submittedTask, engine.TaskInfo{}, false, submitted.Add(c.answered), now)
+			d.checkExit(submittedTask, engine.TaskInfo{}, false, submitted.Add(c.listedAt), now)
 			d.polledAt = now.Add(time.Second) // the poll found no status
 		}
 		if lost != c.lost {
-			t.Errorf("task missing from the list %v after submission: lost = %v", c.answered, lost)
+			t.Errorf("task missing from the list %v after submission: lost = %v", c.listedAt, lost)
 		}
 	}
 }

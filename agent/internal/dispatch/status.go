@@ -34,13 +34,13 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 	newest := make(map[*task]string)
 	for _, object := range objects { // keys ascend, so the last one wins
 		id := taskOfKey(d.cfg.StatusRoot, object.Key)
-		if c := d.tasks[id]; c != nil && object.Key > c.statusKey {
-			newest[c] = object.Key
-		} else if c == nil && id != "" && d.cleanupAt[id].IsZero() && d.cfg.HasLeader() {
+		if t := d.tasks[id]; t != nil && object.Key > t.statusKey {
+			newest[t] = object.Key
+		} else if t == nil && id != "" && d.cleanupAt[id].IsZero() && d.cfg.HasLeader() {
 			d.cleanupAt[id] = began.Add(RetryInterval) // a stray status, stored after the task was forgotten
 		}
 	}
-	for c, key := range newest {
+	for t, key := range newest {
 		content, err := d.cfg.Store.Get(ctx, key, maxStatusBytes)
 		if errors.Is(err, blob.ErrNotFound) {
 			continue // a newer status has replaced it
@@ -51,13 +51,13 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 		}
 		if err != nil {
 			if ctx.Err() == nil {
-				d.cfg.Logger.Warn("cannot read a task status", "task", c.spec.GetTaskId(), "error", err)
+				d.cfg.Logger.Warn("cannot read a task status", "task", t.spec.GetTaskId(), "error", err)
 			}
 			continue
 		}
-		c.statusKey, c.status, c.readAt = key, status, time.Now()
-		if !isFinal(status) && !c.ended {
-			d.setWaitReason(c, "")
+		t.statusKey, t.status, t.readAt = key, status, time.Now()
+		if !isFinal(status) && !t.ended {
+			d.setWaitReason(t, "")
 			d.cfg.OnStatus(proto.CloneOf(status))
 		}
 	}
@@ -68,37 +68,37 @@ func isFinal(status *weirv1.TaskStatus) bool {
 }
 
 // setWaitReason reports why a task has not started, if the reason has changed.
-func (d *Dispatcher) setWaitReason(c *task, reason string) {
-	if c.waitReason != reason {
-		c.waitReason = reason
-		d.cfg.OnWait(c.spec.GetTaskId(), reason)
+func (d *Dispatcher) setWaitReason(t *task, reason string) {
+	if t.waitReason != reason {
+		t.waitReason = reason
+		d.cfg.OnWait(t.spec.GetTaskId(), reason)
 	}
 }
 
 // checkExit reports a task's exit once it is certain and its reason is available. If known is set, info is the engine's
 // view of the task at listedAt.
-func (d *Dispatcher) checkExit(c *task, info engine.TaskInfo, known bool, listedAt, now time.Time) {
-	missing := !known && listedAt.Sub(c.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
-	if known && info.State == engine.Running && c.placed.IsZero() {
-		c.placed = now
+func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listedAt, now time.Time) {
+	missing := !known && listedAt.Sub(t.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
+	if known && info.State == engine.Running && t.placed.IsZero() {
+		t.placed = now
 	}
-	silent := c.status == nil && !c.placed.IsZero() && now.Sub(c.placed) > silentAfter
+	silent := t.status == nil && !t.placed.IsZero() && now.Sub(t.placed) > silentAfter
 	gone := missing || silent || known && info.State == engine.Gone
-	if known && info.State == engine.Waiting && c.status == nil {
-		d.setWaitReason(c, cmp.Or(info.Reason, "waits for "+d.cfg.Engine.Name()))
+	if known && info.State == engine.Waiting && t.status == nil {
+		d.setWaitReason(t, cmp.Or(info.Reason, "waits for "+d.cfg.Engine.Name()))
 	}
-	if gone && c.gone.IsZero() {
-		c.gone = now
+	if gone && t.gone.IsZero() {
+		t.gone = now
 		d.nextPoll = time.Time{} // it may have stored a final status
 		wait.Notify(d.wakeup)
 	}
-	if !isFinal(c.status) && (!gone || !d.polledAt.After(c.gone)) {
+	if !isFinal(t.status) && (!gone || !d.polledAt.After(t.gone)) {
 		return
 	}
-	status := c.status
+	status := t.status
 	if !isFinal(status) { // it stored no final status
 		status = &weirv1.TaskStatus{
-			TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: status.GetPid(), Saved: status.GetSaved(),
+			TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: status.GetPid(), Saved: status.GetSaved(),
 			Exit: &weirv1.Exit{Message: d.cfg.Engine.Name() + " no longer has a record of it", WithNode: true},
 		}
 		if silent {
@@ -110,18 +110,18 @@ func (d *Dispatcher) checkExit(c *task, info engine.TaskInfo, known bool, listed
 			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // the message follows the task's name
 		}
 	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
-		if !gone && now.Sub(c.readAt) < reasonTimeout {
+		if !gone && now.Sub(t.readAt) < reasonTimeout {
 			return
 		}
 		if message := info.Exit.GetMessage(); message != "" {
 			status.Exit.Message = message
 		}
 	}
-	if context.Cause(c.ctx) == taskspec.ErrUnwanted {
+	if context.Cause(t.ctx) == taskspec.ErrUnwanted {
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	}
-	c.ended = true
-	d.setWaitReason(c, "")
+	t.ended = true
+	d.setWaitReason(t, "")
 	exit := status.GetExit()
 	d.cfg.Logger.Info("task ended", "task", status.GetTaskId(), "state", status.GetState(), "code", exit.GetCode(), "signal", exit.GetSignal(),
 		"message", exit.GetMessage(), "machine", info.Machine)

@@ -42,9 +42,9 @@ func taskOfKey(root, key string) string {
 
 // safeName replaces all characters but letters and digits by dashes, for use in blob keys and job names.
 func safeName(name string) string {
-	return strings.Map(func(c rune) rune {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' {
-			return c
+	return strings.Map(func(t rune) rune {
+		if 'a' <= t && t <= 'z' || 'A' <= t && t <= 'Z' || '0' <= t && t <= '9' || t == '-' {
+			return t
 		}
 		return '-'
 	}, name)
@@ -76,10 +76,10 @@ func (r *StatusWriter) SetStatus(status *weirv1.TaskStatus) {
 }
 
 // SetCheckpoint adds a command's latest checkpoint to its stored status.
-func (r *StatusWriter) SetCheckpoint(c *weirv1.Checkpoint) {
+func (r *StatusWriter) SetCheckpoint(t *weirv1.Checkpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.saved = c
+	r.saved = t
 	if r.status != nil {
 		r.put()
 	}

@@ -21,27 +21,27 @@ import (
 func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
 	gangs := make(map[string][]*task)
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
-		c := d.tasks[id]
+		t := d.tasks[id]
 		switch {
-		case c.due.IsZero() || c.submitting || c.ended:
-		case c.ctx.Err() != nil:
-			c.ended = true
-			d.cfg.OnStatus(taskspec.Skipped(c.spec, context.Cause(c.ctx)))
-		case c.due.After(now):
-			wakeAt(c.due)
+		case t.due.IsZero() || t.submitting || t.ended:
+		case t.ctx.Err() != nil:
+			t.ended = true
+			d.cfg.OnStatus(taskspec.Skipped(t.spec, context.Cause(t.ctx)))
+		case t.due.After(now):
+			wakeAt(t.due)
 		default:
-			gangs[taskspec.GangID(id)] = append(gangs[taskspec.GangID(id)], c)
+			gangs[taskspec.GangID(id)] = append(gangs[taskspec.GangID(id)], t)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(gangs)) {
 		tasks := gangs[name]
 		gang := engine.Gang{Name: jobName(tasks[0].spec)}
 		var err error
-		for _, c := range tasks {
-			c.submitting = true
-			order, orderErr := d.cfg.EncodeOrder(c.spec)
+		for _, t := range tasks {
+			t.submitting = true
+			order, orderErr := d.cfg.EncodeOrder(t.spec)
 			err = errors.Join(err, orderErr)
-			gang.Tasks = append(gang.Tasks, engine.Task{Spec: c.spec, Order: order})
+			gang.Tasks = append(gang.Tasks, engine.Task{Spec: t.spec, Order: order})
 		}
 		d.calls.Go(func() {
 			if err == nil {
@@ -67,22 +67,22 @@ func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error)
 		d.cfg.Logger.Warn("cannot submit tasks to the engine", "engine", d.cfg.Engine.Name(), "task", tasks[0].spec.GetTaskId(), "error", err)
 	}
 	backoff := RetryInterval // The same for all tasks, so that the gang is resubmitted as a whole.
-	for _, c := range tasks {
-		backoff = max(backoff, min(2*c.backoff, maxSubmitBackoff))
+	for _, t := range tasks {
+		backoff = max(backoff, min(2*t.backoff, maxSubmitBackoff))
 	}
-	for _, c := range tasks {
-		c.submitting = false
+	for _, t := range tasks {
+		t.submitting = false
 		switch {
 		case err == nil:
-			c.due, c.submitted = time.Time{}, now
+			t.due, t.submitted = time.Time{}, now
 		case errors.Is(err, engine.ErrRefused):
-			c.ended = true
+			t.ended = true
 			d.cfg.OnStatus(&weirv1.TaskStatus{
-				TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
+				TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
 			})
 		default:
-			c.due, c.backoff = now.Add(backoff), backoff
-			d.setWaitReason(c, err.Error())
+			t.due, t.backoff = now.Add(backoff), backoff
+			d.setWaitReason(t, err.Error())
 		}
 	}
 }
@@ -91,16 +91,16 @@ func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error)
 func (d *Dispatcher) stopCanceled(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
 	var ids []string
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
-		c := d.tasks[id]
-		if c.ctx.Err() == nil || c.ended || c.submitting || !c.due.IsZero() {
+		t := d.tasks[id]
+		if t.ctx.Err() == nil || t.ended || t.submitting || !t.due.IsZero() {
 			continue
 		}
-		if now.Before(c.removeAt) {
-			wakeAt(c.removeAt)
+		if now.Before(t.removeAt) {
+			wakeAt(t.removeAt)
 			continue
 		}
-		c.removeAt = now.Add(taskspec.Grace(c.spec) + RetryInterval)
-		wakeAt(c.removeAt)
+		t.removeAt = now.Add(taskspec.Grace(t.spec) + RetryInterval)
+		wakeAt(t.removeAt)
 		ids = append(ids, id)
 	}
 	if len(ids) == 0 {

@@ -64,7 +64,7 @@ func (t *slurmTools) install(perRunUsers bool) error {
 	t.umask, err = uint32(0o777&^info.Mode().Perm()), os.Chmod(t.Path, 0o755) //nolint:gosec // Every job may run them.
 	if perRunUsers && !uid.IsPublic(program) {
 		public := filepath.Join(t.Path, "weir")
-		err, program = errors.Join(err, workdir.CopyFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // as above
+		err, program = errors.Join(err, workdir.CopyFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // Every job may run it.
 	}
 	for _, name := range slurmCommands {
 		err = errors.Join(err, os.Symlink(program, filepath.Join(t.Path, name)))

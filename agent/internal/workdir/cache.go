@@ -68,8 +68,8 @@ func (c *Cache) lock(ctx context.Context, dir string) (*os.File, error) {
 		}
 		if unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil {
 			opened, err := file.Stat()
-			named, namedErr := os.Stat(dir)
-			if err == nil && namedErr == nil && os.SameFile(opened, named) {
+			current, statErr := os.Stat(dir)
+			if err == nil && statErr == nil && os.SameFile(opened, current) {
 				return file, nil
 			}
 		}

@@ -190,21 +190,21 @@ func TestFileOutputsReachTheNextStep(t *testing.T) {
 // Commands can write to their inputs, and root can whatever the mode. That must affect neither concurrent nor later
 // commands.
 func TestStagedInputsArePrivateCopies(t *testing.T) {
-	m, made := newManager(t), t.TempDir()
-	writeInput(t, filepath.Join(made, "out/t.csv"), "1,2\n")
-	writeInput(t, filepath.Join(made, "out/old.csv"), "old")
-	if err := os.Symlink("t.csv", filepath.Join(made, "out/link")); err != nil {
+	m, source := newManager(t), t.TempDir()
+	writeInput(t, filepath.Join(source, "out/t.csv"), "1,2\n")
+	writeInput(t, filepath.Join(source, "out/old.csv"), "old")
+	if err := os.Symlink("t.csv", filepath.Join(source, "out/link")); err != nil {
 		t.Fatal(err)
 	}
-	dir, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(made, "out"))
+	dir, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(source, "out"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(made, "out/t.csv"))
+	file, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(source, "out/t.csv"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	furnish := func() (dirPath, filePath string) {
+	prepare := func() (dirPath, filePath string) {
 		t.Helper()
 		w := new(Dir)
 		t.Cleanup(w.Remove)
@@ -228,8 +228,8 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 			t.Errorf("%s finds %v, %v", who, entries, err)
 		}
 	}
-	dir1, file1 := furnish()
-	dir2, file2 := furnish()
+	dir1, file1 := prepare()
+	dir2, file2 := prepare()
 	writeInput(t, filepath.Join(dir1, "t.csv"), "1,2\n3,4\n")
 	writeInput(t, filepath.Join(dir1, "new.csv"), "new")
 	writeInput(t, file1, "3,4\n")
@@ -237,7 +237,7 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("a concurrent command", dir2, file2)
-	dir3, file3 := furnish()
+	dir3, file3 := prepare()
 	check("a later command", dir3, file3)
 
 	// Modifying the cache entry directly has no effect either.
@@ -247,7 +247,7 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 	}
 	writeInput(t, filepath.Join(kept, "t.csv"), "other")
 	release()
-	dir4, file4 := furnish()
+	dir4, file4 := prepare()
 	check("a command after the cache entry was modified", dir4, file4)
 }
 
@@ -274,8 +274,8 @@ func TestCacheEvictsUnpinnedEntries(t *testing.T) {
 	if _, unpin, err = take(strings.Repeat("3", 40_000)); err != nil {
 		t.Fatal(err)
 	}
-	for path, stays := range map[string]bool{used: true, unused: false} {
-		if _, err := os.Stat(path); (err == nil) != stays {
+	for path, kept := range map[string]bool{used: true, unused: false} {
+		if _, err := os.Stat(path); (err == nil) != kept {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

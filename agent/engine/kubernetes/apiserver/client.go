@@ -14,6 +14,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -47,15 +48,7 @@ func (r *StatusError) Error() string { return r.Message }
 // HasStatus reports whether err is an error response with one of the given HTTP status codes.
 func Refused(err error, codes ...int) bool {
 	var statusErr *StatusError
-	if !errors.As(err, &statusErr) {
-		return false
-	}
-	for _, code := range codes {
-		if statusErr.Code == code {
-			return true
-		}
-	}
-	return false
+	return errors.As(err, &statusErr) && slices.Contains(codes, statusErr.Code)
 }
 
 // Content types of request bodies.

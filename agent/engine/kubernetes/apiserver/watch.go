@@ -31,17 +31,17 @@ const (
 // ListAndWatch keeps a list of objects current until ctx is canceled, and reconnects after errors. It calls update with
 // the objects by uid, after the first list and after changes. update must not modify the map.
 func Follow[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, update func(map[string]T)) {
-	f := &watcher[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
+	w := &watcher[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	watching.Go(func() { f.run(ctx, logger) })
+	watching.Go(func() { w.run(ctx, logger) })
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.changed:
+		case <-w.changed:
 		}
-		update(f.snapshot())
+		update(w.snapshot())
 		if !wait.Sleep(ctx, debounceDelay) {
 			return
 		}
@@ -58,37 +58,37 @@ type watcher[T any] struct {
 	objects map[string]T
 }
 
-func (f *watcher[T]) snapshot() map[string]T {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return maps.Clone(f.objects)
+func (w *watcher[T]) snapshot() map[string]T {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.objects)
 }
 
 // change modifies the objects under the lock and signals the change.
-func (f *watcher[T]) change(modify func()) {
-	f.mu.Lock()
+func (w *watcher[T]) change(modify func()) {
+	w.mu.Lock()
 	modify()
-	f.mu.Unlock()
-	wait.Notify(f.changed)
+	w.mu.Unlock()
+	wait.Notify(w.changed)
 }
 
 // run lists and watches in a loop until ctx is canceled.
-func (f *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
+func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
 	backoff, stderr := minBackoff, false
 	version := ""
 	for ctx.Err() == nil {
 		var err error
 		if version == "" {
-			version, err = f.list(ctx)
+			version, err = w.list(ctx)
 		}
 		if err == nil {
-			version, err = f.watch(ctx, version)
+			version, err = w.watch(ctx, version)
 		}
 		if err == nil {
 			backoff, stderr = minBackoff, false
 		} else if ctx.Err() == nil && !stderr {
 			stderr = true
-			logger.Warn("cannot list or watch Kubernetes objects", "path", f.path, "error", err)
+			logger.Warn("cannot list or watch Kubernetes objects", "path", w.path, "error", err)
 		}
 		wait.Sleep(ctx, backoff) // wait after a success too: a starting server may close each watch immediately
 		if err != nil {
@@ -107,19 +107,17 @@ type metadata struct {
 }
 
 // list reads all objects, and returns the resource version from which to watch.
-func (f *watcher[T]) list(ctx context.Context) (version string, err error) {
+func (w *watcher[T]) list(ctx context.Context) (version string, err error) {
 	objects := make(map[string]T)
-	query := maps.Clone(f.query)
-	if query == nil {
-		query = make(url.Values)
-	}
+	query := make(url.Values)
+	maps.Copy(query, w.query)
 	query.Set("limit", strconv.Itoa(pageSize))
 	for {
 		var page struct {
 			metadata
 			Items []json.RawMessage `json:"items"`
 		}
-		if err := f.client.Get(ctx, f.path, query, &page); err != nil {
+		if err := w.client.Get(ctx, w.path, query, &page); err != nil {
 			return "", err
 		}
 		for _, item := range page.Items {
@@ -130,7 +128,7 @@ func (f *watcher[T]) list(ctx context.Context) (version string, err error) {
 			objects[meta.Metadata.UID] = object
 		}
 		if page.Metadata.Continue == "" {
-			f.change(func() { f.objects = objects })
+			w.change(func() { w.objects = objects })
 			return page.Metadata.Version, nil
 		}
 		query.Set("continue", page.Metadata.Continue)
@@ -149,18 +147,16 @@ func decode[T any](encoded json.RawMessage) (meta metadata, object T, err error)
 
 // watch applies events until the server closes the watch. It returns the resource version from which to resume, or ""
 // if the objects must be listed again.
-func (f *watcher[T]) watch(ctx context.Context, version string) (next string, err error) {
+func (w *watcher[T]) watch(ctx context.Context, version string) (next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout+requestTimeout)
 	defer cancel()
-	query := maps.Clone(f.query)
-	if query == nil {
-		query = make(url.Values)
-	}
+	query := make(url.Values)
+	maps.Copy(query, w.query)
 	query.Set("watch", "true")
 	query.Set("allowWatchBookmarks", "true")
 	query.Set("resourceVersion", version)
 	query.Set("timeoutSeconds", strconv.Itoa(int(watchTimeout/time.Second)))
-	response, err := f.client.send(ctx, http.MethodGet, f.path, query, "", nil)
+	response, err := w.client.send(ctx, http.MethodGet, w.path, query, "", nil)
 	if Refused(err, http.StatusGone) {
 		return "", nil
 	}
@@ -177,12 +173,12 @@ func (f *watcher[T]) watch(ctx context.Context, version string) (next string, er
 		if err := events.Decode(&event); errors.Is(err, io.EOF) {
 			return version, nil
 		} else if err != nil {
-			return version, fmt.Errorf("watch %s: %w", f.path, err)
+			return version, fmt.Errorf("watch %s: %w", w.path, err)
 		}
 		if event.Type == "ERROR" {
 			statusErr := new(StatusError)
 			if err := json.Unmarshal(event.Object, statusErr); err != nil || statusErr.Code != http.StatusGone {
-				return "", fmt.Errorf("watch %s: %s", f.path, event.Object)
+				return "", fmt.Errorf("watch %s: %s", w.path, event.Object)
 			}
 			return "", nil
 		}
@@ -193,9 +189,9 @@ func (f *watcher[T]) watch(ctx context.Context, version string) (next string, er
 		version = meta.Metadata.Version
 		switch event.Type {
 		case "ADDED", "MODIFIED":
-			f.change(func() { f.objects[meta.Metadata.UID] = object })
+			w.change(func() { w.objects[meta.Metadata.UID] = object })
 		case "DELETED":
-			f.change(func() { delete(f.objects, meta.Metadata.UID) })
+			w.change(func() { delete(w.objects, meta.Metadata.UID) })
 		}
 	}
 }
