@@ -3,16 +3,16 @@ package e2e
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
 // TestBenchmarksPrintWellFormedRows runs each benchmark for the shortest possible time and checks the format of its
 // output, not the measurements.
 func TestBenchmarksPrintWellFormedRows(t *testing.T) {
-	// Not parallel: the control benchmark fails if an overloaded machine causes a leader election.
+	// Not parallel: the benchmarks saturate the CPUs, and other tests would make leader changes more likely.
 	binary := weirBinary(t)
 	for _, arguments := range [][]string{
 		{"kernel", "--only", "axpy"},
@@ -23,19 +23,23 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 		{"control", "--only", "start"},
 	} {
 		t.Run(arguments[0], func(t *testing.T) {
-			command := exec.CommandContext(t.Context(), binary, slices.Concat([]string{"bench"}, arguments, []string{"--seconds", "0.001", "-o", "json"})...)
-			command.Stderr = os.Stderr
-			output, err := command.Output()
-			if err != nil {
-				t.Fatal(err)
+			arguments = slices.Concat([]string{"bench"}, arguments, []string{"--seconds", "0.001", "-o", "json"})
+			r := run(t, binary, os.Environ(), arguments...)
+			// The simulated nodes of the control benchmark do not reconnect after a leader change, which a busy machine
+			// can cause.
+			for attempt := 1; attempt < 5 && r.code != 0 && strings.Contains(r.stderr, "is not the leader"); attempt++ {
+				r = run(t, binary, os.Environ(), arguments...)
+			}
+			if r.code != 0 {
+				t.Fatalf("exit code %d: %s", r.code, r.stderr)
 			}
 			var rows []struct {
 				Name, Unit              string
 				Value, Reference, Ratio float64
 				Conditions              map[string]any
 			}
-			if err := json.Unmarshal(output, &rows); err != nil {
-				t.Fatalf("%v:\n%s", err, output)
+			if err := json.Unmarshal([]byte(r.stdout), &rows); err != nil {
+				t.Fatalf("%v:\n%s", err, r.stdout)
 			}
 			if len(rows) == 0 {
 				t.Error("no rows")
