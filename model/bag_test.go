@@ -45,9 +45,9 @@ func TestSingleElementListsEqualPlainValues(t *testing.T) {
 }
 
 // bindKeys returns the Keys of categories over the columns user, genres and tags.
-func bindKeys(t *testing.T, texts ...string) *Keys {
+func bindKeys(t *testing.T, values ...string) *Keys {
 	t.Helper()
-	categories, err := ParseCategories(texts)
+	categories, err := ParseCategories(values)
 	if err != nil {
 		t.Fatal(err)
 	}

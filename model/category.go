@@ -53,11 +53,11 @@ func (c Category) IsList() bool { return slices.ContainsFunc(c.Terms, Term.IsLis
 
 // String returns the canonical definition of the category.
 func (c Category) String() string {
-	texts := make([]string, len(c.Terms))
+	values := make([]string, len(c.Terms))
 	for i, t := range c.Terms {
-		texts[i] = t.String()
+		values[i] = t.String()
 	}
-	return strings.Join(texts, " * ")
+	return strings.Join(values, " * ")
 }
 
 // mix64 is a bijective 64-bit mixer: the finalizer of MurmurHash3 (Austin Appleby, public domain).

@@ -57,11 +57,11 @@ func (p Point) Compare(q Point) int {
 	return cmp.Or(cmp.Compare(p.Lineage, q.Lineage), cmp.Compare(p.Version, q.Version))
 }
 
-// trainings is the blob store prefix of the model descriptions of checkpoints.
-const trainings = "trainings/"
+// trainingsPrefix is the blob store prefix of the model descriptions of checkpoints.
+const trainingsPrefix = "trainings/"
 
 // TrainingsOf returns the blob store directory for all training jobs of a run.
-func TrainingsOf(run uint64) string { return trainings + strconv.FormatUint(run, 10) }
+func TrainingsOf(run uint64) string { return trainingsPrefix + strconv.FormatUint(run, 10) }
 
 // TrainingFolder returns the directory whose DescriptionFile describes the checkpoints of one lineage of a training
 // job.

@@ -179,9 +179,9 @@ func (e *Evaluation) samples(other *Evaluation, score, against float64) ([][]flo
 		return e.groupSamples(other)
 	case AreaROC:
 		samples := make([][]float64, e.model.classes)
-		mine, others := e.placements(), other.placements()
+		ours, others := e.placements(), other.placements()
 		for i, label := range a.labels {
-			samples[label] = append(samples[label], mine[i]-others[i])
+			samples[label] = append(samples[label], ours[i]-others[i])
 		}
 		return samples, nil
 	}
@@ -250,17 +250,17 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	var differences, records []float64
 	total, mean := 0.0, 0.0
 	for first := 0; first < len(order); {
-		var mine, others [2][]float32
+		var ours, others [2][]float32
 		for group := a.groups[order[first]]; first < len(order) && a.groups[order[first]] == group; first++ {
 			i := order[first]
-			mine[a.labels[i]] = append(mine[a.labels[i]], a.scores[i])
+			ours[a.labels[i]] = append(ours[a.labels[i]], a.scores[i])
 			others[b.labels[i]] = append(others[b.labels[i]], b.scores[i])
 		}
-		if len(mine[0]) == 0 || len(mine[1]) == 0 {
+		if len(ours[0]) == 0 || len(ours[1]) == 0 {
 			continue
 		}
-		n := float64(len(mine[0]) + len(mine[1]))
-		difference := AUC(mine[0], mine[1]) - AUC(others[0], others[1])
+		n := float64(len(ours[0]) + len(ours[1]))
+		difference := AUC(ours[0], ours[1]) - AUC(others[0], others[1])
 		differences, records = append(differences, difference), append(records, n)
 		mean += float64(difference * n)
 		total += n

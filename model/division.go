@@ -19,7 +19,7 @@ type Division struct {
 	microBatches int
 	shards       []*Model // the part of the model that each shard computes
 	columns      [][]span // by shard and tensor
-	firsts       []int    // offset of each shard's parameters, then the total
+	offsets      []int    // offset of each shard's parameters, then the total
 }
 
 // span is a range of columns.
@@ -32,7 +32,7 @@ func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 	if err := p.Validate(spec); err != nil {
 		return nil, err
 	}
-	d := &Division{whole: m, microBatches: max(p.MicroBatches, 1), firsts: []int{0}}
+	d := &Division{whole: m, microBatches: max(p.MicroBatches, 1), offsets: []int{0}}
 	switch {
 	case !p.Active():
 		d.add(*m, d.all(0, len(m.tensors)))
@@ -80,17 +80,17 @@ func (d *Division) add(shard Model, columns []span) {
 		shard.size += d.whole.reserved()
 	}
 	d.shards, d.columns = append(d.shards, &shard), append(d.columns, columns)
-	d.firsts = append(d.firsts, d.firsts[len(d.firsts)-1]+shard.size)
+	d.offsets = append(d.offsets, d.offsets[len(d.offsets)-1]+shard.size)
 }
 
 // NumShards returns the number of shards.
 func (d *Division) NumShards() int { return len(d.shards) }
 
 // Range returns the range [first, end) of a shard's parameters in the sharded vector.
-func (d *Division) Range(shard int) (first, end int) { return d.firsts[shard], d.firsts[shard+1] }
+func (d *Division) Range(shard int) (first, end int) { return d.offsets[shard], d.offsets[shard+1] }
 
 // Ends returns the end offset of each shard's parameters. The caller must not modify it.
-func (d *Division) Ends() []int { return d.firsts[1:] }
+func (d *Division) Ends() []int { return d.offsets[1:] }
 
 // forEachRun splits the range [first, end) of the sharded vector into runs that are also contiguous in the unsharded
 // vector. It calls visit with each run's offset in both vectors and its length.
@@ -98,7 +98,7 @@ func (d *Division) forEachRun(first, end int, visit func(index, whole, n int)) {
 	for s, shard := range d.shards {
 		for i := range shard.tensors {
 			t, of := &shard.tensors[i], &d.whole.tensors[i]
-			start := d.firsts[s] + t.Offset
+			start := d.offsets[s] + t.Offset
 			width, stride := d.columns[s][i].width(), of.columns()
 			if width == stride {
 				width, stride = t.Size, t.Size // a single run
@@ -157,7 +157,7 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 				if own.width() < columns {
 					values = resize(&part, n*own.width())
 				}
-				if err := read(values, d.firsts[s]+shard.tensors[i].Offset+row*own.width()); err != nil {
+				if err := read(values, d.offsets[s]+shard.tensors[i].Offset+row*own.width()); err != nil {
 					return "", err
 				}
 				if own.width() < columns {

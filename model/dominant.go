@@ -6,7 +6,7 @@ import (
 
 const (
 	// minDominated is the size of the smallest evaluation in which a record can dominate. Of 20 normally distributed
-	// errors, one has over half of the squares in under 1% of all samples.
+	// errors, one causes over half of the squared error in under 1% of all samples.
 	minDominated = 20
 	// minDominantLogLoss keeps the only mistake of a good classifier from being reported: the true class must have a
 	// probability below 1 in 22,000.

@@ -110,13 +110,13 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 }
 
 func missingCategory(e Embedding, categories []Category, reading int) error {
-	var texts []string
+	var values []string
 	for _, c := range categories {
-		texts = append(texts, c.String())
+		values = append(values, c.String())
 	}
 	known := ""
-	if len(texts) > 0 {
-		known = " (current categories: " + strings.Join(texts, ", ") + ")"
+	if len(values) > 0 {
+		known = " (current categories: " + strings.Join(values, ", ") + ")"
 	}
 	if reading > 1 {
 		return fmt.Errorf("column %q is ambiguous: several entries of 'categories' use it; specify one entry exactly as written in the split step%s", e.Category, known)
@@ -141,13 +141,13 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 			used[index] = true
 		}
 	}
-	var texts []string
+	var values []string
 	for i := range categories {
 		if used[i] {
-			texts = append(texts, s.Categories[i])
+			values = append(values, s.Categories[i])
 		}
 	}
-	s.Categories = texts
+	s.Categories = values
 	return s
 }
 

@@ -112,9 +112,9 @@ func (m *Model) slice(flat []float32, tensor int) []float32 {
 }
 
 // checkLength panics if a slice does not fit the model, which is always a bug in the caller rather than bad data.
-func (m *Model) checkLength(what string, got, want int) {
+func (m *Model) checkLength(subject string, got, want int) {
 	if got != want {
-		panic(fmt.Sprintf("model: %s has %d values, want %d", what, got, want))
+		panic(fmt.Sprintf("model: %s has %d values, want %d", subject, got, want))
 	}
 }
 

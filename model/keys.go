@@ -47,9 +47,9 @@ type boundCategory struct {
 }
 
 // ParseCategories parses category definitions, which must be distinct.
-func ParseCategories(texts []string) ([]Category, error) {
-	categories := make([]Category, len(texts))
-	for i, text := range texts {
+func ParseCategories(definitions []string) ([]Category, error) {
+	categories := make([]Category, len(definitions))
+	for i, text := range definitions {
 		var err error
 		if categories[i], err = ParseCategory(text); err != nil {
 			return nil, err

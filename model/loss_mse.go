@@ -9,7 +9,7 @@ var squaredError = defineLoss(&Loss{
 	},
 })
 
-// squaredErrors returns the sum of (output - target)² in the order of the records. Its gradient is twice the difference.
+// squaredErrors returns the sum of (output - target)² in record order, and writes its gradient to grad.
 func squaredErrors(outputs, targets, grad []float32) float64 {
 	sum := 0.0
 	for i, y := range outputs {

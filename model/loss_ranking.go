@@ -19,10 +19,10 @@ const pairsPerRecord = 32
 
 // ranker holds the buffers of the ranking loss.
 type ranker struct {
-	order   []uint64  // group and index of each record, sorted
-	classes [2][]int  // records of the current group, by class
-	ones    []int32   // pair labels, all 1 because the positive record comes first
-	slopes  []float32 // gradient with respect to the output of each record
+	order     []uint64  // group and index of each record, sorted
+	classes   [2][]int  // records of the current group, by class
+	ones      []int32   // pair labels, all 1 because the positive record comes first
+	gradients []float32 // gradient with respect to the output of each record
 }
 
 // setGroup resolves the category within which records are compared.
@@ -77,7 +77,7 @@ func (m *Model) groupOf(b *Batch, record int) uint32 {
 // In a group with very many pairs, each positive record gets an equal number of negative partners in round-robin order.
 func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) float64 {
 	w := &ws.ranker
-	clear(resize(&w.slopes, b.Rows))
+	clear(resize(&w.gradients, b.Rows))
 	w.order = w.order[:0]
 	for r := range b.Rows {
 		w.order = append(w.order, uint64(m.groupOf(&b, r))<<32|uint64(r))
@@ -95,7 +95,7 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 		sum, n := w.compare(outputs, &ws.lossScratch)
 		loss, pairs = loss+sum, pairs+n
 	}
-	copy(grad, w.slopes)
+	copy(grad, w.gradients)
 	if pairs == 0 {
 		return 0
 	}
@@ -121,9 +121,9 @@ func (w *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, p
 			margins[i] = outputs[p] - outputs[negative[(next+i)%len(negative)]]
 		}
 		loss += kernel.SigmoidCrossEntropy(margins, w.ones[:partners], margins)
-		w.slopes[p] += kernel.Sum(margins)
+		w.gradients[p] += kernel.Sum(margins)
 		for i, g := range margins {
-			w.slopes[negative[(next+i)%len(negative)]] -= g
+			w.gradients[negative[(next+i)%len(negative)]] -= g
 		}
 		next = (next + partners) % len(negative)
 	}

@@ -104,7 +104,7 @@ func TestGroupAUC(t *testing.T) {
 		Rows: 6, Features: []float32{1, 2, 0 /* user 3 */, 9, 9.5 /* user 2 */, -5 /* user 4 */}, Labels: []int32{0, 1, 1, 0, 1, 1},
 		Categories: []uint32{3, 0, 3, 0, 1, 3, 2, 2, 4}, Bags: []uint32{0, 0, 1, 2, 3, 5, 6, 6, 7, 7, 8, 8, 9}, Table: make([]float32, 5),
 	})
-	// User 3 has half of its pairs in order, user 2 all, and user 4 has none.
+	// User 3 has an AUC of 0.5, user 2 has 1, and user 4 has no pairs.
 	if got, want := e.Metrics()["group_auc"], (0.5*3+1*2)/5; math.Abs(got-want) > 1e-15 {
 		t.Errorf("%v, want %v", got, want)
 	}

@@ -42,12 +42,12 @@ const AmbiguousMarker = "NA"
 
 // Default markers.
 var (
-	// missingTexts denote a missing value in any column.
-	missingTexts = []string{"NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL"}
+	// defaultMarkers denote a missing value in any column.
+	defaultMarkers = []string{"NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL"}
 	// placeholders denote a missing value only in a column of numbers or times.
 	placeholders = []string{"None", "?", "-", "."}
 
-	moreMissingTexts = append(slices.Clip(missingTexts), "n/a", "#NA", "#N/A N/A", "-NaN", "-nan", `\N`)
+	moreMarkers      = append(slices.Clip(defaultMarkers), "n/a", "#NA", "#N/A N/A", "-NaN", "-nan", `\N`)
 	morePlaceholders = append(slices.Clip(placeholders), "na", "N/a", "n.a.", "N.A.", "none", "Null", "--", "–", "—",
 		"#DIV/0!", "#VALUE!", "#REF!", "#NAME?", "#NUM!", "#NULL!", "#SPILL!", "#CALC!") // the error values of Excel
 )
@@ -55,14 +55,14 @@ var (
 // defaultLists returns the markers for any column, and the additional ones for columns of numbers or times.
 func (m *Markers) defaultLists() (anywhere, inNumbers []string) {
 	if m.more {
-		return moreMissingTexts, morePlaceholders
+		return moreMarkers, morePlaceholders
 	}
-	return missingTexts, placeholders
+	return defaultMarkers, placeholders
 }
 
 // beginsMarker is the set of first bytes of all default markers. It is a fast filter, since every field is checked.
 var beginsMarker = func() (first [256]bool) {
-	for _, marker := range slices.Concat(moreMissingTexts, morePlaceholders) {
+	for _, marker := range slices.Concat(moreMarkers, morePlaceholders) {
 		first[marker[0]] = true
 	}
 	return first

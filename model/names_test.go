@@ -31,10 +31,10 @@ func TestValueDisplayNames(t *testing.T) {
 	}
 }
 
-func namesOf(c Category, fields []string) (texts []string, err error) {
+func namesOf(c Category, fields []string) (values []string, err error) {
 	names, err := c.AppendNames(nil, fields)
 	for _, name := range names {
-		texts = append(texts, name.Text)
+		values = append(values, name.Text)
 	}
-	return texts, err
+	return values, err
 }

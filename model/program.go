@@ -55,8 +55,8 @@ type TensorShape struct {
 	Shape []int  `json:"shape"`
 }
 
-// reasonWording maps the stored phrases of Layout.NoNetwork to the phrases that are displayed. The stored form is covered
-// by digests, so it cannot change.
+// reasonWording maps the stored phrases of Layout.NoNetwork to the phrases that are displayed. The stored form is
+// covered by digests, so it cannot change.
 var reasonWording = strings.NewReplacer(
 	"its script has trained these parameters, and said nothing of its layers", "it was trained by a script with a custom loop, which exports only parameters",
 	"what it says of a record depends on the records beside it", "its output for a record depends on the other records in the batch",
@@ -256,10 +256,10 @@ func (m *Model) layout() *Layout {
 // values.
 func (m *Model) BeginWith(values []float32) *Model {
 	m.checkLength("start", len(values), m.size-m.reserved())
-	begun := *m
-	begun.initializers = make([]initializer, len(m.tensors))
+	initialized := *m
+	initialized.initializers = make([]initializer, len(m.tensors))
 	for i := range m.tensors {
-		begun.initializers[i] = initializer{tensor: i, values: m.slice(values, i)}
+		initialized.initializers[i] = initializer{tensor: i, values: m.slice(values, i)}
 	}
-	return &begun
+	return &initialized
 }

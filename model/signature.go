@@ -132,7 +132,7 @@ func (s *Signature) Difference(other *Signature) string {
 	return differentPorts("output", s.Outputs, other.Outputs)
 }
 
-func differentPorts(what string, before, after []Port) string {
+func differentPorts(subject string, before, after []Port) string {
 	names := func(ports []Port) []string {
 		list := make([]string, len(ports))
 		for i, p := range ports {
@@ -140,15 +140,15 @@ func differentPorts(what string, before, after []Port) string {
 		}
 		return list
 	}
-	if d := differentNames(what, names(before), names(after)); d != "" {
+	if d := differentNames(subject, names(before), names(after)); d != "" {
 		return d
 	}
 	for i, p := range before {
 		if q := after[i]; p.Datatype != q.Datatype || !slices.Equal(p.Shape, q.Shape) {
-			return fmt.Sprintf("%s %q changed from %s to %s", what, p.Name, p.typeString(), q.typeString())
+			return fmt.Sprintf("%s %q changed from %s to %s", subject, p.Name, p.typeString(), q.typeString())
 		}
 		if q := after[i]; p.Optional && !q.Optional {
-			return fmt.Sprintf("%s %q was optional and is now required", what, p.Name)
+			return fmt.Sprintf("%s %q was optional and is now required", subject, p.Name)
 		}
 	}
 	return ""
@@ -163,21 +163,21 @@ func (p *Port) typeString() string {
 }
 
 // differentNames describes the first difference between two lists, or returns "".
-func differentNames(what string, before, after []string) string {
+func differentNames(subject string, before, after []string) string {
 	if slices.Equal(before, after) {
 		return ""
 	}
 	if name, lacks := firstMissing(before, after); lacks {
-		return fmt.Sprintf("%s %q was removed", what, name)
+		return fmt.Sprintf("%s %q was removed", subject, name)
 	}
 	if name, lacks := firstMissing(after, before); lacks {
-		return fmt.Sprintf("%s %q was added", what, name)
+		return fmt.Sprintf("%s %q was added", subject, name)
 	}
 	i := 0 // index of the first difference; names are unique
 	for before[i] == after[i] {
 		i++
 	}
-	return fmt.Sprintf("%s %d changed from %q to %q", what, i+1, before[i], after[i])
+	return fmt.Sprintf("%s %d changed from %q to %q", subject, i+1, before[i], after[i])
 }
 
 // firstMissing returns the first of names that is not in list.

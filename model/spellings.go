@@ -84,10 +84,10 @@ func (s *Spellings) Vocabulary() []string {
 	if s.zeros > 0 {
 		return nil
 	}
-	var texts []string
+	var values []string
 	for _, v := range s.values {
-		texts = append(texts, v.plain)
+		values = append(values, v.plain)
 	}
-	slices.Sort(texts)
-	return texts
+	slices.Sort(values)
+	return values
 }

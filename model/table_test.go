@@ -82,10 +82,10 @@ func checkTableGradient(t *testing.T, m *Model, params []float32, b Batch) {
 	t.Helper()
 	ws, grad := NewWorkspace(), make([]float32, len(params))
 	m.Gradient(ws, params, b, grad)
-	for what, pair := range map[string][2][]float32{"parameter": {params, grad}, "table value": {b.Table, ws.TableGradient()}} {
+	for subject, pair := range map[string][2][]float32{"parameter": {params, grad}, "table value": {b.Table, ws.TableGradient()}} {
 		values, gradient := pair[0], append([]float32(nil), pair[1]...)
 		if len(values) != len(gradient) {
-			t.Fatalf("%d gradients for %d of %s", len(gradient), len(values), what)
+			t.Fatalf("%d gradients for %d of %s", len(gradient), len(values), subject)
 		}
 		for i, v := range values {
 			slope := func(h float32) float64 {
@@ -99,7 +99,7 @@ func checkTableGradient(t *testing.T, m *Model, params []float32, b Batch) {
 			// The loss is of order 10 with 24 bits of precision, which requires large steps. Richardson extrapolation
 			// cancels the third-order error.
 			if want := (4*slope(1.0/64) - slope(1.0/32)) / 3; math.Abs(float64(gradient[i])-want) > 2e-3*(1+math.Abs(want)) {
-				t.Errorf("%s %d has gradient %v, want %v", what, i, gradient[i], want)
+				t.Errorf("%s %d has gradient %v, want %v", subject, i, gradient[i], want)
 			}
 		}
 	}

@@ -14,17 +14,17 @@ var timeFunctions = []string{"minute", "hour", "day", "weekday", "month", "year"
 
 // timeParser configures how a term parses times.
 type timeParser struct {
-	everyForm bool           // see edition.Times; otherwise only timeLayouts are accepted
-	zone      *time.Location // zone to convert instants to; nil means UTC
+	allFormats bool           // see edition.Times; otherwise only timeLayouts are accepted
+	zone       *time.Location // zone to convert instants to; nil means UTC
 }
 
 // ParseCategories parses category definitions under the schema's edition, time zone and date orders.
-func (s Schema) ParseCategories(texts []string) ([]Category, error) {
-	categories, err := ParseCategories(texts)
+func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
+	categories, err := ParseCategories(definitions)
 	if err != nil {
 		return nil, err
 	}
-	c := timeParser{everyForm: s.Edition.Has(edition.Times)}
+	c := timeParser{allFormats: s.Edition.Has(edition.Times)}
 	if c.zone, err = datetime.Zone(s.Zone); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (t *Term) readOrder(text string, arguments []string) error {
 
 // readTime parses a field as wall-clock time in the term's zone.
 func (t *Term) readTime(field string) (time.Time, error) {
-	if !t.parser.everyForm {
+	if !t.parser.allFormats {
 		if at, ok := parseTime(field); ok {
 			return at, nil
 		}

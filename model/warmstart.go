@@ -125,8 +125,8 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	return next, notes, nil
 }
 
-// caseAdvice returns the setting that maps added classes to the known ones from which they differ only in case, or "" if
-// there are none. others are the remaining added classes.
+// caseAdvice returns the setting that maps added classes to the known ones from which they differ only in case, or ""
+// if there are none. others are the remaining added classes.
 func (s Schema) caseAdvice(known, added []string) (advice string, others []string) {
 	matches := make(map[string]int, len(known))
 	for _, class := range known {
@@ -177,19 +177,19 @@ func joinVocabularies(earlier, now Schema) map[string][]string {
 			return nil
 		}
 		for _, column := range Columns(categories) {
-			texts, before := s.Vocabulary[column], all[column]
-			if _, seen := all[column]; texts == nil || seen && before == nil {
+			values, before := s.Vocabulary[column], all[column]
+			if _, seen := all[column]; values == nil || seen && before == nil {
 				all[column] = nil
 				continue
 			}
-			joined := slices.Concat(before, texts)
+			joined := slices.Concat(before, values)
 			slices.Sort(joined)
 			if all[column] = slices.Compact(joined); len(all[column]) > MaxVocabulary {
 				all[column] = nil
 			}
 		}
 	}
-	maps.DeleteFunc(all, func(_ string, texts []string) bool { return texts == nil })
+	maps.DeleteFunc(all, func(_ string, values []string) bool { return values == nil })
 	if len(all) == 0 {
 		return nil
 	}
@@ -239,22 +239,22 @@ func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
 	before, old := columns(earlier)
 	after, own := columns(now)
 	for _, name := range before {
-		mine, exists := own[name]
+		current, exists := own[name]
 		if !exists {
 			removed = append(removed, old[name][0])
 			continue
 		}
 		column := old[name]
 		if column[0].Missing == nil {
-			column[0].Missing = mine[0].Missing // The new data may have missing values.
+			column[0].Missing = current[0].Missing // The new data may have missing values.
 		}
-		if old, now := column[0].Clip, mine[0].Clip; old != nil && now != nil { // The range may have grown.
+		if old, now := column[0].Clip, current[0].Clip; old != nil && now != nil { // The range may have grown.
 			column[0].Clip = &[2]float32{min(old[0], now[0]), max(old[1], now[1])}
 		} else {
 			column[0].Clip = now
 		}
-		if len(mine) > len(column) {
-			column = append(column, mine[1])
+		if len(current) > len(column) {
+			column = append(column, current[1])
 		}
 		known = append(known, column...)
 	}

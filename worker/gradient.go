@@ -55,8 +55,8 @@ type objective struct {
 	partitions int
 	// end is the version at which this round of successive halving stops; 0 means the end of the job.
 	end uint64
-	// earlierSteps is the number of training steps before a warm start. Random streams continue after them.
-	earlierSteps uint64
+	// warmStartSteps is the number of training steps before a warm start. Random streams continue after them.
+	warmStartSteps uint64
 }
 
 // gradientSource computes gradients in a user's program.
@@ -170,7 +170,7 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 
 // draws returns the key of a replica's random stream in training step t. A job has at most 2^16 replicas.
 func (o *objective) draws(r *replica, t uint64) random.Key {
-	return random.Key{Seed: o.plan.Seed, Purpose: random.Dropout, Stream: (o.earlierSteps+t)<<16 | uint64(r.index)}
+	return random.Key{Seed: o.plan.Seed, Purpose: random.Dropout, Stream: (o.warmStartSteps+t)<<16 | uint64(r.index)}
 }
 
 // replicaSet is the set of replicas that this worker computes in every training step.
@@ -294,7 +294,7 @@ func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
 
 // reduce sums the replicas' results for training step t into contributions.
 func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
-	made, cover := s.contributions[:0], s.cover
+	contributions, cover := s.contributions[:0], s.cover
 	if t < s.coverFrom {
 		cover = s.singles
 	}
@@ -308,15 +308,15 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		if sum.clock > t {
 			continue
 		}
-		made = made[:len(made)+1]
-		c := &made[len(made)-1]
+		contributions = contributions[:len(contributions)+1]
+		c := &contributions[len(contributions)-1]
 		c.Shard, c.Subtree, c.Records, c.Loss, c.Gradient = subtree.shard, subtree.Subtree, sum.count, sum.loss, sum.gradient
 		c.Control = sum.control
 		if s.prefetch != nil {
 			c.Tables = append(c.Tables[:0], sum.rows)
 		}
 	}
-	return made
+	return contributions
 }
 
 // computeReplica computes the gradient of one replica in training step t, unless the servers already have it.

@@ -20,7 +20,7 @@ func newLoggedRates(config *workflow.TrainConfig) *loggedRates {
 	return &loggedRates{spec: config.Optimizer, every: config.PointEvery()}
 }
 
-// record takes the rate of a training step, counted from 1, from its control.
+// record saves the learning rate in the control of a 1-based training step.
 func (l *loggedRates) record(step uint64, c *optim.Control) {
 	if c == nil || len(c.Groups) == 0 || l.every == 0 {
 		return
@@ -35,7 +35,7 @@ func (l *loggedRates) record(step uint64, c *optim.Control) {
 	}
 }
 
-// take returns the rate of a step once. It is unknown if the script set it while another worker ran replica 0.
+// take removes and returns the rate of a step. It is unknown if the script set it while another worker ran replica 0.
 func (l *loggedRates) take(step uint64) (rate float32, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

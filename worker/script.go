@@ -40,13 +40,13 @@ type scriptRequest struct {
 	Steps     int                 `json:"steps"`
 	Values    plugin.Place        `json:"values"`
 	Gradient  plugin.Place        `json:"gradient"`
-	// Averages and Reserved are those of model.Layout.
+	// Averages and Reserved are as in model.Layout.
 	Averages int `json:"averages"`
 	Reserved int `json:"reserved"`
 	// For "step": sums over the gradient's records. The loss is optional.
 	Records int      `json:"records"`
 	Loss    *float64 `json:"loss"`
-	// Control takes the values of its writes from the memory at Values.
+	// The values that Control writes are in the shared memory at Values.
 	Control *optim.Control `json:"control"`
 }
 

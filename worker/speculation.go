@@ -91,9 +91,9 @@ func (sp *speculator) recheck() {
 	}
 }
 
-// beginWait is called when this worker has computed its part of a training step and starts to wait for the others. own
-// is its compute time, or noSpeculation.
-func (sp *speculator) beginWait(version uint64, freeze bool, own time.Duration) {
+// beginWait is called when this worker has computed its part of a training step and starts to wait for the others.
+// computeTime may be noSpeculation.
+func (sp *speculator) beginWait(version uint64, freeze bool, computeTime time.Duration) {
 	if sp == nil {
 		return
 	}
@@ -103,8 +103,8 @@ func (sp *speculator) beginWait(version uint64, freeze bool, own time.Duration) 
 	sp.mu.Unlock()
 	if adopted {
 		sp.wake()
-	} else if sp.factor > 0 && own != noSpeculation {
-		sp.timer.Reset(max(time.Duration(sp.factor*float64(own)), minSpeculationDelay))
+	} else if sp.factor > 0 && computeTime != noSpeculation {
+		sp.timer.Reset(max(time.Duration(sp.factor*float64(computeTime)), minSpeculationDelay))
 	}
 }
 

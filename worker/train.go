@@ -85,7 +85,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 		return nil, err
 	}
 	defer t.release()
-	t.earlierSteps = t.warmStart.History.Steps
+	t.warmStartSteps = t.warmStart.History.Steps
 	t.cfg.Faults.At(fault.RecordsOpened, fault.Whenever)
 	if t.pool != nil {
 		t.pool.objective, t.pool.updates, t.external = &t.objective, t.warmStart.History.Updates, t.pool
@@ -250,11 +250,11 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if len(contributions) > 0 {
 			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
 		}
-		own := computed.Sub(began)
+		computeTime := computed.Sub(began)
 		if t.isScored(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
-			own = noSpeculation
+			computeTime = noSpeculation
 		}
-		spec.beginWait(version, wanted, own)
+		spec.beginWait(version, wanted, computeTime)
 		summary, err := client.Step(version, contributions, freeze, t.parameters, s.prepare(version+1)...)
 		if err != nil {
 			return err

@@ -53,18 +53,10 @@ func DataError(err error) error {
 	return Permanent(err)
 }
 
-// CheckpointError marks a damaged or missing checkpoint as permanent: checkpoints are immutable, so a retry would fail
-// again.
+// CheckpointError marks a damaged or missing checkpoint or exported file as permanent: both are immutable, so a retry
+// would fail again.
 func CheckpointError(err error) error {
 	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
-		return Permanent(err)
-	}
-	return err
-}
-
-// storedError marks a missing file as permanent, because exported files are immutable.
-func storedError(err error) error {
-	if errors.Is(err, blob.ErrNotFound) {
 		return Permanent(err)
 	}
 	return err

@@ -33,7 +33,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
 		// that the files exist and that the run's team may use them.
 		if _, err := step.Store.Get(ctx, path.Join(version.Prefix, model.DescriptionFile), model.MaxDescriptionBytes); err != nil {
-			return nil, fmt.Errorf("%w", storedError(err))
+			return nil, CheckpointError(err)
 		}
 		return map[string]any{"model": version}, nil
 	}
@@ -78,8 +78,8 @@ func checkModelName(name string) error {
 	return nil
 }
 
-// writeBundle writes a bundle to dir and returns its location. If dir holds another model with the same parameters but,
-// say, other column or class names, it uses a sibling directory. The description is written last, so its presence marks
+// writeBundle writes a bundle to dir and returns its location. If dir holds another model with the same parameters but
+// different column or class names, it uses a sibling directory. The description is written last, so its presence marks
 // a complete bundle. Existing files are replaced only if damaged, because a registered version may be served from them.
 func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bundle) (string, error) {
 	description, weights, err := b.Marshal()

@@ -35,11 +35,11 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundle, *model.Model, error) {
 	description, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
-		return nil, nil, storedError(err)
+		return nil, nil, CheckpointError(err)
 	}
 	weights, err := step.Store.Get(ctx, path.Join(t.Prefix, model.WeightsFile), model.MaxWeightsBytes)
 	if err != nil {
-		return nil, nil, storedError(err)
+		return nil, nil, CheckpointError(err)
 	}
 	bundle, m, err := model.UnmarshalBundle(description, weights)
 	if err != nil {

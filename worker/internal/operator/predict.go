@@ -125,14 +125,8 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 	if p.kept == nil {
 		p.kept = names
 	}
-	if dataloader.NeedsFields(to) {
-		if fields, err = p.source.Fields(ctx, p.open, p.kept); err != nil {
-			return nil, err
-		}
-	} else {
-		for _, name := range p.kept {
-			fields = append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
-		}
+	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.kept); err != nil {
+		return nil, err
 	}
 	p.read = slices.Clone(p.kept)
 	for _, f := range p.Numeric {
@@ -265,22 +259,22 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 
 // readRecords skips the first skip records and sends the rest in batches.
 func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
-	next, numbers, texts := p.newBatch(), len(p.kept), len(p.kept)+len(p.Numeric)
+	next, firstNumber, firstString := p.newBatch(), len(p.kept), len(p.kept)+len(p.Numeric)
 	err := p.source.Read(ctx, p.open, p.read, func(fields []string, at *dataloader.Place) error {
 		if skip > 0 {
 			skip--
 			return nil
 		}
-		next.kept = append(next.kept, fields[:numbers]...)
-		for i, text := range fields[numbers:texts] {
-			x, err := at.Number(numbers+i, text)
+		next.kept = append(next.kept, fields[:firstNumber]...)
+		for i, text := range fields[firstNumber:firstString] {
+			x, err := at.Number(firstNumber+i, text)
 			if err != nil {
 				return err
 			}
 			next.records.Features = append(next.records.Features, x)
 		}
-		for i, text := range fields[texts:] {
-			next.records.Columns[i] = append(next.records.Columns[i], at.Plain(texts+i, text))
+		for i, text := range fields[firstString:] {
+			next.records.Columns[i] = append(next.records.Columns[i], at.Plain(firstString+i, text))
 		}
 		next.locations = append(next.locations, at.Later())
 		if next.records.Count++; next.records.Count < batchRecords {

@@ -97,7 +97,7 @@ func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, 
 	return nil
 }
 
-// errNotFinite is the problem of a record for which the model returns NaN or infinity.
+// errNotFinite reports a record for which the model returns NaN or infinity.
 var errNotFinite = errors.New("the prediction is NaN or infinite; " +
 	"check how the model handles the values of this record, such as an empty list or an extreme number")
 

@@ -92,7 +92,7 @@ func importedModelError(setting, name, operator string) error {
 func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	content, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
-		return storedError(err)
+		return CheckpointError(err)
 	}
 	var bundle model.Bundle
 	if err := json.Unmarshal(content, &bundle); err != nil {

@@ -32,14 +32,14 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	if config.Robust {
 		config.Normalize = "robust"
 	}
-	var bad, unlabelled, merged, outliers int
+	var bad, unlabeled, merged, outliers int
 	firstBad, constant := "", false
-	leftOut := func(err error) {
+	onSkipped := func(err error) {
 		if bad++; bad <= maxLoggedRecords {
 			step.Logger.Warn("record skipped", "error", err)
 		}
 		if dataloader.IsUnlabelled(err) {
-			unlabelled++
+			unlabeled++
 		} else if firstBad == "" {
 			firstBad = err.Error()
 		}
@@ -65,7 +65,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Validation:       config.Validation,
 		Seed:             step.Spec.GetSeed(),
 		BadRecords:       config.BadRecords,
-		LeftOut:          leftOut,
+		LeftOut:          onSkipped,
 		Merged: func(column string, values int, example [2]string) {
 			merged += values
 			advice := "; use the category exact(" + column + ") to keep the spellings separate"
@@ -99,11 +99,11 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	if parts.Validation != nil {
 		all += parts.Validation.Records
 	}
-	if unlabelled > 0 {
-		step.Notes.Notef("%d of %d records have no label and were skipped", unlabelled, all+bad)
+	if unlabeled > 0 {
+		step.Notes.Notef("%d of %d records have no label and were skipped", unlabeled, all+bad)
 	}
-	if bad > unlabelled {
-		step.Notes.Notef("%d of %d records are invalid and were skipped; the first is %s", bad-unlabelled, all+bad, firstBad)
+	if bad > unlabeled {
+		step.Notes.Notef("%d of %d records are invalid and were skipped; the first is %s", bad-unlabeled, all+bad, firstBad)
 	}
 	if constant {
 		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",

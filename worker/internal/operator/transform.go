@@ -174,13 +174,13 @@ type memoryBudget struct {
 }
 
 // charge deducts the estimated size of a record, and returns an error if the budget is exhausted.
-func (r *memoryBudget) charge(what string, record []string) error {
+func (r *memoryBudget) charge(subject string, record []string) error {
 	bytes := int64(64)
 	for _, text := range record {
 		bytes += int64(len(text)) + 16
 	}
 	if r.left -= bytes; r.left < 0 && r.bounded {
-		return Permanent(fmt.Errorf("%s needs more than half of this step's memory; raise it, for example with resources: {memory: 4GiB}", what))
+		return Permanent(fmt.Errorf("%s needs more than half of this step's memory; raise it, for example with resources: {memory: 4GiB}", subject))
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ def with_weir(name: str, rank: int, size: int) -> dict[str, list[float]]:
 
 
 def await_fault() -> None:
-    """Tells the test that it is time for its fault, if it plans one, and waits until that has happened."""
+    """Signals the test to inject its fault, if it has one, and waits until it has."""
     if path := os.environ.get("FAULT"):
         with socket.socket(socket.AF_UNIX) as connection:
             if connection.connect_ex(path) == 0:
