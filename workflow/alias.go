@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/wording"
 )
 
@@ -31,7 +32,7 @@ func (t Type) preferredNames() []string {
 
 // closest returns the preferred name of the setting whose name or alias resembles a misspelled name, or "".
 func (t Type) closest(name string) string {
-	if s := t.lookup(Closest(name, append(t.preferredNames(), t.names()...))); s != nil {
+	if s := t.lookup(humanize.Closest(name, append(t.preferredNames(), t.names()...))); s != nil {
 		return s.PreferredName()
 	}
 	return ""
@@ -100,7 +101,7 @@ func stepWithoutAliases(step *node) *node {
 	if step == nil {
 		return nil
 	}
-	step = stepType.withoutAliases(step).withField("with", settingsOfStep(step).withoutAliases(step.get("with")))
+	step = stepType.withoutAliases(step).withField("with", operatorOf(step).Settings.withoutAliases(step.get("with")))
 	for _, inner := range step.get("steps").fieldsOrNil() {
 		step = step.withField("steps", step.get("steps").withField(inner.name, stepWithoutAliases(inner.value)))
 	}

@@ -62,9 +62,9 @@ const MaxInlineBytes = 1 << 20
 // IsStored reports whether a JSON value, or a part of it, is a reference to a value in the blob store.
 func IsStored(value string) bool { return strings.Contains(value, `{"$object":`) }
 
-func errTooLarge(target string) error {
+func errTooLarge(path string) error {
 	return fmt.Errorf("%s: the value is too large for a loop or condition (the limit is %d MiB per step); "+
-		"output a smaller value for it", target, MaxInlineBytes>>20)
+		"output a smaller value for it", path, MaxInlineBytes>>20)
 }
 
 // inlineValues is the environment of a condition. It rejects values in the blob store, since the condition would

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // checker validates nodes against types, and converts them to JSON values with all defaults filled in.
@@ -220,7 +221,7 @@ func (c *checker) object(t Type, n *node, p location) (any, bool) {
 		}
 		if setting == nil {
 			intended := t.closest(f.name)
-			c.report(f.at, "unknown field %q%s", f.name, cmp.Or(t.Hints[f.name], suggest(cmp.Or(intended, f.name), t.preferredNames())))
+			c.report(f.at, "unknown field %q%s", f.name, cmp.Or(t.Hints[f.name], humanize.Suggest(cmp.Or(intended, f.name), t.preferredNames())))
 			misspelled = append(misspelled, intended)
 			ok = false
 			continue
@@ -249,11 +250,11 @@ func (c *checker) object(t Type, n *node, p location) (any, bool) {
 		switch {
 		case c.recheck || setting.spelling(n) != "" || slices.Contains(misspelled, setting.PreferredName()):
 		case setting.Required:
-			target := firstSentence(setting.Doc)
+			hint := firstSentence(setting.Doc)
 			if len(setting.Type.Choices) > 0 {
-				target += " (" + orList(setting.Type.Choices) + ")"
+				hint += " (" + orList(setting.Type.Choices) + ")"
 			}
-			c.report(p.at, "the field %q is missing: %s", setting.PreferredName(), target)
+			c.report(p.at, "the field %q is missing: %s", setting.PreferredName(), hint)
 			ok = false
 		case setting.Default != nil:
 			values[setting.Name] = setting.Default

@@ -40,9 +40,9 @@ func resolvePath(file, name string) string {
 // CodeFolders returns, sorted, the code directories of all steps in a spec and in the workflows that it references. It
 // omits directories that depend on an input.
 func CodeFolders(source string, workflows map[string]string) []string {
-	dirs := codeDirs("", parseDocument(newReporter("", source)).get("steps"))
+	dirs := codeDirs("", allSteps(parseDocument(newReporter("", source))))
 	for name, text := range workflows {
-		dirs = append(dirs, codeDirs(name, parseDocument(newReporter("", text)).get("steps"))...)
+		dirs = append(dirs, codeDirs(name, allSteps(parseDocument(newReporter("", text))))...)
 	}
 	slices.Sort(dirs)
 	return slices.Compact(dirs)
@@ -56,7 +56,8 @@ func ChangedCode(run, from *weirv1.Run) (changed []string) {
 	before, after := codeDigests(from), codeDigests(run)
 	steps := parseDocument(newReporter("", run.Spec)).get("steps")
 	for _, step := range run.Steps {
-		dirs := codeDirsOfStep("", steps.get(step.Name))
+		source := steps.get(step.Name)
+		dirs := codeDirs("", append(allSteps(source), field{value: source}))
 		if code, runs := CodeOf(step); runs { // The directory may come from an input.
 			dirs = []string{CodeFolder(run.Body, code)}
 		}
@@ -73,20 +74,13 @@ func ChangedCode(run, from *weirv1.Run) (changed []string) {
 // CodeOf returns the "code" setting of a step, and whether the step runs user code: a command, a custom training loop
 // or a custom model.
 func CodeOf(step *weirv1.Step) (code string, runs bool) {
-	switch step.GetOperator() {
-	case "command":
-		var config CommandConfig
+	if traits := TraitsOf(step.GetOperator()); traits.RunsCommand || traits.CustomLoop {
+		var config struct{ Code string }
 		_ = json.Unmarshal([]byte(step.GetConfig()), &config) // Invalid settings are reported when the step runs.
 		return config.Code, true
-	case "replicate":
-		var config ReplicateConfig
-		_ = json.Unmarshal([]byte(step.GetConfig()), &config) // as above
-		return config.Code, true
-	case "train":
-		p := programOf(step)
-		return p.Folder, p.Class != "" || len(p.Command) > 0
 	}
-	return "", false
+	p := programOf(step)
+	return p.Folder, p.Class != "" || len(p.Command) > 0
 }
 
 // programOf returns the custom model of a training job, or the zero Program if there is none.
@@ -94,7 +88,7 @@ func programOf(step *weirv1.Step) model.Program {
 	var config struct {
 		Model model.Program `json:"model"`
 	}
-	if step.GetOperator() != "train" || json.Unmarshal([]byte(step.GetConfig()), &config) != nil {
+	if !TraitsOf(step.GetOperator()).BuiltInLoop() || json.Unmarshal([]byte(step.GetConfig()), &config) != nil {
 		return model.Program{}
 	}
 	return config.Model
@@ -109,7 +103,7 @@ func pythonProcesses(step *weirv1.Step) int {
 		return 1
 	}
 	var config ReplicateConfig
-	if step.GetOperator() != "replicate" || json.Unmarshal([]byte(step.GetConfig()), &config) != nil {
+	if !TraitsOf(step.GetOperator()).CustomLoop || json.Unmarshal([]byte(step.GetConfig()), &config) != nil {
 		return 0
 	}
 	return (config.Replicas + config.Workers - 1) / max(config.Workers, 1)
@@ -123,37 +117,19 @@ func codeDigests(run *weirv1.Run) map[string]string {
 	return digests
 }
 
-func codeDirs(file string, steps *node) (dirs []string) {
-	if steps == nil {
-		return nil
-	}
-	for _, f := range steps.fields {
-		dirs = append(dirs, codeDirsOfStep(file, f.value)...)
-	}
-	return dirs
-}
-
-// codeDirsOfStep returns the code directories of a step and of its nested steps.
-func codeDirsOfStep(file string, step *node) []string {
-	dirs := codeDirs(file, step.get("steps"))
-	with := step.get("with")
-	switch op := step.get("operator"); {
-	case op == nil:
-		return dirs
-	case op.value == "train":
-		with = with.get("model")
-		if with.get("class") == nil && with.get("command") == nil {
-			return dirs
+// codeDirs returns the code directories of steps of the workflow at the path file.
+func codeDirs(file string, steps []field) (dirs []string) {
+	for _, step := range steps {
+		op, with := operatorOf(step.value), step.value.get("with")
+		runsCode := op.RunsCommand || op.CustomLoop
+		if op.BuiltInLoop() {
+			with = with.get("model")
+			runsCode = with.get("class") != nil || with.get("command") != nil
 		}
-	case op.value != "command" && op.value != "replicate":
-		return dirs
-	}
-	code := ""
-	if n := with.get("code"); n != nil {
-		code, _ = n.value.(string)
-	}
-	if dir := CodeFolder(file, code); dir != NoCode && !strings.Contains(code, "${") {
-		dirs = append(dirs, dir)
+		code := with.get("code").stringValue()
+		if dir := CodeFolder(file, code); runsCode && dir != NoCode && !strings.Contains(code, "${") {
+			dirs = append(dirs, dir)
+		}
 	}
 	return dirs
 }

@@ -34,22 +34,12 @@ func kindOfSetting(root *node, path []string) Kind {
 	}
 	t := stepType
 	if path[0] == "with" {
-		t, path = settingsOfStep(step), path[1:]
+		t, path = operatorOf(step).Settings, path[1:]
 	}
 	for _, name := range path {
 		t = t.member(name)
 	}
 	return t.Kind
-}
-
-// settingsOfStep returns the type of a step's "with", or the zero Type if the step does not name a built-in operator.
-func settingsOfStep(step *node) Type {
-	if name := step.get("operator"); name != nil {
-		if op := operatorNamed(name.text); op != nil {
-			return op.Settings
-		}
-	}
-	return Type{}
 }
 
 // member returns the type of a field or item, or the zero Type if it is unknown.

@@ -6,64 +6,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
 
 // CheckColumns reports references to columns that a table does not have. columns returns the column names of a file, or
 // nil if they are unknown; the step then checks them at run time. The error is of type Problems.
 func (w *Workflow) CheckColumns(columns func(file string) []string) error {
-	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	p := newReporter(w.document.file, w.document.source)
 	for _, step := range w.steps {
-		if step.Operator == "check" || step.Operator == "transform" {
-			checkTableColumns(p, step, w.document.root.get("steps").get(step.Name).get("with"), columns)
-		}
-		if step.Operator != "split" {
-			continue
-		}
-		var settings struct {
-			Data, Label string
-			Header      []string
-			Read        any
-			Ignore      []string
-			Categories  []string
-			Missing     map[string]string
-		}
-		// Decoding fails if a list is still a reference to another step. Such a step is not checked.
-		if json.Unmarshal([]byte(step.Config), &settings) != nil || !hasFixedColumns(settings.Data) || settings.Read != nil {
-			continue
-		}
-		known := settings.Header
-		if known == nil {
-			known = columns(settings.Data)
-		}
-		if known == nil {
-			continue
-		}
-		with := w.document.root.get("steps").get(step.Name).get("with")
-		check := func(n *node, column string) {
-			found, _ := references(column)
-			// A name such as pixels7 can be an element of a vector column.
-			vector := strings.TrimRight(column, "0123456789")
-			if n != nil && len(found) == 0 && !slices.Contains(known, column) && !slices.Contains(known, vector) {
-				p.report(n.at, "%s has no column %q%s", path.Base(settings.Data), column, suggest(column, known))
-			}
-		}
-		check(with.get("label"), settings.Label)
-		for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories} {
-			for i, text := range list {
-				n := with.get(name)
-				if n != nil && i < len(n.items) {
-					n = n.items[i]
-				}
-				if name == "ignore" {
-					check(n, text)
-				} else if parsed, err := model.ParseCategories([]string{text}); err == nil {
-					for _, column := range model.Columns(parsed) {
-						check(n, column)
-					}
-				}
-			}
-		}
+		reportUnknownColumns(p, step, w.document.root.atPath([]string{"steps", step.Name, "with"}), columns)
 	}
 	return p.err()
 }
@@ -79,18 +31,18 @@ func hasFixedColumns(file string) bool {
 
 // Warnings returns the constructs that are valid but probably mistakes.
 func (w *Workflow) Warnings() []Problem {
-	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	p := newReporter(w.document.file, w.document.source)
 	for _, f := range w.document.root.get("inputs").fieldsOrNil() {
 		if !w.document.root.mentions("inputs." + f.name) {
 			p.report(f.at, "input %s is never used, so its value has no effect; reference it as ${inputs.%s}", f.name, f.name)
 		}
 	}
-	w.document.root.get("steps").checkBest(p)
-	w.document.root.get("steps").checkGPUs(p)
+	for _, step := range allSteps(w.document.root) {
+		checkBest(step, p)
+		reportWarnings(step, p)
+	}
 	w.checkHandlers(p)
 	checkSpelling(w.document.root, p)
-	w.document.root.get("steps").checkUniqueOrder(p)
-	w.document.root.get("steps").checkMetrics(p)
 	found, _ := p.err().(Problems)
 	return found
 }
@@ -100,36 +52,29 @@ const UnusedGPUs = "resources.gpus: the train operator uses only CPUs, so the GP
 	"remove 'gpus', or train in a command step (docs/guides/distributed-scripts.md)"
 
 // warnOfGPUs warns if a train step reserves GPUs. Only a model plugin can use them.
-func (n *node) checkGPUs(p *reporter) {
-	for _, step := range n.fieldsOrNil() {
-		step.value.get("steps").checkGPUs(p)
-		op, gpus := step.value.get("operator"), step.value.get("resources").get("gpus")
-		if op != nil && op.text == "train" && gpus != nil && gpus.form == formInteger && gpus.text != "0" &&
-			step.value.get("with").get("model").get("command") == nil {
-			p.report(gpus.at, "%s", UnusedGPUs)
-		}
+func warnOfGPUs(step field, p *reporter) {
+	gpus := step.value.get("resources").get("gpus")
+	if gpus != nil && gpus.form == formInteger && gpus.text != "0" && step.value.get("with").get("model").get("command") == nil {
+		p.report(gpus.at, "%s", UnusedGPUs)
 	}
 }
 
-// checkBest warns of loops, at any depth, whose "best" would select the worst run.
-func (n *node) checkBest(p *reporter) {
-	for _, step := range n.fieldsOrNil() {
-		step.value.get("steps").checkBest(p)
-		best := step.value.get("best")
-		if best == nil {
-			continue
-		}
-		order, output, _ := strings.Cut(best.text, " ")
-		metric := output[strings.LastIndex(output, ".")+1:]
-		if inner := step.value.get("steps").get(strings.TrimSuffix(output, ".score")); metric == "score" && inner.get("operator").equal(&node{form: formString, text: "train"}) {
-			metric = scoreOf(inner.get("with"))
-		}
-		switch {
-		case order == highest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
-			p.report(best.at, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, lowest, output)
-		case order == lowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
-			p.report(best.at, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, highest, output)
-		}
+// checkBest warns if the "best" of a loop would select the worst run.
+func checkBest(step field, p *reporter) {
+	best := step.value.get("best")
+	if best == nil {
+		return
+	}
+	order, output, _ := strings.Cut(best.text, " ")
+	metric := output[strings.LastIndex(output, ".")+1:]
+	if inner := step.value.get("steps").get(strings.TrimSuffix(output, ".score")); metric == "score" && operatorOf(inner).BuiltInLoop() {
+		metric = scoreOf(inner.get("with"))
+	}
+	switch {
+	case order == highest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
+		p.report(best.at, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, lowest, output)
+	case order == lowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
+		p.report(best.at, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, highest, output)
 	}
 }
 
@@ -167,4 +112,59 @@ func (n *node) mentions(name string) bool {
 
 func isAlphanumeric(c byte) bool {
 	return c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+}
+
+// checkSplitColumns reports unknown columns in the label, ignore and categories of a split step.
+func checkSplitColumns(p *reporter, config string, with *node, columns func(file string) []string) {
+	var settings struct {
+		Data, Label string
+		Header      []string
+		Read        any
+		Ignore      []string
+		Categories  []string
+		Missing     map[string]string
+	}
+	// Decoding fails if a list is still a reference to another step. Such a step is not checked.
+	if json.Unmarshal([]byte(config), &settings) != nil || !hasFixedColumns(settings.Data) || settings.Read != nil {
+		return
+	}
+	known := settings.Header
+	if known == nil {
+		known = columns(settings.Data)
+	}
+	if known == nil {
+		return
+	}
+	check := func(n *node, column string) {
+		found, _ := references(column)
+		// A name such as pixels7 can be an element of a vector column.
+		vector := strings.TrimRight(column, "0123456789")
+		if n != nil && len(found) == 0 && !slices.Contains(known, column) && !slices.Contains(known, vector) {
+			p.report(n.at, "%s has no column %q%s", path.Base(settings.Data), column, humanize.Suggest(column, known))
+		}
+	}
+	check(with.get("label"), settings.Label)
+	for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories} {
+		for i, text := range list {
+			n := with.get(name)
+			if n != nil && i < len(n.items) {
+				n = n.items[i]
+			}
+			if name == "ignore" {
+				check(n, text)
+			} else if parsed, err := model.ParseCategories([]string{text}); err == nil {
+				for _, column := range model.Columns(parsed) {
+					check(n, column)
+				}
+			}
+		}
+	}
+}
+
+// allSteps returns the steps of a workflow or of a step, at any depth, each before those that it contains.
+func allSteps(parent *node) (steps []field) {
+	for _, step := range parent.get("steps").fieldsOrNil() {
+		steps = append(append(steps, step), allSteps(step.value)...)
+	}
+	return steps
 }

@@ -22,7 +22,7 @@ type CompareConfig struct {
 }
 
 var compareOperator = Operator{
-	Name:     "compare",
+	Name: "compare", position: 7,
 	Traits:   Traits{ReadsTables: true, Scores: true, Compares: true},
 	Doc:      "Test whether a model is significantly better than a baseline. Both models are scored on the same records.",
 	Since:    edition.Compare,

@@ -36,7 +36,7 @@ func (c *compiler) addImplicitExports(section *node) *node {
 func (c *compiler) implicitExport(f field) (export, deploy field, ok bool) {
 	op, with := f.value.get("operator"), f.value.get("with")
 	reference := with.get("model")
-	if op == nil || op.value != "deploy" || f.value.get("each") != nil || reference == nil || !c.isTrained(reference) {
+	if !operatorOf(f.value).Deploys || f.value.get("each") != nil || reference == nil || !c.isTrained(reference) {
 		return field{}, field{}, false
 	}
 	text := func(value string) *node {
@@ -76,7 +76,7 @@ func makeExportExplicit(source, setting string) string {
 	}
 	section, name := path[:depth-1:depth-1], path[depth-1]+exportSuffix
 	deploy := root.atPath(path[:depth])
-	if deploy.get("operator").stringValue() != "deploy" || root.atPath(section).get(name) != nil {
+	if !operatorOf(deploy).Deploys || root.atPath(section).get(name) != nil {
 		return source
 	}
 	with := deploy.get("with")

@@ -74,15 +74,11 @@ func Check(file, source string, o Options) *Draft {
 	return draft
 }
 
-var tried = []string{"optimizer.name", "optimizer.rate", "epochs", "batch"}
-
 // tunableSettings returns the commonly tuned settings that a step sets to a literal value.
 func tunableSettings(step field) (settings []DraftInput) {
-	if op := step.value.get("operator"); op == nil || op.text != "train" {
-		return nil
-	}
-	for _, name := range tried {
-		t := operatorNamed("train").Settings
+	op := operatorOf(step.value)
+	for _, name := range op.Tunable {
+		t := op.Settings
 		path := t.respell(step.value.get("with"), strings.Split(name, "."))
 		n := step.value.get("with").atPath(path)
 		for _, part := range path {

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // OtherFile is a YAML file that is not a workflow but is validated in the same way, such as a drill plan.
@@ -54,4 +56,12 @@ func (f *OtherFile) Refuse(message string, path ...any) {
 func (f *OtherFile) Err() error { return f.problems.err() }
 
 // Suggest completes a message about an unknown name with the closest known name, or else with a list of known names.
-func Suggest(name string, known []string) string { return suggest(name, known) }
+func Suggest(name string, known []string) string { return humanize.Suggest(name, known) }
+
+// Closest returns the known name that resembles name, or "". Among equally close names, it prefers the longest common
+// prefix.
+func Closest(name string, known []string) string { return humanize.Closest(name, known) }
+
+// FirstClosest is like Closest, but prefers the first of equally close names. It is for messages that can enter the
+// replicated state, which must not change between releases.
+func FirstClosest(name string, known []string) string { return humanize.FirstClosest(name, known) }

@@ -12,10 +12,11 @@ func Gather(source string, read func(path string) (string, error)) map[string]st
 }
 
 func gather(from, source string, sources map[string]string, read func(path string) (string, error)) {
-	root := parseDocument(newReporter("", source))
-	for _, name := range workflowFiles(root.get("steps")) {
+	steps := allSteps(parseDocument(newReporter("", source)))
+	for _, step := range steps {
+		name := step.value.get("operator").stringValue()
 		key := resolvePath(from, name)
-		if _, known := sources[key]; known || len(sources) == maxSteps {
+		if _, known := sources[key]; known || len(sources) == maxSteps || !isWorkflow(name) || isRegistered(name) {
 			continue
 		}
 		if text, err := read(key); err == nil {
@@ -23,29 +24,14 @@ func gather(from, source string, sources map[string]string, read func(path strin
 			gather(key, text, sources, read)
 		}
 	}
-	for _, name := range scriptFiles(root.get("steps")) {
-		if key := resolvePath(from, name); len(sources) < maxSteps {
+	for _, step := range steps {
+		if script := scriptOf(step.value); script != nil && script.form == formString && len(sources) < maxSteps {
+			key := resolvePath(from, script.stringValue())
 			if text, err := read(key); err == nil {
 				sources[key] = text
 			}
 		}
 	}
-}
-
-// workflowFiles returns the workflow files that steps use as operators.
-func workflowFiles(steps *node) (names []string) {
-	if steps == nil {
-		return nil
-	}
-	for _, f := range steps.fields {
-		if op := f.value.get("operator"); op != nil && op.form == formString {
-			if name := op.value.(string); isWorkflow(name) && !isRegistered(name) {
-				names = append(names, name)
-			}
-		}
-		names = append(names, workflowFiles(f.value.get("steps"))...)
-	}
-	return names
 }
 
 // isRegistered reports whether an operator names a registered workflow, such as train@3, rather than a file.

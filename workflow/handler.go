@@ -13,9 +13,6 @@ import (
 // reasonOutput is the name under which a failure handler reads the reason of a step.
 const reasonOutput = "reason"
 
-// runValues are the references to the run itself.
-var runValues = map[string]Kind{"failure.step": Text, "failure.reason": Text, "run.number": Integer, "run.id": Text}
-
 // isHandler reports whether a step of a spec is a failure handler.
 func (c *compiler) isHandler(step *node) bool {
 	when := step.get("when").stringValue()
@@ -41,7 +38,11 @@ func (c *compiler) referToRun(name string, at span) (referent, bool) {
 	}
 	c.minEdition = max(c.minEdition, edition.FailureValues)
 	c.capture(owner, name)
-	return referent{kind: runValues[name], fromStep: true, sameRun: owner == c}, true
+	kind := Text
+	if name == "run.number" {
+		kind = Integer
+	}
+	return referent{kind: kind, fromStep: true, sameRun: owner == c}, true
 }
 
 // runValue returns the value of a reference such as ${run.id} or ${failure.step}, as JSON.
@@ -105,7 +106,7 @@ func (o *planner) reasonOf(i int) (value string, ok bool) {
 // UnreachableHandlers returns a problem for each step with "when: failed" that can never run: it reads an output that
 // exists only if all the steps that it waits for have succeeded. Compile accepts such steps, as earlier releases did.
 func (w *Workflow) UnreachableHandlers() Problems {
-	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	p := newReporter(w.document.file, w.document.source)
 	w.checkHandlers(p)
 	found, _ := p.err().(Problems)
 	return found

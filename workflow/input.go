@@ -163,7 +163,7 @@ func assignInputs(inputs []Input, values map[string]string, c *checker, at span)
 	}
 	for _, name := range sortedKeys(values) {
 		if !slices.Contains(names, name) && !strings.Contains(name, "#") { // Names with "#" are inputs of referenced workflows.
-			c.report(at, "the workflow has no input %q%s", name, suggest(name, names))
+			c.report(at, "the workflow has no input %q%s", name, Suggest(name, names))
 		}
 	}
 }

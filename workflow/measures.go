@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Measures returns the custom metrics and slices of a deployment, or nil if it has none.
@@ -28,13 +29,13 @@ func (c *DeployConfig) CheckMeasures(columns []string) string {
 		}
 		for _, column := range f.Columns() {
 			if !slices.Contains(columns, column.Name) {
-				return fmt.Sprintf("metrics.%s: the model has no column %q%s", name, column.Name, suggest(column.Name, columns))
+				return fmt.Sprintf("metrics.%s: the model has no column %q%s", name, column.Name, humanize.Suggest(column.Name, columns))
 			}
 		}
 	}
 	for _, column := range c.Slices {
 		if !slices.Contains(columns, column) {
-			return fmt.Sprintf("slices: the model has no column %q%s", column, suggest(column, columns))
+			return fmt.Sprintf("slices: the model has no column %q%s", column, humanize.Suggest(column, columns))
 		}
 	}
 	return ""
@@ -91,16 +92,10 @@ func metricWarning(name, text string) string {
 }
 
 // warnOfMetrics reports the metricWarning of each metric of a deploy step.
-func (n *node) checkMetrics(p *reporter) {
-	for _, step := range n.fieldsOrNil() {
-		step.value.get("steps").checkMetrics(p)
-		if op := step.value.get("operator"); op == nil || op.text != "deploy" {
-			continue
-		}
-		for _, metric := range step.value.get("with").get("metrics").fieldsOrNil() {
-			if warning := metricWarning(metric.name, unescape(metric.value.text)); warning != "" {
-				p.report(metric.at, "%s", warning)
-			}
+func warnOfMetrics(step field, p *reporter) {
+	for _, metric := range step.value.get("with").get("metrics").fieldsOrNil() {
+		if warning := metricWarning(metric.name, unescape(metric.value.text)); warning != "" {
+			p.report(metric.at, "%s", warning)
 		}
 	}
 }

@@ -10,16 +10,16 @@ const (
 // is nil if it comes from another step.
 func modeRule(config, optimizer map[string]any) (setting, problem string) {
 	mode, _ := config["mode"].(string)
-	for _, local := range []struct {
+	for _, specific := range []struct {
 		setting, mode string
-		standard      int
+		fallback      int
 	}{{"average_every", ModeLocal, defaultAverageEvery}, {"staleness", ModeSSP, defaultStaleness}} {
-		_, given := config[local.setting]
+		_, given := config[specific.setting]
 		switch {
-		case given && mode != local.mode:
-			return local.setting, "'" + local.setting + "' applies only to mode '" + local.mode + "'"
-		case !given && mode == local.mode:
-			config[local.setting] = local.standard
+		case given && mode != specific.mode:
+			return specific.setting, "'" + specific.setting + "' applies only to mode '" + specific.mode + "'"
+		case !given && mode == specific.mode:
+			config[specific.setting] = specific.fallback
 		}
 	}
 	if config["codec"] == "topk" && mode != ModeSSP && mode != ModeAsync {

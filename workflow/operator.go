@@ -1,8 +1,10 @@
 package workflow
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -22,6 +24,8 @@ type Operator struct {
 	// Summary lists the phrases that the CLI prints for a step that has succeeded. Each names one output in braces, as in
 	// "loss {loss}", and is omitted if that output is not set.
 	Summary []string
+	// Tunable lists the paths of the commonly tuned settings, which the console offers in its form for a new run.
+	Tunable []string
 	// Settings is the type of the step's "with" section.
 	Settings Type
 	Outputs  []Output
@@ -41,6 +45,12 @@ type Operator struct {
 	// rule, if set, validates settings that depend on each other, and may fill in config. with is the section as it was
 	// written. It returns the path of the offending setting and a problem, or two empty strings.
 	rule func(config map[string]any, with *node) (setting, problem string)
+	// warn, if set, reports constructs in a step that are valid but probably mistakes.
+	warn func(step field, p *reporter)
+	// checkColumns, if set, reports columns that the compiled settings name but the tables do not have.
+	checkColumns func(p *reporter, config string, with *node, columns func(file string) []string)
+	// position orders the operators in lists and documentation. Those without one follow, sorted by name.
+	position int
 }
 
 // Output is a value that other steps can reference.
@@ -82,156 +92,169 @@ const maxGang = 65536
 // oneWorker is the gang of an operator that runs in a single worker process.
 var oneWorker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
 
-var operators = []Operator{
-	{
-		Name:     "split",
-		Traits:   Traits{ReadsTables: true, Splits: true},
-		Summary:  []string{"{records} records"},
-		Computes: true,
-		Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
-		Settings: objectOf(
-			Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
-			Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
-			readSetting,
-			Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories'."},
-			Setting{Name: "predict", Type: oneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
-			Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
-			Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
-			Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
-			Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: oneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
-			Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
-			Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
-			Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
-			Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
-			Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
-			Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
-			Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
-			Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
-			Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
-			Setting{Name: "normalize", Default: "standard", Type: normalizeType, Doc: "Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label."},
-		),
-		Outputs: []Output{
-			{Name: "train", Kind: Dataset, Doc: "Training set."},
-			{Name: "validation", Kind: Dataset, Doc: "Validation set."},
-			{Name: "test", Kind: Dataset, Doc: "Test set."},
-			{Name: "records", Kind: Integer, Doc: "Total number of records in all sets."},
-			{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
-			{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
-		},
-		Gang: oneWorker, Retries: 1, rule: splitRule,
+// operators is the registry. Only register modifies it, while the package is initialized.
+var operators []Operator
+
+// register adds an operator to the registry. The file that defines the operator calls it in a package-level declaration.
+// The order of the registry does not depend on the order of these calls.
+func register(o Operator) bool {
+	if OperatorNamed(o.Name) != nil {
+		panic("workflow: duplicate operator " + o.Name)
+	}
+	operators = append(operators, o)
+	slices.SortFunc(operators, func(a, b Operator) int {
+		return cmp.Or(cmp.Compare(cmp.Or(a.position, math.MaxInt), cmp.Or(b.position, math.MaxInt)), cmp.Compare(a.Name, b.Name))
+	})
+	return true
+}
+
+var splitOperator = Operator{
+	Name: "split", position: 1,
+	Traits:   Traits{ReadsTables: true, Splits: true},
+	Summary:  []string{"{records} records"},
+	Computes: true,
+	Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
+	Settings: objectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
+		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
+		readSetting,
+		Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories'."},
+		Setting{Name: "predict", Type: oneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
+		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
+		Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
+		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
+		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: oneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
+		Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
+		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
+		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
+		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
+		Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
+		Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
+		Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
+		Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
+		Setting{Name: "normalize", Default: "standard", Type: normalizeType, Doc: "Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label."},
+	),
+	Outputs: []Output{
+		{Name: "train", Kind: Dataset, Doc: "Training set."},
+		{Name: "validation", Kind: Dataset, Doc: "Validation set."},
+		{Name: "test", Kind: Dataset, Doc: "Test set."},
+		{Name: "records", Kind: Integer, Doc: "Total number of records in all sets."},
+		{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
+		{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
 	},
-	{
-		Name:     "train",
-		Traits:   Traits{Trains: true},
-		Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
-		Computes: true,
-		Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
-		Settings: objectOf(
-			Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
-			Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
-			Setting{Name: "validate_every", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
-			Setting{Name: "patience", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. Default: no early stopping."},
-			Setting{Name: "score", Since: edition.ThirdPart, Type: oneOf("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
-			Setting{Name: "from", Since: edition.Earlier, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same."},
-			Setting{Name: "optimizer_state", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
-			Setting{Name: "again", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
-			Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
-			Setting{Name: "optimizer", Required: true, Type: optimizerType, Doc: "Optimizer and its hyperparameters."},
-			Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
-			gangSetting("replicas"),
-			gangSetting("partitions"),
-			gangSetting("workers"),
-			gangSetting("servers"),
-			gangSetting("copies"),
-			Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
-			Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Number of passes over the training set."},
-			Setting{Name: "order", Default: "shuffled", Type: oneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
-			gangSetting("checkpoint_every"),
-			gangSetting("checkpoint_keep"),
-			gangSetting("clip_norm"),
-			gangSetting("non_finite"),
-			Setting{Name: "mode", Default: ModeSync, Type: oneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
-			Setting{Name: "average_every", Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
-			Setting{Name: "staleness", Type: Type{Kind: Integer, Range: between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
-			Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
-			Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: atLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
-			Setting{Name: "codec", Default: "none", Type: oneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
-			Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
-		),
-		Outputs: []Output{
-			{Name: "model", Kind: Trained, Doc: "Trained model."},
-			{Name: "digest", Kind: Text, Doc: "Digest of the parameters. Models with the same digest are bit-for-bit identical."},
-			{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step."},
-			{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
-			{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped because the gradient was not finite."},
-			{Name: "lost", Kind: Integer, Doc: "In the 'ssp' and 'async' modes: number of updates that were recomputed after a parameter server failed."},
-			{Name: "score", Kind: Number, Doc: "Validation score of the model."},
-			{Name: "best", Kind: Integer, Doc: "Training step with the best validation score. The output model is from this step."},
-			{Name: "rows", Kind: Integer, Doc: "Number of rows in the embedding table, one per learned categorical value."},
-		},
-		Gang:    []Place{{weirv1.Role_ROLE_WORKER, "workers"}, {weirv1.Role_ROLE_PS, "servers"}},
-		Retries: 1, Restarts: 10, rule: trainRule,
+	Gang: oneWorker, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
+}
+
+var trainOperator = Operator{
+	Name: "train", position: 2,
+	Traits:   Traits{Trains: true},
+	Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
+	Tunable:  []string{"optimizer.name", "optimizer.rate", "epochs", "batch"},
+	Computes: true,
+	Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
+	Settings: objectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
+		Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
+		Setting{Name: "validate_every", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
+		Setting{Name: "patience", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. Default: no early stopping."},
+		Setting{Name: "score", Since: edition.ThirdPart, Type: oneOf("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
+		Setting{Name: "from", Since: edition.Earlier, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same."},
+		Setting{Name: "optimizer_state", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
+		Setting{Name: "again", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
+		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
+		Setting{Name: "optimizer", Required: true, Type: optimizerType, Doc: "Optimizer and its hyperparameters."},
+		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
+		gangSetting("replicas"),
+		gangSetting("partitions"),
+		gangSetting("workers"),
+		gangSetting("servers"),
+		gangSetting("copies"),
+		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
+		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Number of passes over the training set."},
+		Setting{Name: "order", Default: "shuffled", Type: oneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
+		gangSetting("checkpoint_every"),
+		gangSetting("checkpoint_keep"),
+		gangSetting("clip_norm"),
+		gangSetting("non_finite"),
+		Setting{Name: "mode", Default: ModeSync, Type: oneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
+		Setting{Name: "average_every", Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
+		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
+		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
+		Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: atLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
+		Setting{Name: "codec", Default: "none", Type: oneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
+		Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
+	),
+	Outputs: []Output{
+		{Name: "model", Kind: Trained, Doc: "Trained model."},
+		{Name: "digest", Kind: Text, Doc: "Digest of the parameters. Models with the same digest are bit-for-bit identical."},
+		{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step."},
+		{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
+		{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped because the gradient was not finite."},
+		{Name: "lost", Kind: Integer, Doc: "In the 'ssp' and 'async' modes: number of updates that were recomputed after a parameter server failed."},
+		{Name: "score", Kind: Number, Doc: "Validation score of the model."},
+		{Name: "best", Kind: Integer, Doc: "Training step with the best validation score. The output model is from this step."},
+		{Name: "rows", Kind: Integer, Doc: "Number of rows in the embedding table, one per learned categorical value."},
 	},
-	{
-		Name:     "evaluate",
-		Traits:   Traits{ReadsTables: true, Scores: true},
-		Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
-		Computes: true,
-		Doc:      "Compute metrics for a trained model on held-out data.",
-		Settings: objectOf(
-			Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
-			Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
-			Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
-		),
-		Outputs: []Output{
-			{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
-			{Name: "log_loss", Kind: Number, Doc: "Classification: mean negative log probability of the true class."},
-			{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."},
-			{Name: "group_auc", Kind: Number, Doc: "For a model that sets 'group': mean AUC within the groups."},
-			{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."},
-			{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."},
-			{Name: "rmse", Kind: Number, Doc: "Regression: root mean squared error, in the units of the label."},
-			{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
-			{Name: "records", Kind: Integer, Doc: "Number of records."},
-			{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
-		},
-		Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),
+	Gang:    []Place{{weirv1.Role_ROLE_WORKER, "workers"}, {weirv1.Role_ROLE_PS, "servers"}},
+	Retries: 1, Restarts: 10, rule: trainRule, warn: warnOfGPUs,
+}
+
+var evaluateOperator = Operator{
+	Name: "evaluate", position: 3,
+	Traits:   Traits{ReadsTables: true, Scores: true},
+	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
+	Computes: true,
+	Doc:      "Compute metrics for a trained model on held-out data.",
+	Settings: objectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
+		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
+	),
+	Outputs: []Output{
+		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
+		{Name: "log_loss", Kind: Number, Doc: "Classification: mean negative log probability of the true class."},
+		{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."},
+		{Name: "group_auc", Kind: Number, Doc: "For a model that sets 'group': mean AUC within the groups."},
+		{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."},
+		{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."},
+		{Name: "rmse", Kind: Number, Doc: "Regression: root mean squared error, in the units of the label."},
+		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
+		{Name: "records", Kind: Integer, Doc: "Number of records."},
+		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 	},
-	{
-		Name:   "export",
-		Traits: Traits{Exports: true, SideEffects: true},
-		Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
-		Settings: objectOf(
-			Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
-			Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
-			Setting{Name: "alias", Type: Type{Kind: Text, Pattern: aliasPattern, Form: aliasForm}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
-		),
-		Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
-		Gang:    oneWorker, Retries: 1, rule: aliasRule,
-	},
-	deployOperator,
-	{
-		Name:   "command",
-		Traits: Traits{RunsCommand: true},
-		Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
-		Settings: objectOf(
-			Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
-			Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
-			Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
-			valueFilesSetting,
-			Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
-			Setting{Name: "processes", Since: edition.Placing, Early: true, Type: Type{Kind: Integer, Range: between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the checkpoint of rank 0. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md."},
-			Setting{Name: "sbatch", Since: edition.Placing, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
-		),
-		rule:        valueFilesRule,
-		OpenOutputs: true,
-		Gang:        []Place{{Role: weirv1.Role_ROLE_COMMAND, Count: "processes"}},
-	},
-	compareOperator,
-	predictOperator,
-	checkOperator,
-	transformOperator,
-	replicateOperator,
+	Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),
+}
+
+var exportOperator = Operator{
+	Name: "export", position: 4,
+	Traits: Traits{Exports: true, SideEffects: true},
+	Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
+	Settings: objectOf(
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
+		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
+		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: aliasPattern, Form: aliasForm}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
+	),
+	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
+	Gang:    oneWorker, Retries: 1, rule: aliasRule,
+}
+
+var commandOperator = Operator{
+	Name: "command", position: 6,
+	Traits: Traits{RunsCommand: true},
+	Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
+	Settings: objectOf(
+		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
+		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
+		Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
+		valueFilesSetting,
+		Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
+		Setting{Name: "processes", Since: edition.Placing, Early: true, Type: Type{Kind: Integer, Range: between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the checkpoint of rank 0. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md."},
+		Setting{Name: "sbatch", Since: edition.Placing, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
+	),
+	rule:        valueFilesRule,
+	OpenOutputs: true,
+	Gang:        []Place{{Role: weirv1.Role_ROLE_COMMAND, Count: "processes"}},
 }
 
 var modelType = objectOf(
@@ -490,13 +513,13 @@ func moduleOf(class string) string {
 // optimizer whose name comes from another step; the task validates it again.
 func optimizerRule(optimizer map[string]any) (setting, problem string) {
 	name, _ := optimizer["name"].(string)
-	local, known := optim.Settings(name)
+	defaults, known := optim.Settings(name)
 	if !known {
 		return "", ""
 	}
 	for _, setting := range []string{"momentum", "beta1", "beta2", "epsilon", "beta"} {
 		_, given := optimizer[setting]
-		defaultValue, has := local[setting]
+		defaultValue, has := defaults[setting]
 		switch {
 		case given && !has:
 			return "optimizer." + setting, optim.Refuse(name, setting)
@@ -527,9 +550,7 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 // Operators returns the built-in operators. The caller must not modify them.
 func Operators() []Operator { return operators }
 
-// OperatorNamed returns a built-in operator, or nil. The caller must not modify it.
-func OperatorNamed(name string) *Operator { return operatorNamed(name) }
-
+// operatorNames returns the names of the built-in operators.
 func operatorNames() []string {
 	names := make([]string, len(operators))
 	for i, o := range operators {
@@ -540,17 +561,17 @@ func operatorNames() []string {
 
 // forStep returns a copy of the operator without the outputs that require a setting which the step does not have.
 func (o *Operator) forStep(settings *node) *Operator {
-	local := *o
-	local.Outputs = slices.DeleteFunc(slices.Clone(o.Outputs), func(output Output) bool {
+	step := *o
+	step.Outputs = slices.DeleteFunc(slices.Clone(o.Outputs), func(output Output) bool {
 		return output.Needs != "" && settings.get(output.Needs) == nil
 	})
-	return &local
+	return &step
 }
 
 // missingSettingHint names the setting that an output requires, as a suffix for a message. It returns "" if there is
 // none.
 func (o *Operator) missingSettingHint(output string) string {
-	for _, known := range operatorNamed(o.Name).Outputs {
+	for _, known := range OperatorNamed(o.Name).Outputs {
 		if known.Name == output && known.Needs != "" {
 			return ": that output requires the setting " + known.Needs
 		}
@@ -558,7 +579,8 @@ func (o *Operator) missingSettingHint(output string) string {
 	return ""
 }
 
-func operatorNamed(name string) *Operator {
+// OperatorNamed returns a built-in operator, or nil. The caller must not modify it.
+func OperatorNamed(name string) *Operator {
 	for i := range operators { // Without copying: the state machine calls this for every step that it visits.
 		if operators[i].Name == name {
 			return &operators[i]
@@ -577,6 +599,7 @@ func (o *Operator) outputKind(name string) (Kind, bool) {
 	return Any, o.OpenOutputs
 }
 
+// outputNames returns the names of the declared outputs.
 func (o *Operator) outputNames() []string {
 	names := make([]string, len(o.Outputs))
 	for i, output := range o.Outputs {
@@ -585,17 +608,31 @@ func (o *Operator) outputNames() []string {
 	return names
 }
 
-// lossDoc describes the loss setting from the losses that package model defines.
-func lossDoc() string {
-	var phrases []string
-	scores := ""
-	for _, name := range model.LossNames() {
-		loss := model.LossNamed(name)
-		phrases = append(phrases, loss.Doc)
-		if loss.RanksOnly() {
-			scores += " With '" + name + "', predictions are scores, not probabilities."
-		}
+// operatorOf returns the built-in operator that a step of a spec names, or the zero Operator.
+func operatorOf(step *node) *Operator {
+	return cmp.Or(OperatorNamed(step.get("operator").stringValue()), new(Operator))
+}
+
+// applyRule runs the operator's rule on checked settings. with is the section as it was written, without aliases. It
+// returns the path of the offending setting and a problem, or two empty strings.
+func applyRule(o *Operator, config map[string]any, with *node) (setting, problem string) {
+	if o.rule == nil {
+		return "", ""
 	}
-	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
-	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Default: cross_entropy or mse, depending on the label."
+	return o.rule(config, with)
+}
+
+// reportWarnings reports the warnings of a step's operator.
+func reportWarnings(step field, p *reporter) {
+	if warn := operatorOf(step.value).warn; warn != nil {
+		warn(step, p)
+	}
+}
+
+// reportUnknownColumns reports the columns that a compiled step names but its tables do not have. with is the step's
+// section in the spec, and columns returns the columns of a file, or nil if they are unknown.
+func reportUnknownColumns(p *reporter, step *weirv1.Step, with *node, columns func(file string) []string) {
+	if o := OperatorNamed(step.Operator); o != nil && o.checkColumns != nil {
+		o.checkColumns(p, step.Config, with, columns)
+	}
 }

@@ -127,46 +127,6 @@ func (p *reporter) excerpt(at span) string {
 	return fmt.Sprintf("  %s | %s\n  %s | %s%s", number, string(line), strings.Repeat(" ", len(number)), string(indent), strings.Repeat("^", width))
 }
 
-// Closest returns the known name that looks like name, or "". Among equally close names it prefers the longest common
-// prefix, because typos are rare at the start of a word: "gpu" means "gpus" and not "cpu".
-func Closest(name string, known []string) string {
-	name = strings.ToLower(name)
-	prefix := func(candidate string) (n int) {
-		candidate = strings.ToLower(candidate)
-		for n < min(len(name), len(candidate)) && name[n] == candidate[n] {
-			n++
-		}
-		return n
-	}
-	return FirstClosest(name, slices.SortedStableFunc(slices.Values(known), func(a, b string) int { return prefix(b) - prefix(a) }))
-}
-
-// FirstClosest is Closest, but prefers the first of equally close names. It is for messages that can enter the
-// replicated state, which must not change between releases.
-func FirstClosest(name string, known []string) string {
-	best, distance := "", min(max(len(name)/3, 1)+1, len(name))
-	for _, candidate := range known {
-		if d := editDistance(strings.ToLower(name), strings.ToLower(candidate)); d < distance {
-			best, distance = candidate, d
-		}
-	}
-	return best
-}
-
-// suggest returns ` (did you mean "workers"?)` for a name that looks like a known one, and lists them otherwise.
-func suggest(name string, known []string) string {
-	const most = 12
-	switch best := Closest(name, known); {
-	case best != "":
-		return fmt.Sprintf(" (did you mean %q?)", best)
-	case len(known) == 0:
-		return ""
-	case len(known) > most:
-		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:most], ", "))
-	}
-	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
-}
-
 // suggested extracts the wrong name and the correction from a message that ends with a suggestion.
 var suggested = regexp.MustCompile(`"([^"\\]+)"[^"]* \(did you mean "([^"\\]+)"\?\)$`)
 
@@ -192,34 +152,4 @@ func firstSentence(doc string) string {
 		return strings.ToLower(first[:1]) + first[1:]
 	}
 	return first
-}
-
-// editDistance counts the insertions, deletions, replacements and swaps of neighbours that make b of a.
-// Source: optimal string alignment distance, three rows of the table at a time.
-func editDistance(a, b string) int {
-	const limit = 64 // Names are short; nobody needs a suggestion for a long text.
-	if len(a) > limit || len(b) > limit {
-		return limit
-	}
-	var older []int
-	previous := make([]int, len(b)+1)
-	for j := range previous {
-		previous[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row := make([]int, len(b)+1)
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(previous[j]+1, row[j-1]+1, previous[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], older[j-2]+1)
-			}
-		}
-		older, previous = previous, row
-	}
-	return previous[len(b)]
 }

@@ -68,7 +68,7 @@ func (c *compiler) input(name string, at span) *Input {
 		}
 		names[i] = c.inputs[i].Name
 	}
-	c.report(at, "the workflow has no input %q%s", name, suggest(name, names))
+	c.report(at, "the workflow has no input %q%s", name, Suggest(name, names))
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (c *compiler) referToEach(name string, at span) (referent, bool) {
 		c.report(at, "${%s} is used outside a loop; add a loop to the step, such as 'each: {lr: [0.01, 0.1]}'", name)
 		return referent{}, false
 	}
-	c.report(at, "the loop does not define ${%s}%s", name, suggest(name, names))
+	c.report(at, "the loop does not define ${%s}%s", name, Suggest(name, names))
 	return referent{}, false
 }
 
@@ -119,7 +119,7 @@ func (c *compiler) referToStep(path []string, at span) (referent, bool) {
 		names = append(names, sortedKeys(owner.signatures)...)
 	}
 	if owner == nil {
-		c.report(at, "there is no step %q%s", path[1], suggest(path[1], names))
+		c.report(at, "there is no step %q%s", path[1], Suggest(path[1], names))
 		return referent{}, false
 	}
 	if _, noted := owner.needs[path[1]]; !noted && owner.needs != nil {

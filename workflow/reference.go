@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -24,8 +25,11 @@ func isReferencePath(path []string) bool {
 	case "each":
 		return len(path) <= 2
 	}
-	return runValues[strings.Join(path, ".")] != ""
+	return slices.Contains(runValues, strings.Join(path, "."))
 }
+
+// runValues are the references to the run itself.
+var runValues = []string{"failure.step", "failure.reason", "run.number", "run.id"}
 
 // maxPath bounds the names in a reference to deeply nested steps.
 const maxPath = 24

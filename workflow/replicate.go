@@ -65,7 +65,7 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 }
 
 var replicateOperator = Operator{
-	Name:    "replicate",
+	Name: "replicate", position: 11,
 	Traits:  Traits{Trains: true, CustomLoop: true},
 	Summary: []string{"{versions} steps", "loss {loss}"},
 	Doc:     "Run a training script that has its own training loop and data loading. The script runs once per replica, and weir.DistributedOptimizer or weir.kv() aggregates the replicas' updates on sharded parameter servers. After a failure, a restarted script resumes at the training step that the other replicas have reached. See docs/guides/custom-loops.md.",

@@ -40,7 +40,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
 		settings, _ = withTrees(settings, run.Inputs, files).(map[string]any)
 	}
-	if op := operatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(op.Settings, settings, files) {
+	if op := OperatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(op.Settings, settings, files) {
 		return "" // The client did not record the content of the files.
 	}
 	for _, name := range sortedKeys(settings) {

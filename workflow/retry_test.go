@@ -212,7 +212,7 @@ steps:
 		}
 		return w, []*weirv1.InputFile{{Path: "/data/a.csv", Sha256: s.content}, {Path: "/data/b.csv", Sha256: "1"}}
 	}
-	for target, c := range map[string]struct {
+	for change, c := range map[string]struct {
 		is   source
 		want string
 	}{
@@ -230,7 +230,7 @@ steps:
 		slices.Sort(changed)
 		slices.Sort(want)
 		if !slices.Equal(changed, want) {
-			t.Errorf("another version of %s changes %v, want %v", target, changed, want)
+			t.Errorf("another version of %s changes %v, want %v", change, changed, want)
 		}
 	}
 }

@@ -141,16 +141,16 @@ func (c *compiler) compileBody(f field, body *node, u *signature) (steps []*weir
 }
 
 // rejectFields reports the fields of a body that are not in allowed.
-func (c *compiler) rejectFields(body *node, target string, allowed ...string) {
+func (c *compiler) rejectFields(body *node, owner string, allowed ...string) {
 	for _, f := range body.fields {
 		switch {
 		case slices.Contains(allowed, f.name) || strings.HasPrefix(f.name, freePrefix):
 		case stepType.settingNamed(f.name) == nil:
-			c.report(f.at, "unknown field %q%s", f.name, suggest(f.name, stepType.names()))
+			c.report(f.at, "unknown field %q%s", f.name, Suggest(f.name, stepType.names()))
 		case f.name == "with" || f.name == "operator":
-			c.report(f.at, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", target, f.name)
+			c.report(f.at, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", owner, f.name)
 		default:
-			c.report(f.at, "%s cannot have '%s'; set it on the nested steps instead", target, f.name)
+			c.report(f.at, "%s cannot have '%s'; set it on the nested steps instead", owner, f.name)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (c *compiler) compileFile(f field, body *node, u *signature) []*weirv1.Step
 	if with != nil {
 		for _, given := range with.fields {
 			if !slices.Contains(names, given.name) {
-				c.report(given.at, "%s has no input %q%s", d.file, given.name, suggest(given.name, names))
+				c.report(given.at, "%s has no input %q%s", d.file, given.name, Suggest(given.name, names))
 			}
 		}
 	}

@@ -33,20 +33,6 @@ func scriptOf(step *node) *node {
 	return nil
 }
 
-// scriptFiles returns the Slurm batch scripts that steps use.
-func scriptFiles(steps *node) (names []string) {
-	if steps == nil {
-		return nil
-	}
-	for _, f := range steps.fields {
-		if script := scriptOf(f.value); script != nil && script.form == formString {
-			names = append(names, script.value.(string))
-		}
-		names = append(names, scriptFiles(f.value.get("steps"))...)
-	}
-	return names
-}
-
 // compileScript turns a command step into a batch job according to the #SBATCH directives of its script. It returns
 // false after reporting a problem.
 func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
@@ -81,20 +67,20 @@ func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
 		return false
 	}
 	// The step's own fields override the directives, as the command line of sbatch does.
-	local, stated := step.Groups[0].Resources, f.value.get("resources")
+	requested, stated := step.Groups[0].Resources, f.value.get("resources")
 	if stated.get("cpu") != nil {
-		shape.Each.CpuMillis = local.CpuMillis
+		shape.Each.CpuMillis = requested.CpuMillis
 	}
 	if stated.get("memory") != nil {
-		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = local.MemoryBytes, 0, 0, 0
+		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = requested.MemoryBytes, 0, 0, 0
 	}
 	if stated.get("gpus") != nil {
-		shape.Each.Gpus = local.Gpus
+		shape.Each.Gpus = requested.Gpus
 	}
 	if stated.get("devices") != nil {
-		shape.Each.Devices = local.Devices
+		shape.Each.Devices = requested.Devices
 	}
-	shape.Each.DiskBytes = local.DiskBytes
+	shape.Each.DiskBytes = requested.DiskBytes
 	if step.TimeoutMs > 0 {
 		spec.TimeLimitMs = step.TimeoutMs
 	}

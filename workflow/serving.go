@@ -194,7 +194,7 @@ func (c *checker) share(t Type, n *node, p location) (any, bool) {
 }
 
 var deployOperator = Operator{
-	Name:    "deploy",
+	Name: "deploy", position: 5,
 	Traits:  Traits{Deploys: true, SideEffects: true},
 	Summary: []string{"endpoint {endpoint}"},
 	Doc:     "Serve a registered model version. A new version either replaces the current version without failing any request, or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",
@@ -223,7 +223,7 @@ var deployOperator = Operator{
 		{Name: "endpoint", Kind: Text, Doc: "URL of the prediction endpoint."},
 		{Name: "version", Kind: Integer, Doc: "Model version that is served."},
 	},
-	Gang: []Place{{weirv1.Role_ROLE_SERVE, "replicas"}}, Outlives: true, rule: deployRule,
+	Gang: []Place{{weirv1.Role_ROLE_SERVE, "replicas"}}, Outlives: true, rule: deployRule, warn: warnOfMetrics,
 }
 
 // withHints is objectOf with Type.Hints.
@@ -336,9 +336,10 @@ func CompileDeployment(settings string, names Names) (config string, since editi
 		problems = append(problems, fmt.Sprintf(format, args...))
 	}}
 	with := nodeOf(decoded, span{})
-	value, ok := c.check(deployOperator.Settings, with, location{path: ""})
+	deploy := OperatorNamed("deploy")
+	value, ok := c.check(deploy.Settings, with, location{path: ""})
 	if ok {
-		if _, problem := deployRule(value.(map[string]any), with); problem != "" {
+		if _, problem := applyRule(deploy, value.(map[string]any), with); problem != "" {
 			problems = append(problems, problem)
 		}
 	}

@@ -27,7 +27,7 @@ func (l literals) checkSteps(steps *node, p *reporter) {
 		inner.checkSteps(step.value.get("steps"), p)
 		// The Python package chooses the spelling in the workflows that it writes, so their users cannot change it.
 		if with := step.value.get("with"); with != nil && !callsFunction(with.get("command")) {
-			inner.checkSetting(settingsOfStep(step.value), with, p)
+			inner.checkSetting(operatorOf(step.value).Settings, with, p)
 		}
 	}
 }

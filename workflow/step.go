@@ -145,7 +145,7 @@ func (c *compiler) addAfter(step *weirv1.Step, n *node, names any) {
 		for i, name := range names.([]any) {
 			name, at := name.(string), n.items[i].at
 			if _, declared := c.signatures[name]; !declared {
-				c.report(at, "there is no step %q%s", name, suggest(name, sortedKeys(c.signatures)))
+				c.report(at, "there is no step %q%s", name, Suggest(name, sortedKeys(c.signatures)))
 				continue
 			}
 			if slices.Contains(step.After, name) {
@@ -223,9 +223,9 @@ func (c *compiler) compileConfig(op *Operator, f field) (map[string]any, bool) {
 		return nil, false
 	}
 	config := value.(map[string]any)
-	if rule := op.rule; rule != nil && !c.hasPlaceholder {
+	if !c.hasPlaceholder {
 		stored := op.Settings.withoutAliases(with)
-		if setting, problem := rule(config, stored); problem != "" {
+		if setting, problem := applyRule(op, config, stored); problem != "" {
 			c.report(locateSetting(stored, setting, at), "%s", op.Settings.respellProblem(with, setting, problem))
 			return nil, false
 		}

@@ -26,7 +26,7 @@ type CheckConfig struct {
 }
 
 var checkOperator = Operator{
-	Name:     "check",
+	Name: "check", position: 9,
 	Traits:   Traits{ReadsTables: true},
 	Doc:      "Validate a table against data quality expectations before it is used for training.",
 	Since:    edition.Tables,
@@ -45,7 +45,7 @@ var checkOperator = Operator{
 		{Name: "failures", Kind: List, Doc: "Failed checks, each with the location and value of its first violation."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 	},
-	Gang: oneWorker, Retries: 1,
+	Gang: oneWorker, Retries: 1, checkColumns: checkTableColumns,
 	rule: func(config map[string]any, _ *node) (setting, problem string) {
 		if config["expect"] == nil && config["like"] == nil {
 			return "data", `the check step has nothing to validate; add conditions, such as 'expect: [count() >= 1000, unique(id)]'`

@@ -5,13 +5,13 @@ import (
 	"path"
 	"slices"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // checkTableColumns reports unknown columns in the formulas and keys of a check or transform step.
-func checkTableColumns(p *reporter, step *weirv1.Step, with *node, columns func(file string) []string) {
+func checkTableColumns(p *reporter, config string, with *node, columns func(file string) []string) {
 	var settings struct {
 		Data   string
 		Header []string
@@ -26,7 +26,7 @@ func checkTableColumns(p *reporter, step *weirv1.Step, with *node, columns func(
 		Unique []string
 		Group  []string
 	}
-	if json.Unmarshal([]byte(step.Config), &settings) != nil {
+	if json.Unmarshal([]byte(config), &settings) != nil {
 		return // Some settings come from another step.
 	}
 	if settings.Read != nil { // The column names were read without these options.
@@ -55,7 +55,7 @@ func checkTableColumns(p *reporter, step *weirv1.Step, with *node, columns func(
 	}
 	check := func(n *node, column string) {
 		if found, _ := references(column); n != nil && len(found) == 0 && !slices.Contains(known, column) {
-			p.report(n.at, "%s has no column %q%s", path.Base(settings.Data), column, suggest(column, known))
+			p.report(n.at, "%s has no column %q%s", path.Base(settings.Data), column, humanize.Suggest(column, known))
 		}
 	}
 	read := func(n *node, text string) {

@@ -37,7 +37,7 @@ func (t Traits) BuiltInLoop() bool { return t.Trains && !t.CustomLoop }
 
 // TraitsOf returns the traits of the built-in operator with the given name. Any other name has none.
 func TraitsOf(op string) Traits {
-	if o := operatorNamed(op); o != nil {
+	if o := OperatorNamed(op); o != nil {
 		return o.Traits
 	}
 	return Traits{}

@@ -56,22 +56,17 @@ const UniqueBeforeSort = "'unique' is applied before 'sort', so it keeps the fir
 	"add 'sort_first: true' to keep the first record in sorted order, or 'sort_first: false' to keep this behavior"
 
 // warnOfUniqueOrder warns if the sort of a transform step does not affect which records unique keeps.
-func (n *node) checkUniqueOrder(p *reporter) {
+func warnOfUniqueOrder(step field, p *reporter) {
 	values := func(list *node) (values []string) {
 		for i := 0; list != nil && i < len(list.items); i++ {
 			values = append(values, list.items[i].text)
 		}
 		return values
 	}
-	for _, step := range n.fieldsOrNil() {
-		step.value.get("steps").checkUniqueOrder(p)
-		op, with := step.value.get("operator"), step.value.get("with")
-		if op == nil || op.text != "transform" || with.get("sort_first") != nil || with.get("group") != nil {
-			continue
-		}
-		if config := (TransformConfig{Unique: values(with.get("unique")), Sort: values(with.get("sort"))}); config.HidesSort() {
-			p.report(locateSetting(with, "unique", step.at), "%s", UniqueBeforeSort)
-		}
+	with := step.value.get("with")
+	config := TransformConfig{Unique: values(with.get("unique")), Sort: values(with.get("sort"))}
+	if with.get("sort_first") == nil && with.get("group") == nil && config.HidesSort() {
+		p.report(locateSetting(with, "unique", step.at), "%s", UniqueBeforeSort)
 	}
 }
 
@@ -116,7 +111,7 @@ var joinType = objectOf(
 )
 
 var transformOperator = Operator{
-	Name:     "transform",
+	Name: "transform", position: 10,
 	Traits:   Traits{ReadsTables: true},
 	Doc:      "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
 	Since:    edition.Tables,
@@ -141,7 +136,7 @@ var transformOperator = Operator{
 		{Name: "table", Kind: File, Doc: "Output table."},
 		{Name: "records", Kind: Integer, Doc: "Number of records in the output table."},
 	},
-	Gang: oneWorker, Retries: 1,
+	Gang: oneWorker, Retries: 1, checkColumns: checkTableColumns, warn: warnOfUniqueOrder,
 	rule: func(config map[string]any, with *node) (setting, problem string) {
 		if setting, problem = formulaRule("where", []any{config["where"]}, formula.Truth); problem != "" {
 			return setting, problem

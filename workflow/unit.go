@@ -68,9 +68,9 @@ func (c *compiler) signatureOf(f field) *signature {
 		u.file = c.loadWorkflow(text, name.at)
 		return u
 	}
-	op := operatorNamed(text)
+	op := OperatorNamed(text)
 	if op == nil {
-		c.report(name.at, "unknown operator %q%s", text, suggest(text, operatorNames()))
+		c.report(name.at, "unknown operator %q%s", text, Suggest(text, operatorNames()))
 		return u
 	}
 	c.minEdition = max(c.minEdition, op.Since)
@@ -99,7 +99,7 @@ func (c *compiler) loadWorkflow(name string, at span) *document {
 	}
 	text, ok := c.sources[key]
 	if !ok {
-		c.report(at, "there is no workflow %s%s", name, suggest(key, sortedKeys(c.sources)))
+		c.report(at, "there is no workflow %s%s", name, Suggest(key, sortedKeys(c.sources)))
 		return nil
 	}
 	c.used[key] = text
@@ -238,13 +238,13 @@ func (u *signature) outputOfOne(names []string) (kind Kind, used int, problem st
 		kind, ok := u.operator.outputKind(names[0])
 		if !ok {
 			return "", 1, fmt.Sprintf("step %s (%s) has no output %q%s", u.name, u.operator.Name, names[0],
-				cmp.Or(u.operator.missingSettingHint(names[0]), suggest(names[0], u.operator.outputNames())))
+				cmp.Or(u.operator.missingSettingHint(names[0]), Suggest(names[0], u.operator.outputNames())))
 		}
 		return kind, 1, ""
 	case u.file != nil:
 		kind, ok := u.file.outputs[names[0]]
 		if !ok && u.file.root != nil {
-			problem = fmt.Sprintf("%s has no output %q%s", u.file.file, names[0], suggest(names[0], sortedKeys(u.file.outputs)))
+			problem = fmt.Sprintf("%s has no output %q%s", u.file.file, names[0], Suggest(names[0], sortedKeys(u.file.outputs)))
 			if len(u.file.outputs) == 0 {
 				problem = fmt.Sprintf("%s declares no outputs; add outputs: {%s: \"${steps.STEP.OUTPUT}\"} to it", u.file.file, names[0])
 			}
@@ -255,7 +255,7 @@ func (u *signature) outputOfOne(names []string) (kind Kind, used int, problem st
 	}
 	inner, ok := u.steps[names[0]]
 	if !ok {
-		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", u.name, names[0], suggest(names[0], sortedKeys(u.steps)))
+		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", u.name, names[0], Suggest(names[0], sortedKeys(u.steps)))
 	}
 	if len(names) == 1 {
 		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s", u.name, names[0], u.name, names[0], inner.anyOutput())

@@ -126,7 +126,7 @@ func resolveConfig(run *weirv1.Run, step *weirv1.Step, read func(path []string) 
 // checkResolved validates settings after their references were resolved. Compile cannot do that, because the outputs of
 // commands have no declared types.
 func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
-	known := operatorNamed(op)
+	known := OperatorNamed(op)
 	if known == nil {
 		return encodeJSON(config), nil
 	}

@@ -75,7 +75,7 @@ func pathOfSetting(root *node, name string) (path []string, ok bool) {
 	names := strings.Split(setting, ".")
 	t := stepType
 	if stepType.settingNamed(names[0]) == nil {
-		t, path = settingsOfStep(root.atPath(path)), append(path, "with")
+		t, path = operatorOf(root.atPath(path)).Settings, append(path, "with")
 	}
 	return append(path, t.respell(root.atPath(path), names)...), true
 }

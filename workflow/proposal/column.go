@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -64,7 +65,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 	case present == 0:
 		reason = "All values are missing."
 	case isNumber && !isCategorical && c.Missing > 0 && present < minPresent:
-		reason = fmt.Sprintf("Present in only %s.", count(present, "record"))
+		reason = fmt.Sprintf("Present in only %s.", humanize.Amount(present, "record"))
 	case isNumber && !isCategorical:
 		p.Features++
 		if c.Outlier != nil {

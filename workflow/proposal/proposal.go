@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -106,7 +107,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	if target.Distinct < 2 {
 		return nil, fmt.Errorf("%s: label column %s has %s in %d records, so there is nothing to predict; choose another with --label",
-			data, target.Name, count(target.Distinct, "value"), profile.Records)
+			data, target.Name, humanize.Amount(target.Distinct, "value"), profile.Records)
 	}
 	if target.Odd > 0 && target.Numbers == nil && !target.Categorical && target.Distinct >= dataloader.MinDistinctNumbers {
 		return nil, fmt.Errorf("%s: label column %s looks numeric, but %s; choose another with --label", data, target.Name, OddValues(target, profile.Records))
@@ -187,11 +188,11 @@ func (p *Proposal) IsFile() bool { return !strings.Contains(p.Data, "@") }
 func explainNoRecords(profile *dataloader.Profile) string {
 	switch {
 	case profile.Unreadable > 0:
-		return fmt.Sprintf("none of its %s can be read: %s", count(profile.Unreadable, "record"), profile.Errors[0])
+		return fmt.Sprintf("none of its %s can be read: %s", humanize.Amount(profile.Unreadable, "record"), profile.Errors[0])
 	case len(profile.Columns) == 0:
 		return "no records"
 	}
-	return fmt.Sprintf("the header has %s (%s), but there are no records", count(len(profile.Columns), "column"), joinNames(profile.Columns))
+	return fmt.Sprintf("the header has %s (%s), but there are no records", humanize.Amount(len(profile.Columns), "column"), joinNames(profile.Columns))
 }
 
 // allowBadRecords lets the split skip more unreadable records, and keeps the first example of their errors.

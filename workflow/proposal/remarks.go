@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -45,7 +46,7 @@ func Remarks(c dataloader.Column, records int) (remarks []string) {
 func Spellings(c dataloader.Column) (remarks []string) {
 	if c.Merged > 0 {
 		remarks = append(remarks, fmt.Sprintf("%s several spellings that are merged, such as %q and %q; use the category exact(%s) to keep them separate",
-			valuesHave(c.Merged), c.Spellings[0], c.Spellings[1], oneLine(c.Name)))
+			humanize.Plural(c.Merged, "value has", "values have"), c.Spellings[0], c.Spellings[1], oneLine(c.Name)))
 	}
 	if len(c.InCase) > 0 {
 		remarks = append(remarks, quotedList(c.InCase)+" differ only in case and are treated as separate values")
@@ -67,11 +68,4 @@ func quotedList(values []string) string {
 		fmt.Fprintf(&list, "%q", value)
 	}
 	return list.String()
-}
-
-func valuesHave(values int) string {
-	if values == 1 {
-		return "1 value has"
-	}
-	return fmt.Sprintf("%d values have", values)
 }

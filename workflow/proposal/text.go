@@ -12,6 +12,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // splitTemplate generates the start of a workflow, up to and including the split step.
@@ -151,7 +152,7 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
 `
 
 var templates = template.Must(template.New("workflow").Funcs(template.FuncMap{
-	"quote": strconv.Quote, "name": yamlName, "names": yamlNames, "line": oneLine, "count": count,
+	"quote": strconv.Quote, "name": yamlName, "names": yamlNames, "line": oneLine, "count": humanize.Amount,
 	"deref": func(text *string) string { return *text },
 }).Parse(workflowTemplate))
 
@@ -239,13 +240,6 @@ func threeDigits(x float64) string {
 		return fmt.Sprint(x)
 	}
 	return strconv.FormatFloat(rounded, 'f', -1, 64)
-}
-
-func count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }
 
 // HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because
