@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // Mode is the consistency mode of a training job.
@@ -29,7 +28,7 @@ const Unbounded = 1 << 62
 // Spec holds the decoded settings of a training job, shared by its workers and servers.
 type Spec struct {
 	// Config has the settings as submitted.
-	Config workflow.TrainConfig
+	Config Config
 	Seed   uint64
 	Mode   Mode
 	// Staleness is the number of other replicas' training steps that a pull may lack; 0 unless Mode is Async.
@@ -52,7 +51,7 @@ type Spec struct {
 
 // NewSpec decodes the settings of a training job. After a warm start, updates is the number of optimizer updates that
 // preceded version 0.
-func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
+func Describe(config Config, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
 		Guard: shard.Guard{ClipNorm: config.ClipNorm, SkipNonFinite: config.NonFinite == "skip"},
@@ -70,11 +69,11 @@ func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) 
 	s.Averages = s.Model.NumAverages()
 	optimizer := config.Optimizer
 	switch config.Mode {
-	case workflow.ModeLocal:
+	case ModeLocal:
 		s.Mode, s.Averages, optimizer = Local, 0, optim.Spec{Name: "sgd", Rate: 1} // Running averages are averaged across replicas like any parameter.
-	case workflow.ModeAsync:
+	case ModeAsync:
 		s.Mode, s.Staleness = Async, Unbounded
-	case workflow.ModeSSP:
+	case ModeSSP:
 		s.Mode, s.Staleness = Async, uint64(max(config.Staleness, 0))
 	}
 	if s.Optimizer, err = optim.New(optimizer); err != nil {

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/cachekey"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // Verb is the kind of an Action.
@@ -109,7 +112,7 @@ func Apply(run *weirv1.Run, actions []Action, now time.Time) {
 			step.Config = a.Config
 			step.Attempt++
 			if step.Children != nil {
-				step.Children.List, step.Children.Config = a.Children, digest(a.Config)
+				step.Children.List, step.Children.Config = a.Children, cachekey.Digest(a.Config)
 			}
 		case StepSkipped:
 			must(transitionStep(step, weirv1.StepState_STEP_STATE_SKIPPED, now))
@@ -325,7 +328,7 @@ func (o *planner) queue(i int, failed bool) bool {
 	step := o.run.Steps[i]
 	var missing *missingValueError
 	if step.When != "" {
-		truth, explanation, err := evaluateCondition(step.When, failed, inlineValues{o})
+		truth, explanation, err := expression.EvaluateCondition(step.When, failed, inlineValues{o})
 		switch {
 		case errors.As(err, &missing):
 			return o.skip(i, missing.Error())
@@ -417,7 +420,7 @@ func (o *planner) outputs() (map[string]string, error) {
 	}
 	outputs := make(map[string]string, len(o.run.Results))
 	for _, name := range sortedKeys(o.run.Results) {
-		value, err := expand(o.run.Results[name], decodingLookup(o.lookup))
+		value, err := expression.Expand(o.run.Results[name], decodingLookup(o.lookup))
 		var missing *missingValueError
 		if errors.As(err, &missing) {
 			continue
@@ -425,7 +428,7 @@ func (o *planner) outputs() (map[string]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("output %s: %w", name, err)
 		}
-		outputs[name] = encodeJSON(value)
+		outputs[name] = syntax.EncodeJSON(value)
 	}
 	return outputs, nil
 }
@@ -433,3 +436,10 @@ func (o *planner) outputs() (map[string]string, error) {
 func (o *planner) index(name string) int {
 	return slices.IndexFunc(o.run.Steps, func(s *weirv1.Step) bool { return s.Name == name })
 }
+
+// flowFormat is the log format of state.RuleFlow.
+const flowFormat = 6
+
+// hasFlowRule reports whether a run follows state.RuleFlow. The replicated state machine calls this package, so a
+// transition must not change for runs that an earlier release may also apply.
+func hasFlowRule(run *weirv1.Run) bool { return run.GetLogFormat() >= flowFormat }

@@ -56,7 +56,7 @@ func TestAdvance(t *testing.T) {
 		step   string
 		reason string
 	}{
-		{"steps without needs begin at once", nil, "steps without dependencies are queued immediately", "a", ""},
+		{"steps without dependencies are queued immediately", nil, "running: a queued, b waiting, c waiting, d queued", "a", ""},
 		{
 			"a step is queued when its condition is true",
 			[]func(*weirv1.Run) error{succeed("a", good)},

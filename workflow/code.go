@@ -8,6 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // CodeFolder returns the code directory of a step, relative to the directory of the submitted spec. It is "" for that
@@ -40,9 +42,9 @@ func resolvePath(file, name string) string {
 // CodeFolders returns, sorted, the code directories of all steps in a spec and in the workflows that it references. It
 // omits directories that depend on an input.
 func CodeFolders(source string, workflows map[string]string) []string {
-	dirs := codeDirs("", allSteps(parseDocument(newReporter("", source))))
+	dirs := codeDirs("", allSteps(syntax.Parse(syntax.NewReporter("", source))))
 	for name, text := range workflows {
-		dirs = append(dirs, codeDirs(name, allSteps(parseDocument(newReporter("", text))))...)
+		dirs = append(dirs, codeDirs(name, allSteps(syntax.Parse(syntax.NewReporter("", text))))...)
 	}
 	slices.Sort(dirs)
 	return slices.Compact(dirs)
@@ -54,10 +56,10 @@ func ChangedCode(run, from *weirv1.Run) (changed []string) {
 		return nil
 	}
 	before, after := codeDigests(from), codeDigests(run)
-	steps := parseDocument(newReporter("", run.Spec)).get("steps")
+	steps := syntax.Parse(syntax.NewReporter("", run.Spec)).Get("steps")
 	for _, step := range run.Steps {
-		source := steps.get(step.Name)
-		dirs := codeDirs("", append(allSteps(source), field{value: source}))
+		source := steps.Get(step.Name)
+		dirs := codeDirs("", append(allSteps(source), syntax.Field{Value: source}))
 		if code, runs := CodeOf(step); runs { // The directory may come from an input.
 			dirs = []string{CodeFolder(run.Body, code)}
 		}
@@ -118,18 +120,21 @@ func codeDigests(run *weirv1.Run) map[string]string {
 }
 
 // codeDirs returns the code directories of steps of the workflow at the path file.
-func codeDirs(file string, steps []field) (dirs []string) {
+func codeDirs(file string, steps []syntax.Field) (dirs []string) {
 	for _, step := range steps {
-		op, with := operatorOf(step.value), step.value.get("with")
+		op, with := operator.OfStep(step.Value), step.Value.Get("with")
 		runsCode := op.RunsCommand || op.CustomLoop
 		if op.BuiltInLoop() {
-			with = with.get("model")
-			runsCode = with.get("class") != nil || with.get("command") != nil
+			with = with.Get("model")
+			runsCode = with.Get("class") != nil || with.Get("command") != nil
 		}
-		code := with.get("code").stringValue()
+		code := with.Get("code").StringValue()
 		if dir := CodeFolder(file, code); runsCode && dir != NoCode && !strings.Contains(code, "${") {
 			dirs = append(dirs, dir)
 		}
 	}
 	return dirs
 }
+
+// NoCode is the value of the setting "code" that gives a command an empty work directory.
+const NoCode = "none"

@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // APIVersion is the version of the workflow format.
@@ -21,18 +25,18 @@ const (
 
 const inputPattern = `^[A-Za-z][A-Za-z0-9_]{0,63}$`
 
-var specType = withFree(objectOf(
-	Setting{Name: "apiVersion", Required: true, Type: oneOf(APIVersion), Doc: "Version of the workflow format."},
-	Setting{Name: "kind", Required: true, Type: oneOf("Workflow"), Doc: "Kind of object."},
+var specType = operator.WithFree(operator.ObjectOf(
+	Setting{Name: "apiVersion", Required: true, Type: operator.OneOf(APIVersion), Doc: "Version of the workflow format."},
+	Setting{Name: "kind", Required: true, Type: operator.OneOf("Workflow"), Doc: "Kind of object."},
 	Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: namePattern, Form: nameForm}, Doc: "Name of the workflow."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the workflow."},
-	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: atLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
+	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: operator.AtLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
 	Setting{Name: "inputs", Type: Type{Kind: Any}, Doc: "Parameters of the workflow, referenced as ${inputs.NAME}."},
 	startSetting, overlapSetting,
 	Setting{Name: "steps", Required: true, Type: Type{Kind: Any}, Doc: "Steps of the workflow, by name. A step starts when the steps that it references have succeeded."},
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "Values that the workflow returns when another workflow uses it as an operator, such as {model: \"${steps.train.model}\"}."},
-	Setting{Name: "priority", Type: oneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
-	Setting{Name: "on_failure", Type: oneOf("stop", "continue"), Doc: "What happens to the other steps when a step fails: 'stop' cancels them, and 'continue' runs those that do not depend on the failed step. The run fails in both cases. Default: stop."},
+	Setting{Name: "priority", Type: operator.OneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
+	Setting{Name: "on_failure", Type: operator.OneOf("stop", "continue"), Doc: "What happens to the other steps when a step fails: 'stop' cancels them, and 'continue' runs those that do not depend on the failed step. The run fails in both cases. Default: stop."},
 ))
 
 // Workflow is a valid, compiled spec.
@@ -120,7 +124,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 		_, given := o.Inputs[c.inputs[i].Name]
 		c.inputs[i].deferred = o.Operator && !given && c.inputs[i].Default == ""
 	}
-	assignInputs(c.inputs, o.Inputs, &checker{report: d.report, names: o.Names}, d.root.at)
+	assignInputs(c.inputs, o.Inputs, &operator.Checker{Report: d.Report, Names: o.Names}, d.root.At)
 	w := c.compileWorkflow()
 	if err := s.err(); err != nil {
 		return nil, c, err
@@ -149,10 +153,10 @@ type session struct {
 
 // document is a parsed workflow file.
 type document struct {
-	*reporter
+	*syntax.Reporter
 	path string
 	// root is nil unless the file is a YAML mapping.
-	root *node
+	root *syntax.Node
 	// signatures describes its steps, and outputs has the kinds of the workflow's outputs.
 	signatures map[string]*signature
 	outputs    map[string]Kind
@@ -167,11 +171,11 @@ func newSession(o Options) *session {
 }
 
 func (s *session) read(path, file, source string) *document {
-	d := &document{reporter: newReporter(file, source), path: path}
+	d := &document{Reporter: syntax.NewReporter(file, source), path: path}
 	s.documents[path], s.order = d, append(s.order, d)
-	root := parseDocument(d.reporter)
-	if root != nil && root.form != formMapping {
-		d.report(root.at, "a workflow must be a mapping with %s, got %s", commaList(specType.names()), root)
+	root := syntax.Parse(d.Reporter)
+	if root != nil && root.Form != syntax.FormMapping {
+		d.Report(root.At, "a workflow must be a mapping with %s, got %s", operator.CommaList(specType.Names()), root)
 		root = nil
 	}
 	d.root = root
@@ -182,7 +186,7 @@ func (s *session) read(path, file, source string) *document {
 func (s *session) err() error {
 	var all Problems
 	for _, d := range s.order {
-		if found, ok := d.err().(Problems); ok {
+		if found, ok := d.Err().(Problems); ok {
 			all = append(all, found...)
 		}
 	}
@@ -193,7 +197,7 @@ func (s *session) err() error {
 }
 
 func (d *document) declaredInputs() []Input {
-	return declaredInputs(d.root, &checker{report: d.report})
+	return declaredInputs(d.root, &operator.Checker{Report: d.Report})
 }
 
 // compiler compiles the steps of one workflow. The compiler of a loop body or inline workflow also resolves the names
@@ -201,13 +205,13 @@ func (d *document) declaredInputs() []Input {
 type compiler struct {
 	*session
 	*document
-	checker checker
+	checker operator.Checker
 	// outer compiles the enclosing workflow. It is nil at the top level of a file.
 	outer      *compiler
 	inputs     []Input
 	signatures map[string]*signature
 	// each holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
-	each map[string]referent
+	each map[string]operator.Referent
 	// captured collects the references to values of enclosing scopes, such as "steps.split.train".
 	captured map[string]bool
 	// known holds the captured values of an existing child run, as JSON by reference.
@@ -215,7 +219,7 @@ type compiler struct {
 	// usedOutputs collects, by step, the referenced outputs of steps that have child runs.
 	usedOutputs map[string]*weirv1.Children
 	// needs collects the steps that the current step references, with the position of the first reference.
-	needs map[string]span
+	needs map[string]syntax.Span
 	// inHandler is set while the current step is a failure handler.
 	inHandler bool
 	// hasPlaceholder is set if a setting of the current step has a placeholder for a value that is known only when the
@@ -234,9 +238,9 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 	if outer != nil {
 		c.inputs, c.known, c.depth, c.firstPassOnly = outer.inputs, outer.known, outer.depth+1, outer.firstPassOnly
 	}
-	c.checker = checker{report: d.report, refer: c.refer, onPlaceholder: func() { c.hasPlaceholder = true }, names: s.Names}
+	c.checker = operator.Checker{Report: d.Report, Refer: c.refer, OnPlaceholder: func() { c.hasPlaceholder = true }, Names: s.Names}
 	if d.path == "" {
-		c.checker.onInput = s.onInput
+		c.checker.OnInput = s.onInput
 	}
 	return c
 }
@@ -244,89 +248,76 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 // compileWorkflow compiles a whole file.
 func (c *compiler) compileWorkflow() *Workflow {
 	w := &Workflow{inputs: c.inputs}
-	if steps := c.root.get("steps"); steps != nil {
+	if steps := c.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
 	}
-	if settings, ok := c.checker.check(specType, c.root, location{at: c.root.at, early: true}); ok {
+	if settings, ok := c.checker.Check(specType, c.root, operator.Location{At: c.root.At, Early: true}); ok {
 		settings := settings.(map[string]any)
 		w.Name = settings["name"].(string)
-		w.Seed = toUint64(settings["seed"])
+		w.Seed = syntax.ToUint64(settings["seed"])
 		w.continueOnFailure = settings["on_failure"] == "continue"
 		if name, given := settings["priority"].(string); given {
 			w.Priority, _ = ParsePriority(name) // The type allows only valid names.
 		}
-		w.Starts, w.Overlap = compileStarts(settings, c.root.get("start"), c.report)
+		w.Starts, w.Overlap = compileStarts(settings, c.root.Get("start"), c.Report)
 	}
-	w.steps = c.compileSteps(c.root.get("steps"))
-	w.results = c.compileResults(c.root.get("outputs"))
+	w.steps = c.compileSteps(c.root.Get("steps"))
+	w.results = c.compileResults(c.root.Get("outputs"))
 	return w
 }
 
 // compileResults compiles the "outputs" section.
-func (c *compiler) compileResults(section *node) map[string]string {
-	if section == nil || len(section.fields) == 0 {
+func (c *compiler) compileResults(section *syntax.Node) map[string]string {
+	if section == nil || len(section.Fields) == 0 {
 		return nil
 	}
 	results := make(map[string]string)
-	for _, f := range section.fields {
-		if !compiledPattern(inputPattern).MatchString(f.name) {
-			c.report(f.at, "an output name must start with a letter and contain only letters, digits and '_', got %q", f.name)
+	for _, f := range section.Fields {
+		if !operator.CompiledPattern(inputPattern).MatchString(f.Name) {
+			c.Report(f.At, "an output name must start with a letter and contain only letters, digits and '_', got %q", f.Name)
 			continue
 		}
-		text, ok := f.value.value.(string)
-		if found, _ := references(text); !ok || len(found) != 1 || found[0].start != 0 || found[0].end != len(text) {
-			c.report(f.value.at, "an output must be a reference, such as ${steps.train.model}, got %s", f.value)
+		text, ok := f.Value.Value.(string)
+		if found, _ := expression.References(text); !ok || len(found) != 1 || found[0].Start != 0 || found[0].End != len(text) {
+			c.Report(f.Value.At, "an output must be a reference, such as ${steps.train.model}, got %s", f.Value)
 			continue
-		} else if _, ok := c.refer(found[0].path, f.value.at); ok {
-			results[f.name] = text
+		} else if _, ok := c.refer(found[0].Path, f.Value.At); ok {
+			results[f.Name] = text
 		}
 	}
 	c.recordUsedOutputs()
 	return results
 }
 
-// toUint64 converts a checked integer setting.
-func toUint64(value any) uint64 {
-	switch value := value.(type) {
-	case int:
-		return uint64(value)
-	case int64:
-		return uint64(value)
-	case uint64:
-		return value
-	}
-	panic(fmt.Sprintf("workflow: %T is not an integer", value))
-}
-
 // compileSteps compiles a "steps" section and sorts the steps topologically.
-func (c *compiler) compileSteps(section *node) []*weirv1.Step {
-	if section == nil || section.value == invalid {
+func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
+	if section == nil || section.Value == syntax.Invalid {
 		return nil
 	}
-	if section.form != formMapping || len(section.fields) == 0 {
-		c.report(section.at, "'steps' must be a mapping from names to steps, got %s", section)
+	if section.Form != syntax.FormMapping || len(section.Fields) == 0 {
+		c.Report(section.At, "'steps' must be a mapping from names to steps, got %s", section)
 		return nil
 	}
-	if len(section.fields) > maxSteps {
-		c.report(section.fields[maxSteps].at, "the workflow has %d steps; the limit is %d", len(section.fields), maxSteps)
+	if len(section.Fields) > maxSteps {
+		c.Report(section.Fields[maxSteps].At, "the workflow has %d steps; the limit is %d", len(section.Fields), maxSteps)
 		return nil
 	}
 	if c.signatures == nil {
 		c.signatures = c.signaturesOf(section)
 	}
 	section = c.addImplicitExports(section)
-	graph := graph{edges: make(map[string]map[string]span)}
+	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
-	for _, f := range section.fields {
-		c.needs, c.inHandler = make(map[string]span), c.isHandler(f.value)
-		byName[f.name] = c.compileStep(f)
-		graph.add(f.name, c.needs)
+	for _, f := range section.Fields {
+		c.needs, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
+		byName[f.Name] = c.compileStep(f)
+		graph.add(f.Name, c.needs)
 	}
-	c.needs, c.inHandler, c.minEdition = nil, false, max(c.minEdition, c.checker.minEdition)
+	c.needs, c.inHandler, c.minEdition = nil, false, max(c.minEdition, c.checker.MinEdition)
 	waitForAll(&graph, byName)
 	order, cycle, at := graph.sort()
 	if cycle != nil {
-		c.report(at, "dependency cycle: %s", strings.Join(cycle, " → "))
+		c.Report(at, "dependency cycle: %s", strings.Join(cycle, " → "))
 	}
 	steps := make([]*weirv1.Step, 0, len(order))
 	for _, name := range order {
@@ -368,7 +359,7 @@ func waitForAll(g *graph, steps map[string]*weirv1.Step) {
 		}
 		for _, other := range g.names {
 			if _, needed := g.edges[name][other]; !needed && !downstream[other] {
-				g.edges[name][other] = span{}
+				g.edges[name][other] = syntax.Span{}
 				steps[name].After = append(steps[name].After, other)
 			}
 		}
@@ -390,4 +381,46 @@ func (c *compiler) recordUsedOutputs() {
 // nameOfRun returns the workflow name of a child run whose body is inline.
 func nameOfRun(workflow, steps string) string {
 	return cmp.Or(workflow, "workflow") + "/" + steps
+}
+
+// namePattern matches a DNS label, because workflow names become parts of paths and host names.
+const (
+	namePattern = `^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
+	nameForm    = "1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit"
+)
+
+// Options are the parameters of a compilation. The zero value suits a self-contained spec.
+type Options struct {
+	// Inputs holds values of the declared inputs, as JSON. The other inputs use their defaults.
+	Inputs map[string]string
+	// Workflows holds the sources of the workflow files that the spec references, directly or indirectly, by path
+	// relative to the spec's directory. See Gather.
+	Workflows map[string]string
+	// Names resolves names such as clicks@3. If it is nil, every name is accepted and left unresolved.
+	Names Names
+	// Secrets returns an error for a secret that the team does not have. If it is nil, every secret is assumed to
+	// exist.
+	Secrets func(name string) error
+	// Operator compiles a workflow for use as an operator: inputs without a default need no value yet.
+	Operator bool
+}
+
+// priorityNames are in the order of the values of weirv1.Priority.
+var priorityNames = []string{"low", "normal", "high"}
+
+// ParsePriority parses low, normal or high.
+func ParsePriority(name string) (weirv1.Priority, error) {
+	i := slices.Index(priorityNames, name)
+	if i < 0 {
+		return 0, fmt.Errorf("unknown priority %q; use low, normal or high", name)
+	}
+	return weirv1.Priority_PRIORITY_LOW + weirv1.Priority(i), nil
+}
+
+// PriorityName is the inverse of ParsePriority. It returns "normal" for an unspecified or unknown priority.
+func PriorityName(p weirv1.Priority) string {
+	if p < weirv1.Priority_PRIORITY_LOW || p > weirv1.Priority_PRIORITY_HIGH {
+		p = weirv1.Priority_PRIORITY_NORMAL
+	}
+	return priorityNames[p-weirv1.Priority_PRIORITY_LOW]
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // FuzzCompile checks that Compile never panics, that every problem has a position in the file, and that a run of every
@@ -44,7 +46,7 @@ func FuzzCompile(f *testing.F) {
 			t.Fatalf("%T without problems: %v", err, err)
 		}
 		for _, problem := range found {
-			if lines := len(newReporter("", source).lines); problem.Line < 1 || problem.Line > lines || problem.Column < 1 {
+			if lines := len(syntax.NewReporter("", source).Lines); problem.Line < 1 || problem.Line > lines || problem.Column < 1 {
 				t.Fatalf("position %d:%d in a file of %d lines: %s", problem.Line, problem.Column, lines, problem.Message)
 			}
 		}
@@ -63,16 +65,16 @@ func TestPathologicalInputsAreRejected(t *testing.T) {
 	}
 	const when, command = "when: '%s true', with: {command: [a]}", "with: {command: ['%s']}"
 	for _, test := range []struct{ name, source, want string }{
-		{"a large file", strings.Repeat("#\n", maxSourceBytes), "the limit is 262144"},
-		{"many tokens", "[" + strings.Repeat(",", maxTokens), "YAML tokens"},
-		{"nested brackets", strings.Repeat("[", maxTokens), "levels deep"},
-		{"lists of lists", strings.Repeat("- ", maxTokens-1) + "a", "levels deep"},
-		{"mappings of mappings", strings.Repeat("{a: ", maxTokens/4), "levels deep"},
+		{"a large file", strings.Repeat("#\n", syntax.MaxSourceBytes), "the limit is 262144"},
+		{"many tokens", "[" + strings.Repeat(",", syntax.MaxTokens), "YAML tokens"},
+		{"nested brackets", strings.Repeat("[", syntax.MaxTokens), "levels deep"},
+		{"lists of lists", strings.Repeat("- ", syntax.MaxTokens-1) + "a", "levels deep"},
+		{"mappings of mappings", strings.Repeat("{a: ", syntax.MaxTokens/4), "levels deep"},
 		{"many unknown fields", manyNames(3000), "more problems"},
 		{"aliases of aliases", laughs, "after YAML aliases are expanded"},
 		{"many steps", "steps:\n" + manyNames(1000), "steps; the limit is 256"},
 		{"brackets in a condition", inStep(when, strings.Repeat("(", 200_000)), "bytes; the limit is 1000"},
-		{"negations in a condition", inStep(when, strings.Repeat("!", maxConditionBytes-10)), "exceeds"},
+		{"negations in a condition", inStep(when, strings.Repeat("!", expression.MaxConditionBytes-10)), "exceeds"},
 		{"references in a string", inStep(command, strings.Repeat("${inputs.a}", 20_000)), "references in one string"},
 		{"unclosed references", inStep(command, strings.Repeat("${", 100_000)), `without "}"`},
 	} {
@@ -94,4 +96,17 @@ func manyNames(count int) string {
 		fmt.Fprintf(&text, "  a%d: 1\n", i)
 	}
 	return text.String()
+}
+
+// TestWindowsFiles compiles files with a byte order mark and CRLF line endings.
+func TestWindowsFiles(t *testing.T) {
+	const source = "# A comment.\napiVersion: weir/v1\nkind: Workflow\nname: hello\nsteps:\n  a: {operator: command, with: {command: [echo, hi]}}\n"
+	for _, written := range []string{"\ufeff" + source, strings.ReplaceAll(source, "\n", "\r\n"), "\ufeff" + strings.ReplaceAll(source, "\n", "\r\n")} {
+		if _, err := Compile("hello.yaml", written, Options{}); err != nil {
+			t.Errorf("%q: %v", written, err)
+		}
+	}
+	if _, err := Compile("", "\ufeffapiVersion: weir/v2", Options{}); err == nil || !strings.Contains(err.Error(), ":1:13: ") {
+		t.Errorf("the byte order mark shifts the position of a problem: %v", err)
+	}
 }

@@ -1,44 +1,12 @@
 package workflow
 
 import (
-	"fmt"
 	"strings"
+	"sync"
 
-	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
-
-// Field describes a setting for documentation.
-type Field struct {
-	// Name is the setting's path, such as "optimizer.rate" or "layers[].units".
-	Name string
-	// Value describes the valid values, with choices in backquotes.
-	Value, Default, Doc string
-}
-
-// Fields returns the settings of an object, each followed by its nested settings.
-func (t Type) Fields() []Field { return t.fields("") }
-
-func (t Type) fields(prefix string) (fields []Field) {
-	for _, setting := range t.Settings {
-		defaultValue := ""
-		switch {
-		case setting.Required:
-			defaultValue = "required"
-		case setting.Default != nil && setting.Type.Kind == Size:
-			defaultValue = fmt.Sprintf("%dMiB", setting.Default.(int64)>>20)
-		case setting.Default != nil && setting.Type.Kind != Object:
-			defaultValue = fmt.Sprint(setting.Default)
-		}
-		fields = append(fields, Field{prefix + setting.PreferredName(), describeType(setting.Type), defaultValue, setting.fullDoc()})
-		switch inner := setting.Type; {
-		case inner.Kind == Object:
-			fields = append(fields, inner.fields(prefix+setting.Name+".")...)
-		case inner.Kind == List && inner.Items.Kind == Object:
-			fields = append(fields, inner.Items.fields(prefix+setting.Name+"[].")...)
-		}
-	}
-	return fields
-}
 
 // Interface describes a workflow that is used as an operator.
 type Interface struct {
@@ -56,53 +24,66 @@ func Describe(file, source string, workflows map[string]string) (*Interface, err
 	}
 	c := s.newCompiler(d, nil)
 	c.inputs = d.declaredInputs()
-	if steps := d.root.get("steps"); steps != nil {
+	if steps := d.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
 	}
 	about := &Interface{Inputs: c.inputs}
 	for name, text := range map[string]*string{"name": &about.Name, "description": &about.Description} {
-		if n := d.root.get(name); n != nil {
-			*text = n.text
+		if n := d.root.Get(name); n != nil {
+			*text = n.Text
 		}
 	}
-	if outputs := d.root.get("outputs"); outputs != nil {
-		for _, f := range outputs.fields {
-			about.Outputs = append(about.Outputs, Output{Name: f.name, Kind: c.kindOf(f.value), Doc: f.value.text})
+	if outputs := d.root.Get("outputs"); outputs != nil {
+		for _, f := range outputs.Fields {
+			about.Outputs = append(about.Outputs, Output{Name: f.Name, Kind: c.kindOf(f.Value), Doc: f.Value.Text})
 		}
 	}
 	return about, s.err()
 }
 
-// fullDoc returns the description of a setting, followed by its other name if it has two.
-func (s Setting) fullDoc() string {
-	if s.Alias == "" {
-		return s.Doc
+// stepWithoutAliases applies WithoutAliases to a step, to the settings of its operator and to its nested steps.
+func stepWithoutAliases(step *syntax.Node) *syntax.Node {
+	if step == nil {
+		return nil
 	}
-	return s.Doc + " Also accepted as " + s.Name + "."
+	step = stepType.WithoutAliases(step).WithField("with", operator.OfStep(step).Settings.WithoutAliases(step.Get("with")))
+	for _, inner := range step.Get("steps").FieldsOrNil() {
+		step = step.WithField("steps", step.Get("steps").WithField(inner.Name, stepWithoutAliases(inner.Value)))
+	}
+	return step
 }
 
-func describeType(t Type) string {
-	switch {
-	case t.Kind == Any:
-		return ""
-	case len(t.Choices) > 0:
-		return "`" + strings.Join(t.Choices, "` `") + "`"
-	case t.Kind == List || t.Kind == Map:
-		if t.Items.Kind == Object || t.Items.Kind == JSON {
-			return string(t.Kind)
+// storedPaths maps each alias to the stored name of its setting, qualified by the enclosing setting if there is one.
+var storedPaths = sync.OnceValue(func() map[string]string {
+	paths := make(map[string]string)
+	var visit func(t Type, prefix string)
+	visit = func(t Type, prefix string) {
+		for _, s := range t.Settings {
+			if s.Alias != "" {
+				paths[s.Alias] = prefix + s.Name
+			}
+			visit(s.Type, s.Name+".")
 		}
-		if t.All != "" {
-			return fmt.Sprintf("%s, or %s of %ss", t.Items.Kind, t.Kind, t.Items.Kind)
-		}
-		return fmt.Sprintf("%s of %ss", t.Kind, t.Items.Kind)
-	case t.Form != "":
-		return wording.Display(t.Form)
-	case t.Kind == Duration && t.Range.HasHigh:
-		return "duration, " + describeDurations(t.Range)
-	case t.Kind == Share:
-		return "boolean, or number " + t.Range.String()
-	case t.Range != Range{} && t.Kind != Size && t.Kind != Duration:
-		return fmt.Sprintf("%s %s", t.Kind, t.Range)
 	}
-	return string(t.Kind)
+	for _, op := range Operators() {
+		visit(op.Settings, "")
+	}
+	paths[searchType.Settings[0].Alias] = searchType.Settings[0].Name // compileChildRuns stores it outside of search.
+	return paths
+})
+
+// StoredName translates the name of a run's parameter that ends in an alias, such as learning_rate or
+// train.optimizer.learning_rate, to the name under which runs store it: optimizer.rate or train.optimizer.rate. ok is
+// false for other names, including those of other values, such as each.learning_rate.
+func StoredName(name string) (stored string, ok bool) {
+	cut := strings.LastIndexByte(name, '.') + 1
+	path, ok := storedPaths()[name[cut:]]
+	parent := path[:strings.IndexByte(path, '.')+1]
+	if !ok || cut == 0 {
+		return path, ok
+	}
+	if !strings.HasSuffix("."+name[:cut], "."+parent) {
+		return "", false
+	}
+	return name[:cut] + path[len(parent):], true
 }

@@ -6,6 +6,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // Draft is a partial result for a spec that is being edited and may be invalid.
@@ -51,18 +53,18 @@ func Check(file, source string, o Options) *Draft {
 	if c == nil {
 		return draft
 	}
-	if name := c.root.get("name"); name != nil {
-		draft.Name = name.text
+	if name := c.root.Get("name"); name != nil {
+		draft.Name = name.Text
 	}
 	for _, in := range c.inputs {
 		draft.Inputs = append(draft.Inputs, draftInput(in, inputTypes[in.Name]))
 	}
-	for _, f := range c.root.get("steps").fieldsOrNil() {
-		step := DraftStep{Name: f.name, Line: f.at.line, Column: f.at.column}
-		if op := f.value.get("operator"); op != nil {
-			step.Operator = op.text
+	for _, f := range c.root.Get("steps").FieldsOrNil() {
+		step := DraftStep{Name: f.Name, Line: f.At.Line, Column: f.At.Column}
+		if op := f.Value.Get("operator"); op != nil {
+			step.Operator = op.Text
 		}
-		if u := c.signatures[f.name]; u != nil {
+		if u := c.signatures[f.Name]; u != nil {
 			step.Outputs = u.outputs()
 		}
 		draft.Units = append(draft.Units, step)
@@ -75,19 +77,19 @@ func Check(file, source string, o Options) *Draft {
 }
 
 // tunableSettings returns the commonly tuned settings that a step sets to a literal value.
-func tunableSettings(step field) (settings []DraftInput) {
-	op := operatorOf(step.value)
+func tunableSettings(step syntax.Field) (settings []DraftInput) {
+	op := operator.OfStep(step.Value)
 	for _, name := range op.Tunable {
 		t := op.Settings
-		path := t.respell(step.value.get("with"), strings.Split(name, "."))
-		n := step.value.get("with").atPath(path)
+		path := t.Respell(step.Value.Get("with"), strings.Split(name, "."))
+		n := step.Value.Get("with").AtPath(path)
 		for _, part := range path {
-			t = t.member(part)
+			t = t.Member(part)
 		}
-		if n == nil || n.form == formNull || n.form >= formList || strings.Contains(n.text, "${") {
+		if n == nil || n.Form == syntax.FormNull || n.Form >= syntax.FormList || strings.Contains(n.Text, "${") {
 			continue
 		}
-		settings = append(settings, draftInput(Input{Name: step.name + "." + strings.Join(path, "."), Kind: t.Kind, Value: encodeJSON(n.value)}, []Type{t}))
+		settings = append(settings, draftInput(Input{Name: step.Name + "." + strings.Join(path, "."), Kind: t.Kind, Value: syntax.EncodeJSON(n.Value)}, []Type{t}))
 	}
 	return settings
 }
@@ -111,7 +113,7 @@ func draftInput(in Input, inputTypes []Type) DraftInput {
 func (u *signature) outputs() (names []string) {
 	switch {
 	case u.operator != nil:
-		names = u.operator.outputNames()
+		names = u.operator.OutputNames()
 	case u.file != nil:
 		names = sortedKeys(u.file.outputs)
 	default:

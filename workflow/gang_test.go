@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 func compileTraining(step, with string) (*weirv1.Step, error) {
@@ -25,12 +26,13 @@ steps:
 // A range of workers is stored only in the task group. The settings hold its minimum, so that the cache key does not
 // change and every release can read them.
 func TestWorkersMayBeARange(t *testing.T) {
-	for text, want := range map[string]Replicas{"2..8": {2, 8}, "4..4": {4, 4}, "4": {4, 4}, `"${inputs.size}"`: {3, 5}} {
+	const wantWorkers = "a number such as 4, or a range such as 2..8"
+	for text, want := range map[string]Replicas{"2..8": {Least: 2, Most: 8}, "4..4": {Least: 4, Most: 4}, "4": {Least: 4, Most: 4}, `"${inputs.size}"`: {Least: 3, Most: 5}} {
 		step, err := compileTraining("", "workers: "+text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		fixed, err := compileTraining("", "workers: "+Replicas{want.Least, want.Least}.String())
+		fixed, err := compileTraining("", "workers: "+Replicas{Least: want.Least, Most: want.Least}.String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +58,7 @@ func TestPreemptibleField(t *testing.T) {
 		}
 		got := "unset"
 		if step.Preemptible != nil {
-			got = encodeJSON(*step.Preemptible)
+			got = syntax.EncodeJSON(*step.Preemptible)
 		}
 		if got != want {
 			t.Errorf("%q gives %s", setting, got)

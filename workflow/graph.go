@@ -1,19 +1,21 @@
 package workflow
 
+import "github.com/weir-ml/weir/workflow/internal/syntax"
+
 // graph is the dependency graph of steps. Each edge has the position of the reference that causes it.
 type graph struct {
 	names []string
-	edges map[string]map[string]span
+	edges map[string]map[string]syntax.Span
 }
 
-func (g *graph) add(name string, needs map[string]span) {
+func (g *graph) add(name string, needs map[string]syntax.Span) {
 	g.names = append(g.names, name)
 	g.edges[name] = needs
 }
 
 // sort returns the names in topological order, and otherwise in insertion order. If there is a cycle, it instead
 // returns one as a path whose first and last names are equal, with the position of its last edge.
-func (g *graph) sort() (order, cycle []string, at span) {
+func (g *graph) sort() (order, cycle []string, at syntax.Span) {
 	const (
 		entered = 1
 		left    = 2
@@ -50,5 +52,5 @@ func (g *graph) sort() (order, cycle []string, at span) {
 			return nil, cycle, at
 		}
 	}
-	return order, nil, span{}
+	return order, nil, syntax.Span{}
 }

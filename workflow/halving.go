@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // With successive halving, the runs of a loop train in rounds. All train for a ninth of their steps, the best third
@@ -153,34 +154,34 @@ func usesHalving(step any) bool {
 }
 
 // checkSearch validates the "search" of a loop against the steps of its body.
-func (c *compiler) checkSearch(f field, children *weirv1.Children, draws int, steps []*weirv1.Step) {
-	search := f.value.get("search")
+func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, draws int, steps []*weirv1.Step) {
+	search := f.Value.Get("search")
 	if search == nil {
 		return
 	}
 	if !children.Halving {
 		if draws == 0 {
-			c.report(search.at, "'search' requires 'samples', 'halving: true', or both")
+			c.Report(search.At, "'search' requires 'samples', 'halving: true', or both")
 		}
 		return
 	}
-	at := search.get("halving").at
-	if f.value.get("best") == nil {
-		c.report(at, "'halving' requires 'best', which specifies the metric for ranking the runs")
+	at := search.Get("halving").At
+	if f.Value.Get("best") == nil {
+		c.Report(at, "'halving' requires 'best', which specifies the metric for ranking the runs")
 	}
 	for _, step := range steps {
 		switch traits := TraitsOf(step.Operator); {
 		case traits.Trains:
-			config, _ := decodedOrNil(step.Config).(map[string]any)
+			config, _ := syntax.DecodeOrNil(step.Config).(map[string]any)
 			if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
-				c.report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
+				c.Report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
 			}
 		case traits.SideEffects:
-			c.report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}", step.Name, step.Operator, f.name)
+			c.Report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}", step.Name, step.Operator, f.Name)
 		}
 	}
 	if jobs := halvedJobs(steps); len(jobs) != 1 {
-		c.report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
+		c.Report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
 	} else if TraitsOf(jobs[0].Operator).CustomLoop {
 		c.minEdition = max(c.minEdition, edition.PausedLoops)
 	}

@@ -6,6 +6,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // A failure handler is a step whose condition has "failed" or "always". It can read why other steps did not succeed.
@@ -14,18 +17,18 @@ import (
 const reasonOutput = "reason"
 
 // isHandler reports whether a step of a spec is a failure handler.
-func (c *compiler) isHandler(step *node) bool {
-	when := step.get("when").stringValue()
+func (c *compiler) isHandler(step *syntax.Node) bool {
+	when := step.Get("when").StringValue()
 	if when == "" {
 		return false
 	}
-	_, isHandler, _ := conditionReferences(when, c.pathLength) // compileCondition reports the error.
+	_, isHandler, _ := expression.ConditionReferences(when, c.pathLength) // compileCondition reports the error.
 	return isHandler
 }
 
 // referToRun resolves a reference such as ${run.id} or ${failure.step}. In a loop or an inline workflow, the value is
 // that of the enclosing run.
-func (c *compiler) referToRun(name string, at span) (referent, bool) {
+func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, bool) {
 	owner := c.outermost()
 	if strings.HasPrefix(name, "failure.") {
 		for owner = c; owner != nil && !owner.inHandler; {
@@ -33,8 +36,8 @@ func (c *compiler) referToRun(name string, at span) (referent, bool) {
 		}
 	}
 	if owner == nil {
-		c.report(at, "${%s} is available only in a failure handler; add 'when: failed' or 'when: always' to the step", name)
-		return referent{}, false
+		c.Report(at, "${%s} is available only in a failure handler; add 'when: failed' or 'when: always' to the step", name)
+		return operator.Referent{}, false
 	}
 	c.minEdition = max(c.minEdition, edition.FailureValues)
 	c.capture(owner, name)
@@ -42,22 +45,22 @@ func (c *compiler) referToRun(name string, at span) (referent, bool) {
 	if name == "run.number" {
 		kind = Integer
 	}
-	return referent{kind: kind, fromStep: true, sameRun: owner == c}, true
+	return operator.Referent{Kind: kind, FromStep: true, SameRun: owner == c}, true
 }
 
 // runValue returns the value of a reference such as ${run.id} or ${failure.step}, as JSON.
 func (o *planner) runValue(name string) string {
 	switch name {
 	case "run.number":
-		return encodeJSON(o.run.Number)
+		return syntax.EncodeJSON(o.run.Number)
 	case "run.id":
-		return encodeJSON(o.run.Id)
+		return syntax.EncodeJSON(o.run.Id)
 	}
 	step, reason := o.failure()
 	if name == "failure.step" {
-		return encodeJSON(step)
+		return syntax.EncodeJSON(step)
 	}
-	return encodeJSON(reason)
+	return syntax.EncodeJSON(reason)
 }
 
 // failure returns the failure that the handler being started responds to: that of one of its dependencies, or else the
@@ -97,7 +100,7 @@ func (o *planner) reason(i int) string {
 func (o *planner) reasonOf(i int) (value string, ok bool) {
 	step := o.run.Steps[i]
 	if o.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return encodeJSON(o.reason(i)), true
+		return syntax.EncodeJSON(o.reason(i)), true
 	}
 	hasOwn := func(child *weirv1.Child) bool { return child.Outputs[reasonOutput] != "" }
 	return `""`, step.Outputs[reasonOutput] == "" && !slices.ContainsFunc(step.GetChildren().GetList(), hasOwn)
@@ -106,19 +109,19 @@ func (o *planner) reasonOf(i int) (value string, ok bool) {
 // UnreachableHandlers returns a problem for each step with "when: failed" that can never run: it reads an output that
 // exists only if all the steps that it waits for have succeeded. Compile accepts such steps, as earlier releases did.
 func (w *Workflow) UnreachableHandlers() Problems {
-	p := newReporter(w.document.file, w.document.source)
+	p := syntax.NewReporter(w.document.File, w.document.Source)
 	w.checkHandlers(p)
-	found, _ := p.err().(Problems)
+	found, _ := p.Err().(Problems)
 	return found
 }
 
-func (w *Workflow) checkHandlers(p *reporter) {
+func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 	byName := make(map[string]*weirv1.Step, len(w.steps))
 	for _, step := range w.steps {
 		byName[step.Name] = step
 	}
 	for _, handler := range w.steps {
-		if strings.TrimSpace(handler.When) != keywordFailed {
+		if strings.TrimSpace(handler.When) != expression.KeywordFailed {
 			continue
 		}
 		unfailed := make(map[string]bool) // steps that cannot have failed if the handler's references resolve
@@ -133,16 +136,16 @@ func (w *Workflow) checkHandlers(p *reporter) {
 			}
 		}
 		example := ""
-		found, _ := references(handler.Config) // Compile has checked them.
+		found, _ := expression.References(handler.Config) // Compile has checked them.
 		for _, r := range found {
-			if r.path[0] == "steps" && !slices.Equal(r.path[2:], []string{reasonOutput}) {
-				mark(r.path[1])
+			if r.Path[0] == "steps" && !slices.Equal(r.Path[2:], []string{reasonOutput}) {
+				mark(r.Path[1])
 				example = r.String()
 			}
 		}
 		if example != "" && !slices.ContainsFunc(handler.Needs, func(name string) bool { return !unfailed[name] }) {
 			root := w.document.root
-			p.report(locateSetting(root, "steps."+handler.Name+".when", root.at), "step %s can never run: %s does not exist after a "+
+			p.Report(syntax.LocateSetting(root, "steps."+handler.Name+".when", root.At), "step %s can never run: %s does not exist after a "+
 				"failure; read ${failure.step} and ${failure.reason} instead", handler.Name, example)
 		}
 	}

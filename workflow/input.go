@@ -8,13 +8,15 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // inputKinds are the types that an input can have.
 var inputKinds = []string{string(File), string(Text), string(Integer), string(Number), string(Boolean)}
 
-var inputType = objectOf(
-	Setting{Name: "type", Required: true, Type: oneOf(inputKinds...), Doc: "Type of the value. For a file, the run records the content."},
+var inputType = operator.ObjectOf(
+	Setting{Name: "type", Required: true, Type: operator.OneOf(inputKinds...), Doc: "Type of the value. For a file, the run records the content."},
 	Setting{Name: "default", Type: Type{Kind: Any}, Doc: "Value to use if none is given at submission. A file path is relative to the workflow file."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the input."},
 )
@@ -27,7 +29,7 @@ type Input struct {
 	// Default and Value are JSON, or empty if there is none.
 	Default, Value string
 
-	at span
+	at syntax.Span
 	// deferred is set if the value will be known only when the run starts.
 	deferred bool
 }
@@ -44,36 +46,36 @@ func (in Input) Encode(text string) (string, error) {
 		}
 	case Number:
 		if x, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(x) && !math.IsInf(x, 0) {
-			return encodeJSON(x), nil
+			return syntax.EncodeJSON(x), nil
 		}
 	case Boolean:
 		if text == "true" || text == "false" {
 			return text, nil
 		}
 	default:
-		return encodeJSON(text), nil
+		return syntax.EncodeJSON(text), nil
 	}
-	return "", fmt.Errorf("input %s must be %s, got %q", in.Name, Type{Kind: in.Kind}.expectation(), text)
+	return "", fmt.Errorf("input %s must be %s, got %q", in.Name, Type{Kind: in.Kind}.Expectation(), text)
 }
 
 // value returns the decoded value.
 func (in *Input) value() any {
-	value, err := decodeJSON(in.Value)
+	value, err := syntax.DecodeJSON(in.Value)
 	if err != nil {
 		panic(fmt.Sprintf("workflow: input %s holds %q, which was checked to be JSON: %v", in.Name, in.Value, err))
 	}
 	return value
 }
 
-func (in *Input) node(at span) *node { return nodeOf(in.value(), at) }
+func (in *Input) node(at syntax.Span) *syntax.Node { return syntax.NodeOf(in.value(), at) }
 
 // ParseInputs returns the inputs that a spec declares, without values, and does not validate the rest of the spec.
 // Callers use it to locate files and encode parameters before they call Compile.
 func ParseInputs(file, source string) ([]Input, error) {
-	p := newReporter(file, source)
-	root := parseDocument(p)
-	inputs := declaredInputs(root, &checker{report: p.report})
-	return inputs, p.err()
+	p := syntax.NewReporter(file, source)
+	root := syntax.Parse(p)
+	inputs := declaredInputs(root, &operator.Checker{Report: p.Report})
+	return inputs, p.Err()
 }
 
 // InheritedInputs returns the declared inputs that have neither a given value nor a default, each with its value in the
@@ -81,7 +83,9 @@ func ParseInputs(file, source string) ([]Input, error) {
 func InheritedInputs(declared []Input, given map[string]string, like *weirv1.Run) (inherited []Input) {
 	earlier, _ := ParseInputs("", like.GetSpec()) // A run without a valid spec has nothing to inherit.
 	for _, in := range declared {
-		same := func(e Input) bool { return e.Name == in.Name && (e.Kind == File) == (in.Kind == File) }
+		same := func(e Input) bool {
+			return e.Name == in.Name && (e.Kind == File) == (in.Kind == File)
+		}
 		if in.Value = like.GetInputs()[in.Name]; in.Value != "" && in.Default == "" && given[in.Name] == "" && slices.ContainsFunc(earlier, same) {
 			inherited = append(inherited, in)
 		}
@@ -90,19 +94,19 @@ func InheritedInputs(declared []Input, given map[string]string, like *weirv1.Run
 }
 
 // declaredInputs compiles the "inputs" section, in source order.
-func declaredInputs(root *node, c *checker) []Input {
-	section := root.get("inputs")
-	if section == nil || section.form == formNull {
+func declaredInputs(root *syntax.Node, c *operator.Checker) []Input {
+	section := root.Get("inputs")
+	if section == nil || section.Form == syntax.FormNull {
 		return nil
 	}
-	if section.form != formMapping {
-		c.report(section.at, "'inputs' must be a mapping from names to their types, got %s", section)
+	if section.Form != syntax.FormMapping {
+		c.Report(section.At, "'inputs' must be a mapping from names to their types, got %s", section)
 		return nil
 	}
 	var inputs []Input
-	for _, f := range section.fields {
-		if !compiledPattern(inputPattern).MatchString(f.name) {
-			c.report(f.at, "an input name must start with a letter and contain only letters, digits and '_', got %q", f.name)
+	for _, f := range section.Fields {
+		if !operator.CompiledPattern(inputPattern).MatchString(f.Name) {
+			c.Report(f.At, "an input name must start with a letter and contain only letters, digits and '_', got %q", f.Name)
 			continue
 		}
 		inputs = append(inputs, declaredInput(f, c))
@@ -112,21 +116,21 @@ func declaredInputs(root *node, c *checker) []Input {
 
 // declaredInput compiles one input. An invalid input is returned without a kind, so that references to it cause no
 // further problems.
-func declaredInput(f field, c *checker) Input {
-	in := Input{Name: f.name, at: f.at}
-	inside := location{path: "inputs." + f.name, at: f.at}
-	value, ok := c.check(inputType, f.value, inside)
+func declaredInput(f syntax.Field, c *operator.Checker) Input {
+	in := Input{Name: f.Name, at: f.At}
+	inside := operator.Location{Path: "inputs." + f.Name, At: f.At}
+	value, ok := c.Check(inputType, f.Value, inside)
 	if !ok {
 		return in
 	}
 	settings := value.(map[string]any)
 	kind := Kind(settings["type"].(string))
-	if defaultValue := f.value.get("default"); defaultValue != nil {
-		value, ok := c.check(Type{Kind: kind}, defaultValue, inside.field("default", defaultValue.at, false))
+	if defaultValue := f.Value.Get("default"); defaultValue != nil {
+		value, ok := c.Check(Type{Kind: kind}, defaultValue, inside.Field("default", defaultValue.At, false))
 		if !ok {
 			return in
 		}
-		in.Default = encodeJSON(value)
+		in.Default = syntax.EncodeJSON(value)
 	}
 	in.Kind = kind
 	in.Description, _ = settings["description"].(string)
@@ -134,7 +138,7 @@ func declaredInput(f field, c *checker) Input {
 }
 
 // assignInputs sets each input to its JSON value in values, or else to its default.
-func assignInputs(inputs []Input, values map[string]string, c *checker, at span) {
+func assignInputs(inputs []Input, values map[string]string, c *operator.Checker, at syntax.Span) {
 	names := make([]string, len(inputs))
 	for i := range inputs {
 		in := &inputs[i]
@@ -145,25 +149,25 @@ func assignInputs(inputs []Input, values map[string]string, c *checker, at span)
 		given, isGiven := values[in.Name]
 		if !isGiven {
 			if in.Value = in.Default; in.Default == "" {
-				c.report(in.at, "input %s has no default; set it with -p %s=…", in.Name, in.Name)
+				c.Report(in.at, "input %s has no default; set it with -p %s=…", in.Name, in.Name)
 			}
 			if in.Kind != File || in.Default == "" {
 				continue
 			}
 			given = in.Default // It may be the name of a dataset, which must be resolved.
 		}
-		value, err := decodeJSON(given)
+		value, err := syntax.DecodeJSON(given)
 		if err != nil {
-			c.report(in.at, "the value given for input %s is not JSON: %v", in.Name, err)
+			c.Report(in.at, "the value given for input %s is not JSON: %v", in.Name, err)
 			continue
 		}
-		if value, ok := c.check(Type{Kind: in.Kind}, nodeOf(value, in.at), location{path: "input " + in.Name, at: in.at}); ok {
-			in.Value = encodeJSON(value)
+		if value, ok := c.Check(Type{Kind: in.Kind}, syntax.NodeOf(value, in.at), operator.Location{Path: "input " + in.Name, At: in.at}); ok {
+			in.Value = syntax.EncodeJSON(value)
 		}
 	}
 	for _, name := range sortedKeys(values) {
 		if !slices.Contains(names, name) && !strings.Contains(name, "#") { // Names with "#" are inputs of referenced workflows.
-			c.report(at, "the workflow has no input %q%s", name, Suggest(name, names))
+			c.Report(at, "the workflow has no input %q%s", name, Suggest(name, names))
 		}
 	}
 }

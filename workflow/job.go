@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 const (
@@ -39,7 +40,7 @@ func notBefore(run *weirv1.Run) time.Time {
 // JobStep returns the step that runs a job, with one process on each of its nodes.
 func JobStep(spec *weirv1.JobSpec, shape batch.Shape, where []*weirv1.Where) *weirv1.Step {
 	step := &weirv1.Step{
-		Name: JobStepName, Operator: "command", Config: encodeJSON(map[string]any{"command": slices.Concat([]string{}, spec.Command)}),
+		Name: JobStepName, Operator: "command", Config: syntax.EncodeJSON(map[string]any{"command": slices.Concat([]string{}, spec.Command)}),
 		State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
 	}
 	shapeAsJob(step, spec, shape, where)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // Needs lists the local files that a client must upload to submit a spec.
@@ -76,4 +77,36 @@ func SeenFolders(source string, workflows map[string]string, steps []*weirv1.Ste
 	}
 	slices.Sort(dirs)
 	return slices.Compact(dirs)
+}
+
+// Gather reads the workflow files that a spec references, directly or indirectly, and their Slurm scripts. The result
+// is suitable for Options.Workflows. read is called with paths relative to the spec's directory. Unreadable files are
+// omitted, and Compile then reports the reference to them.
+func Gather(source string, read func(path string) (string, error)) map[string]string {
+	sources := make(map[string]string)
+	gather("", source, sources, read)
+	return sources
+}
+
+func gather(from, source string, sources map[string]string, read func(path string) (string, error)) {
+	steps := allSteps(syntax.Parse(syntax.NewReporter("", source)))
+	for _, step := range steps {
+		name := step.Value.Get("operator").StringValue()
+		key := resolvePath(from, name)
+		if _, known := sources[key]; known || len(sources) == maxSteps || !isWorkflow(name) || isRegistered(name) {
+			continue
+		}
+		if text, err := read(key); err == nil {
+			sources[key] = text
+			gather(key, text, sources, read)
+		}
+	}
+	for _, step := range steps {
+		if script := scriptOf(step.Value); script != nil && script.Form == syntax.FormString && len(sources) < maxSteps {
+			key := resolvePath(from, script.StringValue())
+			if text, err := read(key); err == nil {
+				sources[key] = text
+			}
+		}
+	}
 }

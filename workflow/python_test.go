@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // TestPythonIsCurrent checks that python/weir/steps.py matches the operator definitions, or regenerates it.
@@ -87,7 +89,7 @@ func pythonSteps(t *testing.T) string {
 	}
 	p.object("Options", options, append([]string{"after"}, notInPython...), "    after: Any\n    \"\"\"Results of steps that must succeed first, although this step reads none of their outputs.\"\"\"\n    step: str\n    \"\"\"Name of the step. Defaults to the name of the operator.\"\"\"\n")
 	var functions strings.Builder
-	for _, o := range operators {
+	for _, o := range Operators() {
 		class := camel(o.Name)
 		fmt.Fprintf(&functions, "\n\nclass %s(graph.Outputs):\n    \"\"\"Outputs of %s.\"\"\"\n\n    _kinds = {", class, o.Name)
 		for i, output := range o.Outputs {
@@ -100,7 +102,7 @@ func pythonSteps(t *testing.T) string {
 		fmt.Fprintf(&functions, "\n\ndef %s(\n    *,\n", o.Name)
 		var docs strings.Builder
 		for _, s := range bothSpellings(o.Settings.Settings) {
-			if options.settingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
+			if options.SettingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
 				t.Errorf("%s: the setting %s clashes with a step option of the same name in Python", o.Name, s.Name)
 			}
 			annotation := p.typeOf(class+camel(s.Name), s.Type)
@@ -187,7 +189,7 @@ func (p *pythonWriter) typeOf(name string, t Type) string {
 		return "Mapping[str, " + items + "]"
 	case Object:
 		p.object(name, t, nil, "")
-		if t.settingNamed("class") != nil {
+		if t.SettingNamed("class") != nil {
 			return name + " | type[Any]" // the class itself
 		}
 		return name
@@ -219,7 +221,7 @@ func pythonDoc(s Setting) string {
 	if s.Default == nil {
 		return s.Doc
 	}
-	return fmt.Sprintf("%s Default: %s.", s.Doc, encodeJSON(s.Default))
+	return fmt.Sprintf("%s Default: %s.", s.Doc, syntax.EncodeJSON(s.Default))
 }
 
 func pythonName(name string) string {

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/cachekey"
+	"github.com/weir-ml/weir/workflow/internal/expression"
 )
 
 // Retry reopens a run that has ended. It resets the steps that failed or were cancelled, the steps in names, and all
@@ -67,8 +69,8 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 		if s.State != weirv1.StepState_STEP_STATE_WAITING {
 			return false
 		}
-		found, _ := references(s.Config) // The compiler has refused malformed ones.
-		return slices.ContainsFunc(found, func(r reference) bool { return slices.Equal(r.path, []string{"steps", step, output}) })
+		found, _ := expression.References(s.Config) // The compiler has refused malformed ones.
+		return slices.ContainsFunc(found, func(r expression.Reference) bool { return slices.Equal(r.Path, []string{"steps", step, output}) })
 	})
 }
 
@@ -76,10 +78,10 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 // contents. It does not include their dependents. was and is are the input files of the two runs.
 func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 	values, others := before.Values(), after.Values()
-	old, recent := byPath(was), byPath(is)
+	old, recent := cachekey.ByPath(was), cachekey.ByPath(is)
 	readsChangedInput := func(config string) bool { // Only steps with child runs still have references to inputs.
 		for name := range others {
-			if strings.Contains(config, "${inputs."+name+"}") && (values[name] != others[name] || filesChanged(others[name], old, recent) || treeChanged(others[name], nil, old, recent)) {
+			if strings.Contains(config, "${inputs."+name+"}") && (values[name] != others[name] || cachekey.FilesChanged(others[name], old, recent) || cachekey.TreeChanged(others[name], nil, old, recent)) {
 				return true
 			}
 		}
@@ -89,7 +91,7 @@ func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 	for _, step := range after.steps {
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
 		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name) ||
-			readsChangedInput(step.Config) || filesChanged(step.Config, old, recent) || treeChanged(step.Config, others, old, recent) ||
+			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, old, recent) || cachekey.TreeChanged(step.Config, others, old, recent) ||
 			conditionInputsChanged(step.When, values, others) {
 			changed = append(changed, step.Name)
 		}
@@ -111,7 +113,7 @@ func ChangesWork(setting string) bool {
 // because the compiled step does not contain its body.
 func sameBody(before, after *Workflow, step string) bool {
 	return maps.Equal(before.sources, after.sources) &&
-		stepWithoutAliases(before.document.root.get("steps").get(step)).equal(stepWithoutAliases(after.document.root.get("steps").get(step)))
+		stepWithoutAliases(before.document.root.Get("steps").Get(step)).Equal(stepWithoutAliases(after.document.root.Get("steps").Get(step)))
 }
 
 // conditionInputsChanged reports whether a condition references an input whose value has changed.
@@ -119,9 +121,9 @@ func conditionInputsChanged(condition string, before, after map[string]string) b
 	if condition == "" {
 		return false
 	}
-	found, _, err := conditionReferences(condition, func(path []string) int { return len(path) })
-	return err != nil || slices.ContainsFunc(found, func(r conditionReference) bool {
-		return r.path[0] == "inputs" && before[r.path[1]] != after[r.path[1]]
+	found, _, err := expression.ConditionReferences(condition, func(path []string) int { return len(path) })
+	return err != nil || slices.ContainsFunc(found, func(r expression.ConditionReference) bool {
+		return r.Path[0] == "inputs" && before[r.Path[1]] != after[r.Path[1]]
 	})
 }
 

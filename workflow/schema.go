@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+
+	"github.com/weir-ml/weir/workflow/internal/operator"
 )
 
 //go:generate go test -run IsCurrent -rewrite .
@@ -28,8 +30,8 @@ func Schema() ([]byte, error) {
 	root["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	root["title"] = "Weir workflow"
 	definitions := jsonSchema{}
-	choices := make([]any, 0, len(operators))
-	for _, op := range operators {
+	choices := make([]any, 0, len(Operators()))
+	for _, op := range Operators() {
 		definition := schemaOfObject(op.Settings)
 		definition["description"] = op.Doc + outputsDoc(&op)
 		definitions[op.Name] = definition
@@ -43,7 +45,7 @@ func Schema() ([]byte, error) {
 		})
 	}
 	step := schemaOfObject(stepType)
-	property(step, "operator")["anyOf"] = []any{jsonSchema{"enum": operatorNames()}, jsonSchema{"type": "string", "pattern": workflowName}}
+	property(step, "operator")["anyOf"] = []any{jsonSchema{"enum": operator.AllNames()}, jsonSchema{"type": "string", "pattern": workflowName}}
 	property(step, "when")["type"] = "string"
 	property(step, "with")["type"] = []string{"object", "null"}
 	property(step, "each")["type"] = []string{"object", "array", "string"}
@@ -87,7 +89,7 @@ func outputsDoc(op *Operator) string {
 	if len(op.Outputs) == 0 {
 		return ""
 	}
-	return " Outputs: " + strings.Join(op.outputNames(), ", ") + "."
+	return " Outputs: " + strings.Join(op.OutputNames(), ", ") + "."
 }
 
 // schemaOf returns the schema of a type, which also accepts references.
@@ -114,13 +116,13 @@ func schemaOf(t Type) jsonSchema {
 	case Dataset:
 		return jsonSchema{"type": "string", "pattern": outputReference}
 	case Records, Model, File:
-		return jsonSchema{"type": "string", "pattern": anyReference + "|" + namePatternOfSchema}
+		return jsonSchema{"type": "string", "pattern": anyReference + "|" + operator.NamePatternOfSchema}
 	case Size:
 		return jsonSchema{"type": []string{"string", "number"}}
 	case Duration:
 		value = jsonSchema{"type": "string", "pattern": `^([0-9.]+(ms|s|m|h|d))+$`}
 	case Span, Elastic:
-		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": maxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
+		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
 	case Share:
 		share := jsonSchema{"type": "number"}
 		addRange(share, t.Range)
@@ -173,7 +175,7 @@ func schemaOfObject(t Type) jsonSchema {
 		object["allOf"] = spellings
 	}
 	if t.Free {
-		object["patternProperties"] = jsonSchema{"^" + freePrefix: true}
+		object["patternProperties"] = jsonSchema{"^" + operator.FreePrefix: true}
 	}
 	return object
 }

@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 var secretsSetting = Setting{
@@ -23,44 +24,44 @@ var secretName = sync.OnceValue(func() *regexp.Regexp {
 func IsSecretName(name string) bool { return secretName().MatchString(name) }
 
 // compileSecrets compiles the "secrets" field of a step.
-func (c *compiler) compileSecrets(step *weirv1.Step, f field) {
-	n := f.value.get("secrets")
-	if n == nil || n.form == formNull {
+func (c *compiler) compileSecrets(step *weirv1.Step, f syntax.Field) {
+	n := f.Value.Get("secrets")
+	if n == nil || n.Form == syntax.FormNull {
 		return
 	}
 	if _, runs := CodeOf(step); !runs {
-		c.report(n.at, "%s runs no user code, so it cannot use secrets; remove 'secrets'", step.Operator)
+		c.Report(n.At, "%s runs no user code, so it cannot use secrets; remove 'secrets'", step.Operator)
 		return
 	}
 	var uses []*weirv1.SecretUse
-	var nodes []*node
-	switch n.form {
-	case formList:
-		for _, item := range n.items {
+	var nodes []*syntax.Node
+	switch n.Form {
+	case syntax.FormList:
+		for _, item := range n.Items {
 			uses, nodes = append(uses, &weirv1.SecretUse{Variable: secretText(item), Name: secretText(item)}), append(nodes, item)
 		}
-	case formMapping:
-		for _, f := range n.fields {
-			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.name, Name: secretText(f.value)}), append(nodes, f.value)
+	case syntax.FormMapping:
+		for _, f := range n.Fields {
+			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.Name, Name: secretText(f.Value)}), append(nodes, f.Value)
 		}
 	default:
-		c.report(n.at, "'secrets' must be a list of names such as [HF_TOKEN], or a mapping from variables to names, got %s", n)
+		c.Report(n.At, "'secrets' must be a list of names such as [HF_TOKEN], or a mapping from variables to names, got %s", n)
 		return
 	}
 	for i, use := range uses {
-		at := nodes[i].at
+		at := nodes[i].At
 		switch {
 		case !IsSecretName(use.Name) || !IsSecretName(use.Variable):
-			c.report(at, "a secret name must contain only letters, digits and '_', such as HF_TOKEN, got %s", nodes[i])
+			c.Report(at, "a secret name must contain only letters, digits and '_', such as HF_TOKEN, got %s", nodes[i])
 		case strings.HasPrefix(use.Variable, "WEIR_") || use.Variable == "PATH":
-			c.report(at, "the variable %s is reserved; choose another name, as in {MY_TOKEN: %s}", use.Variable, use.Name)
+			c.Report(at, "the variable %s is reserved; choose another name, as in {MY_TOKEN: %s}", use.Variable, use.Name)
 		case slices.ContainsFunc(uses[:i], func(other *weirv1.SecretUse) bool { return other.Variable == use.Variable }):
-			c.report(at, "the variable %s is listed twice", use.Variable)
-		case f.value.get("with").get("environment").get(use.Variable) != nil:
-			c.report(at, "the variable %s is also set under 'environment'; remove it there", use.Variable)
+			c.Report(at, "the variable %s is listed twice", use.Variable)
+		case f.Value.Get("with").Get("environment").Get(use.Variable) != nil:
+			c.Report(at, "the variable %s is also set under 'environment'; remove it there", use.Variable)
 		case c.Secrets != nil:
 			if err := c.Secrets(use.Name); err != nil {
-				c.report(at, "%v", err)
+				c.Report(at, "%v", err)
 			}
 		}
 	}
@@ -68,7 +69,7 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f field) {
 	step.Secrets = uses
 }
 
-func secretText(n *node) string {
-	text, _ := n.value.(string) // Other values yield "", which is not a valid name.
+func secretText(n *syntax.Node) string {
+	text, _ := n.Value.(string) // Other values yield "", which is not a valid name.
 	return text
 }

@@ -3,100 +3,104 @@ package workflow
 import (
 	"maps"
 	"strings"
+
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // literals maps references such as "each.rate" and "inputs.rate" to the values that the spec lists for them.
-type literals map[string][]*node
+type literals map[string][]*syntax.Node
 
 // checkSpelling warns of numbers whose spelling changes when they are inserted into a string. Loops and inputs hold
 // parsed values, so 3.10 arrives as 3.1, whereas it stays 3.10 if it is written directly in a string setting.
-func checkSpelling(root *node, p *reporter) {
+func checkSpelling(root *syntax.Node, p *syntax.Reporter) {
 	known := make(literals)
-	for _, f := range root.get("inputs").fieldsOrNil() {
-		kind, defaultValue := f.value.get("type"), f.value.get("default")
-		if defaultValue != nil && kind != nil && kind.text != string(Text) && kind.text != string(File) {
-			known["inputs."+f.name] = []*node{defaultValue}
+	for _, f := range root.Get("inputs").FieldsOrNil() {
+		kind, defaultValue := f.Value.Get("type"), f.Value.Get("default")
+		if defaultValue != nil && kind != nil && kind.Text != string(Text) && kind.Text != string(File) {
+			known["inputs."+f.Name] = []*syntax.Node{defaultValue}
 		}
 	}
-	known.checkSteps(root.get("steps"), p)
+	known.checkSteps(root.Get("steps"), p)
 }
 
-func (l literals) checkSteps(steps *node, p *reporter) {
-	for _, step := range steps.fieldsOrNil() {
-		inner := l.withLoop(step.value.get("each"), p)
-		inner.checkSteps(step.value.get("steps"), p)
+func (l literals) checkSteps(steps *syntax.Node, p *syntax.Reporter) {
+	for _, step := range steps.FieldsOrNil() {
+		inner := l.withLoop(step.Value.Get("each"), p)
+		inner.checkSteps(step.Value.Get("steps"), p)
 		// The Python package chooses the spelling in the workflows that it writes, so their users cannot change it.
-		if with := step.value.get("with"); with != nil && !callsFunction(with.get("command")) {
-			inner.checkSetting(operatorOf(step.value).Settings, with, p)
+		if with := step.Value.Get("with"); with != nil && !callsFunction(with.Get("command")) {
+			inner.checkSetting(operator.OfStep(step.Value).Settings, with, p)
 		}
 	}
 }
 
 // callsFunction reports whether a command is python3 -m weir FILE:NAME.
-func callsFunction(command *node) bool {
-	return command != nil && len(command.items) > 3 && command.items[1].text == "-m" && command.items[2].text == "weir"
+func callsFunction(command *syntax.Node) bool {
+	return command != nil && len(command.Items) > 3 && command.Items[1].Text == "-m" && command.Items[2].Text == "weir"
 }
 
 // withLoop returns the literals that are visible in the body of a loop. It warns of octal numbers, whose value changes
 // wherever they are used.
-func (l literals) withLoop(each *node, p *reporter) literals {
+func (l literals) withLoop(each *syntax.Node, p *syntax.Reporter) literals {
 	if each == nil {
 		return l
 	}
 	local := make(literals)
-	add := func(name string, n *node) {
-		if local[name] = append(local[name], n); n.form == formInteger && octal.MatchString(n.text) {
+	add := func(name string, n *syntax.Node) {
+		if local[name] = append(local[name], n); n.Form == syntax.FormInteger && operator.OctalPattern.MatchString(n.Text) {
 			reportSpelling(n, p)
 		}
 	}
-	for _, item := range each.items {
+	for _, item := range each.Items {
 		add("each", item)
-		for _, f := range item.fields {
-			add("each."+f.name, f.value)
+		for _, f := range item.Fields {
+			add("each."+f.Name, f.Value)
 		}
 	}
-	for _, f := range each.fields {
-		for _, item := range f.value.items {
-			add("each."+f.name, item)
+	for _, f := range each.Fields {
+		for _, item := range f.Value.Items {
+			add("each."+f.Name, item)
 		}
 	}
 	all := maps.Clone(l)
-	if each.form != formMapping {
+	if each.Form != syntax.FormMapping {
 		delete(all, "each") // The loop may be over a range or an output.
 	}
 	maps.Copy(all, local)
 	return all
 }
 
-func (l literals) checkSetting(t Type, n *node, p *reporter) {
-	for _, item := range n.items {
-		l.checkSetting(t.member(""), item, p)
+func (l literals) checkSetting(t Type, n *syntax.Node, p *syntax.Reporter) {
+	for _, item := range n.Items {
+		l.checkSetting(t.Member(""), item, p)
 	}
-	for _, f := range n.fields {
-		l.checkSetting(t.member(f.name), f.value, p)
+	for _, f := range n.Fields {
+		l.checkSetting(t.Member(f.Name), f.Value, p)
 	}
-	if n.form != formString {
+	if n.Form != syntax.FormString {
 		return
 	}
-	found, _ := references(n.text) // Compile has checked it.
+	found, _ := expression.References(n.Text) // Compile has checked it.
 	for _, r := range found {
-		alone := r.end-r.start == len(n.text)
-		if alone && (t.Kind != Text || r.path[0] == "inputs") { // An input that is declared as a number and used on its own is meant as a number.
+		alone := r.End-r.Start == len(n.Text)
+		if alone && (t.Kind != Text || r.Path[0] == "inputs") { // An input that is declared as a number and used on its own is meant as a number.
 			continue
 		}
-		for _, value := range l[strings.Join(r.path, ".")] {
-			if !alone || !strings.Contains(strings.ToLower(value.text), "e-") { // The same holds for a loop value such as 1e-3.
+		for _, value := range l[strings.Join(r.Path, ".")] {
+			if !alone || !strings.Contains(strings.ToLower(value.Text), "e-") { // The same holds for a loop value such as 1e-3.
 				reportSpelling(value, p)
 			}
 		}
 	}
 }
 
-func reportSpelling(n *node, p *reporter) {
-	if n.form != formInteger && n.form != formNumber && n.form != formBoolean {
+func reportSpelling(n *syntax.Node, p *syntax.Reporter) {
+	if n.Form != syntax.FormInteger && n.Form != syntax.FormNumber && n.Form != syntax.FormBoolean {
 		return
 	}
-	if printed := encodeJSON(n.value); printed != n.text {
-		p.report(n.at, "%s is not a string, so steps receive it as %s; write %q in quotes to keep it as it is, or write %[2]s", n.text, printed, n.text)
+	if printed := syntax.EncodeJSON(n.Value); printed != n.Text {
+		p.Report(n.At, "%s is not a string, so steps receive it as %s; write %q in quotes to keep it as it is, or write %[2]s", n.Text, printed, n.Text)
 	}
 }

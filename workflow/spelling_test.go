@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 const spellingHead = "apiVersion: weir/v1\nkind: Workflow\nname: a\n"
@@ -48,7 +50,7 @@ func TestSettingsTakeListsAndMappingsAsYAML(t *testing.T) {
 		spec := func(with string) string {
 			return spellingHead + "steps:\n  a:\n    operator: " + c.operator + "\n    with: " + with + "\n  b: {operator: command, with: {command: [x]}}\n"
 		}
-		got, _, err := WriteSettings(spec(c.before), map[string]string{"a." + c.name: encodeJSON(c.value)})
+		got, _, err := WriteSettings(spec(c.before), map[string]string{"a." + c.name: syntax.EncodeJSON(c.value)})
 		if c.after == "" && (err == nil || !strings.Contains(err.Error(), "not a valid list")) || c.after != "" && got != spec(c.after) {
 			t.Errorf("%s=%s: %v\n%s", c.name, c.value, err, got)
 		}
@@ -58,6 +60,6 @@ func TestSettingsTakeListsAndMappingsAsYAML(t *testing.T) {
 func FuzzWriteCollection(f *testing.F) {
 	f.Add("steps:\n  a:\n    operator: split\n    with: {classes: [a, 'b']}\n", "[no, {a: 1}]")
 	f.Fuzz(func(_ *testing.T, spec, value string) {
-		_, _, _ = WriteSettings(spec, map[string]string{"a.classes": encodeJSON(value)}) // It must not panic.
+		_, _, _ = WriteSettings(spec, map[string]string{"a.classes": syntax.EncodeJSON(value)}) // It must not panic.
 	})
 }

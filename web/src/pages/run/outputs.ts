@@ -1,4 +1,4 @@
-// Descriptions of the built-in operators' outputs whose names do not explain themselves. The full list is in workflow/operator.go.
+// Descriptions of the built-in operators' outputs whose names do not explain themselves. The full list is in workflow/internal/operator.
 
 const versions = 'Number of training steps'
 const unknownShare = 'Fraction of categorical values not seen in training'

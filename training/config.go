@@ -1,0 +1,187 @@
+package training
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// Config holds the settings of a training job, with references resolved and defaults filled in.
+type Config struct {
+	Data      dataloader.Dataset `json:"data"`
+	Model     model.Spec         `json:"model"`
+	Optimizer optim.Spec         `json:"optimizer"`
+	// Table configures the embedding table of the categorical features.
+	Table shard.TableSpec `json:"table,omitzero"`
+	// Replicas is R, the number of logical data-parallel workers. It affects the result.
+	Replicas int `json:"replicas,omitempty"`
+	// Partitions is P, the number of slices of the parameters. It can affect the result.
+	Partitions int `json:"partitions,omitempty"`
+	// Workers and Servers are the numbers of processes. They do not affect the result.
+	Workers int `json:"workers,omitempty"`
+	Servers int `json:"servers,omitempty"`
+	// Copies is the number of servers that hold each partition; 0 leaves the choice to CopiesWanted.
+	Copies int `json:"copies,omitempty"`
+	// ModelParallel shards the model of every replica.
+	ModelParallel model.Parallel `json:"model_parallel,omitzero"`
+	// Batch is the number of records per replica and training step.
+	Batch int `json:"batch,omitempty"`
+	// Epochs is the number of passes over the data.
+	Epochs int `json:"epochs,omitempty"`
+	// Order is the order of the records in an epoch: "shuffled" or "file".
+	Order string `json:"order,omitempty"`
+	// CheckpointEvery is the number of training steps between checkpoints. Checkpoints are also written on a timer and
+	// after the last step.
+	CheckpointEvery int `json:"checkpoint_every,omitempty"`
+	// CheckpointKeep is the number of recent checkpoints to keep.
+	CheckpointKeep int `json:"checkpoint_keep,omitempty"`
+	// ClipNorm is the maximum norm of the mean gradient; a larger gradient is scaled down to it. 0 disables clipping.
+	ClipNorm float64 `json:"clip_norm,omitempty"`
+	// NonFinite is the action for a gradient that contains NaN or infinity, or whose squares do: "fail" (or empty)
+	// fails the job, and "skip" skips the update.
+	NonFinite string `json:"non_finite,omitempty"`
+	// Mode is how replicas synchronize: ModeSync (or empty), ModeLocal, ModeSSP or ModeAsync.
+	Mode string `json:"mode,omitempty"`
+	// AverageEvery is the number of training steps between parameter averages in ModeLocal.
+	AverageEvery int `json:"average_every,omitempty"`
+	// Staleness is the number of training steps by which a replica may be ahead of the slowest one in ModeSSP.
+	Staleness int `json:"staleness,omitempty"`
+	// DoubleAfter enables speculative execution: a worker also computes the replicas of others that take this many
+	// times as long as its own. 0 disables it.
+	DoubleAfter float64 `json:"double_after,omitempty"`
+	// Codec is the gradient compression: "none" (or empty), "fp16", "bf16", "int8" or "topk".
+	Codec string `json:"codec,omitempty"`
+	// Validation is the dataset on which versions are scored, and the best version becomes the output. Nil disables
+	// validation.
+	Validation *dataloader.Dataset `json:"validation,omitempty"`
+	// ValidateEvery is the number of training steps between validations; 0 leaves the choice to ScoreEvery.
+	ValidateEvery int `json:"validate_every,omitempty"`
+	// Score names the metric that selects the best version; empty for the model's default.
+	Score string `json:"score,omitempty"`
+	// Patience is the number of consecutive validations without improvement after which training stops. 0 disables
+	// early stopping.
+	Patience int `json:"patience,omitempty"`
+	// From is the model.Trained or model.Exported of a warm start; empty to train from scratch.
+	From json.RawMessage `json:"from,omitempty"`
+	// OptimizerState specifies whether a warm start also restores the optimizer state. Nil restores it if the optimizer
+	// is the same.
+	OptimizerState *bool `json:"optimizer_state,omitempty"`
+	// Again makes a warm start also train on data that the earlier model was trained on.
+	Again bool `json:"again,omitempty"`
+	// VerifyVersions keeps a running digest of every version in the checkpoints.
+	VerifyVersions bool `json:"verify_versions,omitempty"`
+	// EarlierEpochs is dataloader.Plan.EarlierEpochs. A warm start sets it.
+	EarlierEpochs uint64 `json:"-"`
+}
+
+// DecodeConfig decodes the settings of a training job, and fits its learning rate schedules to the length of the job.
+func DecodeConfig(settings string) (Config, error) {
+	var c Config
+	if err := json.Unmarshal([]byte(settings), &c); err != nil {
+		return c, fmt.Errorf("decode the training settings: %w", err)
+	}
+	if plan := c.Plan(0); plan.Validate() == nil {
+		for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
+			o.Schedule = o.Schedule.Over(plan.Steps())
+		}
+	}
+	return c, nil
+}
+
+// SetData replaces the dataset of decoded settings. A schedule that spans the job is fitted to its new length.
+func (c *Config) SetData(data dataloader.Dataset) {
+	steps := c.Plan(0).Steps()
+	c.Data = data
+	for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
+		open := o.Schedule
+		if open.Steps = 0; open.Over(steps) == o.Schedule {
+			o.Schedule = open.Over(c.Plan(0).Steps())
+		}
+	}
+}
+
+// Plan returns the assignment of records to replicas and training steps.
+func (c *Config) Plan(seed uint64) dataloader.Plan {
+	return dataloader.Plan{
+		Records: c.Data.Records, Replicas: c.Replicas, Batch: c.Batch, Epochs: c.Epochs,
+		Seed: seed, InOrder: c.Order == "file", Chunk: c.Data.Chunk(), EarlierEpochs: c.EarlierEpochs,
+	}
+}
+
+// The values of Config.Mode.
+const (
+	ModeSync  = "sync"  // Every training step sums the gradients of all replicas.
+	ModeLocal = "local" // Replicas train independently, and their parameters are averaged periodically.
+	ModeSSP   = "ssp"   // Each gradient is a separate update, with bounded staleness.
+	ModeAsync = "async" // Each gradient is a separate update, and replicas never wait.
+)
+
+// A job counts training steps, which users see, and versions, which partitions publish. All counts below follow from
+// the settings, so every process of a gang computes the same ones.
+
+const (
+	// maxPoints is the approximate number of loss values that a job records, which is enough for a chart of any width.
+	maxPoints = 2000
+	// maxValidations is the default number of validations. There are fewer if they would read more than
+	// 1/validationWork as many records as training does.
+	maxValidations = 20
+	validationWork = 4
+)
+
+// PerVersion returns the number of training steps per version.
+func (c *Config) PerVersion() uint64 {
+	if c.Mode == ModeLocal {
+		return uint64(max(c.AverageEvery, 1))
+	}
+	return 1
+}
+
+// Versions returns the number of versions that the job produces, unless it stops early.
+func (c *Config) Versions() uint64 {
+	plan := c.Plan(0)
+	if plan.Validate() != nil {
+		return 0
+	}
+	return (plan.Steps() + c.PerVersion() - 1) / c.PerVersion()
+}
+
+// VersionsOf returns the version at which the job pauses after 1/fraction of its length, or Versions if fraction is 0.
+// With validation, it rounds up to a version that is scored anyway, because an extra score could change which version
+// is finally selected.
+func (c *Config) VersionsOf(fraction uint32) uint64 {
+	all := c.Versions()
+	if fraction == 0 {
+		return all
+	}
+	every := max(c.ScoreEvery(), 1) * uint64(fraction)
+	return min((all+every-1)/every*max(c.ScoreEvery(), 1), all)
+}
+
+// PointEvery returns the number of versions between recorded loss values: 1, 2, 5, 10 and so on.
+func (c *Config) PointEvery() uint64 {
+	for unit := uint64(1); ; unit *= 10 {
+		for _, factor := range [...]uint64{1, 2, 5} {
+			if every := factor * unit; c.Versions() <= every*maxPoints {
+				return every
+			}
+		}
+	}
+}
+
+// ScoreEvery returns the number of versions between validations, or 0 without a validation set. The last version is
+// always scored.
+func (c *Config) ScoreEvery() uint64 {
+	if c.Validation == nil {
+		return 0
+	}
+	if c.ValidateEvery > 0 {
+		return max(uint64(c.ValidateEvery)/c.PerVersion(), 1)
+	}
+	affordable := c.Data.Records * c.Epochs / (validationWork * max(c.Validation.Records, 1))
+	times := uint64(min(max(affordable, 2), maxValidations))
+	return max((c.Versions()+times-1)/times, 1)
+}

@@ -1,0 +1,113 @@
+package workflow
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/cachekey"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// ResultKey returns the step cache key of a queued step: a digest of its operator, its settings, the content of the
+// files that it reads, the seed, the edition and the numerics class. Steps with the same key have the same outputs, in
+// any run. The key is empty if the step must not be cached. For a step that runs user code, it covers the step's own
+// code directory. The node's software is not known yet and is compared later; see RecordsSoftware.
+//
+// File paths and process counts do not affect the result and are excluded. The exception is a split, whose outputs
+// contain the paths.
+func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
+	if !step.Reuse || run.Fresh || len(step.Faults) > 0 {
+		return ""
+	}
+	config, err := syntax.DecodeJSON(step.Config)
+	settings, ok := config.(map[string]any)
+	if err != nil || !ok {
+		return ""
+	}
+	if mode := settings["mode"]; TraitsOf(step.Operator).Trains && mode != nil && mode != ModeSync && mode != ModeLocal {
+		return "" // Its result depends on timing.
+	}
+	if TraitsOf(step.Operator).Trains && FractionOfStep(run, step) > 0 {
+		return "" // With halving, it trains only a part and resumes from its own checkpoint.
+	}
+	files := cachekey.ByPath(run.Files)
+	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
+		settings, _ = cachekey.WithTrees(settings, run.Inputs, files).(map[string]any)
+	}
+	if op := OperatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(op.Settings, settings, files) {
+		return "" // The client did not record the content of the files.
+	}
+	for _, name := range sortedKeys(settings) {
+		if isExecutionSetting(name) {
+			delete(settings, name)
+		}
+	}
+	if step.Job != nil {
+		settings["sbatch"] = cachekey.Digest(string(step.Job.Script)) // The script may be outside the code directory.
+	}
+	var content any
+	switch {
+	case run.FileList != nil: // The run has too many files to list them inline.
+		content = []any{settings, run.FileList.GetDigest()}
+	case !TraitsOf(step.Operator).Splits:
+		if content, ok = cachekey.ContentOf(settings, files); !ok {
+			return ""
+		}
+	case slices.ContainsFunc(run.Files, func(f *weirv1.InputFile) bool { return f.GetSha256() == "" }):
+		return ""
+	default:
+		content = []any{settings, cachekey.FilesOf(run.Files, func(f *weirv1.InputFile) string { return f.GetPath() })}
+	}
+	if setting, runs := CodeOf(step); runs {
+		if !run.OwnFolders { // It runs in the agent's working directory, whose content is unknown.
+			return ""
+		}
+		code := []any{}
+		for _, dir := range run.Code {
+			if dir.GetName() == CodeFolder(run.Body, setting) {
+				code = append(code, dir.GetName(), dir.GetContent().GetDigest())
+			}
+		}
+		if content = []any{content, code}; RecordsSoftware(run, step) {
+			content = []any{content, "software"} // Leaders that ignore the software never find these results.
+		}
+	}
+	sum := sha256.Sum256([]byte(syntax.EncodeJSON([]any{step.Operator, content, run.Seed, run.Edition, run.Numerics})))
+	return hex.EncodeToString(sum[:])
+}
+
+// isExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
+func isExecutionSetting(setting string) bool {
+	return setting == "workers" || setting == "servers" || setting == "copies" || setting == "double_after" || setting == "verify_versions" || strings.HasPrefix(setting, "checkpoint_")
+}
+
+// readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.
+func readsUnrecordedFiles(t Type, value any, files map[string]*weirv1.InputFile) bool {
+	switch value := value.(type) {
+	case string:
+		return (t.Kind == File || t.Kind == Records) && !strings.Contains(value, `"$file"`) && len(cachekey.FilesNamed(value, files)) == 0
+	case []any:
+		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(*t.Items, item, files) })
+	case map[string]any:
+		for _, setting := range t.Settings {
+			if readsUnrecordedFiles(setting.Type, value[setting.Name], files) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// RecordsSoftware reports whether agents report the interpreter and packages with which they start a step. A cached
+// result of such a step is valid only for the software that computed it.
+func RecordsSoftware(run *weirv1.Run, step *weirv1.Step) bool {
+	if !hasFlowRule(run) || !edition.Edition(run.Edition).Has(edition.InstalledSoftware) {
+		return false
+	}
+	_, runsCode := CodeOf(step)
+	return runsCode
+}

@@ -1,0 +1,369 @@
+package workflow
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/cachekey"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/sweep"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// OperatorWorkflow is the operator of a step that consists of child runs. It is not in the registry, because a spec
+// writes "steps", "each" or the name of a workflow instead.
+const OperatorWorkflow = "workflow"
+
+// childSettings is the Config of a step that consists of child runs.
+type childSettings struct {
+	// With holds the inputs of a workflow file.
+	With map[string]json.RawMessage `json:"with,omitempty"`
+	// Around holds the values that an inline body captures from enclosing scopes, by reference, such as
+	// "steps.split.train".
+	Around map[string]json.RawMessage `json:"around,omitempty"`
+	// Each is a list of values, or the variables of a grid with their values in source order.
+	Each json.RawMessage `json:"each,omitempty"`
+	// Draws is the number of combinations that a random search samples; 0 for all.
+	Draws int `json:"draws,omitempty"`
+}
+
+// sampleValues returns the loop values of a random search as JSON.
+func sampleValues(b childSettings, seed uint64, step string) ([]string, error) {
+	each, err := syntax.DecodeJSON(string(b.Each))
+	if err != nil {
+		return nil, fmt.Errorf("each is not JSON: %w", err)
+	}
+	combinations, err := sweep.Sample(each, b.Draws, seed, step)
+	encoded := make([]string, len(combinations))
+	for i := range combinations {
+		encoded[i] = syntax.EncodeJSON(combinations[i])
+	}
+	return encoded, err
+}
+
+// childSlots returns a slot for each child run that a step will start. If an earlier attempt had the same settings, its
+// runs are kept: those that succeeded are reused, and the others are retried.
+func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
+	children := step.Children
+	var b childSettings
+	if err := json.Unmarshal([]byte(config), &b); err != nil {
+		return nil, fmt.Errorf("settings are not JSON: %w", err)
+	}
+	values := []string{""}
+	if children.Loop {
+		var err error
+		if b.Draws > 0 {
+			values, err = sampleValues(b, seed, step.Name)
+		} else {
+			values, err = sweep.Combinations(b.Each)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	same, round := children.Config == cachekey.Digest(config) && len(children.List) == len(values), Round(children)
+	list := make([]*weirv1.Child, len(values))
+	for i, value := range values {
+		list[i] = &weirv1.Child{State: weirv1.RunState_RUN_STATE_PENDING, Each: value}
+		if !same {
+			continue
+		}
+		switch before := children.List[i]; {
+		case before.State == weirv1.RunState_RUN_STATE_SUCCEEDED || before.Round < round:
+			list[i] = before
+		default:
+			list[i].RunId, list[i].Number, list[i].Round = before.RunId, before.Number, before.Round
+		}
+	}
+	return list, nil
+}
+
+// Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
+func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
+	if row.State, row.Reason = run.State, ""; row.Round == 0 || RunEnded(run.State) {
+		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
+	}
+	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+		row.Outputs = make(map[string]string)
+		for _, name := range step.Children.Wanted {
+			if value, ok := run.Outputs[name]; ok {
+				row.Outputs[name] = value
+			}
+		}
+	} else if run.Failure != nil {
+		if row.Reason = run.Failure.Message; run.Failure.Step != "" {
+			row.Reason = fmt.Sprintf("step %s: %s", run.Failure.Step, run.Failure.Message)
+		}
+	}
+}
+
+// childrenOutcome reports whether all child runs of a step have ended and, if the step must fail, why. A step that
+// selects the best run tolerates failures of the others.
+func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
+	var failed []*weirv1.Child
+	for _, child := range children.List {
+		if !RunEnded(child.State) {
+			return false, ""
+		}
+		if child.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+			failed = append(failed, child)
+		}
+	}
+	if children.Best != "" {
+		switch {
+		case BestChild(children) >= 0:
+			return true, ""
+		case len(failed) == 0:
+			return true, fmt.Sprintf("no run has a number as its %s", children.Score)
+		}
+	}
+	if len(failed) == 0 {
+		return true, ""
+	}
+	problem = describeChild(failed[0])
+	if len(children.List) > 1 {
+		problem = fmt.Sprintf("%d of %d runs did not succeed, the first: %s", len(failed), len(children.List), problem)
+	}
+	return true, problem
+}
+
+// describeChild describes how an unsuccessful child run ended.
+func describeChild(child *weirv1.Child) string {
+	name := "a run"
+	if child.Number > 0 {
+		name = fmt.Sprintf("run %d", child.Number)
+	}
+	if child.State == weirv1.RunState_RUN_STATE_CANCELLED {
+		return name + " was cancelled"
+	}
+	return name + " failed: " + child.Reason
+}
+
+// BestChild returns the index of the best child run, or -1 if there is none. The first one wins a tie. With halving,
+// only runs of the latest round are considered.
+func BestChild(children *weirv1.Children) int {
+	best, highest, round := -1, 0.0, Round(children)
+	for i, child := range children.GetList() {
+		if score, ok := childScore(children, child); ok && child.Round == round && (best < 0 || score > highest) {
+			best, highest = i, score
+		}
+	}
+	return best
+}
+
+// childScore returns the score of a child run, negated if necessary so that higher is better, and whether the run can
+// be selected.
+func childScore(children *weirv1.Children, child *weirv1.Child) (float64, bool) {
+	score, err := strconv.ParseFloat(child.Outputs[children.Score], 64)
+	if err != nil || score != score || child.State != weirv1.RunState_RUN_STATE_SUCCEEDED || children.Best == "" {
+		return 0, false
+	}
+	if children.Best == lowest {
+		score = -score
+	}
+	return score, true
+}
+
+// The values of Children.best.
+const (
+	highest = "highest"
+	lowest  = "lowest"
+)
+
+// childOutput returns an output of a step that consists of child runs: that of its only run, that of the best run, or a
+// list with one item per run.
+func childOutput(step *weirv1.Step, output string) (string, error) {
+	children := step.Children
+	if !children.Loop {
+		return outputOf(step, children.List[0], output)
+	}
+	rest, ofBest := strings.CutPrefix(output, "best.")
+	if !ofBest {
+		values := make([]string, len(children.List))
+		for i, child := range children.List {
+			values[i] = cmp.Or(child.Outputs[output], "null")
+		}
+		return "[" + strings.Join(values, ",") + "]", nil
+	}
+	best := BestChild(children)
+	if best < 0 {
+		return "", fmt.Errorf("step %s has no best run", step.Name)
+	}
+	child := children.List[best]
+	name, isEach := strings.CutPrefix(rest, "each")
+	if !isEach || name != "" && name[0] != '.' {
+		return outputOf(step, child, rest)
+	}
+	if name == "" {
+		return child.Each, nil
+	}
+	var values map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(child.Each), &values); err != nil || values[name[1:]] == nil {
+		return "", fmt.Errorf("each of step %s has no %q", step.Name, name[1:])
+	}
+	return string(values[name[1:]]), nil
+}
+
+func outputOf(step *weirv1.Step, child *weirv1.Child, output string) (string, error) {
+	if value, ok := child.Outputs[output]; ok {
+		return value, nil
+	}
+	return "", &missingValueError{fmt.Sprintf("run %d of step %s made no %s", child.Number, step.Name, output)}
+}
+
+// hasOutput reports whether an output of the child runs is referenced, and therefore recorded.
+func hasOutput(children *weirv1.Children, output string) bool {
+	return slices.Contains(children.Wanted, strings.TrimPrefix(output, "best."))
+}
+
+// addUsedOutput records that an output of the child runs is referenced.
+func addUsedOutput(children *weirv1.Children, output string) {
+	if output = strings.TrimPrefix(output, "best."); !slices.Contains(children.Wanted, output) {
+		children.Wanted = append(children.Wanted, output)
+		slices.Sort(children.Wanted)
+	}
+}
+
+// NewChild returns the child run for slot index of a step of parent. The run has no steps yet; see CompileRun.
+func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, error) {
+	slot := step.Children.List[index]
+	var settings childSettings
+	if err := json.Unmarshal([]byte(step.Config), &settings); err != nil {
+		return nil, fmt.Errorf("settings of step %s: %w", step.Name, err)
+	}
+	child := &weirv1.Run{
+		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, step.Name, index), Body: step.Children.Body,
+		State: weirv1.RunState_RUN_STATE_PENDING, Files: parent.Files, Seed: parent.Seed, Numerics: parent.Numerics, Edition: parent.Edition, Fresh: parent.Fresh, Priority: parent.Priority,
+		Around: make(map[string]string), LogFormat: parent.LogFormat, TimeoutMs: step.Children.TimeoutMs, Fraction: Fraction(step.Children, slot),
+	}
+	for name, value := range settings.Around {
+		child.Around[name] = string(value)
+	}
+	if slot.Each != "" {
+		var values map[string]json.RawMessage
+		if json.Unmarshal([]byte(slot.Each), &values) == nil { // The loop value is a mapping.
+			for name, value := range values {
+				child.Around["each."+name] = string(value)
+			}
+		}
+		if sweep.DimensionsOf(syntax.DecodeOrNil(string(settings.Each))) == nil {
+			child.Around["each"] = slot.Each
+		}
+	}
+	if !strings.Contains(child.Body, "#") {
+		return child, bindInputs(child, step.Children.With)
+	}
+	child.Inputs = parent.Inputs
+	child.Results = make(map[string]string)
+	for _, output := range step.Children.Wanted {
+		switch {
+		case output == "each", strings.HasPrefix(output, "each."):
+		case strings.Contains(output, "."):
+			child.Results[output] = "${steps." + output + "}"
+		default: // The loop is over a single step, which has the same name in the child run.
+			child.Results[output] = "${steps." + step.Name + "." + output + "}"
+		}
+	}
+	return child, nil
+}
+
+// bindInputs resolves the "with" section of a step that runs a workflow file, and sets the child run's inputs from it.
+func bindInputs(child *weirv1.Run, with string) error {
+	template, err := syntax.DecodeJSON(with)
+	if err != nil {
+		return fmt.Errorf("inputs are not JSON: %w", err)
+	}
+	resolved, err := expression.ExpandAll(template, decodingLookup(func(names []string) (string, error) {
+		name := strings.Join(names, ".")
+		if value, ok := child.Around[name]; ok {
+			return value, nil
+		}
+		return "", fmt.Errorf("there is no value %s", name)
+	}))
+	if err != nil {
+		return err
+	}
+	child.Inputs = make(map[string]string)
+	for name, value := range resolved.(map[string]any) {
+		child.Inputs[name] = syntax.EncodeJSON(value)
+	}
+	return nil
+}
+
+// CompileRun compiles the workflow of an existing run, which may be a child run. origin is the top-level run that a
+// user submitted; for a top-level run, it is run itself.
+func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
+	name := fmt.Sprintf("spec of run %d", origin.Number)
+	if run.Parent == "" {
+		return Compile(name, run.Spec, Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names})
+	}
+	file, stepPath, isInline := strings.Cut(run.Body, "#")
+	s := newSession(Options{Inputs: origin.Inputs, Workflows: origin.Workflows, Names: names})
+	source := origin.Spec
+	if file != "" {
+		source, name = s.sources[file], path.Base(file)
+	}
+	d := s.read(file, name, source)
+	if d.root == nil {
+		return nil, s.err()
+	}
+	c := s.newCompiler(d, nil)
+	c.known = run.Around
+	c.inputs = d.declaredInputs()
+	assignInputs(c.inputs, run.Inputs, &operator.Checker{Report: d.Report}, d.root.At)
+	var w *Workflow
+	if !isInline {
+		c.known = nil
+		w = c.compileWorkflow()
+	} else {
+		w = c.compileInline(stepPath, run.Results)
+	}
+	if err := s.err(); err != nil {
+		return nil, err
+	}
+	if d.root.Get("seed") == nil || isInline {
+		w.Seed = run.Seed
+	}
+	w.givenInputs, w.edition = run.Inputs, s.minEdition
+	return w, nil
+}
+
+// compileInline compiles the body of a loop or inline workflow. place lists the steps that lead to it, as in
+// "outer/inner".
+func (c *compiler) compileInline(stepPath string, results map[string]string) *Workflow {
+	w := &Workflow{inputs: c.inputs, results: results}
+	if name := c.root.Get("name"); name != nil {
+		w.Name = nameOfRun(name.Text, stepPath)
+	}
+	if mode := c.root.Get("on_failure"); mode != nil {
+		w.continueOnFailure = mode.Text == "continue"
+	}
+	section := c.root.Get("steps")
+	c.inlinePath = c.path + "#" + stepPath
+	for name := range strings.SplitSeq(stepPath, "/") {
+		step := section.Get(name)
+		if step == nil {
+			c.Report(c.root.At, "the workflow has no step %s", stepPath)
+			return w
+		}
+		_, body := splitStep(step)
+		if section = body.Get("steps"); section == nil {
+			section = &syntax.Node{Form: syntax.FormMapping, At: step.At, Size: step.Size, Fields: []syntax.Field{{Name: name, At: step.At, Value: body}}}
+		}
+	}
+	w.steps = c.compileSteps(section)
+	for _, name := range sortedKeys(results) {
+		if found, _ := expression.References(results[name]); len(found) == 1 {
+			c.refer(found[0].Path, c.root.At)
+		}
+	}
+	c.recordUsedOutputs()
+	return w
+}

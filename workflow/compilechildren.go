@@ -1,0 +1,267 @@
+package workflow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// controlFields are the fields of a step that determine when and how often it runs. The other fields are its body.
+var controlFields = []string{"description", "when", "after", "each", "at_most", "best", "search"}
+
+// splitStep separates the control fields of a step from its body.
+func splitStep(step *syntax.Node) (control, body *syntax.Node) {
+	control = &syntax.Node{Form: syntax.FormMapping, At: step.At, Size: step.Size}
+	body = &syntax.Node{Form: syntax.FormMapping, At: step.At, Size: step.Size}
+	for _, f := range step.Fields {
+		if slices.Contains(controlFields, f.Name) {
+			control.Fields = append(control.Fields, f)
+		} else {
+			body.Fields = append(body.Fields, f)
+		}
+	}
+	return control, body
+}
+
+// compileChildRuns compiles a step that consists of child runs. Each child run is compiled again when it starts, but
+// the body is also compiled here with every known loop value, so that a problem fails the submission.
+func (c *compiler) compileChildRuns(f syntax.Field, u *signature) *weirv1.Step {
+	before := len(c.Reported)
+	control, body := splitStep(f.Value)
+	value, _ := c.checker.Check(stepType, control, operator.Location{Path: "steps." + f.Name, At: f.At, Early: true})
+	when, isHandler := c.compileCondition(f.Value.Get("when"))
+	draws := drawsOf(value)
+	loop := c.compileEach(f.Value.Get("each"), draws > 0)
+	children := &weirv1.Children{Loop: u.loop, Body: c.bodyOf(f.Name), Halving: usesHalving(value)}
+	u.children = children
+	config := make(map[string]any)
+	if u.loop {
+		config["each"] = loop.config
+		if draws > 0 {
+			config["draws"] = draws
+		}
+	}
+	if c.depth >= maxNested {
+		c.Report(f.At, "workflows are nested %d levels deep; the limit is %d", c.depth+1, maxNested)
+		return nil
+	}
+	around := make(map[string]any)
+	for pass := range loop.passes(c.firstPassOnly) {
+		inner := c.newCompiler(c.document, c)
+		inner.each, inner.firstPassOnly = loop.at(pass), c.firstPassOnly || pass > 0
+		steps := inner.compileBody(f, body, u)
+		if pass == 0 && len(c.Reported) == before {
+			c.checkSearch(f, children, draws, steps)
+		}
+		for name := range inner.captured {
+			around[name] = "${" + name + "}"
+		}
+	}
+	if len(around) > 0 {
+		config["around"] = around
+	}
+	c.compileBest(f, u)
+	if len(c.Reported) > before || value == nil {
+		return nil
+	}
+	settings := value.(map[string]any)
+	children.AtMost = uint32(intOr(settings["at_most"], 0))
+	step := &weirv1.Step{
+		Name: f.Name, Operator: OperatorWorkflow, Config: syntax.EncodeJSON(config), Children: children,
+		When: when, OutlivesFailure: isHandler, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
+	}
+	c.addAfter(step, f.Value.Get("after"), settings["after"])
+	return step
+}
+
+// drawsOf returns the number of combinations that a random search samples, or 0 for all.
+func drawsOf(step any) int {
+	settings, _ := step.(map[string]any)
+	search, _ := settings["search"].(map[string]any)
+	return intOr(search["draws"], 0)
+}
+
+// bodyOf returns the location of a step's body; see Children.body.
+func (c *compiler) bodyOf(step string) string {
+	if c.inlinePath == "" {
+		return c.path + "#" + step
+	}
+	return c.inlinePath + "/" + step
+}
+
+// compileBest compiles the "best" field of a loop.
+func (c *compiler) compileBest(f syntax.Field, u *signature) {
+	n := f.Value.Get("best")
+	if n == nil {
+		return
+	}
+	if !u.loop {
+		c.Report(n.At, "'best' applies only to a loop, but this step has no 'each'")
+		return
+	}
+	order, score, _ := strings.Cut(n.Text, " ")
+	score = strings.TrimSpace(score)
+	names := strings.Split(score, ".")
+	kind, used, problem := u.outputOfOne(names)
+	if problem == "" && (kind != "" && !Number.Accepts(kind) && kind != Any || used < len(names)) {
+		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, operator.WithArticle(kind))
+	}
+	if problem != "" {
+		c.Report(n.At, "%s", problem)
+		return
+	}
+	u.children.Best, u.children.Score = order, score
+	addUsedOutput(u.children, score)
+}
+
+// compileBody compiles the body of a step that consists of child runs, and returns its steps.
+func (c *compiler) compileBody(f syntax.Field, body *syntax.Node, u *signature) (steps []*weirv1.Step) {
+	c.inlinePath = c.outer.bodyOf(f.Name)
+	switch {
+	case u.steps != nil:
+		c.rejectFields(body, "an inline workflow", "steps", "timeout")
+		for name := range u.steps {
+			c.checkName(f, name, u.loop)
+		}
+		steps = c.compileSteps(body.Get("steps"))
+	case u.file != nil:
+		c.rejectFields(body, u.file.File, "operator", "with", "timeout")
+		steps = c.compileFile(f, body, u)
+	default:
+		steps = c.compileSteps(&syntax.Node{Form: syntax.FormMapping, At: f.At, Size: body.Size, Fields: []syntax.Field{{Name: f.Name, At: f.At, Value: body}}})
+	}
+	if n := body.Get("timeout"); n != nil && u.operator == nil {
+		if value, ok := c.checker.Check(stepType.SettingNamed("timeout").Type, n, operator.Location{Path: "timeout", At: n.At, Early: true}); ok {
+			u.children.TimeoutMs = syntax.ToUint64(value)
+		}
+	}
+	return steps
+}
+
+// rejectFields reports the fields of a body that are not in allowed.
+func (c *compiler) rejectFields(body *syntax.Node, owner string, allowed ...string) {
+	for _, f := range body.Fields {
+		switch {
+		case slices.Contains(allowed, f.Name) || strings.HasPrefix(f.Name, operator.FreePrefix):
+		case stepType.SettingNamed(f.Name) == nil:
+			c.Report(f.At, "unknown field %q%s", f.Name, Suggest(f.Name, stepType.Names()))
+		case f.Name == "with" || f.Name == "operator":
+			c.Report(f.At, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", owner, f.Name)
+		default:
+			c.Report(f.At, "%s cannot have '%s'; set it on the nested steps instead", owner, f.Name)
+		}
+	}
+}
+
+// checkName rejects a nested step whose name would make references ambiguous.
+func (c *compiler) checkName(f syntax.Field, name string, loop bool) {
+	at := f.At
+	for _, inner := range f.Value.Get("steps").Fields {
+		if inner.Name == name {
+			at = inner.At
+		}
+	}
+	for level := c.outer; level != nil; level = level.outer {
+		if _, taken := level.signatures[name]; taken {
+			c.Report(at, "an enclosing workflow also has a step named %s; rename one of them", name)
+			return
+		}
+	}
+	if loop && (name == "best" || name == "each") {
+		c.Report(at, "a step in a loop cannot be named %s, because ${steps.%s.%s} is reserved", name, f.Name, name)
+	}
+}
+
+// compileFile compiles a workflow file with the inputs that a step passes to it, and returns its steps.
+func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, u *signature) []*weirv1.Step {
+	d := u.file
+	if d.root == nil {
+		return nil
+	}
+	inputs := d.declaredInputs()
+	with := body.Get("with")
+	if with != nil && with.Form != syntax.FormMapping && with.Form != syntax.FormNull {
+		c.Report(with.At, "'with' must be a mapping of the inputs of %s, got %s", d.File, with)
+		return nil
+	}
+	// The stored inputs are shared by all child runs, so they keep their references to loop variables.
+	shared := c.newCompiler(c.document, c.outer)
+	shared.captured, shared.each = c.captured, make(map[string]operator.Referent)
+	for name := range c.each {
+		shared.each[name] = operator.Referent{}
+	}
+	values := make(map[string]any)
+	names := make([]string, len(inputs))
+	for i := range inputs {
+		in := &inputs[i]
+		names[i] = in.Name
+		n := with.Get(in.Name)
+		if n == nil {
+			c.applyDefault(f, d, in, values)
+			continue
+		}
+		value, ok := c.checker.Check(Type{Kind: in.Kind}, n, operator.Location{Path: "with." + in.Name, At: n.At})
+		if !ok || in.Kind == "" {
+			in.Kind = "" // This suppresses follow-up problems.
+			continue
+		}
+		values[in.Name], _ = shared.checker.Check(Type{Kind: in.Kind}, n, operator.Location{Path: "with." + in.Name, At: n.At})
+		text, _ := value.(string)
+		if found, _ := expression.References(text); len(found) > 0 {
+			in.deferred = true
+		} else {
+			in.Value = syntax.EncodeJSON(unescapeValue(value))
+		}
+	}
+	if with != nil {
+		for _, given := range with.Fields {
+			if !slices.Contains(names, given.Name) {
+				c.Report(given.At, "%s has no input %q%s", d.File, given.Name, Suggest(given.Name, names))
+			}
+		}
+	}
+	u.children.With = syntax.EncodeJSON(values)
+	u.children.Body = d.path
+	inner := c.session.newCompiler(d, nil)
+	inner.inputs, inner.depth, inner.firstPassOnly = inputs, c.depth, c.firstPassOnly
+	return inner.compileWorkflow().steps
+}
+
+// unescapeValue unescapes a checked value if it is a string.
+func unescapeValue(value any) any {
+	if text, ok := value.(string); ok {
+		return expression.Unescape(text)
+	}
+	return value
+}
+
+// applyDefault sets an input that the calling step omits to its default.
+func (c *compiler) applyDefault(f syntax.Field, d *document, in *Input, values map[string]any) {
+	if in.Kind == "" {
+		return
+	}
+	// A default path is relative to the referenced workflow. The client passes the absolute path as an input; see
+	// DefaultFiles.
+	in.Value = in.Default
+	name := d.path + "#" + in.Name
+	if given, ok := c.Inputs[name]; ok {
+		in.Value = given
+	} else if in.Kind == File && in.Default != "" {
+		c.defaultFiles = append(c.defaultFiles, Input{Name: name, Kind: File, Default: in.Default})
+	}
+	if in.Value == "" {
+		c.Report(syntax.LocateSetting(f.Value, "with", f.At), "input %s of %s has no default; set it under 'with'", in.Name, d.File)
+		in.Kind = ""
+		return
+	}
+	value := in.value()
+	if text, ok := value.(string); ok {
+		value = expression.Escape(text)
+	}
+	values[in.Name] = value
+}

@@ -1,0 +1,101 @@
+package cachekey
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// The content of its files does not identify a directory tree: their relative paths hold partition values, and a Delta
+// Lake log decides which of them count. Cache keys therefore cover all paths and digests of a tree.
+
+// WithTrees replaces each string that names a tree by the tree's digest. A longer string, such as a shell command, gets
+// the digests of the inputs that it contains. inputs has the run's inputs as JSON.
+func WithTrees(value any, inputs map[string]string, files map[string]*weirv1.InputFile) any {
+	var roots [][2]string // name and digest
+	for _, input := range slices.Sorted(maps.Keys(inputs)) {
+		var name string
+		if json.Unmarshal([]byte(inputs[input]), &name) == nil {
+			if tree := treeDigest(name, files); tree != "" {
+				roots = append(roots, [2]string{name, tree})
+			}
+		}
+	}
+	var replace func(value any) any
+	replace = func(value any) any {
+		switch value := value.(type) {
+		case string:
+			if tree := treeDigest(value, files); tree != "" {
+				return map[string]any{"$tree": tree}
+			}
+			for _, root := range roots {
+				if files[value] == nil && strings.Contains(value, root[0]) {
+					value += " " + root[1]
+				}
+			}
+			return value
+		case []any:
+			changed := make([]any, len(value))
+			for i, item := range value {
+				changed[i] = replace(item)
+			}
+			return changed
+		case map[string]any:
+			changed := make(map[string]any, len(value))
+			for name, member := range value {
+				changed[name] = replace(member)
+			}
+			return changed
+		}
+		return value
+	}
+	return replace(value)
+}
+
+// treeDigest returns the digest of the files that a directory or glob refers to. It is empty unless some of them are in
+// subdirectories, and all have digests.
+func treeDigest(name string, files map[string]*weirv1.InputFile) string {
+	isURL := strings.Contains(name, "://")
+	if files[name] != nil || !isURL && !strings.HasPrefix(name, "/") {
+		return ""
+	}
+	split := func(path string) []string {
+		if isURL {
+			path, _, _ = strings.Cut(path, "?")
+		}
+		return strings.Split(strings.TrimSuffix(path, "/"), "/")
+	}
+	parts, nested := split(name), false
+	var entries []string
+	for path, f := range files {
+		all := split(path)
+		if len(all) < len(parts) || !glob.Match(strings.Join(parts, "/"), strings.Join(all[:len(parts)], "/")) {
+			continue
+		}
+		if f.GetSha256() == "" {
+			return ""
+		}
+		literal := 0
+		for literal < len(parts) && parts[literal] == all[literal] {
+			literal++
+		}
+		nested = nested || len(all) > literal+1
+		entries = append(entries, syntax.EncodeJSON([]any{strings.Join(all[literal:], "/"), f.GetSha256()}))
+	}
+	if !nested {
+		return ""
+	}
+	slices.Sort(entries)
+	return Digest(strings.Join(entries, "\n"))
+}
+
+// TreeChanged is like FilesChanged, for directory trees.
+func TreeChanged(encoded string, inputs map[string]string, before, after map[string]*weirv1.InputFile) bool {
+	value, err := syntax.DecodeJSON(encoded)
+	return err == nil && syntax.EncodeJSON(WithTrees(value, inputs, before)) != syntax.EncodeJSON(WithTrees(value, inputs, after))
+}

@@ -1,0 +1,435 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// Checker validates nodes against types, and converts them to JSON values with all defaults filled in.
+type Checker struct {
+	// Report receives each problem.
+	Report func(at syntax.Span, format string, args ...any)
+	// Refer resolves a reference, or reports that its target does not exist. If it is set, strings in the result keep
+	// their references to steps, and any literal "${" is escaped. If it is nil, strings have no references and pass
+	// through unchanged.
+	Refer func(path []string, at syntax.Span) (Referent, bool)
+	// OnPlaceholder is called when a setting gets a placeholder for a value that is known only later.
+	OnPlaceholder func()
+	// Names resolves names such as clicks@3. If it is nil, every name is accepted.
+	Names Names
+	// Recheck is set when compiled settings are checked again, after their references were resolved. That check runs in
+	// the replicated state machine, so it must give the same result in every release: it adds no defaults and ignores
+	// unknown fields, aliases and newer choices.
+	Recheck bool
+	// EncodeCollections converts a list or mapping to a JSON string if the setting allows that; see Type.JSON.
+	EncodeCollections bool
+	// EncodeNull does the same for null.
+	EncodeNull bool
+	// MinEdition is the oldest edition that supports all settings and values seen so far.
+	MinEdition edition.Edition
+	// OnInput, if set, is called for each setting whose whole value is a reference to an input.
+	OnInput func(input string, t Type)
+}
+
+// Location identifies the setting that is being checked: its path for messages, and the position of its key. early is
+// set within a setting that cannot come from a step; see Setting.Early.
+type Location struct {
+	Path  string
+	At    syntax.Span
+	Early bool
+}
+
+// Field returns the location of a field within p.
+func (p Location) Field(name string, at syntax.Span, early bool) Location {
+	path := name
+	if p.Path != "" {
+		path = p.Path + "." + name
+	}
+	return Location{path, at, early || p.Early}
+}
+
+// Check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
+func (c *Checker) Check(t Type, n *syntax.Node, p Location) (value any, ok bool) {
+	if n.Value == syntax.Invalid {
+		return nil, false
+	}
+	if t.Kind == Any {
+		return nil, true // The caller validates such a setting itself.
+	}
+	if c.Recheck && n.IsBlobRef() {
+		return n.Value, true // The task validates the value when it loads it.
+	}
+	if t.All != "" && n.Form != syntax.FormMapping && n.Form != syntax.FormList && n.Form != syntax.FormNull {
+		value, ok := c.Check(*t.Items, n, p)
+		return map[string]any{t.All: value}, ok
+	}
+	n, deferred := c.resolve(t, n, p)
+	if n == nil {
+		return nil, false
+	}
+	if deferred {
+		return n.Value, true
+	}
+	if value, ok, is := c.resolveName(t, n, p); is {
+		return value, ok
+	}
+	switch t.Kind {
+	case JSON:
+		return c.anyJSON(t, n, p)
+	case Object:
+		return c.object(t, n, p)
+	case List:
+		return c.list(t, n, p)
+	case Map:
+		return c.mapping(t, n, p)
+	case Text, File:
+		return c.text(t, n, p)
+	case Size:
+		return c.size(t, n, p)
+	case Duration:
+		return c.duration(t, n, p)
+	case Dataset, Records, Model:
+		if t.Kind == Records && n.Form == syntax.FormString && (n.Literal || c.Refer == nil) {
+			return n.Value, true // The path of a table.
+		}
+		if t.Kind == Records && n.Form == syntax.FormString {
+			return c.rejectPath(n, p)
+		}
+		if t.Kind == Model && !c.Recheck && CheckBase(n.StringValue()) == "" {
+			c.Report(n.At, "%s must include a version; write %s@latest, or use a version number or an alias", p.Path, n.StringValue())
+			return nil, false
+		}
+		if c.Refer != nil && !n.Literal || n.Form != syntax.FormMapping {
+			return c.mismatch(t, n, p)
+		}
+		return n.Value, true
+	case Boolean:
+		if n.Form != syntax.FormBoolean {
+			return c.mismatch(t, n, p)
+		}
+		return n.Value, true
+	case Span:
+		return c.replicas(t, n, p)
+	case Elastic:
+		return c.elastic(t, n, p)
+	case Share:
+		return c.share(t, n, p)
+	}
+	return c.number(t, n, p)
+}
+
+// mismatch reports that n is not of type t.
+func (c *Checker) mismatch(t Type, n *syntax.Node, p Location) (any, bool) {
+	want := t.Expectation()
+	if c.Recheck && t.Kind == Object { // This text enters the replicated state, which has no aliases.
+		want = "a mapping with " + CommaList(t.Names())
+	}
+	if c.Recheck && t.Kind == Model { // The value is an output of a command.
+		want = "a model that Weir has trained, or a file that a command hands on by its setting files"
+	}
+	c.Report(p.spanOf(n), "%s must be %s, got %s", p.Path, want, n)
+	return nil, false
+}
+
+// spanOf returns the position to report for n. An empty value has none, so that of its key is used.
+func (p Location) spanOf(n *syntax.Node) syntax.Span {
+	if n.Form == syntax.FormNull {
+		return p.At
+	}
+	return n.At
+}
+
+// Expectation describes the valid values, to complete "must be …".
+func (t Type) Expectation() string {
+	switch t.Kind {
+	case Integer:
+		return "an integer"
+	case Boolean:
+		return "true or false"
+	case Span:
+		return wantReplicas
+	case Elastic:
+		return wantWorkers
+	case Share:
+		return "a share such as 0.1, or true for all"
+	case Object:
+		return "a mapping with " + CommaList(t.preferredNames())
+	case Map:
+		if t.All != "" {
+			return WithArticle(t.Items.Kind) + " or a mapping"
+		}
+		return "a mapping"
+	case Size:
+		return `a size such as "256MiB"`
+	case Duration:
+		return "a duration such as 90s, 30m, 12h or 7d"
+	case Text:
+		if len(t.Choices) > 0 {
+			return orList(t.Choices)
+		}
+	case Dataset:
+		return "a reference to a dataset"
+	case Records, Model:
+		return fmt.Sprintf("a reference to %s, or the name of one such as clicks@3", WithArticle(t.Kind))
+	}
+	return WithArticle(t.Kind)
+}
+
+// WithArticle returns the name of a kind for a message, such as "an integer".
+func WithArticle(kind Kind) string {
+	if kind == Any {
+		return "an output of a command"
+	}
+	if strings.ContainsRune("aeiou", rune(kind[0])) {
+		return "an " + string(kind)
+	}
+	return "a " + string(kind)
+}
+
+func orList(names []string) string {
+	if len(names) == 1 {
+		return names[0]
+	}
+	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
+}
+
+func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
+	if n.Form != syntax.FormMapping && n.Form != syntax.FormNull {
+		return c.mismatch(t, n, p)
+	}
+	values, ok := make(map[string]any), true
+	var misspelled []string // settings for which a misspelled key was found, and which are therefore not reported as missing
+	for _, f := range n.Fields {
+		setting := t.lookup(f.Name)
+		if c.Recheck {
+			setting = t.SettingNamed(f.Name) // Releases without aliases must reach the same state.
+		}
+		if setting == nil && t.Free && strings.HasPrefix(f.Name, FreePrefix) {
+			continue
+		}
+		if setting == nil && c.Recheck {
+			values[f.Name] = f.Value.Value
+			continue
+		}
+		if setting == nil {
+			intended := t.closest(f.Name)
+			c.Report(f.At, "unknown field %q%s", f.Name, cmp.Or(t.Hints[f.Name], humanize.Suggest(cmp.Or(intended, f.Name), t.preferredNames())))
+			misspelled = append(misspelled, intended)
+			ok = false
+			continue
+		}
+		if !c.Recheck && f.Name != setting.spelling(n) {
+			c.Report(f.At, "%s and %s are the same setting; remove %[2]s", setting.Alias, setting.Name)
+			ok = false
+			continue
+		}
+		c.MinEdition = max(c.MinEdition, setting.Since)
+		value, valid := c.Check(setting.Type, f.Value, p.Field(f.Name, f.At, setting.Early))
+		if !valid {
+			ok = false
+			continue
+		}
+		if value == none {
+			if setting.Required {
+				c.Report(f.Value.At, "%s is required, but %s does not exist yet", f.Name, strings.TrimSuffix(f.Value.Text, orNone))
+				ok = false
+			}
+			continue
+		}
+		values[setting.Name] = value
+	}
+	for _, setting := range t.Settings {
+		switch {
+		case c.Recheck || setting.spelling(n) != "" || slices.Contains(misspelled, setting.PreferredName()):
+		case setting.Required:
+			hint := firstSentence(setting.Doc)
+			if len(setting.Type.Choices) > 0 {
+				hint += " (" + orList(setting.Type.Choices) + ")"
+			}
+			c.Report(p.At, "the field %q is missing: %s", setting.PreferredName(), hint)
+			ok = false
+		case setting.Default != nil:
+			values[setting.Name] = setting.Default
+		case setting.Type.Kind == Object && !setting.Optional && !setting.Type.hasRequired():
+			values[setting.Name], _ = c.object(setting.Type, &syntax.Node{}, p) // Its fields have defaults.
+		}
+	}
+	return values, ok
+}
+
+func (c *Checker) list(t Type, n *syntax.Node, p Location) (any, bool) {
+	if n.Form != syntax.FormList {
+		return c.mismatch(t, n, p)
+	}
+	if !c.checkLength(t, len(n.Items), n, p) {
+		return nil, false
+	}
+	values, ok := make([]any, 0, len(n.Items)), true
+	for i, item := range n.Items {
+		value, valid := c.Check(*t.Items, item, Location{fmt.Sprintf("%s[%d]", p.Path, i), item.At, p.Early})
+		ok = ok && valid
+		values = append(values, value)
+	}
+	return values, ok
+}
+
+func (c *Checker) mapping(t Type, n *syntax.Node, p Location) (any, bool) {
+	if n.Form != syntax.FormMapping {
+		return c.mismatch(t, n, p)
+	}
+	if !c.checkLength(t, len(n.Fields), n, p) {
+		return nil, false
+	}
+	values, ok := make(map[string]any), true
+	for _, f := range n.Fields {
+		value, valid := c.Check(*t.Items, f.Value, p.Field(f.Name, f.At, false))
+		ok = ok && valid
+		values[f.Name] = value
+	}
+	return values, ok
+}
+
+// anyJSON accepts any value. References may appear at every level.
+func (c *Checker) anyJSON(t Type, n *syntax.Node, p Location) (any, bool) {
+	switch n.Form {
+	case syntax.FormList:
+		return c.list(Type{Kind: List, Items: &t}, n, p)
+	case syntax.FormMapping:
+		return c.mapping(Type{Kind: Map, Items: &t}, n, p)
+	case syntax.FormString:
+		return c.text(Type{Kind: Text}, n, p)
+	}
+	return n.Value, true
+}
+
+func (c *Checker) checkLength(t Type, count int, n *syntax.Node, p Location) bool {
+	switch {
+	case count < t.AtLeast:
+		c.Report(p.spanOf(n), "%s is too short: %d entries, at least %d are needed", p.Path, count, t.AtLeast)
+	case t.AtMost > 0 && count > t.AtMost:
+		c.Report(p.spanOf(n), "%s is too long: %d entries, at most %d are allowed", p.Path, count, t.AtMost)
+	default:
+		return true
+	}
+	return false
+}
+
+func (c *Checker) text(t Type, n *syntax.Node, p Location) (any, bool) {
+	if c.Recheck && t.since != nil {
+		// Earlier releases reject a newer choice here, and the state must not differ; see SplitConfig.Robust.
+		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool { return t.since(choice) > edition.First })
+	}
+	text, isText := n.Value.(string)
+	free := len(t.Choices) == 0 && t.Pattern == ""
+	switch {
+	case isText:
+	case free && t.Kind == Text && (n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber):
+		text = n.Text // A free-form string also accepts scalars such as 8080 and true.
+	case t.JSON && c.EncodeCollections && (n.Form == syntax.FormList || n.Form == syntax.FormMapping || n.Form == syntax.FormNull && c.EncodeNull):
+		text = syntax.EncodeJSON(n.Value)
+	default:
+		return c.mismatch(t, n, p)
+	}
+	plain := text
+	switch {
+	case c.Refer == nil:
+	case n.Literal:
+		text = expression.Escape(text)
+	default:
+		plain = expression.Unescape(text)
+	}
+	if len(t.Choices) > 0 && !slices.Contains(t.Choices, plain) {
+		c.Report(n.At, "%s must be %s, got %q", p.Path, t.Expectation(), syntax.Shorten(plain))
+		return nil, false
+	}
+	if t.since != nil && !c.Recheck {
+		c.MinEdition = max(c.MinEdition, t.since(plain))
+	}
+	if t.Pattern != "" && !CompiledPattern(t.Pattern).MatchString(plain) {
+		c.Report(n.At, "%s must be %s, got %q", p.Path, t.Form, syntax.Shorten(plain))
+		return nil, false
+	}
+	if t.Kind == File && c.Refer != nil && !n.Literal {
+		return c.rejectPath(n, p)
+	}
+	return text, true
+}
+
+// rejectPath reports a file path that is written directly in a setting instead of being declared as an input.
+func (c *Checker) rejectPath(n *syntax.Node, p Location) (any, bool) {
+	c.Report(n.At, "%s must reference an input of type 'file', so that the run records the file's content; declare the file under 'inputs' and write ${inputs.NAME}", p.Path)
+	return nil, false
+}
+
+// patterns caches compiled regular expressions, because compiling them takes longer than all other checks together.
+var patterns sync.Map // from string to *regexp.Regexp
+
+// CompiledPattern is regexp.MustCompile with a cache.
+func CompiledPattern(pattern string) *regexp.Regexp {
+	if known, ok := patterns.Load(pattern); ok {
+		return known.(*regexp.Regexp)
+	}
+	compiled := regexp.MustCompile(pattern)
+	patterns.Store(pattern, compiled)
+	return compiled
+}
+
+// OctalPattern matches integers with a leading zero, which YAML 1.1 reads as octal and YAML 1.2 as decimal.
+var OctalPattern = regexp.MustCompile(`^[-+]?0[0-9]+$`)
+
+func (c *Checker) number(t Type, n *syntax.Node, p Location) (any, bool) {
+	var x float64
+	switch value := n.Value.(type) {
+	case int64:
+		x = float64(value)
+	case uint64:
+		x = float64(value)
+	case float64:
+		if t.Kind == Integer {
+			return c.mismatch(t, n, p)
+		}
+		x = value
+	default:
+		return c.mismatch(t, n, p)
+	}
+	if OctalPattern.MatchString(n.Text) {
+		c.Report(n.At, "%s is ambiguous: some YAML parsers read it as octal; remove the leading 0, or write 0o for octal", n.Text)
+		return nil, false
+	}
+	if t.ZeroSince != 0 && c.Recheck {
+		t.Range.AboveLow = true
+	} else if x == 0 {
+		c.MinEdition = max(c.MinEdition, t.ZeroSince)
+	}
+	if !t.Range.contains(x) {
+		c.Report(n.At, "%s must be %s, got %s", p.Path, t.Range, n)
+		return nil, false
+	}
+	return n.Value, true
+}
+
+// firstSentence returns the first sentence of a description, in a form that fits into another sentence.
+func firstSentence(doc string) string {
+	first, _, _ := strings.Cut(strings.TrimSuffix(doc, "."), ". ")
+	if len(first) > 1 && (first[1] == ' ' || first[1] >= 'a' && first[1] <= 'z') {
+		return strings.ToLower(first[:1]) + first[1:]
+	}
+	return first
+}
+
+// CommaList joins names for a message.
+func CommaList(names []string) string {
+	if len(names) == 0 {
+		return "none"
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,68 @@
+package operator
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// CommandConfig holds the settings of the command operator. The command writes its outputs as a JSON object to the file
+// $WEIR_OUTPUTS.
+type CommandConfig struct {
+	// Command is the program and its arguments; no shell is involved.
+	Command []string `json:"command"`
+	// Environment adds variables to PATH, HOME, LANG and TZ.
+	Environment map[string]string `json:"environment,omitempty"`
+	// Files maps output names to the files and directories that the command creates.
+	Files map[string]string `json:"files,omitempty"`
+	// ValueFiles maps file names to contents, which are written to the work directory before the command starts.
+	ValueFiles map[string]string `json:"value_files,omitempty"`
+	// Code is the directory to copy into the work directory, relative to the workflow file. It is empty for the
+	// workflow's directory, or NoCode.
+	Code string `json:"code,omitempty"`
+	// Processes is the size of the command's gang; 0 for a single process that is not part of one.
+	Processes int `json:"processes,omitempty"`
+	// Sbatch is set if the program is a Slurm batch script; see Step.job.
+	Sbatch bool `json:"sbatch,omitempty"`
+}
+
+var _ = register(Operator{
+	Name: "command", position: 6,
+	Traits: Traits{RunsCommand: true},
+	Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
+	Settings: ObjectOf(
+		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
+		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
+		Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
+		valueFilesSetting,
+		Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
+		Setting{Name: "processes", Since: edition.Placing, Early: true, Type: Type{Kind: Integer, Range: Between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the checkpoint of rank 0. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md."},
+		Setting{Name: "sbatch", Since: edition.Placing, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
+	),
+	rule:        valueFilesRule,
+	OpenOutputs: true,
+	Gang:        []Place{{Role: weirv1.Role_ROLE_COMMAND, Count: "processes"}},
+})
+
+var valueFilesSetting = Setting{
+	Name: "value_files", Since: edition.ValueFiles, Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}, AtMost: 1000},
+	Doc: "Values that are written to files in the command's work directory before it starts, such as " +
+		`{ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. ` +
+		"Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.",
+}
+
+// valueFilesRule rejects keys of value_files that are not plain file names.
+func valueFilesRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
+	files, _ := config[valueFilesSetting.Name].(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
+			return valueFilesSetting.Name, fmt.Sprintf("value_files: %q is not a file name; write a name without '/', such as ids.json", name)
+		}
+	}
+	return "", ""
+}

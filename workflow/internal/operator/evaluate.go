@@ -1,0 +1,40 @@
+package operator
+
+import (
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+)
+
+// EvaluateConfig holds the settings of the evaluate operator.
+type EvaluateConfig struct {
+	Data  dataloader.Dataset `json:"data"`
+	Model model.Trained      `json:"model"`
+	// Slices are categorical features (see model.ParseCategory) whose values are also scored separately.
+	Slices []string `json:"slices,omitempty"`
+}
+
+var _ = register(Operator{
+	Name: "evaluate", position: 3,
+	Traits:   Traits{ReadsTables: true, Scores: true},
+	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
+	Computes: true,
+	Doc:      "Compute metrics for a trained model on held-out data.",
+	Settings: ObjectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
+		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
+	),
+	Outputs: []Output{
+		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
+		{Name: "log_loss", Kind: Number, Doc: "Classification: mean negative log probability of the true class."},
+		{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."},
+		{Name: "group_auc", Kind: Number, Doc: "For a model that sets 'group': mean AUC within the groups."},
+		{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."},
+		{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."},
+		{Name: "rmse", Kind: Number, Doc: "Regression: root mean squared error, in the units of the label."},
+		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
+		{Name: "records", Kind: Integer, Doc: "Number of records."},
+		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
+	},
+	Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),
+})

@@ -1,0 +1,36 @@
+package operator
+
+import (
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// ExportConfig holds the settings of the export operator.
+type ExportConfig struct {
+	Model model.Trained `json:"model"`
+	// Name is the model's name in the registry.
+	Name string `json:"name"`
+	// Alias, if set, is moved to the new version.
+	Alias string `json:"alias,omitempty"`
+}
+
+var _ = register(Operator{
+	Name: "export", position: 4,
+	Traits: Traits{Exports: true, SideEffects: true},
+	Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
+	Settings: ObjectOf(
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
+		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
+		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasForm}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
+	),
+	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
+	Gang:    oneWorker, Retries: 1, rule: aliasRule,
+})
+
+// aliasRule rejects the reserved alias "latest".
+func aliasRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
+	if config["alias"] == Latest {
+		return "alias", "the alias 'latest' is reserved for the newest version; remove the 'alias' setting, or choose another alias such as 'champion'"
+	}
+	return "", ""
+}

@@ -1,0 +1,77 @@
+package operator
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// DefaultCheckpointEvery is the default of checkpoint_every. It is the only interval that a job may exceed to limit the
+// cost of checkpoints.
+const DefaultCheckpointEvery = 100
+
+// gangSettings are the settings that all training operators share: the layout of the gang, checkpoints and gradient
+// guards.
+var gangSettings = []Setting{
+	{Name: "replicas", Default: 4, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of logical data-parallel replicas. Changing it changes the result."},
+	{Name: "partitions", Default: 6, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result."},
+	{Name: "workers", Default: 2, Early: true, Type: Type{Kind: Elastic, Range: Between(1, MaxGang)}, Doc: "Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity."},
+	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result."},
+	{Name: "copies", Type: Type{Kind: Integer, Range: Between(1, 16)}, Doc: "Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1."},
+	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time."},
+	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
+	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
+	{Name: "clip_norm", Type: Type{Kind: Number, Range: above(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
+	{Name: "non_finite", Default: "fail", Type: OneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
+}
+
+func gangSetting(name string) Setting {
+	return gangSettings[slices.IndexFunc(gangSettings, func(s Setting) bool { return s.Name == name })]
+}
+
+// gangRule limits the workers to leaves, the number of replicas or replica shards, and the servers to the number of
+// partitions. It lowers a default that is too large, and rejects an explicit value. of names the leaves in messages.
+func gangRule(config map[string]any, with *syntax.Node, leaves uint64, of string) (setting, problem string) {
+	for _, gang := range []struct {
+		role, of string
+		parts    uint64
+	}{{"workers", of, leaves}, {"servers", "partitions", syntax.ToUint64(config["partitions"])}} {
+		_, processes := processRange(config[gang.role])
+		if processes <= gang.parts {
+			continue
+		}
+		if with.Get(gang.role) != nil {
+			return gang.role, fmt.Sprintf("%d %s for %d %s: some would be idle; reduce %[2]s to at most %[3]d", processes, gang.role, gang.parts, gang.of)
+		}
+		config[gang.role] = gang.parts
+	}
+	if copies, given := config["copies"]; given && syntax.ToUint64(copies) > syntax.ToUint64(config["servers"]) {
+		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'", syntax.ToUint64(copies), syntax.ToUint64(config["servers"]))
+	}
+	return "", ""
+}
+
+// processRange returns the minimum and maximum number of processes in a checked setting.
+func processRange(value any) (least, most uint64) {
+	text, isRange := value.(string)
+	if !isRange {
+		return syntax.ToUint64(value), syntax.ToUint64(value)
+	}
+	r, _ := ParseReplicas(text) // The value was checked.
+	return uint64(r.Least), uint64(r.Most)
+}
+
+// ExtractMaxWorkers replaces a range of workers in config by its minimum, which every release can read, and returns its
+// maximum. It returns 0 if there is no range.
+func ExtractMaxWorkers(config map[string]any) uint32 {
+	if _, isRange := config["workers"].(string); !isRange {
+		return 0
+	}
+	least, most := processRange(config["workers"])
+	config["workers"] = least
+	return uint32(most)
+}
+
+// MaxGang bounds the replicas and partitions, and therefore the processes of a gang.
+const MaxGang = 65536

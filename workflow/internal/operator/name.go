@@ -1,0 +1,151 @@
+package operator
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// Name refers to a version of a registered model, dataset or workflow, such as clicks@3, clicks@latest or
+// clicks@champion. The last one uses an alias, which users move between versions.
+type Name struct {
+	Base string
+	// Version is a number, "latest" or an alias.
+	Version string
+	// OrNone makes the reference optional, as in "clicks@champion or none".
+	OrNone bool
+}
+
+// WorkflowKind is the kind with which Names is called for a registered workflow that is used as an operator.
+const WorkflowKind Kind = "workflow"
+
+// Latest is the alias that always names the newest version.
+const Latest = "latest"
+
+const (
+	orNone       = " or none"
+	AliasPattern = `^[a-z][a-z0-9_-]{0,62}$`
+	aliasForm    = "1 to 63 lower-case letters, digits, '-' and '_', beginning with a letter"
+)
+
+// ParseName parses a name. ok is false for any other string, such as a file path. A path that looks like a name must be
+// written as ./clicks@3.
+func ParseName(text string) (name Name, ok bool) {
+	text, name.OrNone = strings.CutSuffix(text, orNone)
+	name.Base, name.Version, ok = strings.Cut(text, "@")
+	return name, ok && CompiledPattern(modelPattern).MatchString(name.Base) && (name.Number() > 0 || CompiledPattern(AliasPattern).MatchString(name.Version))
+}
+
+// Number returns the version number, or 0 if the version is an alias.
+func (n Name) Number() uint64 {
+	if strings.HasPrefix(n.Version, "+") || strings.HasPrefix(n.Version, "0") {
+		return 0
+	}
+	number, err := strconv.ParseUint(n.Version, 10, 64)
+	if err != nil {
+		return 0
+	}
+	return number
+}
+
+func (n Name) String() string {
+	if n.OrNone {
+		return n.Base + "@" + n.Version + orNone
+	}
+	return n.Base + "@" + n.Version
+}
+
+// CheckBase validates the name of a model, dataset or workflow. It returns a problem, or "".
+func CheckBase(name string) (problem string) {
+	if CompiledPattern(modelPattern).MatchString(name) {
+		return ""
+	}
+	return "a name must be " + modelForm
+}
+
+// CheckAlias validates an alias that a user assigns. It returns a problem, or "".
+func CheckAlias(alias string) (problem string) {
+	switch {
+	case alias == Latest:
+		return "the alias 'latest' is reserved for the newest version"
+	case !CompiledPattern(AliasPattern).MatchString(alias):
+		return "an alias must be " + aliasForm
+	}
+	return ""
+}
+
+// NamePatternOfSchema matches a Name in the JSON Schema.
+const NamePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$`
+
+// none is the checked value of an optional name that does not exist, such as "clicks@champion or none". The setting is
+// then omitted.
+var none any = new(struct{ int })
+
+// resolveName replaces a name such as clicks@3 by its value. isName reports whether n is one.
+func (c *Checker) resolveName(t Type, n *syntax.Node, p Location) (value any, ok, isName bool) {
+	if n.Literal && n.IsBlobRef() && !c.Recheck {
+		return c.escapeStrings(n.Value), true, true // An input whose name is already resolved.
+	}
+	if c.Recheck || t.Kind != File && t.Kind != Records && t.Kind != Model {
+		return nil, false, false
+	}
+	text, _ := n.Value.(string)
+	name, isName := ParseName(text)
+	if !isName {
+		return nil, false, false
+	}
+	c.MinEdition = max(c.MinEdition, edition.Names)
+	if c.Names == nil {
+		return text, true, true
+	}
+	encoded, err := c.Names(t.Kind, name)
+	if err != nil {
+		c.Report(n.At, "%s: %s", p.Path, err)
+		return nil, false, true
+	}
+	if encoded == "null" {
+		return none, true, true
+	}
+	value, err = syntax.DecodeJSON(encoded)
+	if err != nil {
+		c.Report(n.At, "%s: the value of %s is not JSON: %v", p.Path, name, err)
+		return nil, false, true
+	}
+	return c.escapeStrings(value), true, true
+}
+
+// escapeStrings escapes all strings in a JSON value if the checker's result can contain references.
+func (c *Checker) escapeStrings(value any) any {
+	switch value := value.(type) {
+	case string:
+		if c.Refer != nil {
+			return expression.Escape(value)
+		}
+	case []any:
+		items := make([]any, len(value))
+		for i := range value {
+			items[i] = c.escapeStrings(value[i])
+		}
+		return items
+	case map[string]any:
+		members := make(map[string]any, len(value))
+		for name := range value {
+			members[name] = c.escapeStrings(value[name])
+		}
+		return members
+	}
+	return value
+}
+
+// Names resolves a name when a run is submitted. kind is the kind of the setting, and value is the JSON that replaces
+// the name. The value is "null" for an optional name that does not exist, and the setting is then omitted.
+type Names func(kind Kind, name Name) (value string, err error)
+
+// modelPattern is stricter than the grammar of blob keys, and never matches a path.
+const (
+	modelPattern = `^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`
+	modelForm    = "1 to 128 letters, digits, '-', '_' and '.', beginning with a letter or digit"
+)

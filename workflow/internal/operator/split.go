@@ -1,0 +1,253 @@
+package operator
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// SplitConfig holds the settings of the split operator.
+type SplitConfig struct {
+	// Data is a file, directory or glob; see dataloader.FormatOf.
+	Data string `json:"data"`
+	// Read overrides what is inferred about the files.
+	Read dataloader.ReadOptions `json:"read,omitzero"`
+	// Header names the columns of CSV files without a header row.
+	Header []string `json:"header,omitempty"`
+	// Label is the column to predict. Other columns are numeric features, unless they are ignored or categorical.
+	Label string `json:"label"`
+	// Predict is "class" or "number". Empty means classes, unless the label has many distinct numbers, which is an
+	// error.
+	Predict string `json:"predict,omitempty"`
+	// Classes are the values of the label. A record with any other value is invalid.
+	Classes []string `json:"classes,omitempty"`
+	// Test is the path or glob of a separate test set.
+	Test string `json:"test,omitempty"`
+	// Holdout is the fraction of the records that forms the test set, in [0, 1).
+	Holdout float64 `json:"holdout,omitempty"`
+	// HoldOut selects those records: "random" or "last".
+	HoldOut string `json:"hold_out,omitempty"`
+	// Validation is the fraction of the records that forms the validation set; 0 for none.
+	Validation float64 `json:"validation,omitempty"`
+	// Threshold converts a numeric label into two classes.
+	Threshold *float32 `json:"threshold,omitempty"`
+	// Ignore lists the columns that are not features.
+	Ignore []string `json:"ignore,omitempty"`
+	// Zone is the time zone of the time functions in Categories.
+	Zone string `json:"zone,omitempty"`
+	// Categories are the categorical features; see model.ParseCategory.
+	Categories []string `json:"categories,omitempty"`
+	// Missing specifies the imputation of missing numbers by column; see dataloader.Description.
+	Missing map[string]string `json:"missing,omitempty"`
+	// MissingValues are the strings that mark a missing value; nil for the default list.
+	MissingValues []string `json:"missing_values,omitzero"`
+	// MissingIndicator adds features that mark the imputed values.
+	MissingIndicator bool `json:"missing_indicator,omitempty"`
+	// Normalize is "standard" (mean 0 and standard deviation 1 over the training set), "together" (the same over all
+	// features jointly) or "none".
+	Normalize string `json:"normalize,omitempty"`
+	// Robust stands for normalize: robust. Coordinators of earlier releases check the settings again when a step starts;
+	// they pass an unknown setting on, but reject an unknown choice.
+	Robust bool `json:"robust,omitempty"`
+	// BadRecords is the maximum number of unreadable records to skip.
+	BadRecords int `json:"bad_records,omitempty"`
+}
+
+var _ = register(Operator{
+	Name: "split", position: 1,
+	Traits:   Traits{ReadsTables: true, Splits: true},
+	Summary:  []string{"{records} records"},
+	Computes: true,
+	Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
+	Settings: ObjectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
+		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
+		readSetting,
+		Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories'."},
+		Setting{Name: "predict", Type: OneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
+		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
+		Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
+		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
+		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: OneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
+		Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
+		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
+		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
+		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
+		Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
+		Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
+		Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
+		Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: Between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
+		Setting{Name: "normalize", Default: "standard", Type: normalizeType, Doc: "Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label."},
+	),
+	Outputs: []Output{
+		{Name: "train", Kind: Dataset, Doc: "Training set."},
+		{Name: "validation", Kind: Dataset, Doc: "Validation set."},
+		{Name: "test", Kind: Dataset, Doc: "Test set."},
+		{Name: "records", Kind: Integer, Doc: "Total number of records in all sets."},
+		{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
+		{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
+	},
+	Gang: oneWorker, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
+})
+
+// categoryRule returns a rule that validates the list of categorical features in a setting, unless it comes from
+// another step.
+func categoryRule(name string) func(map[string]any, *syntax.Node) (setting, problem string) {
+	return func(config map[string]any, _ *syntax.Node) (setting, problem string) {
+		var terms []string
+		if json.Unmarshal([]byte(syntax.EncodeJSON(config[name])), &terms) != nil {
+			return "", ""
+		}
+		if _, err := model.ParseCategories(terms); err != nil {
+			return name, err.Error()
+		}
+		return "", ""
+	}
+}
+
+// splitRule validates the settings of split, and converts them to the form that every release accepts.
+func splitRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	if setting, problem = categoryRule("categories")(config, with); problem != "" {
+		return setting, problem
+	}
+	if problem = zoneRule(config); problem != "" {
+		return "zone", problem
+	}
+	if config["threshold"] != nil && config["predict"] == "number" {
+		return "threshold", "'threshold' converts the label into classes, which conflicts with 'predict: number'; remove one of them"
+	}
+	if config["classes"] != nil && (config["threshold"] != nil || config["predict"] == "number") {
+		return "classes", "'classes' cannot be combined with 'threshold' or 'predict: number'; remove one of them"
+	}
+	if setting, problem = missingRule(config); problem != "" {
+		return setting, problem
+	}
+	if config["normalize"] == "robust" {
+		delete(config, "normalize")
+		config["robust"] = true
+	}
+	if config["test"] == nil {
+		if holdout := config["holdout"]; holdout == int64(0) || holdout == uint64(0) || holdout == 0.0 {
+			delete(config, "holdout") // See Type.ZeroSince.
+		}
+		return validationRule(config)
+	}
+	for _, setting := range []string{"holdout", "hold_out"} {
+		if setting == "hold_out" && config["validation"] != nil {
+			continue // It also selects the validation records.
+		}
+		if with.Get(setting) != nil {
+			return setting, "'test' specifies separate files for the test set; remove 'holdout' and 'holdout_rows'"
+		}
+		delete(config, setting)
+	}
+	return "", ""
+}
+
+// validationRule rejects fractions that leave no training data, unless they come from another step.
+func validationRule(config map[string]any) (setting, problem string) {
+	validation, given := config["validation"].(float64)
+	if holdout, known := config["holdout"].(float64); given && known && validation+holdout >= 1 {
+		return "validation", fmt.Sprintf("'validation' and 'holdout' add up to %v, which leaves no training data; reduce one of them", validation+holdout)
+	}
+	return "", ""
+}
+
+// zoneRule rejects an unknown time zone, unless it comes from another step.
+func zoneRule(config map[string]any) (problem string) {
+	zone, _ := config["zone"].(string)
+	if found, _ := expression.References(zone); len(found) > 0 {
+		return ""
+	}
+	if _, err := datetime.Zone(zone); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// missingRule rejects invalid imputations, except those that come from another step.
+func missingRule(config map[string]any) (setting, problem string) {
+	missing, _ := config["missing"].(map[string]any)
+	if missing == nil && config["missing_indicator"] == true {
+		return "missing_indicator", "'missing_indicator' requires the 'missing' setting, which specifies how to impute missing values; for example, add 'missing: mean'"
+	}
+	replacements := make(map[string]string)
+	for column, value := range missing {
+		if found, _ := expression.References(value.(string)); len(found) == 0 {
+			replacements[column] = value.(string)
+		}
+	}
+	if column, err := dataloader.CheckMissing(replacements); err != nil {
+		if column == dataloader.AllColumns {
+			return "missing", "missing: " + err.Error()
+		}
+		return "missing." + column, fmt.Sprintf("missing.%s: %v", column, err)
+	}
+	return "", ""
+}
+
+// normalizeType is the type of the setting "normalize".
+var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, since: func(text string) edition.Edition {
+	if text == "robust" {
+		return edition.RobustScaling
+	}
+	return edition.First
+}}
+
+// checkSplitColumns reports unknown columns in the label, ignore and categories of a split step.
+func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string) {
+	var settings struct {
+		Data, Label string
+		Header      []string
+		Read        any
+		Ignore      []string
+		Categories  []string
+		Missing     map[string]string
+	}
+	// Decoding fails if a list is still a reference to another step. Such a step is not checked.
+	if json.Unmarshal([]byte(config), &settings) != nil || !hasFixedColumns(settings.Data) || settings.Read != nil {
+		return
+	}
+	known := settings.Header
+	if known == nil {
+		known = columns(settings.Data)
+	}
+	if known == nil {
+		return
+	}
+	check := func(n *syntax.Node, column string) {
+		found, _ := expression.References(column)
+		// A name such as pixels7 can be an element of a vector column.
+		vector := strings.TrimRight(column, "0123456789")
+		if n != nil && len(found) == 0 && !slices.Contains(known, column) && !slices.Contains(known, vector) {
+			p.Report(n.At, "%s has no column %q%s", path.Base(settings.Data), column, humanize.Suggest(column, known))
+		}
+	}
+	check(with.Get("label"), settings.Label)
+	for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories} {
+		for i, text := range list {
+			n := with.Get(name)
+			if n != nil && i < len(n.Items) {
+				n = n.Items[i]
+			}
+			if name == "ignore" {
+				check(n, text)
+			} else if parsed, err := model.ParseCategories([]string{text}); err == nil {
+				for _, column := range model.Columns(parsed) {
+					check(n, column)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,198 @@
+package operator
+
+import (
+	"fmt"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+var _ = register(Operator{
+	Name: "train", position: 2,
+	Traits:   Traits{Trains: true},
+	Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
+	Tunable:  []string{"optimizer.name", "optimizer.rate", "epochs", "batch"},
+	Computes: true,
+	Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
+	Settings: ObjectOf(
+		Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
+		Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
+		Setting{Name: "validate_every", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
+		Setting{Name: "patience", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. Default: no early stopping."},
+		Setting{Name: "score", Since: edition.ThirdPart, Type: OneOf("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
+		Setting{Name: "from", Since: edition.Earlier, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same."},
+		Setting{Name: "optimizer_state", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
+		Setting{Name: "again", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
+		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
+		Setting{Name: "optimizer", Required: true, Type: optimizerType, Doc: "Optimizer and its hyperparameters."},
+		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
+		gangSetting("replicas"),
+		gangSetting("partitions"),
+		gangSetting("workers"),
+		gangSetting("servers"),
+		gangSetting("copies"),
+		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
+		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
+		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
+		gangSetting("checkpoint_every"),
+		gangSetting("checkpoint_keep"),
+		gangSetting("clip_norm"),
+		gangSetting("non_finite"),
+		Setting{Name: "mode", Default: training.ModeSync, Type: OneOf(training.ModeSync, training.ModeLocal, training.ModeSSP, training.ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
+		Setting{Name: "average_every", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
+		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
+		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
+		Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: AtLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
+		Setting{Name: "codec", Default: "none", Type: OneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
+		Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
+	),
+	Outputs: []Output{
+		{Name: "model", Kind: Trained, Doc: "Trained model."},
+		{Name: "digest", Kind: Text, Doc: "Digest of the parameters. Models with the same digest are bit-for-bit identical."},
+		{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step."},
+		{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
+		{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped because the gradient was not finite."},
+		{Name: "lost", Kind: Integer, Doc: "In the 'ssp' and 'async' modes: number of updates that were recomputed after a parameter server failed."},
+		{Name: "score", Kind: Number, Doc: "Validation score of the model."},
+		{Name: "best", Kind: Integer, Doc: "Training step with the best validation score. The output model is from this step."},
+		{Name: "rows", Kind: Integer, Doc: "Number of rows in the embedding table, one per learned categorical value."},
+	},
+	Gang:    []Place{{weirv1.Role_ROLE_WORKER, "workers"}, {weirv1.Role_ROLE_PS, "servers"}},
+	Retries: 1, Restarts: 10, rule: trainRule, warn: warnOfGPUs,
+})
+
+// trainRule validates the settings of train, and fills in those that depend on the mode and the optimizer.
+func trainRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	if setting, problem := parallelRule(config, with); problem != "" {
+		return setting, problem
+	}
+	leaves, of := syntax.ToUint64(config["replicas"]), "replicas"
+	if shards := syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]); shards > 1 {
+		leaves, of = leaves*shards, "replica shards"
+	}
+	if setting, problem := gangRule(config, with, leaves, of); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := modelRule(config["model"]); problem != "" {
+		return setting, problem
+	}
+	optimizer, ok := config["optimizer"].(map[string]any)
+	if setting, problem := modeRule(config, optimizer); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := scoreRule(config); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := warmStartRule(config, with); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := tableRule(config["table"]); problem != "" {
+		return setting, problem
+	}
+	if !ok {
+		return "", "" // The optimizer comes from another step.
+	}
+	return optimizerRule(optimizer)
+}
+
+// scoreRule rejects validation settings without a validation set, and a validation set where it is not supported.
+func scoreRule(config map[string]any) (setting, problem string) {
+	if config["validation"] == nil {
+		for _, setting := range []string{"validate_every", "patience", "score"} {
+			if config[setting] != nil {
+				return setting, setting + " requires a validation set; for example, set 'validation: 0.1' in the split step and add 'validation: ${steps.split.validation}' here"
+			}
+		}
+		return "", ""
+	}
+	if mode := config["mode"]; mode == training.ModeSSP || mode == training.ModeAsync {
+		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; use mode 'sync' or 'local', or add an evaluate step", mode)
+	}
+	if syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1 {
+		return "validation", "validation is not supported with model_parallel, because no worker holds the whole model; add an evaluate step instead"
+	}
+	return "", ""
+}
+
+// warmStartRule rejects warm start settings without "from", and a warm start where it is not supported.
+func warmStartRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	for _, setting := range []string{"optimizer_state", "again"} {
+		if config[setting] != nil && with.Get("from") == nil {
+			return setting, setting + " applies only to a warm start; set 'from' to the earlier model"
+		}
+	}
+	switch {
+	case config["from"] == nil:
+		return "", ""
+	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
+		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; remove model_parallel"
+	case config["optimizer_state"] == true && config["mode"] != training.ModeSync:
+		return "optimizer_state", fmt.Sprintf("optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
+	}
+	return "", ""
+}
+
+// Defaults of the settings that are specific to a mode.
+const (
+	defaultAverageEvery = 8
+	defaultStaleness    = 4
+)
+
+// modeRule fills in the settings of the training mode, and rejects settings that the mode does not support. optimizer
+// is nil if it comes from another step.
+func modeRule(config, optimizer map[string]any) (setting, problem string) {
+	mode, _ := config["mode"].(string)
+	for _, specific := range []struct {
+		setting, mode string
+		fallback      int
+	}{{"average_every", training.ModeLocal, defaultAverageEvery}, {"staleness", training.ModeSSP, defaultStaleness}} {
+		_, given := config[specific.setting]
+		switch {
+		case given && mode != specific.mode:
+			return specific.setting, "'" + specific.setting + "' applies only to mode '" + specific.mode + "'"
+		case !given && mode == specific.mode:
+			config[specific.setting] = specific.fallback
+		}
+	}
+	if config["codec"] == "topk" && mode != training.ModeSSP && mode != training.ModeAsync {
+		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; change the mode, or use codec 'fp16', 'bf16' or 'int8'"
+	}
+	_, clips := config["clip_norm"]
+	switch mode {
+	case training.ModeLocal:
+		if clips {
+			return "clip_norm", "clip_norm is not supported in mode 'local', which has no global gradient"
+		}
+		switch name := optimizer["name"]; name {
+		case "adagrad", "ftrl":
+			return "optimizer.name", name.(string) + " accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
+		}
+	case training.ModeSSP, training.ModeAsync:
+		_, doubles := config["double_after"]
+		switch {
+		case doubles:
+			return "double_after", "speculate_after has no effect in mode '" + mode + "', where workers do not wait for each other"
+		case clips:
+			return "clip_norm", "clip_norm is not supported in mode '" + mode + "', which has no global gradient"
+		case config["non_finite"] == "skip":
+			return "non_finite", "'non_finite: skip' is not supported in mode '" + mode + "', where the partitions are updated independently"
+		case config["verify_versions"] == true:
+			return "verify_versions", "verify_versions is not supported in mode '" + mode + "', which is not deterministic"
+		}
+	}
+	return "", ""
+}
+
+// UnusedGPUs is the warning for a train step that reserves GPUs.
+const UnusedGPUs = "resources.gpus: the train operator uses only CPUs, so the GPUs are reserved but unused; " +
+	"remove 'gpus', or train in a command step (docs/guides/distributed-scripts.md)"
+
+// warnOfGPUs warns if a train step reserves GPUs. Only a model plugin can use them.
+func warnOfGPUs(step syntax.Field, p *syntax.Reporter) {
+	gpus := step.Value.Get("resources").Get("gpus")
+	if gpus != nil && gpus.Form == syntax.FormInteger && gpus.Text != "0" && step.Value.Get("with").Get("model").Get("command") == nil {
+		p.Report(gpus.At, "%s", UnusedGPUs)
+	}
+}

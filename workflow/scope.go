@@ -1,0 +1,158 @@
+package workflow
+
+import (
+	"fmt"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// refer resolves a reference and records the dependency. It reports a target that does not exist.
+func (c *compiler) refer(path []string, at syntax.Span) (operator.Referent, bool) {
+	name := strings.Join(path, ".")
+	if encoded, ok := c.known[name]; ok {
+		c.capture(c.outermost(), name)
+		value, err := syntax.DecodeJSON(encoded)
+		if err != nil {
+			c.Report(at, "%s is not JSON: %v", name, err)
+			return operator.Referent{}, false
+		}
+		return operator.Referent{Value: syntax.NodeOf(value, at), FromStep: path[0] == "steps"}, true
+	}
+	switch path[0] {
+	case "inputs":
+		in := c.input(path[1], at)
+		if in == nil {
+			return operator.Referent{}, false
+		}
+		if c.outer != nil {
+			c.capture(c.outermost(), name) // This makes the dependency visible to Changed.
+		}
+		if in.deferred {
+			return operator.Referent{Kind: in.Kind}, true
+		}
+		return operator.Referent{Kind: in.Kind, Value: in.node(at)}, true
+	case "each":
+		return c.referToEach(name, at)
+	case "failure", "run":
+		return c.referToRun(name, at)
+	}
+	return c.referToStep(path, at)
+}
+
+// input returns a declared input, or nil if it does not exist or has no value.
+func (c *compiler) input(name string, at syntax.Span) *Input {
+	names := make([]string, len(c.inputs))
+	for i := range c.inputs {
+		if c.inputs[i].Name == name {
+			if c.inputs[i].Value == "" && !c.inputs[i].deferred {
+				return nil // The problem was reported at the declaration.
+			}
+			return &c.inputs[i]
+		}
+		names[i] = c.inputs[i].Name
+	}
+	c.Report(at, "the workflow has no input %q%s", name, Suggest(name, names))
+	return nil
+}
+
+// referToEach resolves a variable of an enclosing loop.
+func (c *compiler) referToEach(name string, at syntax.Span) (operator.Referent, bool) {
+	var names []string
+	for level := c; level != nil; level = level.outer {
+		if found, ok := level.each[name]; ok {
+			c.capture(level, name)
+			return found, true
+		}
+		if level.each["each"].Dynamic {
+			c.capture(level, name)
+			return operator.Referent{}, true
+		}
+		names = append(names, sortedKeys(level.each)...)
+	}
+	if len(names) == 0 {
+		c.Report(at, "${%s} is used outside a loop; add a loop to the step, such as 'each: {lr: [0.01, 0.1]}'", name)
+		return operator.Referent{}, false
+	}
+	c.Report(at, "the loop does not define ${%s}%s", name, Suggest(name, names))
+	return operator.Referent{}, false
+}
+
+func (c *compiler) outermost() *compiler {
+	for c.outer != nil {
+		c = c.outer
+	}
+	return c
+}
+
+// capture records a value as captured by every workflow from c up to, but excluding, its owner.
+func (c *compiler) capture(owner *compiler, name string) {
+	for level := c; level != owner; level = level.outer {
+		level.captured[name] = true
+	}
+}
+
+// referToStep resolves an output of a step in this workflow or an enclosing one.
+func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent, bool) {
+	var names []string
+	owner := c
+	for ; owner != nil; owner = owner.outer {
+		if _, declared := owner.signatures[path[1]]; declared {
+			break
+		}
+		names = append(names, sortedKeys(owner.signatures)...)
+	}
+	if owner == nil {
+		c.Report(at, "there is no step %q%s", path[1], Suggest(path[1], names))
+		return operator.Referent{}, false
+	}
+	if _, noted := owner.needs[path[1]]; !noted && owner.needs != nil {
+		owner.needs[path[1]] = at
+	}
+	u := owner.signatures[path[1]]
+	kind, used, problem := u.output(path[2:])
+	if problem != "" && owner.inHandler && len(path) == 3 && path[2] == reasonOutput {
+		c.minEdition = max(c.minEdition, edition.FailureValues)
+		c.capture(owner, strings.Join(path, "."))
+		return operator.Referent{Kind: Text, FromStep: true, SameRun: owner == c}, true
+	}
+	if problem == "" && kind != "" && used < len(path)-2 {
+		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+used], "."), operator.WithArticle(kind))
+	}
+	if problem != "" || kind == "" { // An unknown operator has already been reported.
+		if problem != "" {
+			c.Report(at, "%s", problem)
+		}
+		return operator.Referent{}, false
+	}
+	if u != nil && u.hasChildRuns() {
+		if owner.usedOutputs[path[1]] == nil {
+			owner.usedOutputs[path[1]] = new(weirv1.Children)
+		}
+		addUsedOutput(owner.usedOutputs[path[1]], strings.Join(path[2:], "."))
+	}
+	c.capture(owner, strings.Join(path, "."))
+	return operator.Referent{Kind: kind, FromStep: true, SameRun: owner == c}, true
+}
+
+// pathLength returns how many leading names of path identify a value. The rest select fields within it.
+func (c *compiler) pathLength(path []string) int {
+	for n := range path {
+		if _, ok := c.known[strings.Join(path[:n+1], ".")]; ok {
+			return n + 1
+		}
+	}
+	if path[0] != "steps" {
+		return len(path)
+	}
+	for level := c; level != nil; level = level.outer {
+		if u, declared := level.signatures[path[1]]; declared {
+			_, used, _ := u.output(path[2:])
+			return 2 + max(used, 1)
+		}
+	}
+	return min(len(path), 3)
+}

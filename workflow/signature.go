@@ -1,0 +1,287 @@
+package workflow
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// signature describes the outputs of a step, for the steps that reference it.
+type signature struct {
+	name string
+	// At most one of these is set: a built-in operator, the steps of an inline workflow, or a workflow file. None is
+	// set if the operator does not exist.
+	operator *Operator
+	steps    map[string]*signature
+	file     *document
+	// loop is set if the step has "each", and best if it has "best".
+	loop, best bool
+	// names are the variables of a grid.
+	names []string
+	// parts are the keys that all values of a list have, if they are mappings.
+	parts []string
+	// children is the field of that name in the compiled step.
+	children *weirv1.Children
+}
+
+func (u *signature) hasChildRuns() bool { return u.loop || u.steps != nil || u.file != nil }
+
+// isWorkflow reports whether an operator is a workflow file or a registered workflow such as train@3.
+func isWorkflow(op string) bool {
+	return strings.HasSuffix(op, ".yaml") || strings.HasSuffix(op, ".yml") || strings.ContainsAny(op, "/@")
+}
+
+// signaturesOf returns the signatures of all steps in a section. They are computed before the steps are compiled,
+// because a step may reference a later one.
+func (c *compiler) signaturesOf(section *syntax.Node) map[string]*signature {
+	units := make(map[string]*signature)
+	for _, f := range section.Fields {
+		units[f.Name] = c.signatureOf(f)
+	}
+	return units
+}
+
+func (c *compiler) signatureOf(f syntax.Field) *signature {
+	u := &signature{name: f.Name, best: f.Value.Get("best") != nil}
+	if each := f.Value.Get("each"); each != nil {
+		u.loop = true
+		for _, named := range each.Fields {
+			u.names = append(u.names, named.Name)
+		}
+		u.parts = commonNames(each)
+	}
+	if steps := f.Value.Get("steps"); steps != nil {
+		u.steps = c.signaturesOf(steps)
+		return u
+	}
+	name := f.Value.Get("operator")
+	if name == nil || name.Form != syntax.FormString {
+		return u // compileStep reports it.
+	}
+	text := name.Value.(string)
+	if isWorkflow(text) {
+		u.file = c.loadWorkflow(text, name.At)
+		return u
+	}
+	op := OperatorNamed(text)
+	if op == nil {
+		c.Report(name.At, "unknown operator %q%s", text, Suggest(text, operator.AllNames()))
+		return u
+	}
+	c.minEdition = max(c.minEdition, op.Since)
+	u.operator = op.ForStep(f.Value.Get("with"))
+	return u
+}
+
+// maxNested bounds the nesting of workflows.
+const maxNested = 8
+
+// loadWorkflow parses the workflow that a step names as its operator. It returns nil after reporting a problem.
+func (c *compiler) loadWorkflow(name string, at syntax.Span) *document {
+	key := resolvePath(c.path, name)
+	if registered, isName := ParseName(name); isName && isRegistered(name) {
+		key = name + "/workflow.yaml"
+		if !c.fetch(key, registered, at) {
+			return nil
+		}
+	}
+	if d := c.documents[key]; d != nil {
+		if d.signatures == nil && d.root != nil {
+			c.Report(at, "%s includes itself; workflows cannot be recursive", name)
+			return nil
+		}
+		return d
+	}
+	text, ok := c.sources[key]
+	if !ok {
+		c.Report(at, "there is no workflow %s%s", name, Suggest(key, sortedKeys(c.sources)))
+		return nil
+	}
+	c.used[key] = text
+	d := c.read(key, path.Join(path.Dir(c.File), name), text)
+	if d.root == nil {
+		return d
+	}
+	// The workflow's outputs must be known before any reference to them is checked.
+	inner := c.newCompiler(d, nil)
+	section := d.root.Get("steps")
+	if section == nil || section.Form != syntax.FormMapping {
+		section = &syntax.Node{Form: syntax.FormMapping}
+	}
+	units := inner.signaturesOf(section)
+	inner.signatures, inner.inputs = units, d.declaredInputs()
+	d.outputs = make(map[string]Kind)
+	if outputs := d.root.Get("outputs"); outputs != nil {
+		for _, f := range outputs.Fields {
+			d.outputs[f.Name] = inner.kindOf(f.Value)
+		}
+	}
+	d.signatures = units
+	return d
+}
+
+// Registered is the value of a registered workflow version: a spec with everything that it references.
+type Registered struct {
+	Spec string `json:"spec"`
+	// Files holds the sources of referenced workflows, and Code the code directories, both by path relative to the
+	// spec's directory.
+	Files map[string]string          `json:"files"`
+	Code  map[string]json.RawMessage `json:"code,omitempty"`
+	// Inputs holds the default files of inputs, named as by DefaultFiles. The spec's own inputs have nothing before the
+	// "#".
+	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
+}
+
+// fetch adds a registered workflow, with its files and code directories, to the session. The run stores them.
+func (c *compiler) fetch(key string, name Name, at syntax.Span) (ok bool) {
+	if _, known := c.sources[key]; known {
+		return true
+	}
+	if c.Names == nil {
+		return false // Only the cluster can resolve the name, so this step and the references to it are checked at submission.
+	}
+	value, err := c.Names(WorkflowKind, name)
+	if err != nil {
+		c.Report(at, "%v", err)
+		return false
+	}
+	var found Registered
+	if err := json.Unmarshal([]byte(value), &found); err != nil || found.Spec == "" {
+		c.Report(at, "%s is not a workflow", name)
+		return false
+	}
+	c.sources[key] = found.Spec
+	for file, text := range found.Files {
+		c.sources[resolvePath(key, file)] = text
+	}
+	for input, value := range found.Inputs {
+		file, name, _ := strings.Cut(input, "#")
+		if file == "" {
+			file = path.Base(key)
+		}
+		c.Inputs[resolvePath(key, file)+"#"+name] = string(value)
+	}
+	for _, dir := range sortedKeys(found.Code) {
+		var stored struct {
+			Digest string `json:"object"`
+			Bytes  uint64 `json:"bytes"`
+		}
+		if err := json.Unmarshal(found.Code[dir], &stored); err != nil {
+			c.Report(at, "the code of %s is not a directory: %v", name, err)
+			return false
+		}
+		c.code = append(c.code, &weirv1.CodeFolder{Name: CodeFolder(key, dir), Content: &weirv1.Content{Digest: stored.Digest, Bytes: stored.Bytes}})
+	}
+	return true
+}
+
+// kindOf returns the kind of the value that a workflow output references, or "" if the reference is invalid.
+func (c *compiler) kindOf(n *syntax.Node) Kind {
+	text, _ := n.Value.(string)
+	found, _ := expression.References(text)
+	if len(found) != 1 {
+		return ""
+	}
+	switch names := found[0].Path; names[0] {
+	case "inputs":
+		if i := slices.IndexFunc(c.inputs, func(in Input) bool { return in.Name == names[1] }); i >= 0 {
+			return c.inputs[i].Kind
+		}
+	case "steps":
+		if u := c.signatures[names[1]]; u != nil {
+			kind, _, _ := u.output(names[2:])
+			return kind
+		}
+	}
+	return ""
+}
+
+// output returns the kind of the output that names select, and how many of the names identify it. An empty kind without
+// a problem means that the problem has already been reported.
+func (u *signature) output(names []string) (kind Kind, used int, problem string) {
+	if !u.loop {
+		return u.outputOfOne(names)
+	}
+	if names[0] != "best" {
+		if kind, used, problem = u.outputOfOne(names); kind != "" {
+			kind = List
+		}
+		return kind, used, problem
+	}
+	switch {
+	case !u.best:
+		return "", 1, fmt.Sprintf("step %s does not select a best run; add a 'best' setting to it, such as 'best: highest evaluate.accuracy'", u.name)
+	case len(names) == 1:
+		return "", 1, fmt.Sprintf("steps.%s.best is a run; reference one of its outputs, such as steps.%s.best.%s", u.name, u.name, u.anyOutput())
+	case names[1] != "each":
+		kind, used, problem = u.outputOfOne(names[1:])
+		return kind, used + 1, problem
+	case len(u.names) == 0 && len(names) > 2 && slices.Contains(u.parts, names[2]):
+		return Any, 3, ""
+	case len(u.names) == 0:
+		return Any, 2, ""
+	case len(names) == 2 || !slices.Contains(u.names, names[2]):
+		return "", len(names), fmt.Sprintf("expected a loop variable of step %s (available: %s)", u.name, operator.CommaList(u.names))
+	}
+	return Any, 3, ""
+}
+
+// outputOfOne is like output, but for a single run of the step, ignoring its loop.
+func (u *signature) outputOfOne(names []string) (kind Kind, used int, problem string) {
+	switch {
+	case u.operator != nil:
+		kind, ok := u.operator.OutputKind(names[0])
+		if !ok {
+			return "", 1, fmt.Sprintf("step %s (%s) has no output %q%s", u.name, u.operator.Name, names[0],
+				cmp.Or(u.operator.MissingSettingHint(names[0]), Suggest(names[0], u.operator.OutputNames())))
+		}
+		return kind, 1, ""
+	case u.file != nil:
+		kind, ok := u.file.outputs[names[0]]
+		if !ok && u.file.root != nil {
+			problem = fmt.Sprintf("%s has no output %q%s", u.file.File, names[0], Suggest(names[0], sortedKeys(u.file.outputs)))
+			if len(u.file.outputs) == 0 {
+				problem = fmt.Sprintf("%s declares no outputs; add outputs: {%s: \"${steps.STEP.OUTPUT}\"} to it", u.file.File, names[0])
+			}
+		}
+		return kind, 1, problem
+	case u.steps == nil:
+		return "", 1, ""
+	}
+	inner, ok := u.steps[names[0]]
+	if !ok {
+		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", u.name, names[0], Suggest(names[0], sortedKeys(u.steps)))
+	}
+	if len(names) == 1 {
+		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s", u.name, names[0], u.name, names[0], inner.anyOutput())
+	}
+	kind, used, problem = inner.output(names[1:])
+	return kind, used + 1, problem
+}
+
+// anyOutput returns the name of one output of the step, as an example for a message.
+func (u *signature) anyOutput() string {
+	switch {
+	case u.operator != nil && len(u.operator.Outputs) > 0:
+		return u.operator.Outputs[0].Name
+	case u.file != nil && len(u.file.outputs) > 0:
+		return sortedKeys(u.file.outputs)[0]
+	case len(u.steps) > 0:
+		name := sortedKeys(u.steps)[0]
+		return name + "." + u.steps[name].anyOutput()
+	}
+	return "OUTPUT"
+}
+
+// isRegistered reports whether an operator names a registered workflow, such as train@3, rather than a file.
+func isRegistered(op string) bool {
+	return strings.Contains(op, "@") && !strings.ContainsAny(op, "/") && !strings.HasSuffix(op, ".yaml") && !strings.HasSuffix(op, ".yml")
+}
