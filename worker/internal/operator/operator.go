@@ -6,7 +6,7 @@
 //
 //	var Count = define("count", runCount)
 //
-//	func runCount(ctx context.Context, step Step, config workflow.CountConfig) (map[string]any, error)
+//	func runCount(ctx context.Context, step Step, config countConfig) (map[string]any, error)
 //
 // Package workflow declares its settings and outputs. An operator may be rerun after a failure and its outputs are
 // cached, so it must be idempotent and deterministic.
@@ -30,7 +30,7 @@ import (
 
 // Step is the input of an operator.
 type Step struct {
-	// Spec holds the operator's settings as JSON (package workflow has a type for each), the seed and the input files.
+	// Spec holds the operator's settings as JSON (see package workflow), the seed and the input files.
 	Spec  *weirv1.TaskSpec
 	Store blob.Store
 	// Files opens the files that Spec names. If it is nil, one is created from Store and Spec.
