@@ -15,6 +15,9 @@ type Observation struct {
 	Digest, Failure string
 	// Repeatable trainings have the same digest whatever happens: those in the modes sync and local.
 	Repeatable bool
+	// CustomLoop is set if a user's script runs the training loop. Recovering a worker then includes the start of that
+	// script, whose duration Weir cannot guarantee.
+	CustomLoop bool
 	Versions   uint64
 	// Undone updates were acknowledged, and went back to a checkpoint with all partitions.
 	Undone uint64
@@ -108,7 +111,11 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 	v.Recoveries = o.recoveries()
 	for _, r := range v.Recoveries {
 		if o.Failure == "" {
-			v.Violations = append(v.Violations, r.judge(expect, o.Pace)...)
+			limits := expect
+			if role := r.Hit.Fault.Role; o.CustomLoop && (role == fault.Worker || role == fault.Agent) {
+				limits.NextStepMS = 0
+			}
+			v.Violations = append(v.Violations, r.judge(limits, o.Pace)...)
 		}
 	}
 	var before time.Time

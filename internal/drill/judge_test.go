@@ -78,6 +78,12 @@ func TestJudge(t *testing.T) {
 			o.Told = o.Told[:5]
 		}, "recovery took 400ms", 400 * time.Millisecond, 0},
 		"long steps are no fault": {func(o *Observation) { o.Told[2].At, o.Told[3].At, o.Pace = at(1500), at(1500), time.Second }, "", 500 * time.Millisecond, 0},
+		"a custom loop may restart its script after a worker fault": {func(o *Observation) {
+			o.Told[2].At, o.Told[3].At, o.CustomLoop, o.Hits[0].Fault.Role = at(1500), at(1500), true, fault.Worker
+		}, "", 500 * time.Millisecond, 0},
+		"a custom loop has the usual limit after a server fault": {func(o *Observation) {
+			o.Told[2].At, o.Told[3].At, o.CustomLoop = at(1500), at(1500), true
+		}, "recovery took 500ms", 500 * time.Millisecond, 0},
 		"a slow process is waited for": {func(o *Observation) {
 			o.Told[2].At, o.Told[3].At = at(1500), at(1500)
 			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For = fault.Delay, 400*time.Millisecond

@@ -158,7 +158,9 @@ func (c *localCluster) awaitFaultsEnd(ctx context.Context, since time.Time) erro
 func (c *localCluster) leftovers() (left []string) {
 	entries, _ := os.ReadDir(filepath.Join(c.folder, "tmp")) // It was there, and nobody else knows it.
 	for _, entry := range entries {
-		left = append(left, "temporary file "+entry.Name())
+		if !strings.HasPrefix(entry.Name(), "torchinductor_") { // PyTorch keeps its compiler cache in $TMPDIR.
+			left = append(left, "temporary file "+entry.Name())
+		}
 	}
 	const patience = 5 * time.Second
 	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) { // One that was killed needs a moment to be gone.

@@ -127,9 +127,9 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 	}
 	if n := len(w.o.Told); n > 0 {
 		d.stepTime = w.o.Told[n-1].At.Sub(w.o.Told[0].At) / time.Duration(max(w.o.Versions, 1))
-		if step := runview.Step(w.run, w.step); workflow.TraitsOf(step.GetOperator()).CustomLoop {
-			d.allowForScriptStart(w.o.Told[0].At.Sub(step.GetStartedAt().AsTime()))
-		}
+	}
+	if w.o.CustomLoop {
+		fmt.Fprintln(d.Log, "  next_step does not apply to faults of workers and agents, because recovery then restarts your script")
 	}
 	shape = drill.Shape{
 		Versions: w.o.Versions, Copies: w.copies(), Own: d.cluster != nil, Nodes: d.Plan.Nodes,
@@ -151,18 +151,6 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 		}
 	}
 	return w.o, shape, nil
-}
-
-// allowForScriptStart extends the plan's recovery limits for a custom loop whose script takes startup to reach its first
-// step. A recovery can start a replica's script twice: on a surviving worker, and then on the replacement.
-func (d *runner) allowForScriptStart(startup time.Duration) {
-	allowance := 2 * max(startup, 0).Round(time.Millisecond)
-	for _, limit := range []*int64{&d.Plan.Expect.NextStepMS, &d.Plan.Expect.GoBackMS} {
-		if *limit > 0 {
-			*limit += allowance.Milliseconds()
-		}
-	}
-	fmt.Fprintf(d.Log, "  recovery limits are extended by %v, the time to start the script twice\n", allowance)
 }
 
 // trainWithFaults trains while blows fall, as many as there is time for. dealt are those that processes were told of.
@@ -466,6 +454,7 @@ func (w *trainingJob) recordOutcome() {
 			w.o.Ended = append(w.o.Ended, drill.End{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
 		}
 	}
+	w.o.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
 	w.o.Repeatable = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
 	if w.run.GetEndedAt() == nil {
 		w.o.Failure = fmt.Sprintf("stalled at step %d for %v", w.version, stallTimeout)
