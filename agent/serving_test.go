@@ -231,6 +231,7 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 
 // The agent reports its serving address to the leader, so an adopted gateway must not keep listening on another.
 func TestGatewayMovesToConfiguredAddress(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	l, _, stop := startAgent(t, func(c *Config) { c.Serving, c.Version = dir, "v1" })
 	s, hello := l.accept(t)
