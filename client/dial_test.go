@@ -59,7 +59,11 @@ func logIn(t *testing.T, name string) (address string, server *grpc.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, address = grpc.NewServer(), listener.Addr().String()
+	// A leader accepts a stream by sending its header before it reads the request.
+	accept := func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		return errors.Join(stream.SendHeader(nil), handle(service, stream))
+	}
+	server, address = grpc.NewServer(grpc.StreamInterceptor(accept)), listener.Addr().String()
 	weirv1.RegisterControlServer(server, echoLeader{name: name})
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
