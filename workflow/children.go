@@ -34,20 +34,6 @@ type childSettings struct {
 	Draws int `json:"draws,omitempty"`
 }
 
-// sampleValues returns the loop values of a random search as JSON.
-func sampleValues(b childSettings, seed uint64, step string) ([]string, error) {
-	each, err := syntax.DecodeJSON(string(b.Each))
-	if err != nil {
-		return nil, fmt.Errorf("each is not JSON: %w", err)
-	}
-	combinations, err := sweep.Sample(each, b.Draws, seed, step)
-	encoded := make([]string, len(combinations))
-	for i := range combinations {
-		encoded[i] = syntax.EncodeJSON(combinations[i])
-	}
-	return encoded, err
-}
-
 // childSlots returns a slot for each child run that a step will start. If an earlier attempt had the same settings, its
 // runs are kept: those that succeeded are reused, and the others are retried.
 func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
@@ -59,12 +45,7 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 	values := []string{""}
 	if children.Loop {
 		var err error
-		if b.Draws > 0 {
-			values, err = sampleValues(b, seed, step.Name)
-		} else {
-			values, err = sweep.Combinations(b.Each)
-		}
-		if err != nil {
+		if values, err = sweep.Values(b.Each, b.Draws, seed, step.Name); err != nil {
 			return nil, err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // loop is a compiled "each".
 type loop struct {
-	// config is the input of sweep.Combinations. It may contain references to steps.
+	// config is the input of sweep.Values. It may contain references to steps.
 	config any
 	// names are the loop variables, such as "each" or "each.rate".
 	names []string

@@ -13,8 +13,8 @@ import (
 
 // valueCount summarizes the categorical columns, for the choice of a model.
 type valueCount struct {
-	categories int // distinct values of all categorical columns
-	texts      int // free-text columns, whose words are the values
+	categories  int // distinct values of all categorical columns
+	textColumns int // free-text columns, whose words are the values
 }
 
 // idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
@@ -104,7 +104,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 	case isCategorical && c.Odd > 0 && c.Numbers == nil && 2*c.Distinct > present:
 		reason = OddValues(c, records)
 	case isCategorical && 2*c.Distinct > present && c.Words >= minWords:
-		values.texts++
+		values.textColumns++
 		p.Categories = append(p.Categories, Decision{What: "words(" + c.Name + ")"})
 		return
 	case isCategorical && 2*c.Distinct > present:

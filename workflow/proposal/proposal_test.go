@@ -16,21 +16,21 @@ func table(records int, columns ...dataloader.Column) *dataloader.Profile {
 	return &dataloader.Profile{Format: "csv", Records: records, Columns: columns}
 }
 
-func number(name string, missing int) dataloader.Column {
+func numberColumn(name string, missing int) dataloader.Column {
 	return dataloader.Column{Name: name, Type: dataloader.TypeNumber, Missing: missing, Distinct: 100, Numbers: &dataloader.Numbers{Max: 1, Deviation: 0.3}}
 }
 
-func whole(name string, distinct int) dataloader.Column {
+func integerColumn(name string, distinct int) dataloader.Column {
 	return dataloader.Column{Name: name, Type: dataloader.TypeInteger, Distinct: distinct, Numbers: &dataloader.Numbers{Max: float64(distinct - 1), Deviation: 2}}
 }
 
-func padded(name string, distinct int) dataloader.Column {
-	c := whole(name, distinct)
+func paddedColumn(name string, distinct int) dataloader.Column {
+	c := integerColumn(name, distinct)
 	c.Padded = true
 	return c
 }
 
-func words(name string, distinct int, perText float64) dataloader.Column {
+func textColumn(name string, distinct int, perText float64) dataloader.Column {
 	return dataloader.Column{Name: name, Type: dataloader.TypeText, Distinct: distinct, Words: perText}
 }
 
@@ -54,28 +54,28 @@ func propose(t *testing.T, profile *dataloader.Profile) (*Proposal, string) {
 }
 
 func TestColumns(t *testing.T) {
-	weights := words("weight", 900, 2)
+	weights := textColumn("weight", 900, 2)
 	weights.Frequent = []dataloader.ValueCount{{Value: "71.5 kg", Records: 2}}
 	for name, c := range map[string]struct {
 		column dataloader.Column
 		want   []string // lines of the split
 	}{
-		"a numeric column with missing values": {number("weight", 40), []string{"missing: mean #", "missing_indicator: true #"}},
-		"imputation for prediction requests":   {number("weight", 0), []string{"missing: mean #"}},
-		"hours are cyclic":                     {whole("pickup_hour", 24), []string{"- pickup_hour"}},
-		"weekdays are cyclic":                  {whole("dayOfWeek", 7), []string{"- dayOfWeek"}},
-		"ids are categorical":                  {whole("shop_id", 40), []string{"- shop_id"}},
-		"zero-padded codes are categorical":    {padded("zip", 40), []string{"categories: # Each distinct value gets a row in the embedding table.\n        - zip"}},
-		"a pandas index is ignored":            {whole("__index_level_0__", 1000), []string{"ignore:\n        - __index_level_0__"}},
-		"row numbers are ignored":              {whole("row", 1000), []string{"ignore:\n        - row"}},
-		"free text is split into words":        {words("complaint", 900, 12), []string{"- words(complaint)"}},
-		"unique strings are ignored":           {words("customer", 900, 2), []string{"ignore:\n        - customer # Most values are unique."}},
+		"a numeric column with missing values": {numberColumn("weight", 40), []string{"missing: mean #", "missing_indicator: true #"}},
+		"imputation for prediction requests":   {numberColumn("weight", 0), []string{"missing: mean #"}},
+		"hours are cyclic":                     {integerColumn("pickup_hour", 24), []string{"- pickup_hour"}},
+		"weekdays are cyclic":                  {integerColumn("dayOfWeek", 7), []string{"- dayOfWeek"}},
+		"ids are categorical":                  {integerColumn("shop_id", 40), []string{"- shop_id"}},
+		"zero-padded codes are categorical":    {paddedColumn("zip", 40), []string{"categories: # Each distinct value gets a row in the embedding table.\n        - zip"}},
+		"a pandas index is ignored":            {integerColumn("__index_level_0__", 1000), []string{"ignore:\n        - __index_level_0__"}},
+		"row numbers are ignored":              {integerColumn("row", 1000), []string{"ignore:\n        - row"}},
+		"free text is split into words":        {textColumn("complaint", 900, 12), []string{"- words(complaint)"}},
+		"unique strings are ignored":           {textColumn("customer", 900, 2), []string{"ignore:\n        - customer # Most values are unique."}},
 		"a column that one file lacks":         {dataloader.Column{Name: "late", Type: dataloader.TypeInteger, Distinct: 9, Without: "2.csv"}, []string{"ignore:\n        - late # Missing from 2.csv."}},
 		"quantities with units":                {weights, []string{`- weight # Most values are unique. If values such as "71.5 kg" are quantities, remove the non-numeric characters`}},
-		"an almost empty column":               {number("discount", 995), []string{"ignore:\n        - discount # Present in only 5 records."}},
-		"a name that needs quotes in YAML":     {words("?", 4, 1), []string{`- "?"`}},
+		"an almost empty column":               {numberColumn("discount", 995), []string{"ignore:\n        - discount # Present in only 5 records."}},
+		"a name that needs quotes in YAML":     {textColumn("?", 4, 1), []string{`- "?"`}},
 	} {
-		_, text := propose(t, table(1000, c.column, number("price", 0), binaryLabel(600, 400)))
+		_, text := propose(t, table(1000, c.column, numberColumn("price", 0), binaryLabel(600, 400)))
 		for _, line := range c.want {
 			if !strings.Contains(text, line) {
 				t.Errorf("%s: %q is missing in\n%s", name, line, text)
@@ -87,14 +87,14 @@ func TestColumns(t *testing.T) {
 		t.Errorf("%d features of 64 in\n%s", p.Features, text)
 	}
 	// Columns with these names are quantities if their values do not fit the heuristic.
-	if p, _ := propose(t, table(1000, whole("hours", 400), whole("month", 90), whole("row", 30), padded("amount", 900), binaryLabel(600, 400))); p.Features != 4 {
+	if p, _ := propose(t, table(1000, integerColumn("hours", 400), integerColumn("month", 90), integerColumn("row", 30), paddedColumn("amount", 900), binaryLabel(600, 400))); p.Features != 4 {
 		t.Errorf("%d features, want 4: %v", p.Features, p.Categories)
 	}
 }
 
 // A column that looks numeric but is read differently must cause a warning.
 func TestWarnsOfMisreadNumbers(t *testing.T) {
-	price, turnover := words("price", 40, 1), number("turnover", 0)
+	price, turnover := textColumn("price", 40, 1), numberColumn("turnover", 0)
 	price.Odd, price.FirstOdd = 1000, `a.csv:2: column price: "152,1" is not a number`
 	turnover.Thousands = "18.866"
 	p, text := propose(t, table(1000, price, turnover, binaryLabel(600, 400)))
@@ -106,7 +106,7 @@ func TestWarnsOfMisreadNumbers(t *testing.T) {
 }
 
 func TestLabels(t *testing.T) {
-	price := whole("price", 160)
+	price := integerColumn("price", 160)
 	price.Numbers = &dataloader.Numbers{Min: 90_000, Max: 310_000, Deviation: 35_000}
 	stars := dataloader.Column{Name: "stars", Type: dataloader.TypeNumber, Distinct: 10, Numbers: &dataloader.Numbers{Min: 0.5, Max: 5, Deviation: 1.06}}
 	for name, c := range map[string]struct {
@@ -115,12 +115,12 @@ func TestLabels(t *testing.T) {
 	}{
 		"half stars":         {stars, []string{"predict: number", "when: steps.evaluate.rmse < 1.06 #"}},
 		"repeated prices":    {price, []string{"predict: number", "when: steps.evaluate.rmse < "}},
-		"many classes":       {whole("letter", 26), []string{"when: steps.evaluate.log_loss < "}},
+		"many classes":       {integerColumn("letter", 26), []string{"when: steps.evaluate.log_loss < "}},
 		"balanced classes":   {binaryLabel(500, 500), []string{"when: steps.evaluate.log_loss < 0.693 #"}},
 		"one in a hundred":   {binaryLabel(990, 10), []string{"when: steps.evaluate.log_loss < 0.056 #"}},
-		"eight whole values": {whole("grade", 8), []string{"when: steps.evaluate.log_loss < 2.08 #"}},
+		"eight whole values": {integerColumn("grade", 8), []string{"when: steps.evaluate.log_loss < 2.08 #"}},
 	} {
-		_, text := propose(t, table(1000, number("price", 0), c.label))
+		_, text := propose(t, table(1000, numberColumn("price", 0), c.label))
 		for _, line := range c.want {
 			if !strings.Contains(text, line) {
 				t.Errorf("%s: %q is missing in\n%s", name, line, text)
@@ -131,9 +131,9 @@ func TestLabels(t *testing.T) {
 
 // A table is rejected if most records are unreadable, or if a file lacks the label.
 func TestMisreadTablesAreRejected(t *testing.T) {
-	broken := table(100, number("price", 0), binaryLabel(60, 40))
+	broken := table(100, numberColumn("price", 0), binaryLabel(60, 40))
 	broken.Unreadable, broken.Errors = 300, []string{"a.csv:3: the record has 4 columns"}
-	headless := table(100, number("price", 0), binaryLabel(60, 40))
+	headless := table(100, numberColumn("price", 0), binaryLabel(60, 40))
 	headless.Columns[1].Without = "2.csv"
 	for want, profile := range map[string]*dataloader.Profile{
 		"300 of 400 records cannot be read": broken, "2.csv lacks the column answer, which other files have": headless,
@@ -145,20 +145,20 @@ func TestMisreadTablesAreRejected(t *testing.T) {
 }
 
 func TestCoordinateIsNotChosenAsLabel(t *testing.T) {
-	p, _ := propose(t, table(1000, number("x", 0), number("y", 0), number("z", 0), binaryLabel(600, 400)))
+	p, _ := propose(t, table(1000, numberColumn("x", 0), numberColumn("y", 0), numberColumn("z", 0), binaryLabel(600, 400)))
 	if p.Label != "answer" {
 		t.Errorf("the label is %s", p.Label)
 	}
-	if p, _ = propose(t, table(1000, number("x", 0), number("y", 0), binaryLabel(600, 400))); p.Label != "y" {
+	if p, _ = propose(t, table(1000, numberColumn("x", 0), numberColumn("y", 0), binaryLabel(600, 400))); p.Label != "y" {
 		t.Errorf("the label is %s, want y", p.Label)
 	}
 }
 
 // Ratings often end with the time at which they were given.
 func TestTimestampIsNotChosenAsLabel(t *testing.T) {
-	stamp := whole("timestamp", 900)
+	stamp := integerColumn("timestamp", 900)
 	stamp.Stamps = true
-	if p, _ := propose(t, table(1000, whole("userId", 40), number("rating", 0), stamp)); p.Label != "rating" {
+	if p, _ := propose(t, table(1000, integerColumn("userId", 40), numberColumn("rating", 0), stamp)); p.Label != "rating" {
 		t.Errorf("the label is %s", p.Label)
 	}
 }
@@ -168,12 +168,12 @@ func TestModels(t *testing.T) {
 		profile *dataloader.Profile
 		layers  bool
 	}{
-		"numbers":         {table(150, number("length", 0), binaryLabel(100, 50)), true},
-		"a few cities":    {table(2000, words("city", 30, 1), number("age", 0), binaryLabel(1500, 500)), true},
-		"users and items": {table(100_000, whole("user_id", 4000), whole("item_id", 9000), binaryLabel(80_000, 20_000)), false},
-		"clicks are rare": {table(60_000, words("site", 200, 1), whole("ad_id", 34), binaryLabel(59_500, 500)), false},
-		"sentences":       {table(5000, words("message", 4900, 15), binaryLabel(4000, 1000)), false},
-		"a huge table":    {table(2_000_000_000, number("price", 0), binaryLabel(1_900_000_000, 100_000_000)), true},
+		"numbers":         {table(150, numberColumn("length", 0), binaryLabel(100, 50)), true},
+		"a few cities":    {table(2000, textColumn("city", 30, 1), numberColumn("age", 0), binaryLabel(1500, 500)), true},
+		"users and items": {table(100_000, integerColumn("user_id", 4000), integerColumn("item_id", 9000), binaryLabel(80_000, 20_000)), false},
+		"clicks are rare": {table(60_000, textColumn("site", 200, 1), integerColumn("ad_id", 34), binaryLabel(59_500, 500)), false},
+		"sentences":       {table(5000, textColumn("message", 4900, 15), binaryLabel(4000, 1000)), false},
+		"a huge table":    {table(2_000_000_000, numberColumn("price", 0), binaryLabel(1_900_000_000, 100_000_000)), true},
 	} {
 		p, _ := propose(t, c.profile)
 		training := p.Training
@@ -190,13 +190,13 @@ func TestModels(t *testing.T) {
 
 // A column that encodes the label yields a model that looks perfect and is useless.
 func TestLeakByValue(t *testing.T) {
-	label, paid, city := binaryLabel(500, 500), words("paid", 2, 1), words("city", 4, 1)
+	label, paid, city := binaryLabel(500, 500), textColumn("paid", 2, 1), textColumn("city", 4, 1)
 	for i := range uint64(1000) {
 		label.Sample = append(label.Sample, 1+i%2)
 		paid.Sample = append(paid.Sample, 7+i%2)
 		city.Sample = append(city.Sample, 3+i%5)
 	}
-	id := whole("row", 1000)
+	id := integerColumn("row", 1000)
 	for i := range uint64(1000) { // Each value occurs with one label only because it is unique.
 		id.Sample = append(id.Sample, 1+i)
 	}
@@ -209,7 +209,7 @@ func TestLeakByValue(t *testing.T) {
 // Any column name must yield a valid workflow that names the column.
 func TestNamesOfColumns(t *testing.T) {
 	for _, name := range []string{"?", "-", "a: b", "a #b", "#", "'", `"`, "null", "1", "1e3", "true", "~", "{a", "[", "*x", "&x", "!x", "|", ">", "%", "@", "`", "ä ö", "a\nb", "$", "${x}"} {
-		p, err := New("a.csv", table(1000, number("price", 0), number(name, 0), binaryLabel(600, 400)), name)
+		p, err := New("a.csv", table(1000, numberColumn("price", 0), numberColumn(name, 0), binaryLabel(600, 400)), name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,7 +245,7 @@ func TestClassesAreListedOnceIfTheirCaseDiffers(t *testing.T) {
 // Overrides must appear in the workflow as idiomatic YAML.
 func TestOverrides(t *testing.T) {
 	name := "flats"
-	p, err := New("orders.csv", table(1000, number("price", 0), words("city", 30, 1), binaryLabel(600, 400)), "")
+	p, err := New("orders.csv", table(1000, numberColumn("price", 0), textColumn("city", 30, 1), binaryLabel(600, 400)), "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,7 +68,7 @@ func (p *Proposal) chooseTraining(records, effective int, values valueCount) Tra
 		batch *= 2
 	}
 	t := Training{Batch: batch / replicas, Replicas: replicas}
-	isLinear := values.texts > 0 || values.categories*recordsForValue > effective && len(p.Categories) > p.Features
+	isLinear := values.textColumns > 0 || values.categories*recordsForValue > effective && len(p.Categories) > p.Features
 	steps, epochs := minSteps, maxEpochs
 	if isLinear {
 		steps, epochs = minSteps/2, 5 // The problem is convex.
@@ -79,7 +79,7 @@ func (p *Proposal) chooseTraining(records, effective int, values valueCount) Tra
 		t.Why = "A linear model with one weight per column and value: there are too few records per value for a larger model."
 		t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.1}
 		t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: 0.001}
-		if values.texts > 0 { // The model averages over the words, so each word needs a large weight.
+		if values.textColumns > 0 { // The model averages over the words, so each word needs a large weight.
 			t.Why = "A linear model with one weight per column, value and word."
 			t.Table = &Optimizer{Name: "adagrad", Rate: 3}
 		}

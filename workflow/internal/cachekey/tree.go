@@ -26,35 +26,17 @@ func WithTrees(value any, inputs map[string]string, files map[string]*weirv1.Inp
 			}
 		}
 	}
-	var replace func(value any) any
-	replace = func(value any) any {
-		switch value := value.(type) {
-		case string:
-			if tree := treeDigest(value, files); tree != "" {
-				return map[string]any{"$tree": tree}
-			}
-			for _, root := range roots {
-				if files[value] == nil && strings.Contains(value, root[0]) {
-					value += " " + root[1]
-				}
-			}
-			return value
-		case []any:
-			changed := make([]any, len(value))
-			for i, item := range value {
-				changed[i] = replace(item)
-			}
-			return changed
-		case map[string]any:
-			changed := make(map[string]any, len(value))
-			for name, member := range value {
-				changed[name] = replace(member)
-			}
-			return changed
+	return syntax.MapStrings(value, func(text string) any {
+		if tree := treeDigest(text, files); tree != "" {
+			return map[string]any{"$tree": tree}
 		}
-		return value
-	}
-	return replace(value)
+		for _, root := range roots {
+			if files[text] == nil && strings.Contains(text, root[0]) {
+				text += " " + root[1]
+			}
+		}
+		return text
+	})
 }
 
 // treeDigest returns the digest of the files that a directory or glob refers to. It is empty unless some of them are in

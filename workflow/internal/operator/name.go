@@ -119,25 +119,10 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, p Location) (value any, ok
 
 // escapeStrings escapes all strings in a JSON value if the checker's result can contain references.
 func (c *Checker) escapeStrings(value any) any {
-	switch value := value.(type) {
-	case string:
-		if c.Refer != nil {
-			return expression.Escape(value)
-		}
-	case []any:
-		items := make([]any, len(value))
-		for i := range value {
-			items[i] = c.escapeStrings(value[i])
-		}
-		return items
-	case map[string]any:
-		members := make(map[string]any, len(value))
-		for name := range value {
-			members[name] = c.escapeStrings(value[name])
-		}
-		return members
+	if c.Refer == nil {
+		return value
 	}
-	return value
+	return syntax.MapStrings(value, func(text string) any { return expression.Escape(text) })
 }
 
 // Names resolves a name when a run is submitted. kind is the kind of the setting, and value is the JSON that replaces

@@ -70,7 +70,7 @@ type Place struct {
 // oneWorker is the gang of an operator that runs in a single worker process.
 var oneWorker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
 
-// registry is the registry. Only register modifies it, while the package is initialized.
+// registry holds the built-in operators. Only register modifies it, while the package is initialized.
 var registry []Operator
 
 // register adds an operator to the registry. The file that defines the operator calls it in a package-level declaration.

@@ -1,12 +1,13 @@
 // Package sweep generates the values of a loop: all combinations of a grid, or a seeded random sample.
 //
 // The replicated state machine calls it, so its results must be identical on every machine and in every release. Start
-// with Combinations and Sample.
+// with Values.
 package sweep
 
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
 	"strconv"
 	"sync"
@@ -62,23 +63,34 @@ func EnumerateValues(values any) ([]any, error) {
 	return nil, fmt.Errorf("each takes a list of values or a range such as 1..10, got %s", syntax.Shorten(syntax.EncodeJSON(values)))
 }
 
-// Combinations returns the loop value of each child run as JSON. For a grid, that is the Cartesian product, in which
-// the last variable changes fastest.
-func Combinations(each json.RawMessage) ([]string, error) {
-	value, err := syntax.DecodeJSON(string(each))
+// Values returns the loop value of each child run as JSON: all combinations if samples is 0, and otherwise that many
+// random ones, determined by the seed and the name of the step.
+func Values(each json.RawMessage, samples int, seed uint64, step string) ([]string, error) {
+	decoded, err := syntax.DecodeJSON(string(each))
 	if err != nil {
 		return nil, fmt.Errorf("each is not JSON: %w", err)
 	}
-	dimensions := DimensionsOf(value)
-	if dimensions == nil {
-		values, err := EnumerateValues(value)
-		encoded := make([]string, len(values))
-		for i := range values {
-			encoded[i] = syntax.EncodeJSON(values[i])
-		}
-		return encoded, err
+	var values []any
+	if samples > 0 {
+		values, err = sample(decoded, samples, seed, step)
+	} else {
+		values, err = combinations(decoded)
 	}
-	found := []map[string]any{{}}
+	encoded := make([]string, len(values))
+	for i := range values {
+		encoded[i] = syntax.EncodeJSON(values[i])
+	}
+	return encoded, err
+}
+
+// combinations returns all values of a loop. For a grid, that is the Cartesian product, in which the last variable
+// changes fastest.
+func combinations(each any) ([]any, error) {
+	dimensions := DimensionsOf(each)
+	if dimensions == nil {
+		return EnumerateValues(each)
+	}
+	found := []any{map[string]any{}}
 	for _, d := range dimensions {
 		values, err := EnumerateValues(d.Values)
 		if err != nil {
@@ -87,23 +99,17 @@ func Combinations(each json.RawMessage) ([]string, error) {
 		if count := len(found) * len(values); count > MaxRuns {
 			return nil, fmt.Errorf("%d combinations or more; each may have %d", count, MaxRuns)
 		}
-		var next []map[string]any
+		var next []any
 		for _, before := range found {
 			for _, value := range values {
 				combination := map[string]any{d.Name: value}
-				for name := range before {
-					combination[name] = before[name]
-				}
+				maps.Copy(combination, before.(map[string]any))
 				next = append(next, combination)
 			}
 		}
 		found = next
 	}
-	encoded := make([]string, len(found))
-	for i := range found {
-		encoded[i] = syntax.EncodeJSON(found[i])
-	}
-	return encoded, nil
+	return found, nil
 }
 
 // DimensionsOf returns the variables of a grid, or nil if each is a plain list or range.

@@ -67,9 +67,9 @@ func (i Interval) At(share float64) json.Number {
 	return json.Number(strconv.FormatFloat(min(max(x, i.low), i.high), 'g', 4, 64)) // Four digits are enough, and easier to read.
 }
 
-// Sample returns count random combinations of the values of a loop, in the order in which they were drawn. If all
+// sample returns count random combinations of the values of a loop, in the order in which they were drawn. If all
 // variables have finite lists, it samples without replacement.
-func Sample(each any, count int, seed uint64, step string) ([]any, error) {
+func sample(each any, count int, seed uint64, step string) ([]any, error) {
 	dimensions := DimensionsOf(each)
 	plain := dimensions == nil
 	if plain {

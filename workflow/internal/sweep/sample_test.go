@@ -18,7 +18,7 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 	}
 	numbers := func(each string, count int) (drawn []float64) {
 		t.Helper()
-		found, err := Sample(values(each), count, 1, "trial")
+		found, err := sample(values(each), count, 1, "trial")
 		if err != nil || len(found) != count {
 			t.Fatalf("%s: %d values, %v", each, len(found), err)
 		}
@@ -50,19 +50,19 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 	}
 	// A small grid is sampled without replacement, and deterministically.
 	each := values(`{"names": [{"name": "a", "values": [1, 2, 3]}, {"name": "b", "values": "1..4"}]}`)
-	first, err := Sample(each, 40, 1, "trial")
+	first, err := sample(each, 40, 1, "trial")
 	if err != nil || len(first) != 12 {
 		t.Fatalf("%d of 12 combinations, %v", len(first), err)
 	}
-	few, _ := Sample(each, 5, 1, "trial")
+	few, _ := sample(each, 5, 1, "trial")
 	if syntax.EncodeJSON(few) != syntax.EncodeJSON(first[:5]) {
 		t.Errorf("a smaller sample is not a prefix of a larger one: %s, %s", syntax.EncodeJSON(few), syntax.EncodeJSON(first[:5]))
 	}
-	if other, _ := Sample(each, 40, 2, "trial"); syntax.EncodeJSON(other) == syntax.EncodeJSON(first) {
+	if other, _ := sample(each, 40, 2, "trial"); syntax.EncodeJSON(other) == syntax.EncodeJSON(first) {
 		t.Errorf("another seed gives the same sample")
 	}
 	const known = `[0.02291,0.0003841,0.3795]` // on every machine and in every release
-	if got, _ := Sample(values(`"log(0.0001..1)"`), 3, 7, "x"); syntax.EncodeJSON(got) != known {
+	if got, _ := sample(values(`"log(0.0001..1)"`), 3, 7, "x"); syntax.EncodeJSON(got) != known {
 		t.Errorf("got %s, want %s", syntax.EncodeJSON(got), known)
 	}
 }

@@ -132,3 +132,24 @@ func (n *Node) JSONValue() any {
 	}
 	return n.Value
 }
+
+// MapStrings returns a copy of a JSON value in which f has replaced every string, except for keys.
+func MapStrings(value any, f func(string) any) any {
+	switch value := value.(type) {
+	case string:
+		return f(value)
+	case []any:
+		items := make([]any, len(value))
+		for i, item := range value {
+			items[i] = MapStrings(item, f)
+		}
+		return items
+	case map[string]any:
+		members := make(map[string]any, len(value))
+		for name, member := range value {
+			members[name] = MapStrings(member, f)
+		}
+		return members
+	}
+	return value
+}
