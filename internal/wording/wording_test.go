@@ -15,7 +15,7 @@ import (
 // A failure of this test usually means that someone has edited text that is part of the replicated state.
 func TestStoredPhrasesExistInTheSource(t *testing.T) {
 	var source strings.Builder
-	for _, dir := range []string{"coordinator/state", "workflow", "serve/traffic"} {
+	for _, dir := range []string{"coordinator/state", "workflow", "workflow/internal/*", "serve/traffic"} {
 		files, _ := filepath.Glob(filepath.Join("../..", dir, "*.go"))
 		for _, file := range files {
 			content, err := os.ReadFile(file)
