@@ -5,45 +5,46 @@ import (
 	"strings"
 )
 
-// Below returns the part of a store whose keys begin with a folder, such as "checkpoints/42/clean/". There they are without it.
-func Below(store Store, folder string) Store { return below{store, folder} }
+// WithPrefix returns a view of the keys of store that start with prefix, a directory such as "checkpoints/42/clean/".
+// Keys in the view are relative to prefix.
+func Below(store Store, prefix string) Store { return prefixStore{store, prefix} }
 
-type below struct {
+type prefixStore struct {
 	store  Store
-	folder string
+	prefix string
 }
 
-func (b below) Put(ctx context.Context, key string, content []byte) error {
-	return b.store.Put(ctx, b.folder+key, content)
+func (b prefixStore) Put(ctx context.Context, key string, content []byte) error {
+	return b.store.Put(ctx, b.prefix+key, content)
 }
 
-func (b below) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	return b.store.PutUnsynced(ctx, b.folder+key, content)
+func (b prefixStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	return b.store.PutUnsynced(ctx, b.prefix+key, content)
 }
 
-func (b below) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	return b.store.Create(ctx, b.folder+key, content)
+func (b prefixStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	return b.store.Create(ctx, b.prefix+key, content)
 }
 
-func (b below) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	return b.store.Get(ctx, b.folder+key, limit)
+func (b prefixStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	return b.store.Get(ctx, b.prefix+key, limit)
 }
 
-func (b below) List(ctx context.Context, prefix string) ([]Object, error) {
-	objects, err := b.store.List(ctx, b.folder+prefix)
+func (b prefixStore) List(ctx context.Context, prefix string) ([]Object, error) {
+	objects, err := b.store.List(ctx, b.prefix+prefix)
 	for i := range objects {
-		objects[i].Key = strings.TrimPrefix(objects[i].Key, b.folder)
+		objects[i].Key = strings.TrimPrefix(objects[i].Key, b.prefix)
 	}
 	return objects, err
 }
 
-func (b below) Touch(ctx context.Context, key string) (bool, error) {
-	return b.store.Touch(ctx, b.folder+key)
+func (b prefixStore) Touch(ctx context.Context, key string) (bool, error) {
+	return b.store.Touch(ctx, b.prefix+key)
 }
 
-func (b below) Delete(ctx context.Context, key string) error {
-	return b.store.Delete(ctx, b.folder+key)
+func (b prefixStore) Delete(ctx context.Context, key string) error {
+	return b.store.Delete(ctx, b.prefix+key)
 }
 
-// Close does nothing: the store belongs to somebody else.
-func (b below) Close() error { return nil }
+// Close does nothing, because the view does not own the underlying store.
+func (b prefixStore) Close() error { return nil }

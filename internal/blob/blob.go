@@ -1,10 +1,10 @@
 // Package blob stores immutable objects by key: checkpoints, exported models, logs. Start with Open.
 //
-// A key is a slash-separated path of segments of letters, digits, '.', '_', '-' and '='; no segment is "." or "..".
-// A segment has at most 255 bytes, a key at most 1024. No key is also the folder of another: stores that are directories
-// cannot hold both.
+// A key is a slash-separated path whose segments consist of letters, digits, '.', '_', '-' and '='. No segment is "."
+// or "..". A segment has at most 255 bytes and a key at most 1024. A key must not also be a directory of another key,
+// because a file system cannot hold both.
 //
-// Objects are written whole and durable, or not at all; PutUnsynced is the one exception, and says what it gives up.
+// Writes are atomic and, except for PutUnsynced, durable.
 package blob
 
 import (
@@ -20,28 +20,29 @@ import (
 var (
 	// ErrNotFound is returned for a key that has no object.
 	ErrNotFound = errors.New("object not found")
-	// ErrTooLarge is returned for an object that is larger than the reader allows.
+	// ErrTooLarge is returned for an object that exceeds the reader's size limit.
 	ErrTooLarge = errors.New("object is too large")
 )
 
-// Store is a bucket or a directory. All methods may be called from several goroutines, and on several stores of the same
-// bucket or directory, at once. Content that is passed in is read only and not kept.
+// Store is an object store backed by a bucket or a directory. Its methods are safe for concurrent use, even across
+// several Stores for the same bucket or directory. They neither modify nor retain the content passed to them.
 type Store interface {
-	// Put writes an object, replacing one of the same key.
+	// Put writes an object, replacing any object with the same key.
 	Put(ctx context.Context, key string, content []byte) error
-	// PutUnsynced is Put for what is worth less than a disk flush, such as logs. Readers see it whole, and it outlives
-	// the process that wrote it; but if the machine crashes soon after, the object may be missing or damaged.
+	// PutUnsynced is like Put but skips the fsync, for data such as logs. The write is atomic for readers and survives
+	// a process crash, but the object may be missing or corrupt if the machine crashes soon afterward.
 	PutUnsynced(ctx context.Context, key string, content []byte) error
-	// Create writes an object only if the key has none, and reports whether it did. If it did not, the object that was
-	// there is durable too, unless it came from PutUnsynced.
+	// Create writes an object only if the key does not exist, and reports whether it did. If the key exists, the
+	// existing object is durable on return, unless PutUnsynced wrote it.
 	Create(ctx context.Context, key string, content []byte) (created bool, err error)
-	// Get reads a whole object of at most limit bytes; a larger one is ErrTooLarge.
+	// Get reads a whole object. It returns ErrTooLarge if the object exceeds limit bytes.
 	Get(ctx context.Context, key string, limit int64) ([]byte, error)
-	// List returns the objects whose keys begin with prefix, by key ascending.
+	// List returns the objects whose keys begin with prefix, sorted by key.
 	List(ctx context.Context, prefix string) ([]Object, error)
-	// Touch makes an object as young as a new one, for whoever would otherwise write it again, and reports whether there is one.
+	// Touch updates an object's modification time, which is cheaper than rewriting it, and reports whether the object
+	// exists.
 	Touch(ctx context.Context, key string) (exists bool, err error)
-	// Delete removes an object; a missing one is no error.
+	// Delete removes an object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, key string) error
 	io.Closer
 }
@@ -50,12 +51,12 @@ type Store interface {
 type Object struct {
 	Key   string
 	Bytes int64
-	// Modified is when it was written or touched last. Touching may leave it up to a day behind.
+	// Modified is the time of the last write or Touch. After a Touch it may lag by up to a day.
 	Modified time.Time
 }
 
-// Open returns the store at an URL: "file:///absolute/directory", which is made if it is missing, or "mem://", a new and
-// empty store in memory for tests.
+// Open returns the store at a URL: "file:///absolute/directory", which is created if necessary, or "mem://", a new
+// in-memory store for tests.
 func Open(ctx context.Context, rawURL string) (Store, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {
@@ -79,33 +80,33 @@ const (
 	maxSegmentBytes = 255
 )
 
-// CheckKey reports what is wrong with a key, if anything.
+// CheckKey returns an error if key is invalid.
 func CheckKey(key string) error {
 	if len(key) > maxKeyBytes {
 		return fmt.Errorf("blob: key is too long: got %d bytes, the limit is %d", len(key), maxKeyBytes)
 	}
 	for segment := range strings.SplitSeq(key, "/") {
-		if segment == "" || segment == "." || segment == ".." || len(segment) > maxSegmentBytes || !clean(segment) {
+		if segment == "" || segment == "." || segment == ".." || len(segment) > maxSegmentBytes || !hasValidChars(segment) {
 			return fmt.Errorf("blob: key %q has the illegal segment %q", key, segment)
 		}
 	}
 	return nil
 }
 
-// CheckPrefix reports what is wrong with the beginning of a key, if anything.
+// CheckPrefix returns an error if prefix is not a valid key prefix.
 func CheckPrefix(prefix string) error {
 	if prefix == "" {
 		return nil
 	}
-	// Any beginning of a legal key becomes one by another letter.
+	// Appending a letter turns a valid prefix into a valid key.
 	if err := CheckKey(prefix + "a"); err != nil {
 		return fmt.Errorf("blob: illegal prefix %q", prefix)
 	}
 	return nil
 }
 
-// clean reports whether a segment has legal characters only.
-func clean(segment string) bool {
+// hasValidChars reports whether a key segment contains only allowed characters.
+func hasValidChars(segment string) bool {
 	for i := range len(segment) {
 		c := segment[i]
 		switch {
@@ -118,7 +119,7 @@ func clean(segment string) bool {
 	return true
 }
 
-// errTooLarge says that Get met an object beyond its limit.
+// errTooLarge returns the error of Get for an object that exceeds the limit.
 func errTooLarge(key string, size, limit int64) error {
 	return fmt.Errorf("blob: read %s: %w: got %d bytes, the limit is %d", key, ErrTooLarge, size, limit)
 }

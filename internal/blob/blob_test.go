@@ -25,15 +25,15 @@ func TestConformance(t *testing.T) {
 	t.Run("directory", func(t *testing.T) {
 		blobtest.Run(t, func(t *testing.T) blob.Store { return open(t, "file://"+t.TempDir()+"/made/on/demand") })
 	})
-	t.Run("part", func(t *testing.T) {
+	t.Run("prefix", func(t *testing.T) {
 		blobtest.Run(t, func(t *testing.T) blob.Store { return blob.Below(open(t, "mem://"), "of/another/") })
 	})
 }
 
-func TestOpenRefusesOtherURLs(t *testing.T) {
+func TestOpenRejectsInvalidURLs(t *testing.T) {
 	for _, url := range []string{"", "/tmp/x", "file://tmp/x", "file:x", "file:///tmp/x?a=b", "ftp://host/x", "file:///%zz"} {
 		if _, err := blob.Open(t.Context(), url); err == nil {
-			t.Errorf("Open takes %q", url)
+			t.Errorf("Open(%q) succeeded, want an error", url)
 		}
 	}
 }
@@ -44,13 +44,13 @@ func TestDirectoryCleansUpAfterDeadWriters(t *testing.T) {
 	if err := first.Put(t.Context(), "kept", []byte("content")); err != nil {
 		t.Fatal(err)
 	}
-	// What a writer leaves that was killed in the middle of its work.
+	// Simulate a writer that was killed mid-write.
 	torn := filepath.Join(dir, "~writing", "TORN")
 	if err := os.WriteFile(torn, []byte("con"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if objects, err := first.List(t.Context(), ""); err != nil || len(objects) != 1 {
-		t.Errorf("List shows %v, %v; want only what is complete", objects, err)
+		t.Errorf("List = %v, %v; want only the complete object", objects, err)
 	}
 	second := open(t, "file://"+dir)
 	if _, err := os.Stat(torn); !os.IsNotExist(err) {
@@ -63,26 +63,26 @@ func TestDirectoryCleansUpAfterDeadWriters(t *testing.T) {
 	}
 }
 
-func TestDirectoryKeepsNothingOfAFailedWrite(t *testing.T) {
+func TestFailedWriteLeavesNoTempFile(t *testing.T) {
 	dir := t.TempDir()
 	store := open(t, "file://"+dir)
 	defer store.Close()
 	if err := store.Put(t.Context(), "object", []byte("content")); err != nil {
 		t.Fatal(err)
 	}
-	// The content can be written, but cannot get its name.
+	// Writing the temporary file succeeds, but publishing it fails.
 	if err := store.Put(t.Context(), "object/below", []byte("x")); err == nil {
-		t.Error("Put below an object gives no error")
+		t.Error("Put below an object succeeded, want an error")
 	}
 	if created, err := store.Create(t.Context(), "object/below", []byte("x")); err == nil || created {
-		t.Errorf("Create below an object gives %v, %v", created, err)
+		t.Errorf("Create below an object = %v, %v; want an error", created, err)
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, "~writing")); err != nil || len(entries) != 0 {
 		t.Errorf("temporary files are left: %v, %v", entries, err)
 	}
 }
 
-func TestDirectoryIsNotLeftThroughLinks(t *testing.T) {
+func TestSymlinksCannotEscapeDirectory(t *testing.T) {
 	outside, dir := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(outside, "secret"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"errors"
 )
 
-// Check finds out whether a store can be used, before a run does: it writes an object and tries to write it again. Some object
-// stores ignore the condition of the second write, and with them two leaders could replace each other's checkpoints.
+// Check verifies that a store is writable and supports conditional writes, by creating the same object twice. Some
+// object stores ignore the condition, which would let two leaders overwrite each other's checkpoints.
 func Check(ctx context.Context, store Store) error {
 	key := "check/" + rand.Text()
 	first, err := store.Create(ctx, key, nil)

@@ -19,18 +19,19 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
-// scratch is the folder of files that are being written. No key can name it: '~' is not in the grammar.
-const scratch = "~writing"
+// tempDir holds the files that are being written. It cannot collide with a key, because keys cannot contain '~'.
+const tempDir = "~writing"
 
-// directory keeps each object in a file of the same path below its root.
+// directory is a Store that keeps each object in a file, with the key as the path below the root.
 //
-// A file gets its final name only when it is complete and flushed, and no reader or other writer ever sees another. All
-// access goes through os.Root, so that not even a symbolic link leads out of the directory.
+// A file is written under a temporary name and gets its final name only when it is complete and synced, so partial
+// content is never visible. All access goes through os.Root, which stops symbolic links from escaping the directory.
 type directory struct {
 	root *os.Root
-	// settled holds the folders whose own entries are known to be on disk, so that they are flushed once and not for
-	// every object. Whoever makes a folder anew takes it out: an empty one goes with its last object.
-	settled sync.Map // path → struct{}
+	// syncedDirs holds the directories whose entries in their parents are known to be durable, so that each is synced
+	// once rather than for every object. A directory is deleted with its last object, so inDir removes it from this set
+	// before recreating it.
+	syncedDirs sync.Map // path → struct{}
 }
 
 func openDirectory(ctx context.Context, dir string) (*directory, error) {
@@ -42,13 +43,13 @@ func openDirectory(ctx context.Context, dir string) (*directory, error) {
 		return nil, fmt.Errorf("blob: %w", err)
 	}
 	d := &directory{root: root}
-	if err := d.sweep(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("blob: clean %s: %w", path.Join(dir, scratch), err), root.Close())
+	if err := d.removeStaleTemps(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("blob: clean %s: %w", path.Join(dir, tempDir), err), root.Close())
 	}
 	return d, nil
 }
 
-// makeRoot makes the root directory and what is missing above it, each entry flushed before anything is built on it.
+// makeRoot creates dir and any missing parents. It syncs each new entry before creating anything below it.
 func makeRoot(dir string) error {
 	err := os.Mkdir(dir, 0o750)
 	if errors.Is(err, fs.ErrNotExist) && dir != "/" {
@@ -78,11 +79,11 @@ func (d *directory) replace(ctx context.Context, key string, content []byte, syn
 	if err := check(ctx, key); err != nil {
 		return err
 	}
-	err := d.write(ctx, content, sync, func(temporary string) error {
-		return d.inFolder(path.Dir(key), func() error { return d.root.Rename(temporary, key) })
+	err := d.write(ctx, content, sync, func(tempName string) error {
+		return d.inDir(path.Dir(key), func() error { return d.root.Rename(tempName, key) })
 	})
 	if err == nil && sync {
-		err = d.settle(path.Dir(key))
+		err = d.syncPath(path.Dir(key))
 	}
 	if err != nil {
 		return fmt.Errorf("blob: write %s: %w", key, err)
@@ -94,18 +95,18 @@ func (d *directory) Create(ctx context.Context, key string, content []byte) (boo
 	if err := check(ctx, key); err != nil {
 		return false, err
 	}
-	// A look first saves writing what is there already, as chunks of checkpoints often are.
+	// Checking first avoids writing an object that already exists, as checkpoint chunks often do.
 	created := false
 	_, err := d.root.Stat(key)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = d.write(ctx, content, true, func(temporary string) error {
-			return d.inFolder(path.Dir(key), func() error { return d.root.Link(temporary, key) })
+		err = d.write(ctx, content, true, func(tempName string) error {
+			return d.inDir(path.Dir(key), func() error { return d.root.Link(tempName, key) })
 		})
 		created = err == nil
 	}
 	if err == nil || errors.Is(err, fs.ErrExist) {
-		// Also for an object that was there: whoever wrote it may not have flushed the folder yet.
-		err = d.settle(path.Dir(key))
+		// Sync even if the object existed: its writer may not have synced the directory yet.
+		err = d.syncPath(path.Dir(key))
 	}
 	if err != nil {
 		return false, fmt.Errorf("blob: create %s: %w", key, err)
@@ -146,7 +147,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	if err := CheckPrefix(prefix); err != nil {
 		return nil, err
 	}
-	// All matches lie below the last whole folder of the prefix.
+	// All matches are below the last complete directory of the prefix.
 	top := "."
 	if end := strings.LastIndexByte(prefix, '/'); end > 0 {
 		top = prefix[:end]
@@ -155,13 +156,13 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	err := fs.WalkDir(d.root.FS(), top, func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return nil // nothing there, or deleted while we look
+			return nil // missing, or deleted during the walk
 		case err != nil:
 			return err
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case entry.IsDir():
-			if name == scratch || name != top && !strings.HasPrefix(name+"/", prefix) {
+			if name == tempDir || name != top && !strings.HasPrefix(name+"/", prefix) {
 				return fs.SkipDir
 			}
 			return nil
@@ -181,7 +182,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: list %q: %w", prefix, err)
 	}
-	// The walk sorts each folder, which puts "a/b" before "a-b".
+	// WalkDir sorts per directory, which puts "a/b" before "a-b".
 	slices.SortFunc(objects, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
 	return objects, nil
 }
@@ -195,8 +196,8 @@ func (d *directory) Touch(ctx context.Context, key string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	if err == nil { // As in Create: whoever wrote it may not have flushed the folder yet.
-		err = d.settle(path.Dir(key))
+	if err == nil { // As in Create, the writer may not have synced the directory yet.
+		err = d.syncPath(path.Dir(key))
 	}
 	if err != nil {
 		return false, fmt.Errorf("blob: touch %s: %w", key, err)
@@ -211,31 +212,31 @@ func (d *directory) Delete(ctx context.Context, key string) error {
 	if err := d.root.Remove(key); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("blob: delete %s: %w", key, err)
 	}
-	// Folders that are empty now go too. The first one that holds something refuses.
-	for folder := path.Dir(key); folder != "." && d.root.Remove(folder) == nil; folder = path.Dir(folder) {
+	// Remove the parent directories that became empty. Remove fails on the first nonempty one.
+	for dir := path.Dir(key); dir != "." && d.root.Remove(dir) == nil; dir = path.Dir(dir) {
 	}
 	return nil
 }
 
-// inFolder calls publish when a folder is there, and again if somebody deletes the folder's last object meanwhile.
-func (d *directory) inFolder(folder string, publish func() error) error {
-	const maxTries = 100
-	for try := 1; ; try++ {
-		if _, err := d.root.Stat(folder); errors.Is(err, fs.ErrNotExist) {
-			for f := folder; f != "."; f = path.Dir(f) {
-				d.settled.Delete(f)
+// inDir creates dir and calls publish. It retries if a concurrent Delete removes the directory in between.
+func (d *directory) inDir(dir string, publish func() error) error {
+	const maxAttempts = 100
+	for attempt := 1; ; attempt++ {
+		if _, err := d.root.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			for f := dir; f != "."; f = path.Dir(f) {
+				d.syncedDirs.Delete(f)
 			}
 		}
-		err := d.root.MkdirAll(folder, 0o750)
-		if try < maxTries && (errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist)) {
-			continue // One of the folders came or went in the middle.
+		err := d.root.MkdirAll(dir, 0o750)
+		if attempt < maxAttempts && (errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist)) {
+			continue // A directory on the path was created or removed concurrently.
 		}
 		if errors.Is(err, fs.ErrExist) {
-			return fmt.Errorf("create the directory: %v", err) // Not %w: it would say that the object exists.
+			return fmt.Errorf("create the directory: %v", err) // Not %w: callers would take ErrExist to mean that the object exists.
 		} else if err != nil {
 			return err
 		}
-		if err = publish(); !errors.Is(err, fs.ErrNotExist) || try >= maxTries {
+		if err = publish(); !errors.Is(err, fs.ErrNotExist) || attempt >= maxAttempts {
 			return err
 		}
 	}
@@ -243,12 +244,12 @@ func (d *directory) inFolder(folder string, publish func() error) error {
 
 func (d *directory) Close() error { return d.root.Close() }
 
-// write makes a temporary file with the content and calls publish with its name, to give it the final one.
-func (d *directory) write(ctx context.Context, content []byte, sync bool, publish func(temporary string) error) (err error) {
-	endTurn := turnsOf(ctx).Take()
-	file, name, err := d.temporary()
+// write writes content to a temporary file and passes its name to publish, which gives the file its final name.
+func (d *directory) write(ctx context.Context, content []byte, sync bool, publish func(tempName string) error) (err error) {
+	release := limiterFrom(ctx).Take()
+	file, name, err := d.createTemp()
 	if err != nil {
-		endTurn()
+		release()
 		return err
 	}
 	defer func() {
@@ -258,13 +259,13 @@ func (d *directory) write(ctx context.Context, content []byte, sync bool, publis
 		}
 		err = errors.Join(err, file.Close())
 	}()
-	if sync && len(content) >= allocateFrom {
+	if sync && len(content) >= minPreallocateBytes {
 		err = atomicfile.Allocate(file, int64(len(content)))
 	}
 	if err == nil {
 		_, err = file.Write(content)
 	}
-	endTurn()
+	release()
 	if err != nil {
 		return err
 	}
@@ -276,14 +277,14 @@ func (d *directory) write(ctx context.Context, content []byte, sync bool, publis
 	return publish(name)
 }
 
-// allocateFrom is the size from which a file gets its place on the disk before its content: flushing it then takes less.
-const allocateFrom = 256 << 10
+// minPreallocateBytes is the smallest file size for which disk space is preallocated, which makes the fsync faster.
+const minPreallocateBytes = 256 << 10
 
-// temporary makes an empty file in the scratch folder. It is locked as long as it is open, so that sweep can tell a write
-// in progress from what a dead process left.
-func (d *directory) temporary() (*os.File, string, error) {
+// createTemp creates an empty file in tempDir. The file stays locked while it is open, so that removeStaleTemps can
+// distinguish a write in progress from the leftovers of a dead process.
+func (d *directory) createTemp() (*os.File, string, error) {
 	for {
-		name := path.Join(scratch, rand.Text())
+		name := path.Join(tempDir, rand.Text())
 		file, err := d.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
 		if err != nil {
 			return nil, "", err
@@ -291,7 +292,7 @@ func (d *directory) temporary() (*os.File, string, error) {
 		if err := lock(file, syscall.LOCK_EX); err != nil {
 			return nil, "", errors.Join(err, d.root.Remove(name), file.Close())
 		}
-		// A sweep between the two calls took the file for a dead one.
+		// A concurrent removeStaleTemps may have deleted the file before it was locked. If so, try again.
 		if _, err := d.root.Stat(name); err == nil {
 			return file, name, nil
 		}
@@ -301,12 +302,12 @@ func (d *directory) temporary() (*os.File, string, error) {
 	}
 }
 
-// sweep removes the temporary files of processes that died.
-func (d *directory) sweep(ctx context.Context) error {
-	if err := d.root.MkdirAll(scratch, 0o750); err != nil {
+// removeStaleTemps removes the temporary files of dead processes.
+func (d *directory) removeStaleTemps(ctx context.Context) error {
+	if err := d.root.MkdirAll(tempDir, 0o750); err != nil {
 		return err
 	}
-	entries, err := fs.ReadDir(d.root.FS(), scratch)
+	entries, err := fs.ReadDir(d.root.FS(), tempDir)
 	if err != nil {
 		return err
 	}
@@ -314,7 +315,7 @@ func (d *directory) sweep(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		name := path.Join(scratch, entry.Name())
+		name := path.Join(tempDir, entry.Name())
 		file, err := d.root.Open(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -340,29 +341,29 @@ func lock(file *os.File, how int) error {
 	}
 }
 
-// settle flushes a folder after a change in it, and the entries of the folders above it unless that was done before.
-func (d *directory) settle(folder string) error {
-	if err := d.sync(folder); errors.Is(err, fs.ErrNotExist) {
-		return nil // The object was deleted meanwhile, as the last one there.
+// syncPath syncs dir after a change to it, and then the entries of its ancestors that are not yet known to be durable.
+func (d *directory) syncPath(dir string) error {
+	if err := d.syncDir(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil // The object has been deleted, and its directory with it.
 	} else if err != nil {
 		return err
 	}
-	for folder != "." {
-		if _, done := d.settled.Load(folder); done {
+	for dir != "." {
+		if _, done := d.syncedDirs.Load(dir); done {
 			return nil
 		}
-		parent := path.Dir(folder)
-		if err := d.sync(parent); err != nil {
+		parent := path.Dir(dir)
+		if err := d.syncDir(parent); err != nil {
 			return err
 		}
-		d.settled.Store(folder, struct{}{})
-		folder = parent
+		d.syncedDirs.Store(dir, struct{}{})
+		dir = parent
 	}
 	return nil
 }
 
-func (d *directory) sync(folder string) error {
-	file, err := d.root.Open(folder)
+func (d *directory) syncDir(dir string) error {
+	file, err := d.root.Open(dir)
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Deleted objects leave no folders behind, and those who write beside them never notice that folders go.
-func TestEmptyFoldersGo(t *testing.T) {
-	folder := t.TempDir()
+// Delete removes empty directories without disturbing concurrent writers.
+func TestDeleteRemovesEmptyDirectories(t *testing.T) {
+	dir := t.TempDir()
 	open := func() blob.Store {
-		store, err := blob.Open(t.Context(), "file://"+folder)
+		store, err := blob.Open(t.Context(), "file://"+dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func TestEmptyFoldersGo(t *testing.T) {
 	}
 	var writers sync.WaitGroup
 	for w := range 8 {
-		store := open() // as another process has it
+		store := open() // a separate Store, as in another process
 		writers.Go(func() {
 			for i := range 200 {
 				key := fmt.Sprintf("checkpoints/run/%d/%d-%d", i%3, w, i)
@@ -37,10 +37,10 @@ func TestEmptyFoldersGo(t *testing.T) {
 		})
 	}
 	writers.Wait()
-	if left, err := filepath.Glob(filepath.Join(folder, "[a-z]*")); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+	if left, err := filepath.Glob(filepath.Join(dir, "[a-z]*")); err != nil || len(left) > 0 {
+		t.Errorf("leftover directories: %v, %v", left, err)
 	}
-	if _, err := os.Stat(folder); err != nil {
-		t.Errorf("the store itself: %v", err)
+	if _, err := os.Stat(dir); err != nil {
+		t.Errorf("stat the root directory: %v", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// memory is a store for tests.
+// memory is an in-memory Store for tests.
 type memory struct {
 	mu      sync.Mutex // guards objects
 	objects map[string]memoryObject
@@ -111,7 +111,7 @@ func (m *memory) Delete(ctx context.Context, key string) error {
 
 func (m *memory) Close() error { return nil }
 
-// check is the first line of every operation on one object.
+// check returns an error if key is invalid or ctx is done. Every single-object operation starts with it.
 func check(ctx context.Context, key string) error {
 	if err := CheckKey(key); err != nil {
 		return err

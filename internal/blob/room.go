@@ -2,23 +2,24 @@ package blob
 
 import "sync"
 
-// roomBytes is the memory that is kept for one object: a chunk of a checkpoint fits. Thousands of these are read in a row, and new memory
-// for each costs more than reading it.
-const roomBytes = 1<<20 + 4<<10
+// pooledBufferBytes is the size of a pooled buffer, enough for one checkpoint chunk. Chunks are read by the thousands,
+// and allocating a buffer for each would cost more than the read.
+const pooledBufferBytes = 1<<20 + 4<<10
 
-var rooms = sync.Pool{New: func() any { return new([roomBytes]byte) }}
+var bufferPool = sync.Pool{New: func() any { return new([pooledBufferBytes]byte) }}
 
-// Room returns memory into which a store reads an object. It may hold anything.
+// GetBuffer returns a buffer for a store to read an object into. Its content is undefined.
 func Room(size int64) []byte {
-	if size < roomBytes/2 || size > roomBytes {
+	if size < pooledBufferBytes/2 || size > pooledBufferBytes {
 		return make([]byte, size)
 	}
-	return rooms.Get().(*[roomBytes]byte)[:size]
+	return bufferPool.Get().(*[pooledBufferBytes]byte)[:size]
 }
 
-// Recycle takes back what Get has returned. To call it is a matter of speed alone; the caller must not use the content afterwards.
+// Recycle returns a slice obtained from Store.Get to the buffer pool. Calling it is optional. The caller must not use
+// content afterward.
 func Recycle(content []byte) {
-	if cap(content) == roomBytes {
-		rooms.Put((*[roomBytes]byte)(content[:roomBytes]))
+	if cap(content) == pooledBufferBytes {
+		bufferPool.Put((*[pooledBufferBytes]byte)(content[:pooledBufferBytes]))
 	}
 }

@@ -2,11 +2,11 @@ package blob
 
 import "context"
 
-// Turns bounds how many processors some work takes at once. It has room for one value for each.
+// CPULimiter is a semaphore that limits how many CPUs some work uses. Its capacity is the number of CPUs.
 type Turns chan struct{}
 
-// Take waits for a turn, and returns the function that ends it. Nil bounds nothing.
-func (t Turns) Take() (end func()) {
+// Acquire waits for a free slot and returns the function that releases it. A nil CPULimiter imposes no limit.
+func (t Turns) Take() (release func()) {
 	if t == nil {
 		return func() {}
 	}
@@ -14,15 +14,15 @@ func (t Turns) Take() (end func()) {
 	return func() { <-t }
 }
 
-type turnsKey struct{}
+type limiterKey struct{}
 
-// InTurns lets the writes of a context to a directory take turns while they need a processor: to make a file and fill it takes as long as
-// to hash it. The wait for the disk takes no turn.
+// WithCPULimiter returns a context under which writes to a directory store hold a slot of t while they use the CPU:
+// creating and filling a file costs as much as hashing it. The slot is released before the fsync.
 func InTurns(ctx context.Context, t Turns) context.Context {
-	return context.WithValue(ctx, turnsKey{}, t)
+	return context.WithValue(ctx, limiterKey{}, t)
 }
 
-func turnsOf(ctx context.Context) Turns {
-	t, _ := ctx.Value(turnsKey{}).(Turns)
+func limiterFrom(ctx context.Context) Turns {
+	t, _ := ctx.Value(limiterKey{}).(Turns)
 	return t
 }

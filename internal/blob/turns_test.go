@@ -7,26 +7,26 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-func TestWritesWaitForTheirTurn(t *testing.T) {
+func TestWritesWaitForCPULimiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		turns := make(blob.Turns, 1)
-		endTurn := turns.Take()
+		limiter := make(blob.Turns, 1)
+		release := limiter.Take()
 		written := make(chan error, 1)
-		go func() { written <- store.Put(blob.InTurns(t.Context(), turns), "chunk", []byte("content")) }()
+		go func() { written <- store.Put(blob.InTurns(t.Context(), limiter), "chunk", []byte("content")) }()
 		if err := store.Put(t.Context(), "other", nil); err != nil {
 			t.Fatal(err)
 		}
 		if synctest.Wait(); len(written) > 0 {
-			t.Error("a write did not wait for its turn")
+			t.Error("a write did not wait for the limiter")
 		}
-		endTurn()
-		if err := <-written; err != nil || len(turns) > 0 {
-			t.Errorf("error %v, and %d turns are still taken", err, len(turns))
+		release()
+		if err := <-written; err != nil || len(limiter) > 0 {
+			t.Errorf("got error %v with %d slots still held", err, len(limiter))
 		}
 	})
 }

@@ -28,7 +28,7 @@ func DirectoryOf(rawURL string) (string, bool) {
 
 // IsStore reports whether a directory has been opened as a store.
 func IsStore(directory string) bool {
-	_, err := os.Stat(filepath.Join(directory, scratch))
+	_, err := os.Stat(filepath.Join(directory, tempDir))
 	return err == nil
 }
 

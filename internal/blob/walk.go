@@ -52,9 +52,9 @@ func (w *Watched) Walk(ctx context.Context, prefix string, visit func(Object) er
 	return Walk(ctx, w.Store, prefix, visit)
 }
 
-func (b below) Walk(ctx context.Context, prefix string, visit func(Object) error) error {
-	return Walk(ctx, b.store, b.folder+prefix, func(o Object) error {
-		o.Key = strings.TrimPrefix(o.Key, b.folder)
+func (b prefixStore) Walk(ctx context.Context, prefix string, visit func(Object) error) error {
+	return Walk(ctx, b.store, b.prefix+prefix, func(o Object) error {
+		o.Key = strings.TrimPrefix(o.Key, b.prefix)
 		return visit(o)
 	})
 }
@@ -76,9 +76,9 @@ func (d *directory) Walk(ctx context.Context, prefix string, visit func(Object) 
 	return d.walk(ctx, top, prefix, visit)
 }
 
-// walk visits a directory in the order of the file system, because sorting would need all of its entries at once.
+// walk visits a directory in file system order, because sorting would need all of its entries in memory.
 func (d *directory) walk(ctx context.Context, dir, prefix string, visit func(Object) error) error {
-	// listError ignores whatever was deleted during the walk.
+	// listError wraps err, ignoring io.EOF and files that were deleted during the walk.
 	listError := func(err error) error {
 		if err == io.EOF || errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -93,7 +93,7 @@ func (d *directory) walk(ctx context.Context, dir, prefix string, visit func(Obj
 	if info, err := file.Stat(); err != nil {
 		return listError(err)
 	} else if !info.IsDir() {
-		return nil // The prefix continues the key of an object.
+		return nil // The prefix treats an object as a directory, so nothing matches.
 	}
 	for {
 		entries, readErr := file.ReadDir(entriesPerRead)

@@ -12,16 +12,16 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// full is a store without space.
-type full struct{ blob.Store }
+// fullStore is a store that is out of disk space.
+type fullStore struct{ blob.Store }
 
-func (full) Create(context.Context, string, []byte) (bool, error) {
+func (fullStore) Create(context.Context, string, []byte) (bool, error) {
 	return false, fmt.Errorf("blob: create a: %w", syscall.ENOSPC)
 }
 
-func TestAFullStoreIsAnObstacleWhileWritesFail(t *testing.T) {
+func TestFullStoreIsReportedWhileWritesFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &blob.Watched{Store: full{}, URL: "file:///srv/weir"}
+		w := &blob.Watched{Store: fullStore{}, URL: "file:///srv/weir"}
 		if got := w.Obstacle(); got != "" {
 			t.Errorf("before the first write: %q", got)
 		}

@@ -16,26 +16,26 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Run tests a kind of store. Each call of open returns an empty one.
+// Run runs the conformance suite. Each call of open must return an empty store.
 func Run(t *testing.T, open func(t *testing.T) blob.Store) {
 	for _, c := range []struct {
 		name string
 		test func(*testing.T, blob.Store)
 	}{
-		{"objects come back whole", roundTrip},
-		{"create keeps what is there", create},
-		{"the check finds no fault", check},
-		{"one of many creators wins", race},
-		{"readers never see a mixture", replace},
-		{"get refuses more than its limit", limit},
-		{"list sorts and cuts by prefix", list},
-		{"walk visits what list returns", walk},
-		{"walk allows deleting", walkAndDelete},
-		{"stat finds one object", stat},
-		{"touch finds what is there", touch},
-		{"delete is idempotent", remove},
-		{"illegal keys are refused", keys},
-		{"an ended context ends the work", cancelled},
+		{"objects round-trip", testRoundTrip},
+		{"create does not overwrite", testCreate},
+		{"check succeeds", testCheck},
+		{"exactly one concurrent create wins", testConcurrentCreate},
+		{"replacement is atomic", testAtomicReplace},
+		{"get enforces the size limit", testLimit},
+		{"list sorts and filters by prefix", testList},
+		{"walk visits what list returns", testWalk},
+		{"walk allows deleting", testWalkAndDelete},
+		{"stat finds one object", testStat},
+		{"touch reports existence", testTouch},
+		{"delete is idempotent", testDelete},
+		{"invalid keys are rejected", testInvalidKeys},
+		{"a canceled context aborts writes", testCanceled},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			store := open(t)
@@ -49,7 +49,7 @@ func Run(t *testing.T, open func(t *testing.T) blob.Store) {
 	}
 }
 
-func roundTrip(t *testing.T, store blob.Store) {
+func testRoundTrip(t *testing.T, store blob.Store) {
 	ctx := t.Context()
 	for key, content := range map[string][]byte{
 		"empty":                              {},
@@ -60,23 +60,23 @@ func roundTrip(t *testing.T, store blob.Store) {
 		if err := store.Put(ctx, key, content); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, store, key, content)
+		expectContent(t, store, key, content)
 		if err := store.PutUnsynced(ctx, key, []byte("newer")); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, store, key, []byte("newer"))
+		expectContent(t, store, key, []byte("newer"))
 	}
 	if _, err := store.Get(ctx, "absent/key", 1); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("Get of an absent key: %v, want ErrNotFound", err)
 	}
-	// A folder is no object.
+	// A directory is not an object.
 	if _, err := store.Get(ctx, "a/b", 1<<20); !errors.Is(err, blob.ErrNotFound) {
-		t.Errorf("Get of a folder: %v, want ErrNotFound", err)
+		t.Errorf("Get of a directory: %v, want ErrNotFound", err)
 	}
 }
 
-func create(t *testing.T, store blob.Store) {
-	// Object stores take large objects in parts, which must be as conditional as small ones.
+func testCreate(t *testing.T, store blob.Store) {
+	// Object stores upload large objects in parts, and multipart uploads must be conditional too.
 	for key, size := range map[string]int{"runs/1/manifest": 100, "models/m/weights": 12 << 20} {
 		for i, want := range []bool{true, false, false} {
 			created, err := store.Create(t.Context(), key, bytes.Repeat([]byte{byte(i)}, size))
@@ -84,20 +84,20 @@ func create(t *testing.T, store blob.Store) {
 				t.Fatalf("Create number %d of %s: %v, %v; want %v", i+1, key, created, err, want)
 			}
 		}
-		expect(t, store, key, make([]byte, size))
+		expectContent(t, store, key, make([]byte, size))
 	}
 }
 
-func check(t *testing.T, store blob.Store) {
+func testCheck(t *testing.T, store blob.Store) {
 	if err := blob.Check(t.Context(), store); err != nil {
 		t.Error(err)
 	}
 	if left, err := store.List(t.Context(), ""); err != nil || len(left) > 0 {
-		t.Errorf("the check leaves %v, %v", left, err)
+		t.Errorf("objects left after Check: %v, %v", left, err)
 	}
 }
 
-func race(t *testing.T, store blob.Store) {
+func testConcurrentCreate(t *testing.T, store blob.Store) {
 	const writers = 16
 	var (
 		wg     sync.WaitGroup
@@ -118,12 +118,12 @@ func race(t *testing.T, store blob.Store) {
 	}
 	wg.Wait()
 	if wins.Load() != 1 {
-		t.Fatalf("%d creators were told that they won", wins.Load())
+		t.Fatalf("%d concurrent Creates succeeded, want 1", wins.Load())
 	}
-	expect(t, store, "contested", bytes.Repeat([]byte{byte(winner.Load())}, 1000))
+	expectContent(t, store, "contested", bytes.Repeat([]byte{byte(winner.Load())}, 1000))
 }
 
-func replace(t *testing.T, store blob.Store) {
+func testAtomicReplace(t *testing.T, store blob.Store) {
 	const size = 100_000
 	version := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, size) }
 	if err := store.Put(t.Context(), "replaced", version(0)); err != nil {
@@ -160,7 +160,7 @@ func replace(t *testing.T, store blob.Store) {
 	wg.Wait()
 }
 
-func limit(t *testing.T, store blob.Store) {
+func testLimit(t *testing.T, store blob.Store) {
 	if err := store.Put(t.Context(), "ten", make([]byte, 10)); err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func limit(t *testing.T, store blob.Store) {
 	}
 }
 
-func list(t *testing.T, store blob.Store) {
+func testList(t *testing.T, store blob.Store) {
 	keys := []string{"a/b/1", "a/b/2", "a/b-c", "a/bc/1", "a/c", "b"}
 	for i, key := range keys {
 		if err := store.Put(t.Context(), key, make([]byte, i)); err != nil {
@@ -207,9 +207,9 @@ func list(t *testing.T, store blob.Store) {
 	}
 }
 
-func touch(t *testing.T, store blob.Store) {
+func testTouch(t *testing.T, store blob.Store) {
 	if exists, err := store.Touch(t.Context(), "a/b"); err != nil || exists {
-		t.Errorf("Touch of nothing: %v, %v", exists, err)
+		t.Errorf("Touch of a missing key: %v, %v", exists, err)
 	}
 	if err := store.Put(t.Context(), "a/b", []byte("x")); err != nil {
 		t.Fatal(err)
@@ -217,13 +217,13 @@ func touch(t *testing.T, store blob.Store) {
 	if exists, err := store.Touch(t.Context(), "a/b"); err != nil || !exists {
 		t.Errorf("Touch of an object: %v, %v", exists, err)
 	}
-	expect(t, store, "a/b", []byte("x"))
+	expectContent(t, store, "a/b", []byte("x"))
 	if objects, err := store.List(t.Context(), ""); err != nil || len(objects) != 1 || time.Since(objects[0].Modified) > time.Hour {
 		t.Errorf("listed as %v, %v; want the time of the last write", objects, err)
 	}
 }
 
-func remove(t *testing.T, store blob.Store) {
+func testDelete(t *testing.T, store blob.Store) {
 	if err := store.Put(t.Context(), "a/b", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +240,7 @@ func remove(t *testing.T, store blob.Store) {
 	}
 }
 
-func keys(t *testing.T, store blob.Store) {
+func testInvalidKeys(t *testing.T, store blob.Store) {
 	ctx := t.Context()
 	for _, key := range []string{
 		"", "/", "/a", "a/", "a//b", ".", "..", "a/../b", "a/./b", "a b", "a\\b", "a\x00", "ä", "~a", "%2e%2e", "a:b",
@@ -255,30 +255,30 @@ func keys(t *testing.T, store blob.Store) {
 			"Create": createErr, "Get": getErr, "Delete": store.Delete(ctx, key),
 		} {
 			if err == nil || errors.Is(err, blob.ErrNotFound) {
-				t.Errorf("%s takes the key %.40q", method, key)
+				t.Errorf("%s accepted the key %.40q", method, key)
 			}
 		}
 	}
 	for _, prefix := range []string{"/", "../", "a/../", "~"} {
 		if _, err := store.List(ctx, prefix); err == nil {
-			t.Errorf("List takes the prefix %q", prefix)
+			t.Errorf("List accepted the prefix %q", prefix)
 		}
 	}
 }
 
-func cancelled(t *testing.T, store blob.Store) {
+func testCanceled(t *testing.T, store blob.Store) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, createErr := store.Create(ctx, "k", nil)
 	if err := store.Put(ctx, "k", nil); !errors.Is(err, context.Canceled) || !errors.Is(createErr, context.Canceled) {
-		t.Errorf("writes with an ended context: %v, %v", err, createErr)
+		t.Errorf("writes with a canceled context: %v, %v", err, createErr)
 	}
 	if _, err := store.Get(t.Context(), "k", 1); !errors.Is(err, blob.ErrNotFound) {
-		t.Errorf("Get after refused writes: %v, want ErrNotFound", err)
+		t.Errorf("Get after canceled writes: %v, want ErrNotFound", err)
 	}
 }
 
-func expect(t *testing.T, store blob.Store, key string, want []byte) {
+func expectContent(t *testing.T, store blob.Store, key string, want []byte) {
 	t.Helper()
 	got, err := store.Get(t.Context(), key, int64(len(want)))
 	if err != nil {

@@ -19,7 +19,7 @@ func fill(t *testing.T, store blob.Store, keys ...string) {
 	}
 }
 
-func walk(t *testing.T, store blob.Store) {
+func testWalk(t *testing.T, store blob.Store) {
 	fill(t, store, "a/x/1", "a/y", "a/x/2", "a-b", "a.c/1", "ab/1", "b")
 	for _, prefix := range []string{"", "a", "a/", "a/x", "a/x/", "a/y", "b/", "missing/"} {
 		want, err := store.List(t.Context(), prefix)
@@ -55,7 +55,7 @@ func walk(t *testing.T, store blob.Store) {
 	}
 }
 
-func walkAndDelete(t *testing.T, store blob.Store) {
+func testWalkAndDelete(t *testing.T, store blob.Store) {
 	const count = 1100 // more than one page of a bucket, and two reads of a directory
 	for i := range count {
 		fill(t, store, fmt.Sprintf("many/%d", i))
@@ -73,7 +73,7 @@ func walkAndDelete(t *testing.T, store blob.Store) {
 	}
 }
 
-func stat(t *testing.T, store blob.Store) {
+func testStat(t *testing.T, store blob.Store) {
 	fill(t, store, "a/b", "a/bc")
 	if o, err := blob.Stat(t.Context(), store, "a/b"); err != nil || o.Key != "a/b" || o.Bytes != 3 || o.Modified.IsZero() {
 		t.Errorf("got %v, %v", o, err)

@@ -1,8 +1,8 @@
 // Package bucket stores objects in S3-compatible buckets and, with the build tag "clouds", in Google Cloud Storage and
-// Azure. It is apart from package blob because the SDKs behind it are larger than the rest of the program. Start with
+// Azure. It is separate from package blob because the cloud SDKs are larger than the rest of the program. Start with
 // Open.
 //
-// Buckets are far away and fail now and then, so every call is patient: see insist.
+// Buckets fail intermittently, so every call has a timeout and is retried with backoff; see retry.
 package bucket
 
 import (
@@ -23,11 +23,12 @@ import (
 	weirblob "github.com/weir-ml/weir/internal/blob"
 )
 
-// Open returns the store at an URL: the bucket "s3://name", or whatever blob.Open knows. A path keeps all objects below it:
-// "s3://name/team/weir". Credentials and region come from where the AWS tools look for them. Other providers take parameters
-// of gocloud.dev/blob/s3blob: "s3://name?endpoint=https://host&use_path_style=true&region=any".
+// Open returns the store at a URL: a bucket such as "s3://name", or any URL that blob.Open accepts. A path, as in
+// "s3://name/team/weir", becomes the prefix of all keys. Credentials and region come from the standard AWS
+// configuration. For other providers, use the parameters of gocloud.dev/blob/s3blob:
+// "s3://name?endpoint=https://host&use_path_style=true&region=any".
 //
-// The bucket must support conditional writes (If-None-Match): Create rests on them.
+// The bucket must support conditional writes (If-None-Match), which Create depends on.
 func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if !IsURL(rawURL) {
 		if scheme, _, _ := strings.Cut(rawURL, "://"); slices.Contains([]string{"gs", "azblob"}, scheme) {
@@ -39,9 +40,9 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: %w", err)
 	}
-	folder := strings.Trim(u.Path, "/")
-	if folder != "" {
-		if err := weirblob.CheckKey(folder); err != nil {
+	prefix := strings.Trim(u.Path, "/")
+	if prefix != "" {
+		if err := weirblob.CheckKey(prefix); err != nil {
 			return nil, fmt.Errorf("blob: %s: %w", rawURL, err)
 		}
 	}
@@ -49,13 +50,14 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: open %s: %w", rawURL, err)
 	}
-	if folder != "" {
-		b = blob.PrefixedBucket(b, folder+"/")
+	if prefix != "" {
+		b = blob.PrefixedBucket(b, prefix+"/")
 	}
 	return &bucket{b}, nil
 }
 
-// parse refuses URLs with credentials: they are shown and handed on. The messages do not repeat them.
+// parse parses a bucket URL. It rejects URLs that contain credentials, because URLs are displayed and passed to other
+// processes. For the same reason, its errors do not quote the URL.
 func parse(rawURL string) (*url.URL, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {
@@ -67,12 +69,12 @@ func parse(rawURL string) (*url.URL, error) {
 	return u, nil
 }
 
-// bucket is a weirblob.Store.
+// bucket implements weirblob.Store.
 type bucket struct{ objects *blob.Bucket }
 
 const (
 	contentType = "application/octet-stream"
-	// writerKey is the metadata under which an object says which call of Create wrote it.
+	// writerKey is the metadata key that identifies the Create call that wrote an object.
 	writerKey = "writer"
 )
 
@@ -80,8 +82,8 @@ func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
 	if err := weirblob.CheckKey(key); err != nil {
 		return err
 	}
-	err := insist(ctx, func(ctx context.Context, allow func(size int64)) error {
-		allow(int64(len(content)))
+	err := retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+		extend(int64(len(content)))
 		return b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{ContentType: contentType})
 	})
 	if err != nil {
@@ -90,20 +92,20 @@ func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
 	return nil
 }
 
-// PutUnsynced is Put: a bucket offers nothing cheaper.
+// PutUnsynced is the same as Put, because buckets have no cheaper write.
 func (b *bucket) PutUnsynced(ctx context.Context, key string, content []byte) error {
 	return b.Put(ctx, key, content)
 }
 
-// Create cannot trust a refusal alone. If the answer to a write is lost, the next try is refused by what the first one wrote.
-// So the object says who wrote it, and whoever is refused looks.
+// Create is idempotent across retries. If the response to a write is lost, the retry conflicts with the object from the
+// first attempt. Each call therefore tags its object with a random id, and checks the tag after a failed write.
 func (b *bucket) Create(ctx context.Context, key string, content []byte) (created bool, err error) {
 	if err := weirblob.CheckKey(key); err != nil {
 		return false, err
 	}
 	writer := rand.Text()
-	err = insist(ctx, func(ctx context.Context, allow func(size int64)) error {
-		allow(int64(len(content)))
+	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+		extend(int64(len(content)))
 		err := b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{
 			ContentType: contentType, IfNotExist: true, Metadata: map[string]string{writerKey: writer},
 		})
@@ -111,9 +113,9 @@ func (b *bucket) Create(ctx context.Context, key string, content []byte) (create
 			created = true
 			return nil
 		}
-		existing, lookErr := b.objects.Attributes(ctx, key)
-		if lookErr != nil {
-			return err // nothing is there, or nobody knows
+		existing, statErr := b.objects.Attributes(ctx, key)
+		if statErr != nil {
+			return err // The object is missing, or its state is unknown.
 		}
 		created = existing.Metadata[writerKey] == writer
 		return nil
@@ -128,17 +130,17 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 	if err := weirblob.CheckKey(key); err != nil {
 		return nil, err
 	}
-	err = insist(ctx, func(ctx context.Context, allow func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
 		reader, err := b.objects.NewReader(ctx, key, nil)
 		if err != nil {
 			return err
 		}
-		defer reader.Close() // read only: there is nothing to lose
+		defer reader.Close() // read-only, so the error does not matter
 		size := reader.Size()
 		if size > limit {
 			return fmt.Errorf("%w: got %d bytes, the limit is %d", weirblob.ErrTooLarge, size, limit)
 		}
-		allow(size)
+		extend(size)
 		content = weirblob.Room(size)
 		_, err = io.ReadFull(reader, content)
 		return err
@@ -157,7 +159,7 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, er
 		return nil, err
 	}
 	var objects []weirblob.Object
-	err := insist(ctx, func(ctx context.Context, allow func(size int64)) error {
+	err := retry(ctx, func(ctx context.Context, extend func(size int64)) error {
 		objects = nil
 		for entries := b.objects.List(&blob.ListOptions{Prefix: prefix}); ; {
 			entry, err := entries.Next(ctx)
@@ -167,8 +169,8 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, er
 			if err != nil {
 				return err
 			}
-			allow(0) // every page may take its time
-			// Others may keep objects in the same bucket.
+			extend(0) // Restart the timeout, so that it applies per page.
+			// Other programs may share the bucket.
 			if weirblob.CheckKey(entry.Key) == nil {
 				objects = append(objects, weirblob.Object{Key: entry.Key, Bytes: entry.Size, Modified: entry.ModTime})
 			}
@@ -181,19 +183,20 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, er
 	return objects, nil
 }
 
-// freshFor is how old an object may be that Touch leaves as it is. Buckets change no time, so others are written anew.
-const freshFor = 24 * time.Hour
+// touchMinAge is the age below which Touch leaves an object alone. Buckets cannot set a modification time, so Touch
+// rewrites older objects.
+const touchMinAge = 24 * time.Hour
 
 func (b *bucket) Touch(ctx context.Context, key string) (exists bool, err error) {
 	if err := weirblob.CheckKey(key); err != nil {
 		return false, err
 	}
-	err = insist(ctx, func(ctx context.Context, allow func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
 		existing, err := b.objects.Attributes(ctx, key)
-		if err != nil || time.Since(existing.ModTime) < freshFor {
+		if err != nil || time.Since(existing.ModTime) < touchMinAge {
 			return err
 		}
-		allow(2 * existing.Size)
+		extend(2 * existing.Size)
 		content, err := b.objects.ReadAll(ctx, key)
 		if err != nil {
 			return err
@@ -213,7 +216,7 @@ func (b *bucket) Delete(ctx context.Context, key string) error {
 	if err := weirblob.CheckKey(key); err != nil {
 		return err
 	}
-	err := insist(ctx, func(ctx context.Context, _ func(size int64)) error { return b.objects.Delete(ctx, key) })
+	err := retry(ctx, func(ctx context.Context, _ func(size int64)) error { return b.objects.Delete(ctx, key) })
 	if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 		return fmt.Errorf("blob: delete %s: %w", key, err)
 	}

@@ -21,11 +21,11 @@ func TestConformance(t *testing.T) {
 	blobtest.Run(t, func(*testing.T) weirblob.Store { return &bucket{memblob.OpenBucket(nil)} })
 }
 
-// TestS3 runs on a real server: WEIR_TEST_S3 is the URL of a bucket, the credentials are in the environment.
+// TestS3 runs against a real server. WEIR_TEST_S3 is the bucket URL, and credentials come from the environment.
 func TestS3(t *testing.T) {
 	base := os.Getenv("WEIR_TEST_S3")
 	if base == "" {
-		t.Skip("WEIR_TEST_S3 names no bucket")
+		t.Skip("WEIR_TEST_S3 is not set")
 	}
 	blobtest.Run(t, func(t *testing.T) weirblob.Store {
 		u, err := url.Parse(base)
@@ -41,7 +41,7 @@ func TestS3(t *testing.T) {
 	})
 }
 
-// TestObject reads an object that is longer than a block in every way that a reader has.
+// TestObject reads an object larger than one block with Read and ReadAt.
 func TestObject(t *testing.T) {
 	content := make([]byte, blockBytes+1000)
 	for i := range content {
@@ -68,7 +68,7 @@ func TestObject(t *testing.T) {
 	}
 }
 
-func TestCredentialsInAnURLAreRefusedAndNotRepeated(t *testing.T) {
+func TestURLCredentialsAreRejectedAndNotLeaked(t *testing.T) {
 	for _, url := range []string{"s3://key:secret@bucket", "s3://key:secret@bucket/file.csv", "s3://key:secret@buck et"} {
 		_, openErr := Open(t.Context(), url)
 		_, objectErr := OpenObject(t.Context(), url)
@@ -89,6 +89,6 @@ func TestOpen(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := Open(t.Context(), "s3://bucket/a b?region=x"); err == nil || !strings.Contains(err.Error(), "illegal segment") {
-		t.Errorf("a folder outside of the grammar: %v", err)
+		t.Errorf("Open with an invalid prefix: %v", err)
 	}
 }

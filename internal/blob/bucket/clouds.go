@@ -7,5 +7,5 @@ import (
 	"gocloud.dev/blob/gcsblob"
 )
 
-// otherClouds are the schemes of URLs beside that of S3.
+// otherClouds lists the supported bucket URL schemes other than s3.
 var otherClouds = []string{gcsblob.Scheme, azureblob.Scheme}

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// answering is a server of S3, and of the metadata of EC2, that gives every request one answer. It returns the URL of an object there.
-func answering(t *testing.T, status int, buckets ...string) string {
+// startFakeS3 starts a fake S3 and EC2 metadata server that lists the given buckets as empty and responds to all other
+// requests with status. It returns the URL of an object on that server.
+func startFakeS3(t *testing.T, status int, buckets ...string) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for _, name := range buckets {
@@ -31,7 +32,7 @@ func answering(t *testing.T, status int, buckets ...string) string {
 	return "s3://days/a.csv?use_path_style=true&region=any&endpoint=" + server.URL
 }
 
-func TestWhyAnObjectCannotBeOpened(t *testing.T) {
+func TestOpenObjectErrors(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		status  int
@@ -46,7 +47,7 @@ func TestWhyAnObjectCannotBeOpened(t *testing.T) {
 		{"no object", http.StatusNotFound, []string{"days"}, true, "file does not exist", fs.ErrNotExist},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			url := answering(t, c.status, c.buckets...)
+			url := startFakeS3(t, c.status, c.buckets...)
 			if c.keys {
 				t.Setenv("AWS_ACCESS_KEY_ID", "x")
 				t.Setenv("AWS_SECRET_ACCESS_KEY", "x")
@@ -59,7 +60,7 @@ func TestWhyAnObjectCannotBeOpened(t *testing.T) {
 	}
 }
 
-// metadataError is what the SDK says if the metadata service has answered with a status.
+// metadataError mimics the SDK's error for an HTTP status from the metadata service.
 type metadataError int
 
 func (e metadataError) Error() string   { return http.StatusText(int(e)) }
@@ -71,7 +72,7 @@ type statusError int
 func (e statusError) Error() string       { return http.StatusText(int(e)) }
 func (e statusError) HTTPStatusCode() int { return int(e) }
 
-func TestCredentialsMayComeLater(t *testing.T) {
+func TestTransientMetadataErrorsAreRetryable(t *testing.T) {
 	for status, want := range map[int]bool{http.StatusNotFound: true, http.StatusServiceUnavailable: false, http.StatusTooManyRequests: false} {
 		if got := lacksCredentials(fmt.Errorf("get credentials: %w", metadataError(status))); got != want {
 			t.Errorf("HTTP %d from the metadata service: %v, want %v", status, got, want)

@@ -18,9 +18,9 @@ func NoAccess(err error) bool {
 	if errors.Is(err, errNoRegion) || gcerrors.Code(err) == gcerrors.PermissionDenied {
 		return true
 	}
-	var known *explained
-	if errors.As(err, &known) {
-		return errors.Is(known, fs.ErrPermission)
+	var friendly *friendlyError
+	if errors.As(err, &friendly) {
+		return errors.Is(friendly, fs.ErrPermission)
 	}
 	var response interface{ HTTPStatusCode() int }
 	if !errors.As(err, &response) {

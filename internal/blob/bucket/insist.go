@@ -14,50 +14,51 @@ import (
 )
 
 const (
-	// patience is how long a try may take, beside the time for its content at slowest bytes a second. The SDK itself would wait
-	// for ever for an answer that was lost.
-	patience = 10 * time.Second
-	slowest  = 1 << 20
-	// maxTries bounds the tries of a call. Within each, the SDK repeats requests that failed, three in all.
-	maxTries   = 4
-	firstPause = 100 * time.Millisecond
+	// An attempt times out after attemptTimeout plus the time to transfer its content at minBytesPerSecond. The SDK
+	// alone would wait forever for a lost response.
+	attemptTimeout    = 10 * time.Second
+	minBytesPerSecond = 1 << 20
+	// maxAttempts limits the attempts per call. Within each attempt, the SDK sends a failing request up to three times.
+	maxAttempts    = 4
+	initialBackoff = 100 * time.Millisecond
 )
 
-// errSlow is why a try ends that takes too long.
-var errSlow = errors.New("the request to the bucket timed out")
+// errTimeout is the cancellation cause of an attempt that timed out.
+var errTimeout = errors.New("the request to the bucket timed out")
 
-// insist calls f until it succeeds, fails for good or has failed maxTries times, or until ctx ends. f gets a context that ends
-// when it takes too long; allow begins that time anew, with an addition for the size of what is moved.
-func insist(ctx context.Context, f func(ctx context.Context, allow func(size int64)) error) error {
-	pause := firstPause
-	for try := 1; ; try++ {
-		limited, cancel := context.WithCancelCause(ctx)
-		timer := time.AfterFunc(patience, func() { cancel(errSlow) })
-		err := f(limited, func(size int64) {
-			timer.Reset(patience + time.Duration(size/slowest)*time.Second)
+// retry calls f with exponential backoff until it succeeds, fails permanently, has failed maxAttempts times, or ctx is
+// done. The context passed to f is canceled when the attempt times out. f calls extend to restart the timeout, with
+// extra time for transferring size bytes.
+func retry(ctx context.Context, f func(ctx context.Context, extend func(size int64)) error) error {
+	backoff := initialBackoff
+	for attempt := 1; ; attempt++ {
+		attemptCtx, cancel := context.WithCancelCause(ctx)
+		timer := time.AfterFunc(attemptTimeout, func() { cancel(errTimeout) })
+		err := f(attemptCtx, func(size int64) {
+			timer.Reset(attemptTimeout + time.Duration(size/minBytesPerSecond)*time.Second)
 		})
 		timer.Stop()
-		if err != nil && errors.Is(context.Cause(limited), errSlow) {
-			err = fmt.Errorf("%w: %w", errSlow, err)
+		if err != nil && errors.Is(context.Cause(attemptCtx), errTimeout) {
+			err = fmt.Errorf("%w: %w", errTimeout, err)
 		}
 		cancel(nil)
 		if lacksCredentials(err) {
 			return ErrNoCredentials
 		}
-		if err == nil || ctx.Err() != nil || try == maxTries || isFinal(err) {
+		if err == nil || ctx.Err() != nil || attempt == maxAttempts || isPermanent(err) {
 			return err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
 		}
-		pause *= 2
+		backoff *= 2
 	}
 }
 
-// isFinal reports whether a new try would meet the same error.
-func isFinal(err error) bool {
+// isPermanent reports whether a retry would fail with the same error.
+func isPermanent(err error) bool {
 	switch gcerrors.Code(err) {
 	case gcerrors.NotFound, gcerrors.PermissionDenied, gcerrors.InvalidArgument:
 		return true
@@ -71,29 +72,30 @@ func isFinal(err error) bool {
 	}
 	switch code := response.HTTPStatusCode(); code {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests,
-		http.StatusConflict,           // another write of the key has not ended yet
-		http.StatusPreconditionFailed: // and yet there is no object: it was deleted in between
+		http.StatusConflict,           // a concurrent write of the key is in progress
+		http.StatusPreconditionFailed: // Create found no object after the conflict, so it was just deleted
 		return false
 	default:
 		return 400 <= code && code < 500
 	}
 }
 
-// explained is an error of package fs in words that say what to do.
-type explained struct {
-	text string
+// friendlyError wraps an io/fs sentinel error with an actionable message.
+type friendlyError struct {
+	message string
 	error
 }
 
-func (e *explained) Error() string { return e.text }
+func (e *friendlyError) Error() string { return e.message }
 
-func (e *explained) Unwrap() error { return e.error }
+func (e *friendlyError) Unwrap() error { return e.error }
 
-// ErrNoCredentials says that there are none in the environment of this process, or in the files where the AWS tools look for them.
-var ErrNoCredentials error = &explained{"no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment", fs.ErrPermission}
+// ErrNoCredentials is returned if neither the environment nor the AWS configuration files provide credentials.
+var ErrNoCredentials error = &friendlyError{"no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment", fs.ErrPermission}
 
-// lacksCredentials reports whether the SDK has found credentials nowhere. The last place where it looks is the metadata service of EC2,
-// and it is the failure there that it tells. If that service has trouble of its own, a new try may help.
+// lacksCredentials reports whether err means that the SDK found no credentials. The SDK tries the EC2 instance metadata
+// service last, and returns that service's error. Throttling and server errors from it do not count, since a retry may
+// succeed.
 func lacksCredentials(err error) bool {
 	var operation interface {
 		error

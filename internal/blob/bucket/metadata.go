@@ -13,14 +13,14 @@ import (
 	"gocloud.dev/blob/s3blob"
 )
 
-// Machines of EC2 tell credentials and region of their role at an address that means nothing, or something else, elsewhere. The SDK of AWS
-// would ask there on any machine whenever it finds no credentials. Here nobody is asked unless the user says so, by the variable that
-// the AWS tools have for it.
+// metadataVariable is the standard AWS switch for the EC2 instance metadata service, which supplies the region and the
+// credentials of the instance role. Outside EC2 its address is unused or belongs to something else, yet the AWS SDK
+// queries it on any machine that lacks credentials. Weir makes this opt-in: the variable must be "false".
 const metadataVariable = "AWS_EC2_METADATA_DISABLED"
 
-// asksMachine reports whether the user lets this process ask the machine for its role. Otherwise it forbids that to the SDK, which reads
-// the variable in several places.
-func asksMachine() (bool, error) {
+// metadataEnabled reports whether the user has opted in to the instance metadata service. If the variable is unset,
+// metadataEnabled sets it to "true", because the SDK reads it in several places.
+func metadataEnabled() (bool, error) {
 	switch value := os.Getenv(metadataVariable); {
 	case strings.EqualFold(value, "false"):
 		return true, nil
@@ -30,15 +30,15 @@ func asksMachine() (bool, error) {
 	return false, nil
 }
 
-// openURL opens a bucket. It finds the region of one of S3 that the URL does not name.
+// openURL opens a bucket. For an S3 URL without a region or endpoint, it looks up the region.
 func openURL(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	if u.Scheme == s3blob.Scheme {
-		asks, err := asksMachine()
+		useMetadata, err := metadataEnabled()
 		if err != nil {
 			return nil, err
 		}
 		if query := u.Query(); !query.Has("region") && !query.Has("endpoint") {
-			region, err := findRegion(ctx, query.Get("profile"), asks)
+			region, err := findRegion(ctx, query.Get("profile"), useMetadata)
 			if err != nil {
 				return nil, err
 			}
@@ -51,18 +51,18 @@ func openURL(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	return blob.DefaultURLMux().OpenBucketURL(ctx, u)
 }
 
-// findRegion looks where the AWS tools look, and then asks the machine if it may.
-func findRegion(ctx context.Context, profile string, asks bool) (string, error) {
+// findRegion returns the region from the AWS configuration, falling back to instance metadata if useMetadata is set.
+func findRegion(ctx context.Context, profile string, useMetadata bool) (string, error) {
 	cfg, err := config.LoadDefaultConfig(ctx, config.WithSharedConfigProfile(profile))
 	if err != nil || cfg.Region != "" {
 		return cfg.Region, err
 	}
-	if !asks {
+	if !useMetadata {
 		return "", errNoRegion
 	}
-	answer, err := imds.NewFromConfig(cfg).GetRegion(ctx, nil)
+	response, err := imds.NewFromConfig(cfg).GetRegion(ctx, nil)
 	if err != nil {
 		return "", fmt.Errorf("get the region from instance metadata: %w; set AWS_REGION instead", err)
 	}
-	return answer.Region, nil
+	return response.Region, nil
 }

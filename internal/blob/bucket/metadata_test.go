@@ -11,15 +11,15 @@ import (
 	"testing"
 )
 
-// machine plays the service that tells a machine of EC2 its role, at an address of loopback, and counts who asks.
-type machine struct {
-	mu    sync.Mutex // guards asked
-	asked []string
+// fakeMetadata is a fake EC2 instance metadata service on loopback that records its requests.
+type fakeMetadata struct {
+	mu       sync.Mutex // guards requests
+	requests []string
 }
 
-func (m *machine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *fakeMetadata) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.mu.Lock()
-	m.asked = append(m.asked, r.URL.Path)
+	m.requests = append(m.requests, r.URL.Path)
 	m.mu.Unlock()
 	switch path := r.URL.Path; {
 	case strings.HasSuffix(path, "/api/token"):
@@ -36,12 +36,12 @@ func (m *machine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// without leaves this process without credentials and region, and sends questions about the machine's role to m.
-func without(t *testing.T, m *machine, disabled string) {
+// clearAWSConfig removes credentials and region from the environment, and directs metadata requests to m.
+func clearAWSConfig(t *testing.T, m *fakeMetadata, disabled string) {
 	t.Helper()
 	server := httptest.NewServer(m)
 	t.Cleanup(server.Close)
-	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL) // first: nothing may ever go to the real address
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL) // Set first, so that no request reaches the real address.
 	t.Setenv("HOME", t.TempDir())
 	for _, name := range []string{
 		"AWS_PROFILE", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION",
@@ -52,7 +52,7 @@ func without(t *testing.T, m *machine, disabled string) {
 	t.Setenv(metadataVariable, disabled)
 }
 
-func TestNobodyAsksAMachineForItsRoleUnlessToldTo(t *testing.T) {
+func TestInstanceMetadataIsOptIn(t *testing.T) {
 	store := httptest.NewServer(http.NotFoundHandler())
 	defer store.Close()
 	open := func() error {
@@ -60,12 +60,12 @@ func TestNobodyAsksAMachineForItsRoleUnlessToldTo(t *testing.T) {
 		return err
 	}
 	t.Run("by default", func(t *testing.T) {
-		var m machine
-		without(t, &m, "")
+		var m fakeMetadata
+		clearAWSConfig(t, &m, "")
 		err := open()
 		_, regionErr := Open(t.Context(), "s3://days")
-		if len(m.asked) > 0 {
-			t.Errorf("asked for %v", m.asked)
+		if len(m.requests) > 0 {
+			t.Errorf("unexpected metadata requests: %v", m.requests)
 		}
 		if err == nil || !strings.Contains(err.Error(), "no credentials") {
 			t.Errorf("without credentials: %v", err)
@@ -74,9 +74,9 @@ func TestNobodyAsksAMachineForItsRoleUnlessToldTo(t *testing.T) {
 			t.Errorf("without a region: %v", regionErr)
 		}
 	})
-	t.Run("if the user says so", func(t *testing.T) {
-		var m machine
-		without(t, &m, "false")
+	t.Run("when enabled", func(t *testing.T) {
+		var m fakeMetadata
+		clearAWSConfig(t, &m, "false")
 		if err := open(); err == nil || strings.Contains(err.Error(), "no credentials") {
 			t.Errorf("with the credentials of the role: %v", err)
 		}
@@ -86,10 +86,10 @@ func TestNobodyAsksAMachineForItsRoleUnlessToldTo(t *testing.T) {
 	})
 }
 
-// Some stores refuse the checksums that the SDK adds to every write. The URL can leave them out.
-func TestStoresThatRefuseChecksums(t *testing.T) {
+// Some stores reject the checksums that the SDK adds to every write. A URL parameter disables them.
+func TestChecksumsCanBeDisabled(t *testing.T) {
 	strict := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // an answer before the end would be another trouble
+		_, _ = io.Copy(io.Discard, r.Body) // Responding before the body is read would cause a different error.
 		for name := range r.Header {
 			if strings.HasPrefix(name, "X-Amz-Checksum-") || strings.HasPrefix(name, "X-Amz-Sdk-Checksum") || name == "X-Amz-Trailer" {
 				w.WriteHeader(http.StatusBadRequest)
@@ -111,6 +111,6 @@ func TestStoresThatRefuseChecksums(t *testing.T) {
 		store.Close()
 	}
 	if os.Getenv(metadataVariable) == "" {
-		t.Error("the SDK may ask the machine")
+		t.Error("the metadata service was not disabled for the SDK")
 	}
 }

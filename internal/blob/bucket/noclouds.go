@@ -2,5 +2,6 @@
 
 package bucket
 
-// otherClouds are the schemes of URLs beside that of S3: none, because their SDKs would double the size of the program.
+// otherClouds lists the supported bucket URL schemes other than s3. It is empty by default, because their SDKs would
+// double the size of the binary.
 var otherClouds []string

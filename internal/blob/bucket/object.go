@@ -16,87 +16,89 @@ import (
 	"gocloud.dev/gcerrors"
 )
 
-// Object is an object of any bucket that is read in parts, as large data sets are. It need not belong to Weir, so its key may be
-// any. Errors are *fs.PathError. One goroutine uses an Object at a time.
+// Object reads an object in any bucket by range requests, as large datasets require. The object need not belong to
+// Weir, so its key is unrestricted. Errors are of type *fs.PathError. An Object is not safe for concurrent use.
 type Object struct {
-	name    string
-	objects *blob.Bucket
-	key     string
-	size    int64
-	ofTeam  bool // It is read with Policy.Credentials.
-	// ctx ends the reading. It is a field because readers take no argument for it.
+	name        string
+	objects     *blob.Bucket
+	key         string
+	size        int64
+	usesTeamKey bool // whether the object is read with Policy.Credentials
+	// ctx cancels reads. It is a field because io.Reader and io.ReaderAt take no context.
 	ctx    context.Context
-	offset int64  // of what Read returns next
-	block  []byte // begins there
-	buffer []byte // holds block
+	offset int64  // position of the next Read
+	block  []byte // unread buffered data, starting at offset
+	buffer []byte // backing array of block
 }
 
-// blockBytes is how much Read fetches at once: enough to make the time until the first byte unimportant.
+// blockBytes is how much Read fetches per request: enough to amortize the time to first byte.
 const blockBytes = 8 << 20
 
-// IsURL reports whether a name means a bucket or an object in one, and not a file.
+// IsURL reports whether name is the URL of a bucket or of an object in one, rather than a file path.
 func IsURL(name string) bool {
 	scheme, _, isURL := strings.Cut(name, "://")
 	return isURL && (scheme == s3blob.Scheme || slices.Contains(otherClouds, scheme))
 }
 
-// OpenObject opens "s3://bucket/folder/file", with the parameters that Open takes. The caller closes it.
+// OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. The caller must close the
+// result.
 func OpenObject(ctx context.Context, rawURL string) (*Object, error) {
 	return (*Policy)(nil).OpenObject(ctx, rawURL)
 }
 
-// OpenObject is the function of the same name, within the policy.
+// OpenObject is like the function OpenObject, but enforces the policy.
 func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error) {
-	objects, r, err := p.locate(ctx, rawURL)
+	objects, r, err := p.openBucket(ctx, rawURL)
 	if err != nil {
 		return nil, err
 	}
-	o := &Object{name: rawURL, objects: objects, key: r.key, ctx: ctx, ofTeam: r.credentials != nil}
-	err = insist(ctx, func(ctx context.Context, _ func(size int64)) error {
+	o := &Object{name: rawURL, objects: objects, key: r.key, ctx: ctx, usesTeamKey: r.credentials != nil}
+	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
 		attributes, err := objects.Attributes(ctx, o.key)
 		if err == nil {
 			o.size = attributes.Size
 		}
 		return err
 	})
-	if gcerrors.Code(err) == gcerrors.NotFound && isAbsent(ctx, objects) {
-		err = noBucket(rawURL)
+	if gcerrors.Code(err) == gcerrors.NotFound && isBucketMissing(ctx, objects) {
+		err = noBucketError(rawURL)
 	}
 	if err != nil {
-		return nil, errors.Join(o.failed("open", err), objects.Close())
+		return nil, errors.Join(o.pathError("open", err), objects.Close())
 	}
 	return o, nil
 }
 
-// isAbsent reports whether there is no such bucket. For an object that is missing, S3 gives the same answer whether or not it is.
-func isAbsent(ctx context.Context, objects *blob.Bucket) bool {
+// isBucketMissing reports whether the bucket does not exist. S3 returns the same error for a missing object and a
+// missing bucket.
+func isBucketMissing(ctx context.Context, objects *blob.Bucket) bool {
 	accessible := true
-	err := insist(ctx, func(ctx context.Context, _ func(size int64)) (err error) {
+	err := retry(ctx, func(ctx context.Context, _ func(size int64)) (err error) {
 		accessible, err = objects.IsAccessible(ctx)
 		return err
 	})
 	return err == nil && !accessible
 }
 
-func noBucket(rawURL string) error {
+func noBucketError(rawURL string) error {
 	u, err := url.Parse(rawURL)
 	if err != nil {
 		return fs.ErrNotExist
 	}
-	return &explained{"no such bucket: " + u.Host, fs.ErrNotExist}
+	return &friendlyError{"no such bucket: " + u.Host, fs.ErrNotExist}
 }
 
-// Find returns the URLs of all objects that a pattern matches, by key: '*' stands for anything but a slash.
+// Find returns the URLs of the objects that match pattern, sorted by key. '*' matches any characters except a slash.
 func Find(ctx context.Context, pattern string) (urls []string, err error) {
 	return (*Policy)(nil).Find(ctx, pattern)
 }
 
-// Find is the function of the same name, within the policy.
+// Find is like the function Find, but enforces the policy.
 func (p *Policy) Find(ctx context.Context, pattern string) (urls []string, err error) {
 	return p.find(ctx, pattern, path.Match)
 }
 
-// Below returns the URLs of all objects at any depth below a prefix, which ends in a slash and may be a pattern.
+// FindRecursive returns the URLs of all objects at any depth below prefix, which ends in a slash and may be a pattern.
 func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err error) {
 	bare, parameters, more := strings.Cut(prefix, "?")
 	if bare += "*"; more {
@@ -104,7 +106,7 @@ func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err e
 	}
 	return p.find(ctx, bare, func(pattern, key string) (bool, error) {
 		depth, parts := strings.Count(pattern, "/")+1, strings.Split(key, "/")
-		if len(parts) < depth || strings.HasSuffix(key, "/") { // Some tools create objects that stand for directories.
+		if len(parts) < depth || strings.HasSuffix(key, "/") { // Some tools create directory marker objects.
 			return false, nil
 		}
 		return path.Match(pattern, strings.Join(parts[:depth], "/"))
@@ -112,11 +114,11 @@ func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err e
 }
 
 func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, key string) (bool, error)) (urls []string, err error) {
-	objects, r, err := p.locate(ctx, pattern)
+	objects, r, err := p.openBucket(ctx, pattern)
 	if err != nil {
 		return nil, err
 	}
-	defer objects.Close() // nothing was written
+	defer objects.Close() // read-only, so the error does not matter
 	prefix, _, isPattern := strings.Cut(r.key, "*")
 	if !isPattern {
 		return []string{pattern}, nil
@@ -125,7 +127,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 	if err != nil {
 		return nil, err
 	}
-	err = insist(ctx, func(ctx context.Context, allow func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
 		urls = nil
 		for entries := objects.List(&blob.ListOptions{Prefix: prefix}); ; {
 			entry, err := entries.Next(ctx)
@@ -135,7 +137,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 			if err != nil {
 				return err
 			}
-			allow(0)
+			extend(0)
 			if r.hidesStore && p.inStore(location{scheme: r.scheme, bucket: r.bucket, key: entry.Key}) {
 				continue
 			}
@@ -148,7 +150,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 		}
 	})
 	if gcerrors.Code(err) == gcerrors.NotFound {
-		err = noBucket(pattern)
+		err = noBucketError(pattern)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", pattern, err)
@@ -156,8 +158,8 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 	return urls, nil
 }
 
-// locate opens the bucket of an object.
-func (p *Policy) locate(ctx context.Context, rawURL string) (objects *blob.Bucket, r route, err error) {
+// openBucket opens the bucket that contains the object at rawURL, enforcing the policy unless p is nil.
+func (p *Policy) openBucket(ctx context.Context, rawURL string) (objects *blob.Bucket, r route, err error) {
 	if p == nil {
 		r.location, err = parseLocation(rawURL)
 	} else {
@@ -173,7 +175,7 @@ func (p *Policy) locate(ctx context.Context, rawURL string) (objects *blob.Bucke
 	return objects, r, err
 }
 
-// Size returns the number of bytes.
+// Size returns the size of the object in bytes.
 func (o *Object) Size() int64 { return o.size }
 
 // ReadAt implements io.ReaderAt.
@@ -182,18 +184,18 @@ func (o *Object) ReadAt(p []byte, offset int64) (n int, err error) {
 		return 0, io.EOF
 	}
 	want := p[:min(int64(len(p)), o.size-offset)]
-	err = insist(o.ctx, func(ctx context.Context, allow func(size int64)) error {
-		allow(int64(len(want)))
+	err = retry(o.ctx, func(ctx context.Context, extend func(size int64)) error {
+		extend(int64(len(want)))
 		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(want)), nil)
 		if err != nil {
 			return err
 		}
-		defer reader.Close() // read only: there is nothing to lose
+		defer reader.Close() // read-only, so the error does not matter
 		_, err = io.ReadFull(reader, want)
 		return err
 	})
 	if err != nil {
-		return 0, o.failed("read", err)
+		return 0, o.pathError("read", err)
 	}
 	if len(want) < len(p) {
 		return len(want), io.EOF
@@ -225,15 +227,15 @@ func (o *Object) Read(p []byte) (int, error) {
 // Close implements io.Closer.
 func (o *Object) Close() error { return o.objects.Close() }
 
-func (o *Object) failed(what string, err error) error {
+func (o *Object) pathError(op string, err error) error {
 	switch gcerrors.Code(err) {
 	case gcerrors.NotFound:
 		err = fs.ErrNotExist
 	case gcerrors.PermissionDenied:
-		err = &explained{"access denied with the credentials in the environment", fs.ErrPermission}
-		if o.ofTeam {
-			err = &explained{"access denied; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", fs.ErrPermission}
+		err = &friendlyError{"access denied with the credentials in the environment", fs.ErrPermission}
+		if o.usesTeamKey {
+			err = &friendlyError{"access denied; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", fs.ErrPermission}
 		}
 	}
-	return &fs.PathError{Op: what, Path: o.name, Err: err}
+	return &fs.PathError{Op: op, Path: o.name, Err: err}
 }

@@ -21,17 +21,18 @@ import (
 	"gocloud.dev/blob/s3blob"
 )
 
-// Policy decides whether a URL that a user wrote may be read, and with whose credentials. The credentials of this process
-// are the cluster's: they are never used for the store, and are sent only to hosts that an admin has chosen. A nil Policy
-// allows everything, which is right for a client that runs with the user's own credentials.
+// Policy decides whether a user-supplied URL may be read, and with which credentials. The credentials of this process
+// belong to the cluster: they are never used to read the blob store by URL, and are sent only to hosts that an admin
+// has chosen. A nil Policy allows everything, which suits a client that runs with the user's credentials.
 type Policy struct {
 	// Store is the URL of the cluster's blob store.
 	Store string
 	// Allowed are the URLs of buckets, directories and files that may be read with the cluster's credentials.
 	Allowed []string
-	// Open extends that to all buckets at the default endpoint and at the endpoint of the store, and AnyEndpoint to all.
+	// Open allows all buckets at the default endpoint and at the store's endpoint. AnyEndpoint allows all buckets at
+	// any endpoint.
 	Open, AnyEndpoint bool
-	// Team is named in errors. Credentials are used for all other buckets; nil if the team has none.
+	// Team appears in error messages. Credentials are the team's key for all other buckets, or nil if it has none.
 	Team        string
 	Credentials *Credentials
 }
@@ -86,23 +87,23 @@ func (l location) endpoint() string {
 	return strings.TrimRight(l.options.Get("endpoint"), "/")
 }
 
-// covers reports whether other is l or lies in the directory l, at any endpoint.
+// covers reports whether other equals l or is below the directory l, ignoring endpoints.
 func (l location) covers(other location) bool {
 	directory := strings.TrimSuffix(l.key, "/")
 	return l.scheme == other.scheme && l.bucket == other.bucket &&
 		(directory == "" || other.key == directory || strings.HasPrefix(other.key, directory+"/"))
 }
 
-// folded returns the location as a lenient server might understand it.
-func (l location) folded() location {
+// normalized returns the location as a lenient server might interpret it: lowercased, with a cleaned path.
+func (l location) normalized() location {
 	l.bucket = strings.ToLower(l.bucket)
 	l.key = strings.ToLower(path.Clean("/" + strings.ReplaceAll(l.key, `\`, "/")))[1:]
 	return l
 }
 
-// via returns l with the connection options of a URL that an admin wrote. Options such as use_path_style change how a
-// server reads a request, so the user's are dropped, except for the region.
-func (l location) via(trusted location) location {
+// withOptionsOf returns l with the connection options of an admin-supplied URL. Options such as use_path_style change
+// how a server interprets a request, so the user's options are dropped, except for the region.
+func (l location) withOptionsOf(trusted location) location {
 	options := maps.Clone(trusted.options)
 	if region := l.options.Get("region"); region != "" {
 		options.Set("region", region)
@@ -120,15 +121,15 @@ func (p *Policy) store() location {
 	return l
 }
 
-func (p *Policy) inStore(l location) bool { return p.store().folded().covers(l.folded()) }
+func (p *Policy) inStore(l location) bool { return p.store().normalized().covers(l.normalized()) }
 
 var errStore = errors.New("this is the cluster's store, which steps cannot read by URL; " +
 	"use a dataset or a step output, or keep the data outside the store's directory")
 
-// route is how a URL is read.
+// route specifies the location and credentials with which a URL is read.
 type route struct {
 	location
-	// credentials replace those of this process, unless they are nil.
+	// credentials override those of this process, if non-nil.
 	credentials *Credentials
 	// hidesStore is set if a listing could include keys of the store.
 	hidesStore bool
@@ -138,11 +139,11 @@ type route struct {
 func (p *Policy) route(rawURL string) (route, error) {
 	l, err := parseLocation(rawURL)
 	if err != nil {
-		return route{}, &explained{err.Error(), fs.ErrPermission}
+		return route{}, &friendlyError{err.Error(), fs.ErrPermission}
 	}
 	r, err := p.decide(l)
 	if err != nil {
-		return route{}, &fs.PathError{Op: "open", Path: rawURL, Err: &explained{err.Error(), fs.ErrPermission}}
+		return route{}, &fs.PathError{Op: "open", Path: rawURL, Err: &friendlyError{err.Error(), fs.ErrPermission}}
 	}
 	return r, nil
 }
@@ -154,12 +155,12 @@ func (p *Policy) decide(l location) (route, error) {
 	store := p.store()
 	atStore := l.scheme == store.scheme && l.endpoint() == store.endpoint()
 	if trusted, ok := p.clusterRoute(l, atStore); ok {
-		if p.inStore(l) { // A server has many names, so the endpoint cannot tell the two apart.
+		if p.inStore(l) { // The endpoint is ignored, because one server can have many names.
 			return route{}, errStore
 		}
 		return route{location: trusted, hidesStore: true}, nil
 	}
-	anonymous, _ := strconv.ParseBool(l.options.Get("anonymous")) // Anything else means no.
+	anonymous, _ := strconv.ParseBool(l.options.Get("anonymous")) // An invalid value counts as false.
 	usable := l.scheme == s3blob.Scheme && (anonymous || p.Credentials != nil)
 	switch {
 	case p.inStore(l) && (atStore || !usable):
@@ -181,16 +182,16 @@ func (p *Policy) clusterRoute(l location, atStore bool) (location, bool) {
 		switch {
 		case err != nil || !grant.covers(l):
 		case grant.endpoint() == l.endpoint():
-			return l.via(grant), true
+			return l.withOptionsOf(grant), true
 		case grant.endpoint() == "" && atStore:
-			return l.via(p.store()), true
+			return l.withOptionsOf(p.store()), true
 		}
 	}
 	switch {
 	case p.AnyEndpoint || p.Open && l.endpoint() == "":
 		return l, true
 	case p.Open && atStore:
-		trusted := l.via(p.store())
+		trusted := l.withOptionsOf(p.store())
 		for _, identity := range []string{"profile", "role", "anonymous"} {
 			if l.options.Has(identity) {
 				trusted.options[identity] = l.options[identity]

@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// These cases only ask the policy; none opens a connection.
+// These cases only evaluate the policy; none opens a connection.
 func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 	const (
-		here  = "?endpoint=http://store.test&use_path_style=true"
-		there = "?endpoint=http://other.test"
+		storeEndpoint = "?endpoint=http://store.test&use_path_style=true"
+		otherEndpoint = "?endpoint=http://other.test"
 	)
-	store := "s3://models/weir" + here
-	restricted := &Policy{Store: store, Allowed: []string{"s3://data/public", "s3://models", "s3://scans" + there}}
+	store := "s3://models/weir" + storeEndpoint
+	restricted := &Policy{Store: store, Allowed: []string{"s3://data/public", "s3://models", "s3://scans" + otherEndpoint}}
 	withKey := &Policy{Store: store, Allowed: restricted.Allowed, Credentials: &Credentials{AccessKeyID: "team"}}
 	open := &Policy{Store: store, Open: true}
 	development := &Policy{Store: store, AnyEndpoint: true}
@@ -36,12 +36,12 @@ func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 	}
 
 	for _, url := range []string{
-		"s3://models/weir/audit/1.jsonl" + here, "s3://models/weir/raft/*" + here, "s3://models/weir" + here,
-		"s3://MODELS/weir/audit/1.jsonl" + here, "s3://models//weir/audit/1.jsonl" + here, "s3://models/%77eir%2Faudit/1.jsonl" + here,
-		"s3://models/./weir/audit/1.jsonl" + here, "s3://models/x/../weir/audit/1.jsonl" + here, `s3://models/weir\audit\1.jsonl` + here,
-		"s3://data/public/../../models/weir/audit/1.jsonl" + here, "s3://./models/weir/audit/1.jsonl" + here, "s3:///models/weir/audit/1.jsonl" + here,
-		"s3://models/audit/1.jsonl" + here + "&prefix=weir/", "s3://models/ir/audit/1.jsonl" + here + "&prefix=we",
-		"s3://models/x.jsonl" + here + "&key=weir/audit/1.jsonl", "s3://models/weir/audit/1.jsonl" + here + "&anonymous=true",
+		"s3://models/weir/audit/1.jsonl" + storeEndpoint, "s3://models/weir/raft/*" + storeEndpoint, "s3://models/weir" + storeEndpoint,
+		"s3://MODELS/weir/audit/1.jsonl" + storeEndpoint, "s3://models//weir/audit/1.jsonl" + storeEndpoint, "s3://models/%77eir%2Faudit/1.jsonl" + storeEndpoint,
+		"s3://models/./weir/audit/1.jsonl" + storeEndpoint, "s3://models/x/../weir/audit/1.jsonl" + storeEndpoint, `s3://models/weir\audit\1.jsonl` + storeEndpoint,
+		"s3://data/public/../../models/weir/audit/1.jsonl" + storeEndpoint, "s3://./models/weir/audit/1.jsonl" + storeEndpoint, "s3:///models/weir/audit/1.jsonl" + storeEndpoint,
+		"s3://models/audit/1.jsonl" + storeEndpoint + "&prefix=weir/", "s3://models/ir/audit/1.jsonl" + storeEndpoint + "&prefix=we",
+		"s3://models/x.jsonl" + storeEndpoint + "&key=weir/audit/1.jsonl", "s3://models/weir/audit/1.jsonl" + storeEndpoint + "&anonymous=true",
 		"s3://models/weir/audit/1.jsonl?endpoint=http://store.test/", "s3://models/weir/audit/1.jsonl",
 	} {
 		for name, p := range map[string]*Policy{"restricted": restricted, "with a key": withKey, "open": open, "development": development} {
@@ -58,30 +58,30 @@ func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 		url, want string
 	}{
 		{"allowed directory", restricted, "s3://data/public/a.csv", "node ."},
-		{"allowed directory at the store's endpoint", restricted, "s3://data/public/*.csv" + here, trusted},
+		{"allowed directory at the store's endpoint", restricted, "s3://data/public/*.csv" + storeEndpoint, trusted},
 		{"the user's connection options are dropped", restricted, "s3://data/public/a.csv?endpoint=http://store.test&profile=root", trusted},
 		{"the region is kept", restricted, "s3://data/public/a.csv?region=eu-west-1&role=arn:x", "node region=eu-west-1."},
-		{"next to the store", restricted, "s3://models/weird/a.csv" + here, trusted},
-		{"allowed endpoint", restricted, "s3://scans/a.csv" + there, "node endpoint=http%3A%2F%2Fother.test."},
+		{"next to the store", restricted, "s3://models/weird/a.csv" + storeEndpoint, trusted},
+		{"allowed endpoint", restricted, "s3://scans/a.csv" + otherEndpoint, "node endpoint=http%3A%2F%2Fother.test."},
 		{"sibling of an allowed directory", restricted, "s3://data/public-not/a.csv", "weir admin buckets allow 's3://data'"},
 		{"pattern that leaves an allowed directory", restricted, "s3://data/public*/a.csv", "allow-list"},
-		{"allowed bucket at another endpoint", restricted, "s3://data/public/a.csv" + there, "allow-list"},
-		{"the first endpoint counts", restricted, "s3://data/public/a.csv" + there + "&endpoint=http://store.test", "allow-list"},
+		{"allowed bucket at another endpoint", restricted, "s3://data/public/a.csv" + otherEndpoint, "allow-list"},
+		{"the first endpoint counts", restricted, "s3://data/public/a.csv" + otherEndpoint + "&endpoint=http://store.test", "allow-list"},
 		{"host name in the region", open, "s3://data/a.csv?region=x.test/%23", "invalid region"},
 		{"public bucket", restricted, "s3://open/a.csv?anonymous=true", "node anonymous=true."},
 		{"role on a public bucket", restricted, "s3://open/a.csv?anonymous=true&role=arn:x", "'profile' and 'role'"},
-		{"team's key", withKey, "s3://theirs/a.csv" + there, "team endpoint"},
-		{"team's bucket with the store's name", withKey, "s3://models/weir/a.csv" + there, "team endpoint"},
+		{"team's key", withKey, "s3://theirs/a.csv" + otherEndpoint, "team endpoint"},
+		{"team's bucket with the store's name", withKey, "s3://models/weir/a.csv" + otherEndpoint, "team endpoint"},
 		{"the allow-list comes before the team's key", withKey, "s3://data/public/a.csv", "node ."},
 		{"profile with the team's key", withKey, "s3://theirs/a.csv?profile=root", "'profile' and 'role'"},
 		{"open", open, "s3://any/a.csv?profile=data", "node profile=data."},
-		{"open at the store's endpoint", open, "s3://any/a.csv" + here, trusted},
-		{"open at another endpoint", open, "s3://any/a.csv" + there, "allow-list"},
+		{"open at the store's endpoint", open, "s3://any/a.csv" + storeEndpoint, trusted},
+		{"open at another endpoint", open, "s3://any/a.csv" + otherEndpoint, "allow-list"},
 		{"open with a bucket in the endpoint's path", open, "s3://weir/audit/1.jsonl?endpoint=http://store.test/models", "allow-list"},
-		{"development at another endpoint", development, "s3://any/a.csv" + there, "node endpoint"},
+		{"development at another endpoint", development, "s3://any/a.csv" + otherEndpoint, "node endpoint"},
 	} {
 		if got := decision(c.policy, c.url); !strings.Contains(got, c.want) {
-			t.Errorf("%s: %s gives %q, want %q", c.name, c.url, got, c.want)
+			t.Errorf("%s: route(%s) = %q, want %q", c.name, c.url, got, c.want)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestGrantsAreValidated(t *testing.T) {
 	} {
 		got, err := Grant(url, "s3://models/weir")
 		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s gives %q, %v; want %q", url, got, err, want)
+			t.Errorf("Grant(%s) = %q, %v; want %q", url, got, err, want)
 		}
 	}
 }

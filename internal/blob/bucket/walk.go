@@ -21,7 +21,7 @@ func (b *bucket) Walk(ctx context.Context, prefix string, visit func(weirblob.Ob
 	for token := blob.FirstPageToken; len(token) > 0; {
 		var page []*blob.ListObject
 		var next []byte
-		if err := insist(ctx, func(ctx context.Context, _ func(size int64)) (err error) {
+		if err := retry(ctx, func(ctx context.Context, _ func(size int64)) (err error) {
 			page, next, err = b.objects.ListPage(ctx, token, pageSize, &blob.ListOptions{Prefix: prefix})
 			return err
 		}); err != nil {

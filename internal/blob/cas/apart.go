@@ -13,11 +13,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// maxListBytes bounds a list of files: some ten million.
+// maxListBytes limits the size of an encoded file list, to about ten million files.
 const maxListBytes = 1 << 30
 
-// PackFiles stores a long list of input files and returns its name. A short one stays where it is.
-func (s Store) PackFiles(ctx context.Context, files []*weirv1.InputFile) (short []*weirv1.InputFile, list *weirv1.Content, err error) {
+// PackFiles stores a list of input files as an object and returns a reference to it. A list of at most InlineBytes is
+// returned unchanged instead.
+func (s Store) PackFiles(ctx context.Context, files []*weirv1.InputFile) (packedValue []*weirv1.InputFile, list *weirv1.Content, err error) {
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(&weirv1.InputFiles{Files: files})
 	if err != nil || len(encoded) <= InlineBytes {
 		return files, nil, err
@@ -32,16 +33,16 @@ func (s Store) PackFiles(ctx context.Context, files []*weirv1.InputFile) (short 
 	return nil, &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}, err
 }
 
-// Files returns the input files of a run, or of one of its tasks.
-func (s Store) Files(ctx context.Context, of interface {
+// Files returns the input files of a run or task spec, loading the list if PackFiles stored it.
+func (s Store) Files(ctx context.Context, owner interface {
 	GetFiles() []*weirv1.InputFile
 	GetFileList() *weirv1.Content
 },
 ) ([]*weirv1.InputFile, error) {
-	if of.GetFileList() == nil {
-		return of.GetFiles(), nil
+	if owner.GetFileList() == nil {
+		return owner.GetFiles(), nil
 	}
-	encoded, err := s.Get(ctx, of.GetFileList().GetDigest(), maxListBytes)
+	encoded, err := s.Get(ctx, owner.GetFileList().GetDigest(), maxListBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the list of input files: %w", err)
 	}
@@ -52,12 +53,13 @@ func (s Store) Files(ctx context.Context, of interface {
 	return list.GetFiles(), nil
 }
 
-// CompleteTask puts into the spec of a task what is kept apart from the state: large settings and a long list of files.
+// ResolveTask loads the parts of a task spec that are stored outside the replicated state, large settings and a long
+// file list, and inlines them.
 func (s Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 	if !spec.GetPacks() {
 		return nil
 	}
-	return insist(ctx, func() error {
+	return retry(ctx, func() error {
 		config, err := s.Resolve(ctx, spec.GetConfig())
 		if err != nil {
 			return fmt.Errorf("read the settings of the step: %w", err)
@@ -70,11 +72,12 @@ func (s Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 	})
 }
 
-// pause is the time between two tries.
-const pause = time.Second
+// retryInterval is the delay between attempts in retry.
+const retryInterval = time.Second
 
-// insist calls f until it succeeds, as long as a store that is full or away may come back.
-func insist(ctx context.Context, f func() error) error {
+// retry calls f until it succeeds, fails permanently or ctx is done. It has no attempt limit, because a full or
+// unreachable store may recover.
+func retry(ctx context.Context, f func() error) error {
 	for {
 		err := f()
 		if err == nil || ctx.Err() != nil || errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge) {
@@ -83,12 +86,13 @@ func insist(ctx context.Context, f func() error) error {
 		select {
 		case <-ctx.Done():
 			return errors.Join(context.Cause(ctx), err)
-		case <-time.After(pause):
+		case <-time.After(retryInterval):
 		}
 	}
 }
 
-// PackOutputs stores the large ones among the outputs of a task, unless the workflow itself looks at them.
+// PackOutputs replaces a task's large outputs with references to stored objects, except for the outputs that the
+// workflow itself evaluates.
 func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs map[string]string) error {
 	if !spec.GetPacks() {
 		return nil
@@ -101,10 +105,10 @@ func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs m
 		if whole[name] {
 			continue
 		}
-		err := insist(ctx, func() error {
-			short, err := s.Pack(ctx, value)
+		err := retry(ctx, func() error {
+			packedValue, err := s.Pack(ctx, value)
 			if err == nil {
-				outputs[name] = short
+				outputs[name] = packedValue
 			}
 			return err
 		})
@@ -115,19 +119,20 @@ func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs m
 	return nil
 }
 
-// CompleteRuns puts into runs what is kept apart from them, for programs that do not know of that, those first that come first. What would
-// let all of them grow beyond limit stays where it is, and so does what is no longer stored.
+// ResolveRuns inlines the packed values and file lists of runs, in order, for clients that do not support references. A
+// reference is left in place if inlining it would grow the total size beyond limit bytes, or if its object no longer
+// exists.
 func (s Store) CompleteRuns(ctx context.Context, runs []*weirv1.Run, limit int) error {
-	room := limit
+	budget := limit
 	for _, run := range runs {
-		room -= proto.Size(run)
+		budget -= proto.Size(run)
 	}
-	known := make(map[string]string) // Settings repeat the outputs that they refer to, and runs those of each other.
-	complete := func(value *string) error {
-		whole, ok := known[*value]
+	cache := make(map[string]string) // Settings repeat the outputs that they reference, and runs repeat each other's.
+	inline := func(value *string) error {
+		whole, ok := cache[*value]
 		if !ok {
-			least, err := referredBytes(*value)
-			if err != nil || least == 0 || least > int64(room) {
+			minBytes, err := referencedBytes(*value)
+			if err != nil || minBytes == 0 || minBytes > int64(budget) {
 				return err
 			}
 			whole, err = s.Resolve(ctx, *value)
@@ -137,10 +142,10 @@ func (s Store) CompleteRuns(ctx context.Context, runs []*weirv1.Run, limit int) 
 			if err != nil {
 				return err
 			}
-			known[*value] = whole
+			cache[*value] = whole
 		}
-		if grown := len(whole) - len(*value); grown <= room {
-			room -= grown
+		if grown := len(whole) - len(*value); grown <= budget {
+			budget -= grown
 			*value = whole
 		}
 		return nil
@@ -151,35 +156,35 @@ func (s Store) CompleteRuns(ctx context.Context, runs []*weirv1.Run, limit int) 
 		}
 		for _, step := range run.Steps {
 			for name, value := range step.Outputs {
-				if err := complete(&value); err != nil {
+				if err := inline(&value); err != nil {
 					return err
 				}
 				step.Outputs[name] = value
 			}
-			if err := complete(&step.Config); err != nil {
+			if err := inline(&step.Config); err != nil {
 				return err
 			}
 		}
 		for name, value := range run.Outputs {
-			if err := complete(&value); err != nil {
+			if err := inline(&value); err != nil {
 				return err
 			}
 			run.Outputs[name] = value
 		}
-		if list := run.FileList; list != nil && int(list.Bytes) <= room {
+		if list := run.FileList; list != nil && int(list.Bytes) <= budget {
 			files, err := s.Files(ctx, run)
 			if err != nil && !errors.Is(err, blob.ErrNotFound) {
 				return err
 			}
-			room -= int(list.Bytes)
+			budget -= int(list.Bytes)
 			run.Files = files
 		}
 	}
 	return nil
 }
 
-// referredBytes returns the length of the values that one refers to directly.
-func referredBytes(value string) (total int64, err error) {
+// referencedBytes returns the total size of the values that value references directly.
+func referencedBytes(value string) (total int64, err error) {
 	if !strings.Contains(value, "$object") {
 		return 0, nil
 	}

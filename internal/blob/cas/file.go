@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// PutFile stores a file or folder of this machine. While the store is full or away it waits.
+// PutFile stores a local file or directory. It retries while the store is full or unreachable.
 func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 	var info os.FileInfo
-	err := s.reading(func() (err error) {
+	err := s.runAsReader(func() (err error) {
 		info, err = os.Stat(path)
 		return err
 	})
@@ -23,11 +23,11 @@ func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 	}
 	f := File{Name: filepath.Base(filepath.Clean(path)), Folder: info.IsDir(), Executable: !info.IsDir() && info.Mode()&0o111 != 0}
 	var unreadable *fs.PathError
-	err = insist(ctx, func() error {
+	err = retry(ctx, func() error {
 		w := s.Writer(ctx)
 		err := s.copyFile(w, path, f.Folder)
 		if errors.As(err, &unreadable) && strings.HasPrefix(filepath.Clean(unreadable.Path), filepath.Clean(path)) {
-			return nil // No store can mend that.
+			return nil // A local read error is not retried.
 		}
 		unreadable = nil
 		if err != nil {
@@ -43,23 +43,24 @@ func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 	return f, err
 }
 
-// reading looks at files of this machine with the rights for that.
-func (s Store) reading(look func() error) error {
+// runAsReader calls fn with the privileges set by ReadingAs, if any.
+func (s Store) runAsReader(fn func() error) error {
 	if s.as == nil {
-		return look()
+		return fn()
 	}
-	return s.as(look)
+	return s.as(fn)
 }
 
-// copyFile reads with one kind of rights, and writes to the store with the other.
-func (s Store) copyFile(w io.Writer, path string, isFolder bool) error {
+// copyFile copies a file or directory archive to w. With ReadingAs, it reads in a separate goroutine, so that reads and
+// store writes each run with their own privileges.
+func (s Store) copyFile(w io.Writer, path string, isDir bool) error {
 	if s.as == nil {
-		return s.readFile(w, path, isFolder)
+		return s.readFile(w, path, isDir)
 	}
 	reader, writer := io.Pipe()
 	read := make(chan error, 1)
-	go func() { // ends when all was read, or the reader is closed
-		err := s.as(func() error { return s.readFile(writer, path, isFolder) })
+	go func() { // exits at EOF, or when the reader is closed
+		err := s.as(func() error { return s.readFile(writer, path, isDir) })
 		_ = writer.CloseWithError(err) // never fails
 		read <- err
 	}()
@@ -68,23 +69,24 @@ func (s Store) copyFile(w io.Writer, path string, isFolder bool) error {
 	return cmp.Or(<-read, err)
 }
 
-func (s Store) readFile(w io.Writer, path string, isFolder bool) error {
-	if isFolder && s.follows {
+func (s Store) readFile(w io.Writer, path string, isDir bool) error {
+	if isDir && s.followLinks {
 		return archiveFollowing(w, path)
 	}
-	if isFolder {
+	if isDir {
 		return Archive(w, path, nil)
 	}
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	defer file.Close() // was only read
+	defer file.Close() // read-only
 	_, err = io.Copy(w, file)
 	return err
 }
 
-// Fetch makes a copy of a file or folder at a path where nothing is. What was fetched is verified; after an error some of it may be there.
+// Fetch downloads a file or directory to path, which must not exist. The content is verified against its digest. An
+// error may leave a partial copy behind.
 func (s Store) Fetch(ctx context.Context, f File, path string) error {
 	r, err := s.Open(ctx, f.Digest)
 	if err != nil {
@@ -105,7 +107,7 @@ func (s Store) Fetch(ctx context.Context, f File, path string) error {
 		return err
 	}
 	if _, err := r.WriteTo(file); err != nil {
-		_ = file.Close() // there is an earlier error
+		_ = file.Close() // The write error takes precedence.
 		return err
 	}
 	if err := file.Close(); err != nil {

@@ -14,51 +14,52 @@ import (
 	"time"
 )
 
-// The archive of a folder is a tar with its files, folders and symbolic links by name, and of each the permissions and nothing else that
-// differs between machines: equal folders have equal archives.
+// A directory is archived as a tar of its files, subdirectories and symbolic links, sorted by name. Permissions are the
+// only metadata kept, so equal directories produce identical archives on every machine.
 
-// ArchiveTime is that of all files that are fetched: the first one that a zip can hold.
+// ArchiveTime is the modification time of all fetched files. It is the earliest time that a zip file can represent.
 var ArchiveTime = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Archive writes what lies in a folder under some names, such as "src/a.py", or everything if names is nil. A name of a folder stands for
-// that alone. Sockets and devices are left out.
-func Archive(w io.Writer, folder string, names []string) error {
-	return writeArchive(w, folder, names, nil, false)
+// Archive writes a tar of the named entries of dir, such as "src/a.py", or of all entries if names is nil. Naming a
+// subdirectory does not include its content. Sockets and devices are skipped.
+func Archive(w io.Writer, dir string, names []string) error {
+	return writeArchive(w, dir, names, nil, false)
 }
 
-// ArchiveRemaining does the same for a folder in which people work. It leaves out what has gone since it was named, as the temporary files
-// of editors do. followed are the names of symbolic links that are archived as their targets, see Follow.
-func ArchiveRemaining(w io.Writer, folder string, names []string, followed ...string) error {
-	return writeArchive(w, folder, names, followed, true)
+// ArchiveRemaining is like Archive for a directory that users are editing. It skips entries that have disappeared since
+// they were listed, such as editors' temporary files. followed names the symbolic links to archive as their targets;
+// see Follow.
+func ArchiveRemaining(w io.Writer, dir string, names []string, followed ...string) error {
+	return writeArchive(w, dir, names, followed, true)
 }
 
 // maxFollowedEntries bounds the files and directories behind one symbolic link in an output.
 const maxFollowedEntries = 1_000_000
 
-// archiveFollowing archives a whole directory, with the content behind the symbolic links that leave it.
-func archiveFollowing(w io.Writer, folder string) error {
-	names, err := Below(folder)
+// archiveFollowing archives a whole directory, replacing the symbolic links that escape it with their targets.
+func archiveFollowing(w io.Writer, dir string) error {
+	names, err := Below(dir)
 	if err != nil {
 		return err
 	}
 	var linked, followed []string
 	for _, name := range names {
-		if !Leaves(folder, name) {
+		if !Leaves(dir, name) {
 			continue
 		}
-		target, err := Follow(folder, name, Limits{Entries: maxFollowedEntries, Bytes: math.MaxInt64})
+		target, err := Follow(dir, name, Limits{Entries: maxFollowedEntries, Bytes: math.MaxInt64})
 		if err != nil {
 			return err
 		}
 		linked, followed = append(linked, target.Names...), append(followed, target.Links...)
 	}
-	return writeArchive(w, folder, append(names, linked...), followed, false)
+	return writeArchive(w, dir, append(names, linked...), followed, false)
 }
 
-func writeArchive(w io.Writer, folder string, names, followed []string, mayVanish bool) error {
+func writeArchive(w io.Writer, dir string, names, followed []string, mayVanish bool) error {
 	if names == nil {
 		var err error
-		if names, err = Below(folder); err != nil {
+		if names, err = Below(dir); err != nil {
 			return err
 		}
 	}
@@ -68,31 +69,31 @@ func writeArchive(w io.Writer, folder string, names, followed []string, mayVanis
 	archive := tar.NewWriter(w)
 	for _, name := range slices.Compact(names) {
 		_, follow := slices.BinarySearch(followed, name)
-		if err := addTo(archive, folder, name, follow); err != nil && (!mayVanish || !errors.Is(err, fs.ErrNotExist)) {
-			return fmt.Errorf("pack %s: %w", filepath.Join(folder, name), err)
+		if err := addEntry(archive, dir, name, follow); err != nil && (!mayVanish || !errors.Is(err, fs.ErrNotExist)) {
+			return fmt.Errorf("pack %s: %w", filepath.Join(dir, name), err)
 		}
 	}
 	return archive.Close()
 }
 
-// Below returns the names of everything in a folder.
-func Below(folder string) ([]string, error) {
+// ListTree returns the slash-separated relative paths of all entries below dir.
+func Below(dir string) ([]string, error) {
 	names := []string{}
-	folder = filepath.Clean(folder) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
-	err := filepath.WalkDir(folder, func(found string, _ fs.DirEntry, err error) error {
-		if err != nil || found == folder {
+	dir = filepath.Clean(dir) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
+	err := filepath.WalkDir(dir, func(found string, _ fs.DirEntry, err error) error {
+		if err != nil || found == dir {
 			return err
 		}
-		name, err := filepath.Rel(folder, found)
+		name, err := filepath.Rel(dir, found)
 		names = append(names, filepath.ToSlash(name))
 		return err
 	})
 	return names, err
 }
 
-// addTo writes nothing if the file does not exist.
-func addTo(archive *tar.Writer, folder, name string, follow bool) error {
-	file := filepath.Join(folder, filepath.FromSlash(name))
+// addEntry adds one entry to an archive. It writes nothing if the file does not exist.
+func addEntry(archive *tar.Writer, dir, name string, follow bool) error {
+	file := filepath.Join(dir, filepath.FromSlash(name))
 	info, err := os.Lstat(file)
 	if follow {
 		info, err = os.Stat(file)
@@ -121,7 +122,7 @@ func addTo(archive *tar.Writer, folder, name string, follow bool) error {
 	if err != nil {
 		return err
 	}
-	defer content.Close() // was only read
+	defer content.Close() // read-only
 	if err := archive.WriteHeader(header); err != nil {
 		return err
 	}
@@ -132,18 +133,19 @@ func addTo(archive *tar.Writer, folder, name string, follow bool) error {
 	return err
 }
 
-// Unpack lays an archive into a folder that exists. Nothing is written outside of it, whatever the archive says.
-func Unpack(r io.Reader, folder string) error {
-	root, err := os.OpenRoot(folder)
+// Unpack extracts an archive into an existing directory. It never writes outside that directory, even for a malicious
+// archive.
+func Unpack(r io.Reader, dir string) error {
+	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	defer root.Close() // holds nothing that could be lost
+	defer root.Close() // nothing to flush
 	type permission struct {
 		name string
 		mode fs.FileMode
 	}
-	var folders []permission // get theirs last: it may forbid to write into them
+	var dirs []permission // Directory modes are applied last, because they may forbid writing.
 	for archive := tar.NewReader(r); ; {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
@@ -164,7 +166,7 @@ func Unpack(r io.Reader, folder string) error {
 			err = unpackFile(root, name, mode, archive)
 		case tar.TypeDir:
 			err = root.MkdirAll(name, 0o755)
-			folders = append(folders, permission{name, mode})
+			dirs = append(dirs, permission{name, mode})
 		case tar.TypeSymlink:
 			err = root.Symlink(header.Linkname, name)
 		default:
@@ -174,7 +176,7 @@ func Unpack(r io.Reader, folder string) error {
 			return err
 		}
 	}
-	for _, f := range slices.Backward(folders) {
+	for _, f := range slices.Backward(dirs) {
 		if err := root.Chmod(f.name, f.mode); err != nil {
 			return err
 		}

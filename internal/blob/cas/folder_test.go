@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-func TestFoldersComeBackAsTheyWere(t *testing.T) {
+func TestArchiveRoundTrip(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	for name, mode := range map[string]os.FileMode{"run.sh": 0o755, "with a space/straße/数据.csv": 0o640, "locked/in": 0o400, "left out": 0o600} {
 		path := filepath.Join(from, name)
@@ -33,9 +33,9 @@ func TestFoldersComeBackAsTheyWere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Cleanup(func() { // else the folders could not be deleted by everybody
-		for _, folder := range []string{from, to} {
-			_ = os.Chmod(filepath.Join(folder, "locked"), 0o700)
+	t.Cleanup(func() { // Only root could delete the read-only directories.
+		for _, dir := range []string{from, to} {
+			_ = os.Chmod(filepath.Join(dir, "locked"), 0o700)
 		}
 	})
 	names, err := cas.Below(from)
@@ -54,14 +54,14 @@ func TestFoldersComeBackAsTheyWere(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(packed.Bytes(), again.Bytes()) {
-		t.Error("the folder has changed on its way")
+		t.Error("the directory changed in the round trip")
 	}
 	if info, err := os.Stat(filepath.Join(to, "run.sh")); err != nil || info.Mode() != 0o755 {
 		t.Errorf("%v, %v", info, err)
 	}
 }
 
-func TestArchivesWriteNothingOutside(t *testing.T) {
+func TestUnpackRejectsPathTraversal(t *testing.T) {
 	outside := t.TempDir()
 	for _, entries := range [][]tar.Header{
 		{{Name: "../x", Typeflag: tar.TypeReg}},
@@ -76,14 +76,14 @@ func TestArchivesWriteNothingOutside(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		folder := filepath.Join(t.TempDir(), "inside")
-		if err := os.Mkdir(folder, 0o700); err != nil {
+		dir := filepath.Join(t.TempDir(), "inside")
+		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := cas.Unpack(&packed, folder); err == nil {
-			t.Errorf("%+v is taken", entries)
+		if err := cas.Unpack(&packed, dir); err == nil {
+			t.Errorf("Unpack accepted %+v", entries)
 		}
-		for _, path := range []string{filepath.Join(folder, "../x"), filepath.Join(outside, "x")} {
+		for _, path := range []string{filepath.Join(dir, "../x"), filepath.Join(outside, "x")} {
 			if _, err := os.Lstat(path); err == nil {
 				t.Errorf("%+v wrote %s", entries, path)
 			}
@@ -91,17 +91,17 @@ func TestArchivesWriteNothingOutside(t *testing.T) {
 	}
 }
 
-func TestOnlyCodeMayVanish(t *testing.T) {
-	folder := t.TempDir()
-	if err := os.WriteFile(filepath.Join(folder, "train.py"), []byte("pass"), 0o644); err != nil {
+func TestOnlyArchiveRemainingSkipsMissingFiles(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "train.py"), []byte("pass"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{"train.py", "train.py~"}
 	var got, want bytes.Buffer
-	if err := errors.Join(cas.ArchiveRemaining(&got, folder, names), cas.Archive(&want, folder, nil)); err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
-		t.Errorf("a file that has gone leaves a trace: %v", err)
+	if err := errors.Join(cas.ArchiveRemaining(&got, dir, names), cas.Archive(&want, dir, nil)); err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
+		t.Errorf("a missing file changed the archive: %v", err)
 	}
-	if err := cas.Archive(io.Discard, folder, names); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("data that lacks a file is packed with %v", err)
+	if err := cas.Archive(io.Discard, dir, names); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("Archive with a missing file: got %v, want ErrNotExist", err)
 	}
 }

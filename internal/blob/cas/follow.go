@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Errors of Follow, each within an fs.PathError that names the link.
+// Errors returned by Follow, wrapped in an fs.PathError that names the link.
 var (
 	ErrLinkCycle    = errors.New("the symbolic link points to a directory that contains it")
 	ErrLinkTooLarge = errors.New("the target of the symbolic link is too large")
 )
 
-// Leaves reports whether the entry with a name in a directory is a symbolic link whose target exists, but would not be
-// found from a copy of that directory. Links within the directory and dangling links are archived as links.
+// IsExternalLink reports whether the entry name in directory is a symbolic link whose target exists but would not
+// resolve in a copy of the directory. Internal and dangling links are archived as links.
 func Leaves(directory, name string) bool {
 	link := filepath.Join(directory, filepath.FromSlash(name))
 	target, err := os.Readlink(link)
@@ -38,25 +38,25 @@ func contains(directory, path string) bool {
 	return path == directory || strings.HasPrefix(path, strings.TrimSuffix(directory, "/")+"/")
 }
 
-// Target is the content behind a symbolic link, by names from the directory that is archived.
+// Target describes the content behind a symbolic link. Names are relative to the archived directory.
 type Target struct {
 	// Names are the entries below the link, if it points to a directory.
 	Names []string
-	// Links are to be archived as their targets: the link itself, and those below it that leave its target.
+	// Links are the links to archive as their targets: the link itself, and the links below it that escape its target.
 	Links []string
-	// Bytes is the size of all files.
+	// Bytes is the total size of the files.
 	Bytes int64
 }
 
-// Limits bound a Target. Links to shared directories can multiply a small tree.
+// Limits bound the size of a Target, because links to shared directories can blow up a small tree.
 type Limits struct {
 	Entries int
 	Bytes   int64
-	// Skip reports whether a file or directory is left out, by its base name. It may be nil.
+	// Skip reports whether to omit the file or directory with this base name. It may be nil.
 	Skip func(base string) bool
 }
 
-// Follow lists the content behind a link for which Leaves is true. Errors are of type *fs.PathError.
+// Follow lists the content behind a link for which IsExternalLink is true. Errors are of type *fs.PathError.
 func Follow(directory, name string, limits Limits) (Target, error) {
 	f := follower{directory: directory, limits: limits}
 	err := f.link(name, nil)
@@ -76,7 +76,8 @@ func (f *follower) path(name string) string {
 	return filepath.Join(f.directory, filepath.FromSlash(name))
 }
 
-// link adds the target of a link. parents are the real directories of the links through which it was reached.
+// link adds the target of a link. parents holds the resolved directories of the links followed so far, for cycle
+// detection.
 func (f *follower) link(name string, parents []string) error {
 	info, err := os.Stat(f.path(name))
 	if err != nil {
@@ -98,9 +99,9 @@ func (f *follower) link(name string, parents []string) error {
 	return f.walk(name, "", parents)
 }
 
-// walk adds the entries of the directory below, which is in the target of the link root.
-func (f *follower) walk(root, below string, parents []string) error {
-	entries, err := os.ReadDir(f.path(root + "/" + below))
+// walk adds the entries of subdir, a directory within the target of the link root.
+func (f *follower) walk(root, subdir string, parents []string) error {
+	entries, err := os.ReadDir(f.path(root + "/" + subdir))
 	if err != nil {
 		return err
 	}
@@ -108,10 +109,10 @@ func (f *follower) walk(root, below string, parents []string) error {
 		if f.limits.Skip != nil && f.limits.Skip(entry.Name()) {
 			continue
 		}
-		name := below + entry.Name()
+		name := subdir + entry.Name()
 		f.Names = append(f.Names, root+"/"+name)
 		size := int64(0)
-		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() { // The archive reports a file that has gone.
+		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() { // A vanished file is reported later, by the archiver.
 			size = info.Size()
 		}
 		switch err = f.count(size); {

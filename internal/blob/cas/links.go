@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Links returns what must be kept together with an object: its chunks, and the other objects that it references. If the
-// content is a JSON value, others includes every digest in it, because values such as the description of a model name
-// objects in plain strings. Some of those digests may not name an object.
+// Links returns the objects that garbage collection must keep along with an object: its chunks, and the other objects
+// that it references. If the content is a JSON value, others includes every digest in it, because values such as model
+// descriptions name objects in plain strings. Some of those digests may not name an object.
 func (s Store) Links(ctx context.Context, digest string) (chunks, others []string, err error) {
 	h, stored, err := s.read(ctx, digest)
 	if err != nil {

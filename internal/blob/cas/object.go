@@ -1,17 +1,17 @@
 // Package cas is content-addressed storage on the blob store, for values too large for a log entry and for the input
-// and output files of runs. Equal content is stored once, and whoever has a digest needs nothing else to get what it
-// stands for. Start with In.
+// and output files of runs. Content is deduplicated, and its digest is all that is needed to retrieve it. Start with
+// New.
 //
 // An object is one blob below "objects/", named by the hexadecimal SHA-256 of its content:
 //
 //	header   one line of JSON, at most maxHeaderBytes; see type header
-//	content  compressed by zstd if the header says so; nothing if the header lists chunks
+//	content  zstd-compressed if the header specifies it; empty if the header lists chunks
 //
-// Content of more than ChunkBytes is a list of chunks, each an object of its own. So an upload goes on after a break, and files that
-// begin alike share what they have in common.
+// Content larger than ChunkBytes is split into chunks, each a separate object. This makes uploads resumable, and lets
+// files with a common prefix share chunks.
 //
-// Whoever stores content that is there already makes it young again. So an object that is old and that nothing points to has been
-// given up, and can be deleted.
+// Storing content that already exists refreshes its modification time. An object that is both old and unreferenced is
+// therefore safe to garbage collect.
 package cas
 
 import (
@@ -31,55 +31,55 @@ import (
 )
 
 const (
-	// Prefix begins the keys of all objects.
+	// Prefix is the blob key prefix of all objects.
 	Prefix = "objects/"
-	// ChunkBytes is the size of all chunks but the last one.
+	// ChunkBytes is the size of every chunk except the last.
 	ChunkBytes = 4 << 20
 	// maxHeaderBytes allows for content of more than 10 TB.
 	maxHeaderBytes = 256 << 20
 )
 
-// ErrDamaged marks an object whose content is not what its name says.
+// ErrDamaged is returned for a corrupt object, whose content does not match its digest.
 var ErrDamaged = errors.New("object is damaged")
 
-// Ref names content.
+// Ref identifies content by digest and size.
 type Ref struct {
 	// Digest is the hexadecimal SHA-256 of the content.
 	Digest string `json:"object"`
 	Bytes  int64  `json:"bytes"`
 }
 
-// header describes an object.
+// header is the first line of a stored object.
 type header struct {
 	Bytes int64 `json:"bytes"`
-	// Codec is "zstd", or empty for plain content.
+	// Codec is "zstd", or empty for uncompressed content.
 	Codec string `json:"codec,omitempty"`
-	// Chunks are the digests of the parts, in order, if there is more than one.
+	// Chunks lists the digests of the chunks in order. It is empty if the content fits in one chunk.
 	Chunks []string `json:"chunks,omitempty"`
 	// Needs are the digests of other objects that the content refers to.
 	Needs []string `json:"needs,omitempty"`
 }
 
-// consistent reports whether there are as many chunks as the content needs.
+// consistent reports whether the number of chunks matches the content size.
 func (h header) consistent() bool {
 	if len(h.Chunks) == 0 {
 		return 0 <= h.Bytes && h.Bytes <= ChunkBytes
 	}
-	return len(h.Chunks) > 1 && int64(len(h.Chunks)) == chunksOf(h.Bytes)
+	return len(h.Chunks) > 1 && int64(len(h.Chunks)) == numChunks(h.Bytes)
 }
 
-func chunksOf(size int64) int64 { return (size + ChunkBytes - 1) / ChunkBytes }
+func numChunks(size int64) int64 { return (size + ChunkBytes - 1) / ChunkBytes }
 
-// Store is a blob store as a place for objects. Its methods may be called from several goroutines at once.
+// Store is a content-addressed view of a blob store. It is safe for concurrent use.
 type Store struct {
 	blobs blob.Store
 	as    As
 	guard Guard // nil for none
-	// follows makes PutFile store the targets of symbolic links that leave a directory.
-	follows bool
+	// followLinks makes PutFile store the targets of symbolic links that escape a directory.
+	followLinks bool
 }
 
-// Guard is a blob store that decides which objects may be read. In recognizes it.
+// Guard is an optional interface of blob stores that enforce read access to objects. New detects it.
 type Guard interface {
 	// Unguarded returns the store that holds the objects.
 	Unguarded() blob.Store
@@ -89,10 +89,10 @@ type Guard interface {
 	Record(ctx context.Context, digest string, exists bool) error
 }
 
-// As does something to the files of this machine with the rights of somebody else, and returns its error.
+// RunAs calls a function with another user's file system privileges, and returns its error.
 type As func(func() error) error
 
-// In returns the objects of a blob store.
+// New returns a Store that keeps its objects in blobs.
 func In(blobs blob.Store) Store {
 	if guard, ok := blobs.(Guard); ok {
 		return Store{blobs: guard.Unguarded(), guard: guard}
@@ -100,7 +100,8 @@ func In(blobs blob.Store) Store {
 	return Store{blobs: blobs}
 }
 
-// CheckRead returns blob.ErrNotFound if a Guard hides an object. Callers that keep copies of objects use it before a copy.
+// CheckRead returns blob.ErrNotFound if a Guard hides the object. Callers that cache objects must call it before
+// serving a cached copy.
 func (s Store) CheckRead(ctx context.Context, digest string) error {
 	if err := CheckDigest(digest); err != nil || s.guard == nil {
 		return err
@@ -108,8 +109,9 @@ func (s Store) CheckRead(ctx context.Context, digest string) error {
 	return s.guard.CheckRead(ctx, digest)
 }
 
-// supply reports whether an object whose content the caller has is stored already, and makes it young if so.
-func (s Store) supply(ctx context.Context, digest string) (exists bool, err error) {
+// touch reports whether an object exists, and refreshes its modification time if so. It also records with the Guard
+// that the caller has the content.
+func (s Store) touch(ctx context.Context, digest string) (exists bool, err error) {
 	exists, err = s.blobs.Touch(ctx, Prefix+digest)
 	if err == nil && s.guard != nil {
 		err = s.guard.Record(ctx, digest, exists)
@@ -117,25 +119,26 @@ func (s Store) supply(ctx context.Context, digest string) (exists bool, err erro
 	return exists, err
 }
 
-// ReadingAs returns the same objects. PutFile reads files with other rights than those that it has in the store.
+// ReadingAs returns a copy of s whose PutFile reads local files through as. Writes to the store keep the privileges of
+// the process.
 func (s Store) ReadingAs(as As) Store {
 	s.as = as
 	return s
 }
 
-// FollowingLinks returns the same objects. PutFile stores the targets of the symbolic links that leave a directory.
+// FollowingLinks returns a copy of s whose PutFile stores the targets of symbolic links that escape a directory.
 func (s Store) FollowingLinks() Store {
-	s.follows = true
+	s.followLinks = true
 	return s
 }
 
-// Digest returns the name of content.
+// Digest returns the hexadecimal SHA-256 of content.
 func Digest(content []byte) string {
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:])
 }
 
-// CheckDigest reports what is wrong with the name of an object, if anything.
+// CheckDigest returns an error if digest is not a lowercase hexadecimal SHA-256.
 func CheckDigest(digest string) error {
 	if raw, err := hex.DecodeString(digest); err != nil || len(raw) != sha256.Size || hex.EncodeToString(raw) != digest {
 		return fmt.Errorf("object: invalid SHA-256 digest %.80q: expected 64 lowercase hexadecimal digits", digest)
@@ -143,26 +146,26 @@ func CheckDigest(digest string) error {
 	return nil
 }
 
-// pack compresses a chunk. Each call has a tool of its own: a shared one hands out parts of itself by channels, and what the first test on
-// virtual time has made of these is of no use to the next.
-func pack(content []byte) ([]byte, error) {
-	tool, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(ChunkBytes), zstd.WithEncoderConcurrency(1))
+// compress compresses a chunk. Each call creates a new encoder, because a shared one pools its state in channels, and
+// channels created in one synctest bubble cannot be used in another.
+func compress(content []byte) ([]byte, error) {
+	codec, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(ChunkBytes), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return nil, err
 	}
-	return tool.EncodeAll(content, make([]byte, 0, len(content))), tool.Close()
+	return codec.EncodeAll(content, make([]byte, 0, len(content))), codec.Close()
 }
 
-func unpack(packed []byte, size int64) ([]byte, error) {
-	tool, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(ChunkBytes))
+func decompress(packed []byte, size int64) ([]byte, error) {
+	codec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(ChunkBytes))
 	if err != nil {
 		return nil, err
 	}
-	defer tool.Close()
-	return tool.DecodeAll(packed, make([]byte, 0, size))
+	defer codec.Close()
+	return codec.DecodeAll(packed, make([]byte, 0, size))
 }
 
-// Put stores content and returns its name. needs are the digests of objects that the content refers to.
+// Put stores content and returns its Ref. needs lists the digests of the objects that the content references.
 func (s Store) Put(ctx context.Context, content []byte, needs ...string) (Ref, error) {
 	if len(content) > ChunkBytes {
 		w := s.Writer(ctx)
@@ -173,11 +176,11 @@ func (s Store) Put(ctx context.Context, content []byte, needs ...string) (Ref, e
 		return w.Close()
 	}
 	ref := Ref{Digest(content), int64(len(content))}
-	if exists, err := s.supply(ctx, ref.Digest); err != nil || exists {
+	if exists, err := s.touch(ctx, ref.Digest); err != nil || exists {
 		return ref, err
 	}
 	h := header{Bytes: ref.Bytes, Needs: needs}
-	packed, err := pack(content)
+	packed, err := compress(content)
 	if err != nil {
 		return ref, err
 	}
@@ -196,7 +199,7 @@ func (s Store) create(ctx context.Context, digest string, h header, content []by
 	return err
 }
 
-// Missing returns those of the digests that are not stored, and makes the others young again.
+// Missing returns the digests that are not stored, and refreshes the modification time of the others.
 func (s Store) Missing(ctx context.Context, digests []string) (missing []string, err error) {
 	for _, digest := range digests {
 		if err := CheckDigest(digest); err != nil {
@@ -213,13 +216,14 @@ func (s Store) Missing(ctx context.Context, digests []string) (missing []string,
 	return missing, nil
 }
 
-// Join makes an object of chunks that are stored. It trusts the caller in what their whole is called, since that would have to be read
-// again to know; whoever opens the object finds out. An object that claims other chunks is replaced if it is wrong.
+// Join creates an object from stored chunks. It trusts the caller's digest, since verifying it would mean rereading
+// every chunk; a reader of the whole object detects a mismatch. An existing object with a different chunk list is
+// replaced if it fails verification.
 func (s Store) Join(ctx context.Context, ref Ref, chunks []string) error {
 	if err := CheckDigest(ref.Digest); err != nil {
 		return err
 	}
-	if len(chunks) < 2 || int64(len(chunks)) != chunksOf(ref.Bytes) {
+	if len(chunks) < 2 || int64(len(chunks)) != numChunks(ref.Bytes) {
 		return fmt.Errorf("object: chunk count mismatch: an object of %d bytes cannot have %d chunks", ref.Bytes, len(chunks))
 	}
 	missing, err := s.Missing(ctx, chunks)
@@ -234,18 +238,18 @@ func (s Store) Join(ctx context.Context, ref Ref, chunks []string) error {
 }
 
 func (s Store) join(ctx context.Context, digest string, h header) error {
-	exists, err := s.supply(ctx, digest)
+	exists, err := s.touch(ctx, digest)
 	if err != nil {
 		return err
 	}
 	if !exists {
 		return s.create(ctx, digest, h, nil)
 	}
-	there, _, err := s.read(ctx, digest)
-	if err == nil && there.Bytes == h.Bytes && slices.Equal(there.Chunks, h.Chunks) {
+	existing, _, err := s.read(ctx, digest)
+	if err == nil && existing.Bytes == h.Bytes && slices.Equal(existing.Chunks, h.Chunks) {
 		return nil
 	}
-	// One of the two is wrong, since equal content has equal chunks.
+	// Equal content has equal chunks, so one of the two lists is wrong.
 	if err == nil && s.Verify(ctx, digest) == nil {
 		return nil
 	}
@@ -256,7 +260,7 @@ func (s Store) join(ctx context.Context, digest string, h header) error {
 	return s.blobs.Put(ctx, Prefix+digest, append(line, '\n'))
 }
 
-// read returns the header of an object and what follows it, as it is stored.
+// read returns an object's header and its stored, possibly compressed, content.
 func (s Store) read(ctx context.Context, digest string) (header, []byte, error) {
 	if err := CheckDigest(digest); err != nil {
 		return header{}, nil, err
@@ -273,7 +277,7 @@ func (s Store) read(ctx context.Context, digest string) (header, []byte, error) 
 	return h, content, nil
 }
 
-// leaf returns content that is no list of chunks, verified.
+// leaf decompresses and verifies the content of an unchunked object.
 func (h header) leaf(digest string, stored []byte) ([]byte, error) {
 	if len(h.Chunks) > 0 {
 		return nil, fmt.Errorf("object %s: %w: found a chunk list instead of content", digest, ErrDamaged)
@@ -281,7 +285,7 @@ func (h header) leaf(digest string, stored []byte) ([]byte, error) {
 	content := stored
 	if h.Codec == "zstd" {
 		var err error
-		if content, err = unpack(stored, h.Bytes); err != nil {
+		if content, err = decompress(stored, h.Bytes); err != nil {
 			return nil, fmt.Errorf("object %s: %w: %w", digest, ErrDamaged, err)
 		}
 	}
@@ -291,7 +295,7 @@ func (h header) leaf(digest string, stored []byte) ([]byte, error) {
 	return content, nil
 }
 
-// Get returns the content of an object of at most limit bytes, verified; a larger one is blob.ErrTooLarge.
+// Get returns the verified content of an object. It returns blob.ErrTooLarge if the object exceeds limit bytes.
 func (s Store) Get(ctx context.Context, digest string, limit int64) ([]byte, error) {
 	if err := s.CheckRead(ctx, digest); err != nil {
 		return nil, err
@@ -311,13 +315,13 @@ func (s Store) Get(ctx context.Context, digest string, limit int64) ([]byte, err
 	return content.Bytes(), err
 }
 
-// Needs returns the objects without which one is of no use: its chunks, and those that its content refers to.
+// Needs returns the dependencies listed in an object's header: its chunks, and the objects that its content references.
 func (s Store) Needs(ctx context.Context, digest string) (chunks, others []string, err error) {
 	h, _, err := s.read(ctx, digest)
 	return h.Chunks, h.Needs, err
 }
 
-// Verify reads a whole object and returns ErrDamaged if it is not what its name says.
+// Verify reads a whole object and returns ErrDamaged if it does not match its digest.
 func (s Store) Verify(ctx context.Context, digest string) error {
 	r, err := s.Open(ctx, digest)
 	if err != nil {

@@ -12,54 +12,54 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// counting counts how much is written.
-type counting struct {
+// countingStore counts the objects created.
+type countingStore struct {
 	blob.Store
 	written int
-	// fails lets writes fail after so many.
-	fails int
+	// failAt, if positive, makes the nth Create from now fail.
+	failAt int
 }
 
-func (c *counting) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	if c.fails--; c.fails == 0 {
+func (c *countingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	if c.failAt--; c.failAt == 0 {
 		return false, errors.New("the connection broke")
 	}
 	c.written++
 	return c.Store.Create(ctx, key, content)
 }
 
-func newStore(t testing.TB) (cas.Store, *counting) {
+func newStore(t testing.TB) (cas.Store, *countingStore) {
 	t.Helper()
 	blobs, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &counting{Store: blobs}
+	c := &countingStore{Store: blobs}
 	return cas.In(c), c
 }
 
-// content returns bytes that hardly compress, equal for equal seeds.
+// content returns deterministic, incompressible bytes.
 func content(seed uint64, size int) []byte {
 	random := rand.NewChaCha8([32]byte{byte(seed)})
-	made := make([]byte, size)
-	_, _ = random.Read(made) // never fails
-	return made
+	data := make([]byte, size)
+	_, _ = random.Read(data) // never fails
+	return data
 }
 
-func TestContentComesBackByItsDigest(t *testing.T) {
+func TestPutGetRoundTrip(t *testing.T) {
 	s, _ := newStore(t)
 	for i, size := range []int{0, 1, 5000, cas.ChunkBytes, cas.ChunkBytes + 1, 3*cas.ChunkBytes - 7} {
-		made := content(uint64(i), size)
-		ref, err := s.Put(t.Context(), made)
+		data := content(uint64(i), size)
+		ref, err := s.Put(t.Context(), data)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := cas.Digest(made); ref.Digest != want || ref.Bytes != int64(size) {
-			t.Errorf("%d bytes are called %v, want %s", size, ref, want)
+		if want := cas.Digest(data); ref.Digest != want || ref.Bytes != int64(size) {
+			t.Errorf("%d bytes: got ref %v, want digest %s", size, ref, want)
 		}
 		got, err := s.Get(t.Context(), ref.Digest, int64(size))
-		if err != nil || !bytes.Equal(got, made) {
-			t.Errorf("%d bytes come back as %d, %v", size, len(got), err)
+		if err != nil || !bytes.Equal(got, data) {
+			t.Errorf("stored %d bytes, read %d, %v", size, len(got), err)
 		}
 		if _, err := s.Get(t.Context(), ref.Digest, int64(size)-1); !errors.Is(err, blob.ErrTooLarge) {
 			t.Errorf("more than the limit: %v", err)
@@ -71,11 +71,11 @@ func TestContentComesBackByItsDigest(t *testing.T) {
 		for range 20 {
 			from := rand.IntN(size + 1)
 			part := make([]byte, rand.IntN(size-from+1))
-			if n, err := r.ReadAt(part, int64(from)); n != len(part) || err != nil || !bytes.Equal(part, made[from:from+n]) {
+			if n, err := r.ReadAt(part, int64(from)); n != len(part) || err != nil || !bytes.Equal(part, data[from:from+n]) {
 				t.Fatalf("%d bytes from %d of %d: %d, %v", len(part), from, size, n, err)
 			}
 		}
-		if all, err := io.ReadAll(r); err != nil || !bytes.Equal(all, made) {
+		if all, err := io.ReadAll(r); err != nil || !bytes.Equal(all, data) {
 			t.Errorf("read as a stream: %d bytes, %v", len(all), err)
 		}
 	}
@@ -83,9 +83,9 @@ func TestContentComesBackByItsDigest(t *testing.T) {
 
 func TestEqualContentIsStoredOnce(t *testing.T) {
 	s, c := newStore(t)
-	made := content(1, 2*cas.ChunkBytes+5)
+	data := content(1, 2*cas.ChunkBytes+5)
 	for range 2 {
-		if _, err := s.Put(t.Context(), made); err != nil {
+		if _, err := s.Put(t.Context(), data); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,27 +94,27 @@ func TestEqualContentIsStoredOnce(t *testing.T) {
 	}
 }
 
-func TestABrokenUploadGoesOn(t *testing.T) {
+func TestInterruptedUploadResumes(t *testing.T) {
 	s, c := newStore(t)
-	made := content(2, 5*cas.ChunkBytes)
-	c.fails = 4
-	if _, err := s.Put(t.Context(), made); err == nil {
-		t.Fatal("the break went unnoticed")
+	data := content(2, 5*cas.ChunkBytes)
+	c.failAt = 4
+	if _, err := s.Put(t.Context(), data); err == nil {
+		t.Fatal("Put succeeded despite the injected failure")
 	}
 	if c.written != 3 {
-		t.Fatalf("%d chunks written before the break", c.written)
+		t.Fatalf("%d chunks written before the failure, want 3", c.written)
 	}
 	c.written = 0
-	ref, err := s.Put(t.Context(), made)
+	ref, err := s.Put(t.Context(), data)
 	if err != nil || c.written != 3 {
-		t.Errorf("%d objects written after the break, want 2 chunks and the list: %v", c.written, err)
+		t.Errorf("%d objects written after the failure, want 2 chunks and the list: %v", c.written, err)
 	}
 	if err := s.Verify(t.Context(), ref.Digest); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestDamageIsFound(t *testing.T) {
+func TestCorruptionIsDetected(t *testing.T) {
 	s, c := newStore(t)
 	for _, size := range []int{100, 2 * cas.ChunkBytes} {
 		ref, err := s.Put(t.Context(), content(3, size))
@@ -132,13 +132,13 @@ func TestDamageIsFound(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := s.Get(t.Context(), ref.Digest, 1<<30); err == nil && !bytes.Equal(got, content(3, size)) {
-				t.Fatalf("%q gives other content", changed)
+				t.Fatalf("corrupt object %q returned wrong content without an error", changed)
 			}
 		}
 	}
 }
 
-func TestAWrongListIsReplaced(t *testing.T) {
+func TestJoinReplacesWrongChunkList(t *testing.T) {
 	s, _ := newStore(t)
 	a, b := content(4, cas.ChunkBytes), content(5, cas.ChunkBytes)
 	whole := cas.Ref{Digest: cas.Digest(append(bytes.Clone(a), b...)), Bytes: 2 * cas.ChunkBytes}

@@ -8,7 +8,8 @@ import (
 	"fmt"
 )
 
-// writerState is a Writer in the middle of its content. What it has flushed is stored, the rest comes along.
+// writerState is the serialized form of an unfinished Writer. Flushed chunks are in the store; the rest of the data is
+// in Buffer.
 type writerState struct {
 	Bytes  int64    `json:"bytes"`
 	Chunks []string `json:"chunks,omitempty"`
@@ -16,9 +17,9 @@ type writerState struct {
 	Buffer []byte   `json:"buffer,omitempty"`
 }
 
-// State describes what was written so far, so that another process can go on by Resume.
+// State serializes the Writer's progress, so that another process can continue with Resume.
 func (w *Writer) State() ([]byte, error) {
-	hash, ok := w.whole.(encoding.BinaryMarshaler)
+	hash, ok := w.hasher.(encoding.BinaryMarshaler)
 	if !ok {
 		return nil, errors.New("object: the hash state cannot be saved")
 	}
@@ -29,7 +30,7 @@ func (w *Writer) State() ([]byte, error) {
 	return json.Marshal(writerState{w.bytes, w.chunks, sum, w.buffer})
 }
 
-// Resume returns a Writer that has written what another one had before its State. It fails if a part of that has gone since.
+// Resume returns a Writer that continues from a saved State. It fails if any chunk has been deleted since.
 func (s Store) Resume(ctx context.Context, state []byte) (*Writer, error) {
 	var saved writerState
 	if err := json.Unmarshal(state, &saved); err != nil {
@@ -46,7 +47,7 @@ func (s Store) Resume(ctx context.Context, state []byte) (*Writer, error) {
 		return nil, fmt.Errorf("object: %d of %d chunks are missing", len(missing), len(saved.Chunks))
 	}
 	w := s.Writer(ctx)
-	hash, ok := w.whole.(encoding.BinaryUnmarshaler)
+	hash, ok := w.hasher.(encoding.BinaryUnmarshaler)
 	if !ok {
 		return nil, errors.New("object: the hash state cannot be restored")
 	}

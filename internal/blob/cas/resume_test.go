@@ -6,12 +6,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-func TestAWriterGoesOnWhereAnotherOneStopped(t *testing.T) {
+func TestWriterResumesFromState(t *testing.T) {
 	s, _ := newStore(t)
-	made := content(9, 3*cas.ChunkBytes+17)
-	for _, at := range []int{0, 5, cas.ChunkBytes, cas.ChunkBytes + 1, 3 * cas.ChunkBytes, len(made)} {
+	data := content(9, 3*cas.ChunkBytes+17)
+	for _, at := range []int{0, 5, cas.ChunkBytes, cas.ChunkBytes + 1, 3 * cas.ChunkBytes, len(data)} {
 		first := s.Writer(t.Context())
-		if _, err := first.Write(made[:at]); err != nil {
+		if _, err := first.Write(data[:at]); err != nil {
 			t.Fatal(err)
 		}
 		state, err := first.State()
@@ -22,11 +22,11 @@ func TestAWriterGoesOnWhereAnotherOneStopped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := second.Write(made[at:]); err != nil {
+		if _, err := second.Write(data[at:]); err != nil {
 			t.Fatal(err)
 		}
 		ref, err := second.Close()
-		if err != nil || ref.Digest != cas.Digest(made) {
+		if err != nil || ref.Digest != cas.Digest(data) {
 			t.Errorf("resumed at %d: %v, %v", at, ref, err)
 		}
 		if err := s.Verify(t.Context(), ref.Digest); err != nil {

@@ -8,20 +8,21 @@ import (
 	"sync"
 )
 
-// packedText matches a reference as Pack writes it. It cannot match within a JSON string, where quotes are escaped.
-var packedText = sync.OnceValue(func() *regexp.Regexp {
+// packedRefPattern matches a reference as Pack writes it. It cannot match within a JSON string, where quotes are
+// escaped.
+var packedRefPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\{"\$object":"[0-9a-f]{64}","bytes":[0-9]{1,18}\}`)
 })
 
-// Splice returns an output with the content of the values that Pack has stored. Unlike Resolve it decodes nothing,
-// which would take many times the size of a large list, and so leaves references within strings as they are.
+// Splice inlines the values that Pack has stored into an output. Unlike Resolve, it does not decode the JSON, which for
+// a large list would take many times its size in memory. It therefore leaves references within strings unchanged.
 func (s Store) Splice(ctx context.Context, value string) ([]byte, error) {
 	var whole []byte
 	budget := int64(maxValueBytes)
 	var splice func(text []byte) error
 	splice = func(text []byte) error {
 		end := 0
-		for _, at := range packedText().FindAllIndex(text, -1) {
+		for _, at := range packedRefPattern().FindAllIndex(text, -1) {
 			var ref packed
 			if err := json.Unmarshal(text[at[0]:at[1]], &ref); err != nil {
 				return fmt.Errorf("object: invalid reference: %w", err)

@@ -13,28 +13,28 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Writer stores content of any length. It is an io.Writer for one goroutine.
+// Writer is an io.Writer that stores content of any length. It is not safe for concurrent use.
 type Writer struct {
 	ctx    context.Context
 	store  Store
-	whole  hash.Hash
+	hasher hash.Hash
 	bytes  int64
 	chunks []string
 	needs  []string
-	buffer []byte // of the chunk that is not full yet
+	buffer []byte // the current chunk, not yet stored
 }
 
-// Writer begins an object. It exists when Close has returned its name; nobody has to end one that is given up.
+// Writer starts a new object, which exists once Close succeeds. An abandoned Writer needs no cleanup.
 func (s Store) Writer(ctx context.Context) *Writer {
-	return &Writer{ctx: ctx, store: s, whole: sha256.New()}
+	return &Writer{ctx: ctx, store: s, hasher: sha256.New()}
 }
 
 func (w *Writer) Write(p []byte) (int, error) {
 	written := len(p)
-	w.whole.Write(p)
+	w.hasher.Write(p)
 	w.bytes += int64(len(p))
 	for len(p) > 0 {
-		if len(w.buffer) == ChunkBytes { // only now it is known that this is not the last one
+		if len(w.buffer) == ChunkBytes { // A full chunk is flushed only once more data follows it.
 			if err := w.flush(); err != nil {
 				return 0, err
 			}
@@ -54,7 +54,7 @@ func (w *Writer) flush() error {
 	return err
 }
 
-// Close stores what is left and returns the name of the whole.
+// Close stores the remaining data and returns the Ref of the whole content.
 func (w *Writer) Close() (Ref, error) {
 	if len(w.chunks) == 0 {
 		return w.store.Put(w.ctx, w.buffer, w.needs...)
@@ -62,31 +62,31 @@ func (w *Writer) Close() (Ref, error) {
 	if err := w.flush(); err != nil {
 		return Ref{}, err
 	}
-	ref := Ref{hex.EncodeToString(w.whole.Sum(nil)), w.bytes}
+	ref := Ref{hex.EncodeToString(w.hasher.Sum(nil)), w.bytes}
 	return ref, w.store.join(w.ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: w.chunks, Needs: w.needs})
 }
 
-// Reader reads an object from any place. Every chunk is verified; WriteTo also verifies the whole. Read is for one goroutine, ReadAt
-// for any number.
+// Reader provides random access to an object. It verifies every chunk, and WriteTo also verifies the whole content.
+// ReadAt is safe for concurrent use; Read is not.
 type Reader struct {
 	ctx    context.Context
 	store  Store
 	digest string
 	header header
-	offset int64 // of Read
+	offset int64 // position of the next Read
 
-	mu     sync.Mutex     // guards the fields below
-	recent map[int][]byte // some chunks, by index
+	mu    sync.Mutex     // guards the fields below
+	cache map[int][]byte // cached chunks, by index
 }
 
-// recentChunks is how many chunks a reader keeps. Formats such as Parquet read a few places in turns.
-const recentChunks = 4
+// maxCachedChunks is the size of a Reader's chunk cache. Formats such as Parquet alternate between a few offsets.
+const maxCachedChunks = 4
 
 func newReader(ctx context.Context, s Store, digest string, h header) *Reader {
-	return &Reader{ctx: ctx, store: s, digest: digest, header: h, recent: make(map[int][]byte)}
+	return &Reader{ctx: ctx, store: s, digest: digest, header: h, cache: make(map[int][]byte)}
 }
 
-// Open begins to read an object. All reading ends with ctx.
+// Open returns a Reader for an object. ctx applies to all of its reads.
 func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 	if err := s.CheckRead(ctx, digest); err != nil {
 		return nil, err
@@ -101,15 +101,15 @@ func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.recent[0] = content
+		r.cache[0] = content
 	}
 	return r, nil
 }
 
-// Size is the number of bytes.
+// Size returns the size of the content in bytes.
 func (r *Reader) Size() int64 { return r.header.Bytes }
 
-// Close ends the reading.
+// Close implements io.Closer. It does nothing.
 func (r *Reader) Close() error { return nil }
 
 func (r *Reader) Read(p []byte) (int, error) {
@@ -119,7 +119,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	if r.offset >= r.header.Bytes {
 		return 0, io.EOF
 	}
-	// One chunk at a time, so that whoever reads on has work while the next one comes.
+	// Stop at the chunk boundary, so that the caller gets data without waiting for the next chunk.
 	n, err := r.ReadAt(p[:min(int64(len(p)), r.header.Bytes-r.offset, ChunkBytes-r.offset%ChunkBytes)], r.offset)
 	r.offset += int64(n)
 	return n, err
@@ -158,11 +158,11 @@ func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// chunk returns a part of the content, which nobody changes.
+// chunk returns the chunk with the given index. The caller must not modify it.
 func (r *Reader) chunk(index int) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if content, ok := r.recent[index]; ok {
+	if content, ok := r.cache[index]; ok {
 		return content, nil
 	}
 	digest := r.header.Chunks[index]
@@ -180,22 +180,22 @@ func (r *Reader) chunk(index int) ([]byte, error) {
 	if want := min(ChunkBytes, r.header.Bytes-int64(index)*ChunkBytes); int64(len(content)) != want {
 		return nil, fmt.Errorf("object %s: %w: chunk %d has %d bytes, expected %d", r.digest, ErrDamaged, index, len(content), want)
 	}
-	if len(r.recent) == recentChunks {
-		// Readers go forward, or around one place: the furthest is of least use.
+	if len(r.cache) == maxCachedChunks {
+		// Reads are sequential or clustered, so evict the most distant chunk.
 		distance := func(i int) int { return max(i-index, index-i) }
 		furthest := index
-		for i := range r.recent {
+		for i := range r.cache {
 			if distance(i) > distance(furthest) {
 				furthest = i
 			}
 		}
-		delete(r.recent, furthest)
+		delete(r.cache, furthest)
 	}
-	r.recent[index] = content
+	r.cache[index] = content
 	return content, nil
 }
 
-// WriteTo writes the whole content. It returns ErrDamaged at the end if that is not what the object is called.
+// WriteTo writes the whole content to w, and then returns ErrDamaged if it did not match the digest.
 func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
 	whole := sha256.New()
 	for index := 0; written < r.header.Bytes; index++ {

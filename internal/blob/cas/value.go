@@ -13,47 +13,48 @@ import (
 	"sync"
 )
 
-// A JSON value may hold two kinds of references to objects, which everybody between those who write and those who read it passes on as
-// they are:
+// A JSON value may contain two kinds of references to objects, which all components between producer and consumer pass
+// through unchanged:
 //
-//	{"$object": "<sha256>", "bytes": n}                     stands for the JSON value that is its content
-//	{"$file": "name.csv", "bytes": n, "object": "<sha256>"} is a File
+//	{"$object": "<sha256>", "bytes": n}                     a JSON value stored as an object
+//	{"$file": "name.csv", "bytes": n, "object": "<sha256>"} a File
 //
-// Both may also be written into a text, with their keys in order and without spaces, as package workflow does.
+// Either kind may also be embedded in a string, with sorted keys and no spaces, as package workflow writes them.
 
 const (
-	// InlineBytes is how long a value may be that stays where it is.
+	// InlineBytes is the size of the largest value that stays inline.
 	InlineBytes = 4 << 10
-	// maxValueBytes bounds a value with all that it refers to.
+	// maxValueBytes limits the size of a value including everything that it references.
 	maxValueBytes = 1 << 30
 )
 
-// File is a file or folder that a step made, as the value of an output.
+// File is an output value that refers to a file or directory produced by a step.
 type File struct {
-	// Name is that of the file itself, without the folders around it.
+	// Name is the base name of the file.
 	Name  string `json:"$file"`
 	Bytes int64  `json:"bytes"`
-	// Executable is for programs.
+	// Executable is set if the file has an execute permission bit.
 	Executable bool `json:"executable,omitempty"`
-	// Folder marks a tar archive of a folder, see Archive.
+	// Folder is set if the object is a tar archive of a directory; see Archive.
 	Folder bool   `json:"folder,omitempty"`
 	Digest string `json:"object"`
 }
 
-// packed is the value that stands for another one.
+// packed is a reference to a JSON value stored as an object.
 type packed struct {
 	Digest string `json:"$object"`
 	Bytes  int64  `json:"bytes"`
 }
 
-// Pack stores what is large of a JSON value and returns the value that stands for it, of at most InlineBytes. Members of a mapping are
-// stored one by one, so that values with equal members share them.
+// Pack stores the large parts of a JSON value as objects, and returns an equivalent value of at most InlineBytes that
+// references them. The members of a JSON object are stored separately, so that equal members are deduplicated across
+// values.
 func (s Store) Pack(ctx context.Context, value string) (string, error) {
 	if len(value) <= InlineBytes {
 		return value, nil
 	}
 	var members map[string]json.RawMessage
-	if json.Unmarshal([]byte(value), &members) == nil { // else it is no mapping
+	if json.Unmarshal([]byte(value), &members) == nil { // fails unless value is a JSON object
 		for name, member := range members {
 			if len(member) <= InlineBytes {
 				continue
@@ -73,7 +74,7 @@ func (s Store) Pack(ctx context.Context, value string) (string, error) {
 	return string(ref), err
 }
 
-// putValue stores a JSON value and returns what stands for it.
+// putValue stores a JSON value and returns a reference to it.
 func (s Store) putValue(ctx context.Context, value []byte) (json.RawMessage, error) {
 	needs, err := References(string(value))
 	if err != nil {
@@ -83,29 +84,30 @@ func (s Store) putValue(ctx context.Context, value []byte) (json.RawMessage, err
 	return json.RawMessage(encode(packed(ref))), err
 }
 
-// Resolve returns a JSON value with everything in its place that Pack has stored. Files stay as they are.
+// Resolve reverses Pack, replacing references to stored values with their content. File references are unchanged.
 func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 	if !strings.Contains(value, "$object") {
 		return value, nil
 	}
-	// A value may refer to one object many times. So what it takes counts each time, with all that is within it.
+	// A value may reference one object many times. Each occurrence counts against the budget with its fully expanded
+	// size, which stops exponential blowup.
 	type resolved struct {
 		content any
 		bytes   int64
 	}
-	known := make(map[string]resolved)
-	room := int64(maxValueBytes)
+	cache := make(map[string]resolved)
+	budget := int64(maxValueBytes)
 	var resolve func(r reference) (any, error)
 	resolve = func(r reference) (any, error) {
 		if r.Value == "" {
 			return r.File, nil
 		}
-		before := room
-		object, isKnown := known[r.Value]
-		if room -= max(object.bytes, r.Bytes); room < 0 {
+		before := budget
+		object, isCached := cache[r.Value]
+		if budget -= max(object.bytes, r.Bytes); budget < 0 {
 			return nil, fmt.Errorf("object: a value exceeds %d bytes, including the objects that it references", int64(maxValueBytes))
 		}
-		if isKnown {
+		if isCached {
 			return object.content, nil
 		}
 		content, err := s.Get(ctx, r.Value, r.Bytes)
@@ -117,15 +119,15 @@ func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 			return nil, fmt.Errorf("object %s is not valid JSON: %w", r.Value, err)
 		}
 		decoded, err = replace(decoded, resolve)
-		known[r.Value] = resolved{decoded, before - room}
+		cache[r.Value] = resolved{decoded, before - budget}
 		return decoded, err
 	}
 	return replaceIn(value, resolve)
 }
 
-// Localize returns a JSON value with what place returns for every File in it: its path on this machine, say. Values that Pack has
-// stored must have been resolved.
-func Localize(value string, place func(f File) (string, error)) (string, error) {
+// Localize replaces every File in a JSON value with the result of localPath, typically a path on this machine. Packed
+// values must already be resolved.
+func Localize(value string, localPath func(f File) (string, error)) (string, error) {
 	if !strings.Contains(value, "$file") {
 		return value, nil
 	}
@@ -133,16 +135,16 @@ func Localize(value string, place func(f File) (string, error)) (string, error) 
 		if r.Value != "" {
 			return packed{r.Value, r.Bytes}, nil
 		}
-		return place(r.File)
+		return localPath(r.File)
 	})
 }
 
-// storedPath is how a data set names a file that a step made, see package source.
+// storedPath matches the path by which a dataset refers to a step's output file; see package source.
 var storedPath = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\bstored:([0-9a-f]{64})/`)
 })
 
-// References returns the digests of the objects without which a JSON value is not whole, each once, in order.
+// References returns the sorted, distinct digests of the objects that a JSON value references.
 func References(value string) ([]string, error) {
 	var digests []string
 	for _, path := range storedPath().FindAllStringSubmatch(value, -1) {
@@ -159,12 +161,12 @@ func References(value string) ([]string, error) {
 	return slices.Compact(digests), err
 }
 
-// Mentions returns whatever may be the digest of an object in a text or message, each once, in order. Who keeps what is mentioned keeps a
-// little too much, and never too little.
+// Mentions returns the sorted, distinct strings in text that look like digests. The scan is conservative, as garbage
+// collection requires: it may return false positives, but misses no reference.
 func Mentions(text []byte) []string {
 	var found []string
 	const digits = 64
-	run := 0 // of hexadecimal digits; a regular expression is too slow for the whole archive of runs
+	run := 0 // consecutive hex digits; a regular expression is too slow for the whole run archive
 	for i, c := range text {
 		if ('0' > c || c > '9') && ('a' > c || c > 'f') {
 			run = 0
@@ -176,7 +178,7 @@ func Mentions(text []byte) []string {
 	return slices.Compact(found)
 }
 
-// reference is either of the two kinds.
+// reference is a parsed reference to a packed value or a File.
 type reference struct {
 	// Value is the digest of a JSON value, empty for a file. Bytes is its length.
 	Value string
@@ -184,7 +186,7 @@ type reference struct {
 	File  File
 }
 
-// replaceIn replaces the references in an encoded value by what f returns.
+// replaceIn replaces each reference in an encoded JSON value with the result of f.
 func replaceIn(value string, f func(reference) (any, error)) (string, error) {
 	decoded, err := decode(value)
 	if err != nil {
@@ -203,7 +205,7 @@ func replace(value any, f func(reference) (any, error)) (any, error) {
 		if r, ok := referenceOf(value); ok {
 			return f(r)
 		}
-		changed := make(map[string]any, len(value)) // what was given may be used again
+		changed := make(map[string]any, len(value)) // a copy, because the caller may reuse value
 		for name, member := range value {
 			var err error
 			if changed[name], err = replace(member, f); err != nil {
@@ -221,26 +223,26 @@ func replace(value any, f func(reference) (any, error)) (any, error) {
 		}
 		return changed, nil
 	case string:
-		return replaceText(value, f)
+		return replaceInString(value, f)
 	}
 	return value, nil
 }
 
-// embedded is how a reference looks within a text.
-var embedded = sync.OnceValue(func() *regexp.Regexp {
+// embeddedRefPattern matches a reference embedded in a string.
+var embeddedRefPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\{"\$(?:object|file)":"(?:[^"\\]|\\.)*","bytes":[0-9]+(?:,"(?:executable|folder)":true)*(?:,"object":"[0-9a-f]{64}")?\}`)
 })
 
-func replaceText(text string, f func(reference) (any, error)) (any, error) {
+func replaceInString(text string, f func(reference) (any, error)) (any, error) {
 	if !strings.Contains(text, `{"$`) {
 		return text, nil
 	}
-	if list, ok := listIn(text); ok {
+	if list, ok := parseCollection(text); ok {
 		replaced, err := replace(list, f)
 		return encode(replaced), err
 	}
 	var failed error
-	replaced := embedded().ReplaceAllStringFunc(text, func(written string) string {
+	replaced := embeddedRefPattern().ReplaceAllStringFunc(text, func(written string) string {
 		decoded, err := decode(written)
 		if err != nil {
 			return written
@@ -262,8 +264,9 @@ func replaceText(text string, f func(reference) (any, error)) (any, error) {
 	return replaced, failed
 }
 
-// listIn returns the list or mapping that a text is as a whole, as commands get them. A reference by itself is none.
-func listIn(text string) (any, bool) {
+// parseCollection decodes a string that is entirely a JSON array or object, the form in which commands receive them. A
+// lone reference does not count.
+func parseCollection(text string) (any, bool) {
 	if text[0] != '[' && text[0] != '{' {
 		return nil, false
 	}
@@ -276,7 +279,7 @@ func listIn(text string) (any, bool) {
 	return decoded, !isReference
 }
 
-// referenceOf reads a mapping that is a reference and nothing else.
+// referenceOf parses a JSON object that has exactly the members of a reference.
 func referenceOf(members map[string]any) (r reference, ok bool) {
 	number, _ := members["bytes"].(json.Number)
 	size, err := number.Int64()
@@ -288,21 +291,21 @@ func referenceOf(members map[string]any) (r reference, ok bool) {
 	}
 	name, isFile := members["$file"].(string)
 	digest, _ := members["object"].(string)
-	executable, marksProgram := members["executable"].(bool)
-	folder, marksFolder := members["folder"].(bool)
+	executable, hasExecutable := members["executable"].(bool)
+	dir, hasDir := members["folder"].(bool)
 	expected := 3
-	for _, marked := range []bool{marksProgram, marksFolder} {
+	for _, marked := range []bool{hasExecutable, hasDir} {
 		if marked {
 			expected++
 		}
 	}
-	// The name becomes that of a file on some machine.
-	proper := name != "" && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
-	return reference{File: File{Name: name, Bytes: size, Executable: executable, Folder: folder, Digest: digest}},
-		isFile && proper && len(members) == expected && CheckDigest(digest) == nil
+	// The name is used as a local file name, so it must not allow path traversal.
+	validName := name != "" && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
+	return reference{File: File{Name: name, Bytes: size, Executable: executable, Folder: dir, Digest: digest}},
+		isFile && validName && len(members) == expected && CheckDigest(digest) == nil
 }
 
-// decode keeps numbers as they are written, so that no digit of a 64-bit one is lost.
+// decode decodes a JSON value, keeping numbers as json.Number so that 64-bit integers lose no precision.
 func decode(encoded string) (any, error) {
 	decoder := json.NewDecoder(strings.NewReader(encoded))
 	decoder.UseNumber()
@@ -316,7 +319,7 @@ func decode(encoded string) (any, error) {
 	return value, nil
 }
 
-// encode writes a value that was decoded, or is made of types of this package.
+// encode encodes a value that came from decode or consists of this package's types.
 func encode(value any) string {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)

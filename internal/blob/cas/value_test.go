@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// value returns a JSON value of any shape.
-func value(random *rand.Rand, depth int) any {
+// randomValue returns a random JSON value.
+func randomValue(random *rand.Rand, depth int) any {
 	kinds := 8
 	if depth == 3 {
 		kinds = 4
@@ -32,18 +32,18 @@ func value(random *rand.Rand, depth int) any {
 	if random.IntN(2) == 0 {
 		list := make([]any, random.IntN(20))
 		for i := range list {
-			list[i] = value(random, depth+1)
+			list[i] = randomValue(random, depth+1)
 		}
 		return list
 	}
 	members := make(map[string]any)
 	for i := range random.IntN(10) {
-		members[fmt.Sprint("member ", i)] = value(random, depth+1)
+		members[fmt.Sprint("member ", i)] = randomValue(random, depth+1)
 	}
 	return members
 }
 
-func TestPackedValuesComeBackWhole(t *testing.T) {
+func TestPackResolveRoundTrip(t *testing.T) {
 	s, _ := newStore(t)
 	packed := 0
 	seeds := uint64(30)
@@ -52,25 +52,25 @@ func TestPackedValuesComeBackWhole(t *testing.T) {
 	}
 	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 1))
-		made := value(random, 0)
-		encoded, err := json.Marshal(made)
+		data := randomValue(random, 0)
+		encoded, err := json.Marshal(data)
 		if err != nil {
 			t.Fatal(err)
 		}
-		short, err := s.Pack(t.Context(), string(encoded))
-		if err != nil || len(short) > cas.InlineBytes {
-			t.Fatalf("seed %d: %d bytes are packed to %d: %v", seed, len(encoded), len(short), err)
+		packedValue, err := s.Pack(t.Context(), string(encoded))
+		if err != nil || len(packedValue) > cas.InlineBytes {
+			t.Fatalf("seed %d: %d bytes are packed to %d: %v", seed, len(encoded), len(packedValue), err)
 		}
-		if short != string(encoded) {
+		if packedValue != string(encoded) {
 			packed++
 		}
-		// As a setting that is nothing but the value.
-		whole, err := s.Resolve(t.Context(), `{"data": [`+short+`]}`)
+		// Embed the value as an entire setting.
+		whole, err := s.Resolve(t.Context(), `{"data": [`+packedValue+`]}`)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got struct{ Data []any }
-		if err := json.Unmarshal([]byte(whole), &got); err != nil || !reflect.DeepEqual(got.Data, []any{made}) {
+		if err := json.Unmarshal([]byte(whole), &got); err != nil || !reflect.DeepEqual(got.Data, []any{data}) {
 			t.Fatalf("seed %d: the value has changed: %v", seed, err)
 		}
 	}
@@ -83,9 +83,9 @@ func TestEqualMembersAreShared(t *testing.T) {
 	s, c := newStore(t)
 	schema := `["` + strings.Repeat("x", 10_000) + `"]`
 	for i := range 5 {
-		short, err := s.Pack(t.Context(), fmt.Sprintf(`{"records": %d, "schema": %s}`, i, schema))
-		if err != nil || !strings.Contains(short, fmt.Sprintf(`"records":%d`, i)) {
-			t.Errorf("%s, %v", short, err)
+		packedValue, err := s.Pack(t.Context(), fmt.Sprintf(`{"records": %d, "schema": %s}`, i, schema))
+		if err != nil || !strings.Contains(packedValue, fmt.Sprintf(`"records":%d`, i)) {
+			t.Errorf("%s, %v", packedValue, err)
 		}
 	}
 	if c.written != 1 {
@@ -93,16 +93,16 @@ func TestEqualMembersAreShared(t *testing.T) {
 	}
 }
 
-func TestReferencesWithinTexts(t *testing.T) {
+func TestReferencesEmbeddedInStrings(t *testing.T) {
 	s, _ := newStore(t)
 	text := strings.Repeat("long ", 1000)
-	short, err := s.Pack(t.Context(), `"`+text+`"`)
+	packedValue, err := s.Pack(t.Context(), `"`+text+`"`)
 	if err != nil {
 		t.Fatal(err)
 	}
 	digest := strings.Repeat("0a", 32)
 	file := fmt.Sprintf(`{"$file":"the \"best\" {one}.csv","bytes":7,"object":%q}`, digest)
-	setting, err := json.Marshal([]any{"say " + short + "!", "--table=" + file + "," + file, `{"$file":"no reference"}`, `{"$object":1}`})
+	setting, err := json.Marshal([]any{"say " + packedValue + "!", "--table=" + file + "," + file, `{"$file":"no reference"}`, `{"$object":1}`})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,22 +129,22 @@ func TestReferencesWithinTexts(t *testing.T) {
 	path := `/here/the "best" {one}.csv`
 	want := []string{"say " + text + "!", "--table=" + path + "," + path, `{"$file":"no reference"}`, `{"$object":1}`}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%.300q, want %.300q", got, want)
+		t.Errorf("got %.300q, want %.300q", got, want)
 	}
 }
 
-func TestNamesOfFilesAreNoPaths(t *testing.T) {
+func TestFileNamesCannotBePaths(t *testing.T) {
 	for _, name := range []string{"", "..", ".", "../x", "/x", "a\\u0000"} {
 		value := fmt.Sprintf(`{"$file":"%s","bytes":7,"object":%q}`, name, strings.Repeat("0a", 32))
 		got, err := cas.Localize(value, func(f cas.File) (string, error) { return "taken", nil })
 		if err != nil || got == `"taken"` {
-			t.Errorf("%s gives %s, %v", value, got, err)
+			t.Errorf("Localize(%s) = %s, %v", value, got, err)
 		}
 	}
 }
 
-// A value that refers to itself many times over must not fill the memory.
-func TestWhatGrowsIsRefused(t *testing.T) {
+// Nested references that expand exponentially must not exhaust memory.
+func TestResolveRejectsExponentialExpansion(t *testing.T) {
 	s, _ := newStore(t)
 	value := `"` + strings.Repeat("x", 5000) + `"`
 	for range 12 {
@@ -156,7 +156,7 @@ func TestWhatGrowsIsRefused(t *testing.T) {
 		value = "[" + strings.Repeat(one+",", 99) + one + "]"
 	}
 	if _, err := s.Resolve(t.Context(), value); err == nil {
-		t.Error("100^12 values were made")
+		t.Error("Resolve expanded 100^12 values, want an error")
 	}
 }
 
@@ -171,8 +171,8 @@ func FuzzResolve(f *testing.F) {
 	})
 }
 
-// Programs of the first release get whole values, as far as a message holds them.
-func TestRunsGetWholeValuesWhileThereIsRoom(t *testing.T) {
+// Clients of the first release get inlined values, up to the message size limit.
+func TestRunValuesAreInlinedUpToLimit(t *testing.T) {
 	s, c := newStore(t)
 	long := `"` + strings.Repeat("x", 50_000) + `"`
 	outputs := map[string]string{"a": long}
@@ -193,9 +193,9 @@ func TestRunsGetWholeValuesWhileThereIsRoom(t *testing.T) {
 		}
 	}
 	if whole != 2 {
-		t.Errorf("%d runs are whole, want 2", whole)
+		t.Errorf("%d runs were inlined, want 2", whole)
 	}
-	// What is no longer stored keeps nobody from reading the rest.
+	// A deleted object does not prevent reading the rest.
 	for _, object := range []string{outputs["a"][12:76]} {
 		if err := c.Delete(t.Context(), "objects/"+object); err != nil {
 			t.Fatal(err)
@@ -206,8 +206,8 @@ func TestRunsGetWholeValuesWhileThereIsRoom(t *testing.T) {
 	}
 }
 
-// A command gets a list of files as JSON, also after their paths have taken their places.
-func TestListsInTextsStayLists(t *testing.T) {
+// A list of files passed to a command is still valid JSON after paths replace the references.
+func TestLocalizeKeepsEmbeddedJSONValid(t *testing.T) {
 	file := `{"$file":"a\"b.csv","bytes":1,"object":"` + strings.Repeat("0", 64) + `"}`
 	for text, want := range map[string]string{
 		"[" + file + ",null]":      `["/a\"b.csv",null]`,
@@ -221,8 +221,8 @@ func TestListsInTextsStayLists(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := cas.Localize(string(value), func(f cas.File) (string, error) { return "/" + f.Name, nil })
-		var texts []string
-		if err != nil || json.Unmarshal([]byte(got), &texts) != nil || len(texts) != 1 || texts[0] != want {
+		var values []string
+		if err != nil || json.Unmarshal([]byte(got), &values) != nil || len(values) != 1 || values[0] != want {
 			t.Errorf("%s becomes %s, %v", text, got, err)
 		}
 	}

@@ -14,20 +14,21 @@ import (
 	"time"
 )
 
-// Door answers each connection with a number. Whoever reads it there has reached this machine and no other.
+// ProbeServer writes a random nonce to every connection. A peer that reads the nonce has proof that an address leads to
+// this machine.
 type Door struct {
-	// Number is what it says.
+	// Nonce is the value written to each connection.
 	Number    uint64
 	listeners []net.Listener
 	serving   sync.WaitGroup
 }
 
-// doorTime is how long a visitor may take.
-const doorTime = 1500 * time.Millisecond
+// probeTimeout limits each phase of a connectivity probe.
+const probeTimeout = 1500 * time.Millisecond
 
-// OpenDoor answers at these listeners until Close, which closes them.
+// StartProbeServer serves on the listeners until Close is called.
 func OpenDoor(listeners ...net.Listener) *Door {
-	d := &Door{Number: rand.Uint64() | 1, listeners: listeners} // none is 0, which stands for nothing
+	d := &Door{Number: rand.Uint64() | 1, listeners: listeners} // nonzero, because 0 means no nonce
 	for _, listener := range listeners {
 		d.serving.Go(func() {
 			for {
@@ -35,8 +36,8 @@ func OpenDoor(listeners ...net.Listener) *Door {
 				if err != nil {
 					return
 				}
-				// A line so short is sent without waiting.
-				_ = conn.SetDeadline(time.Now().Add(doorTime))
+				// A write this short does not block.
+				_ = conn.SetDeadline(time.Now().Add(probeTimeout))
 				_, _ = fmt.Fprintf(conn, "%016x\n", d.Number)
 				_ = conn.Close()
 			}
@@ -45,7 +46,7 @@ func OpenDoor(listeners ...net.Listener) *Door {
 	return d
 }
 
-// Ports returns where it answers.
+// Ports returns the ports that the server listens on.
 func (d *Door) Ports() []uint32 {
 	ports := make([]uint32, len(d.listeners))
 	for i, listener := range d.listeners {
@@ -54,7 +55,7 @@ func (d *Door) Ports() []uint32 {
 	return ports
 }
 
-// Close ends it.
+// Close closes the listeners and waits for the server to stop.
 func (d *Door) Close() {
 	for _, listener := range d.listeners {
 		_ = listener.Close()
@@ -62,31 +63,31 @@ func (d *Door) Close() {
 	d.serving.Wait()
 }
 
-// Knock reads the number at host:port.
+// Probe connects to the ProbeServer at address (host:port) and returns its nonce.
 func Knock(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), address string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, doorTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := dial(ctx, address)
 	if err != nil {
-		return 0, reasonOf(err)
+		return 0, explainDialError(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(doorTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
 		return 0, err
 	}
 	line, err := io.ReadAll(io.LimitReader(conn, 17))
 	if err != nil {
-		return 0, reasonOf(err)
+		return 0, explainDialError(err)
 	}
-	number, err := strconv.ParseUint(strings.TrimSuffix(string(line), "\n"), 16, 64)
+	nonce, err := strconv.ParseUint(strings.TrimSuffix(string(line), "\n"), 16, 64)
 	if err != nil {
 		return 0, errors.New("a different service is listening at that address")
 	}
-	return number, nil
+	return nonce, nil
 }
 
-// reasonOf says in the words of people who set up firewalls why there is no connection.
-func reasonOf(err error) error {
+// explainDialError rewords a connection error for an administrator who is debugging a firewall.
+func explainDialError(err error) error {
 	var timeout interface{ Timeout() bool }
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -21,31 +21,31 @@ import (
 )
 
 const (
-	// greetTime is how long the coordinators of an invitation may take to show who they are, and enterTime how long one of them may take to
-	// lead and to let a machine in.
-	greetTime = 5 * time.Second
-	enterTime = 20 * time.Second
-	// leavingTime is how long the agent that had a name before may take to be gone.
-	leavingTime = 5 * time.Second
+	// handshakeTimeout limits the TLS handshake with the coordinators of an invitation. enterTimeout limits the wait
+	// for a leader to be elected and admit the machine.
+	handshakeTimeout = 5 * time.Second
+	enterTimeout     = 20 * time.Second
+	// nameReleaseTimeout is how long to wait for a previous agent with the same name to disconnect.
+	nameReleaseTimeout = 5 * time.Second
 )
 
-// greet finds out whether some coordinator of the cluster answers, and says in words for people why not.
-func greet(ctx context.Context, addresses []string, keys *pki.Keyring) error {
-	ctx, cancel := context.WithTimeout(ctx, greetTime)
+// checkReachable verifies that at least one address leads to a coordinator of the cluster. Its error is user-facing.
+func checkReachable(ctx context.Context, addresses []string, keys *pki.Keyring) error {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	greeted := make(chan error, len(addresses))
+	results := make(chan error, len(addresses))
 	for _, address := range addresses {
-		go func() { // ends with ctx
+		go func() { // exits when ctx is done
 			conn, err := pki.Dialer{Keys: keys, Everywhere: true}.Connect(ctx, address)
 			if err == nil {
-				_ = conn.Close() // it has shown who it is
+				_ = conn.Close() // only the handshake was needed
 			}
-			greeted <- explainGreeting(address, err)
+			results <- explainHandshakeError(address, err)
 		}()
 	}
 	var errs []error
 	for range addresses {
-		err := <-greeted
+		err := <-results
 		if err == nil {
 			return nil
 		}
@@ -54,7 +54,7 @@ func greet(ctx context.Context, addresses []string, keys *pki.Keyring) error {
 	return errors.Join(errs...)
 }
 
-func explainGreeting(address string, err error) error {
+func explainHandshakeError(address string, err error) error {
 	var operation *net.OpError
 	var name *net.DNSError
 	switch {
@@ -66,27 +66,27 @@ func explainGreeting(address string, err error) error {
 		return fmt.Errorf("cannot resolve the host name in %s: %w", address, name)
 	case errors.As(err, &operation) && operation.Op == "dial", errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		_, port, _ := net.SplitHostPort(address)
-		return fmt.Errorf("cannot reach a coordinator at %s: %w; check that 'weir coordinator' is running there and that port %s is open to this machine", address, reasonOf(err), port)
+		return fmt.Errorf("cannot reach a coordinator at %s: %w; check that 'weir coordinator' is running there and that port %s is open to this machine", address, explainDialError(err), port)
 	}
 	return fmt.Errorf("the server at %s is not a coordinator, or runs a release without certificates: %w", address, err)
 }
 
-// enter asks the leader to let a machine in, for as long as patience says.
-func enter(ctx context.Context, patience time.Duration, cfg control.Config, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
+// enter asks the leader to admit this machine, and gives up after timeout.
+func enter(ctx context.Context, timeout time.Duration, cfg control.Config, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
 	client, err := control.New(cfg)
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	began := time.Now()
+	start := time.Now()
 	for {
 		request.Clock = timestamppb.Now()
 		response, err := weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request)
-		if status.Code(err) == codes.AlreadyExists && time.Since(began) < leavingTime { // it may be this one, that was ended just now
+		if status.Code(err) == codes.AlreadyExists && time.Since(start) < nameReleaseTimeout { // The name may still be held by this agent's previous process.
 			select {
-			case <-time.After(leavingTime / 10):
+			case <-time.After(nameReleaseTimeout / 10):
 				continue
 			case <-ctx.Done():
 			}
@@ -98,37 +98,38 @@ func enter(ctx context.Context, patience time.Duration, cfg control.Config, requ
 	}
 }
 
-// refusal is a refused machine's error, in words for people.
-func refusal(err error) error {
+// rejectionError converts the error of the Enter RPC to a user-facing one.
+func rejectionError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("the cluster rejected this machine: %s", status.Convert(err).Message())
 }
 
-// isRefusal reports whether no later try could do better.
-func isRefusal(err error) bool {
+// isRejection reports whether the cluster rejected the machine's credentials, so that a retry is pointless.
+func isRejection(err error) bool {
 	return slices.Contains([]codes.Code{codes.Unauthenticated, codes.PermissionDenied}, status.Code(err))
 }
 
-// CoordinatorConfig says which machine shall be a coordinator.
+// CoordinatorConfig describes a machine that joins as a coordinator.
 type CoordinatorConfig struct {
 	Invitation Invitation
-	// Host is where others reach it. Default: the address from which it reaches the cluster.
+	// Host is the address to advertise. Default: the local address of the route to the cluster.
 	Host string
-	// Ports are those for people and agents, and for the log.
+	// Ports are the API port, for users and agents, and the Raft port.
 	Ports [2]int
-	// Format of the log that this program knows.
+	// Format is the log format that this binary supports.
 	Format uint32
 }
 
-// Coordinator gets what a machine needs to be a coordinator: a name, the secret, the store, where the others are, and where they reach it.
+// Coordinator enrolls this machine as a coordinator. The response holds its name, the cluster secret, the blob store
+// URL, the addresses of the other coordinators and its advertised address.
 func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterResponse, error) {
 	keys := pki.KeyringOf(cfg.Invitation.Token.String())
-	if err := greet(ctx, cfg.Invitation.Addresses, keys); err != nil {
+	if err := checkReachable(ctx, cfg.Invitation.Addresses, keys); err != nil {
 		return nil, err
 	}
-	key, err := pki.NewKey() // by which the cluster knows this machine if it has to ask again
+	key, err := pki.NewKey() // identifies this machine if the request is retried
 	if err != nil {
 		return nil, err
 	}
@@ -155,12 +156,12 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 		}
 		listeners = append(listeners, listener)
 	}
-	door := OpenDoor(listeners...)
-	defer door.Close()
-	request.Doors, request.Number = door.Ports(), door.Number
-	response, err := enter(ctx, enterTime, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
+	server := OpenDoor(listeners...)
+	defer server.Close()
+	request.Doors, request.Number = server.Ports(), server.Number
+	response, err := enter(ctx, enterTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
 	if err != nil {
-		return nil, refusal(err)
+		return nil, rejectionError(err)
 	}
 	if response.GetSecret() == "" || response.GetName() == "" {
 		return nil, errors.New("the cluster admitted this machine, but not as a coordinator")
@@ -168,9 +169,9 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	return response, nil
 }
 
-// ExplainListen says what to do when a machine cannot listen at the address that somebody gave.
+// ExplainListen adds advice to a listen error if host is not an address of this machine.
 func ExplainListen(err error, host string) error {
-	if host == "" || !isNoOwnAddress(err) {
+	if host == "" || !isNonlocalAddress(err) {
 		return err
 	}
 	addresses, _ := net.InterfaceAddrs()
@@ -184,7 +185,7 @@ func ExplainListen(err error, host string) error {
 		host, strings.Join(own, ", "), err)
 }
 
-// isLater reports whether nobody could answer yet.
-func isLater(err error) bool {
+// isRetryable reports whether err means that no coordinator could respond yet.
+func isRetryable(err error) bool {
 	return slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted}, status.Code(err))
 }

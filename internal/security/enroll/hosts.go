@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// HostsToward returns the addresses of this machine at which others may reach it. First comes the one from which it reaches the coordinators:
-// other machines that reach them reach it there too. Nothing is sent.
+// CandidateHosts returns the addresses that this machine could advertise. The source addresses of the routes to the
+// coordinators come first, because machines that reach the coordinators can reach those too. No packets are sent.
 func HostsToward(coordinators []string) (hosts []string, err error) {
 	var failed error
 	loopback := ""
 	for _, address := range coordinators {
-		// Connecting a socket for datagrams makes the system choose a way, and no more.
+		// Connecting a UDP socket only selects a route.
 		connection, err := net.Dial("udp", address)
 		if err != nil {
 			failed = errors.Join(failed, err)
@@ -21,7 +21,7 @@ func HostsToward(coordinators []string) (hosts []string, err error) {
 		}
 		local := connection.LocalAddr().(*net.UDPAddr).IP
 		connection.Close()
-		if local.IsLoopback() { // One on this machine itself says nothing, unless all are.
+		if local.IsLoopback() { // Use loopback only if all coordinators are local.
 			loopback = local.String()
 		} else if !slices.Contains(hosts, local.String()) {
 			hosts = append(hosts, local.String())
@@ -34,7 +34,7 @@ func HostsToward(coordinators []string) (hosts []string, err error) {
 	}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
-		return hosts, nil // the first one will do nearly always
+		return hosts, nil // The first address nearly always works.
 	}
 	for _, address := range addresses {
 		network, ok := address.(*net.IPNet)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMachineAnnouncesWhereItReachesTheCoordinators(t *testing.T) {
+func TestCandidateHostsPreferRouteToCoordinators(t *testing.T) {
 	for _, c := range []struct {
 		coordinators []string
 		want         string
@@ -18,9 +18,9 @@ func TestMachineAnnouncesWhereItReachesTheCoordinators(t *testing.T) {
 		}
 	}
 	if got, err := HostsToward([]string{"nonsense"}); err == nil {
-		t.Errorf("without an address of a coordinator: %s", got)
+		t.Errorf("invalid coordinator address: got %s, want an error", got)
 	}
-	// An address of this machine beside loopback, if it has one, wins over the coordinator on the same machine.
+	// A non-loopback address, if this machine has one, takes precedence over loopback.
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestMachineAnnouncesWhereItReachesTheCoordinators(t *testing.T) {
 		if ip := address.(*net.IPNet).IP; ip.To4() != nil && ip.IsGlobalUnicast() {
 			got, err := HostsToward([]string{"127.0.0.1:7070", net.JoinHostPort(ip.String(), "7070")})
 			if err != nil || got[0] != ip.String() {
-				t.Errorf("beside loopback: %s, %v, want %s", got, err, ip)
+				t.Errorf("with a non-loopback coordinator: got %s, %v; want %s", got, err, ip)
 			}
 		}
 	}

@@ -17,22 +17,22 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// identityFile is in a folder that outlives the agent. Whoever can read it can say that he is this node.
+// identityFile is stored in a directory that outlives the agent. Anyone who can read it can impersonate the node.
 const identityFile = "identity.json"
 
-// identity is what a node keeps of the cluster that it has joined.
+// identity is a node's persistent record of its cluster membership.
 type identity struct {
 	Name string `json:"name"`
-	// Key is its own, as PKCS 8 in DER. It stays the same when the certificate is renewed, so an answer that is lost does no harm.
+	// Key is the node's private key, as PKCS #8 DER. Renewal keeps the key, so a lost response is harmless.
 	Key          []byte   `json:"key"`
 	Certificates [][]byte `json:"certificates"`
 	Authorities  pki.Pins `json:"authorities"`
 	Coordinators []string `json:"coordinators"`
 }
 
-// readIdentity returns nil if there is none in the folder.
-func readIdentity(folder string) (*identity, error) {
-	path := filepath.Join(folder, identityFile)
+// readIdentity reads the identity in dir. It returns nil if there is none.
+func readIdentity(dir string) (*identity, error) {
+	path := filepath.Join(dir, identityFile)
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -49,16 +49,16 @@ func readIdentity(folder string) (*identity, error) {
 	return i, nil
 }
 
-// save replaces the file whole.
-func (i *identity) save(folder string) error {
+// save atomically writes the identity to dir.
+func (i *identity) save(dir string) error {
 	content, err := json.MarshalIndent(i, "", "  ")
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return atomicfile.Replace(filepath.Join(folder, identityFile), append(content, '\n'))
+	return atomicfile.Replace(filepath.Join(dir, identityFile), append(content, '\n'))
 }
 
 func (i *identity) privateKey() (*ecdsa.PrivateKey, error) {
@@ -73,7 +73,7 @@ func (i *identity) privateKey() (*ecdsa.PrivateKey, error) {
 	return own, nil
 }
 
-// certificate returns what a node shows of itself.
+// certificate returns the node's TLS certificate.
 func (i *identity) certificate() (*tls.Certificate, error) {
 	key, err := i.privateKey()
 	if err != nil {
@@ -92,12 +92,12 @@ func (i *identity) certificate() (*tls.Certificate, error) {
 	return &tls.Certificate{Certificate: i.Certificates, PrivateKey: key, Leaf: leaf}, nil
 }
 
-// renewAt returns when a node asks for its next certificate.
+// renewAt returns the time at which a certificate is due for renewal.
 func renewAt(certificate *tls.Certificate) time.Time {
 	return certificate.Leaf.NotAfter.Add(pki.RenewAfter - pki.Lifetime)
 }
 
-// belongsTo reports whether this is an identity in the cluster of a token.
+// belongsTo reports whether the identity and the token belong to the same cluster.
 func (i *identity) belongsTo(token pki.Token) bool {
 	return slices.Contains(i.Authorities, token.Authority)
 }

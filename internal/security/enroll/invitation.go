@@ -1,7 +1,7 @@
 // Package enroll enrolls a machine in a cluster and stores its identity.
 //
-// Whoever has an Invitation enters with it once. A node keeps an identity in a folder of its own from then on, and needs no token any more.
-// Start with Node, and with Coordinator for machines that shall be one.
+// A machine uses an Invitation once. After that, a node authenticates with the identity stored in its identity
+// directory and needs no token. Start with Join for nodes and Coordinator for coordinators.
 package enroll
 
 import (
@@ -13,20 +13,20 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// Port is that of coordinators where nothing else is said.
+// Port is the default coordinator port.
 const Port = "7070"
 
-// Invitation is a token with the place where it counts.
+// Invitation is a join token together with the addresses of its cluster.
 type Invitation struct {
 	Token pki.Token
-	// Addresses of coordinators, host:port.
+	// Addresses lists coordinators as host:port.
 	Addresses []string
 }
 
-// ParseInvitation reads TOKEN@HOST:PORT. There may be several places, with commas between them.
+// ParseInvitation parses TOKEN@HOST:PORT. Several addresses may be given, separated by commas.
 func ParseInvitation(text string) (Invitation, error) {
-	token, places, ok := strings.Cut(strings.TrimSpace(text), "@")
-	if !ok || places == "" {
+	token, addresses, ok := strings.Cut(strings.TrimSpace(text), "@")
+	if !ok || addresses == "" {
 		return Invitation{}, errors.New("expected TOKEN@HOST:PORT, as printed by 'weir node token'")
 	}
 	parsed, err := pki.ParseToken(token)
@@ -34,11 +34,11 @@ func ParseInvitation(text string) (Invitation, error) {
 		return Invitation{}, fmt.Errorf("the token before the @ is incomplete (%w); copy the whole line that 'weir node token' prints", err)
 	}
 	invitation := Invitation{Token: parsed}
-	for place := range strings.SplitSeq(places, ",") {
-		if _, _, err := net.SplitHostPort(place); err != nil {
-			place = net.JoinHostPort(strings.Trim(place, "[]"), Port)
+	for address := range strings.SplitSeq(addresses, ",") {
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			address = net.JoinHostPort(strings.Trim(address, "[]"), Port)
 		}
-		invitation.Addresses = append(invitation.Addresses, place)
+		invitation.Addresses = append(invitation.Addresses, address)
 	}
 	return invitation, nil
 }

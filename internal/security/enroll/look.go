@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// States of a finding.
+// States of a diagnostic result.
 const (
 	OK      = "ok"
 	Warning = "warning"
@@ -27,68 +27,69 @@ const (
 )
 
 const (
-	// clockSkew is how far two clocks may be apart before somebody is told, and maxSkew before a machine is not let in: stores of the protocol
-	// of S3 refuse requests from a quarter of an hour.
-	clockSkew = 5 * time.Second
-	maxSkew   = 10 * time.Minute
-	// lowDisk is the space below which tasks soon fail.
-	lowDisk = 5 << 30
-	// storeTime is how long the store may take to write, read and delete a few bytes.
-	storeTime = 10 * time.Second
+	// Clock skew above warnSkew causes a warning. A machine with skew above maxSkew is not admitted, because
+	// S3-compatible stores reject requests at 15 minutes of skew.
+	warnSkew = 5 * time.Second
+	maxSkew  = 10 * time.Minute
+	// lowDiskBytes is the free space below which tasks are likely to fail soon.
+	lowDiskBytes = 5 << 30
+	// storeTimeout limits the write, read and delete of the blob store check.
+	storeTimeout = 10 * time.Second
 )
 
-// Machine is what can be looked at from the inside.
+// Machine holds the local resources that Diagnose checks.
 type Machine struct {
 	Store blob.Store
-	// Folders need space.
+	// Dirs are checked for free disk space.
 	Folders []string
-	// Certificate is the one that it shows, or nil.
+	// Certificate is the machine's certificate, or nil.
 	Certificate *tls.Certificate
 }
 
-// Look examines a machine. clock is that of whoever asks, asked when the question came.
-func (m Machine) Look(ctx context.Context, clock, asked time.Time) []*weirv1.Examined {
-	findings := []*weirv1.Examined{LookAtClock(clock, asked), m.lookAtStore(ctx)}
+// Diagnose checks the machine's clock, blob store access, disk space and certificate. clock is the requester's time,
+// and received is the local time at which the request arrived.
+func (m Machine) Look(ctx context.Context, clock, received time.Time) []*weirv1.Examined {
+	findings := []*weirv1.Examined{LookAtClock(clock, received), m.checkStore(ctx)}
 	devices := make(map[uint64]bool)
-	for _, folder := range m.Folders {
-		if found := lookAtDisk(folder, devices); found != nil {
-			findings = append(findings, found)
+	for _, dir := range m.Folders {
+		if result := checkDisk(dir, devices); result != nil {
+			findings = append(findings, result)
 		}
 	}
 	if m.Certificate != nil && m.Certificate.Leaf != nil {
-		findings = append(findings, lookAtIdentity(m.Certificate.Leaf.NotAfter, asked))
+		findings = append(findings, checkCertificate(m.Certificate.Leaf.NotAfter, received))
 	}
 	return findings
 }
 
-// LookAtClock compares the clock of a machine with that of another one.
+// CheckClock reports the skew of a machine's clock, ours, relative to the leader's clock, theirs.
 func LookAtClock(theirs, ours time.Time) *weirv1.Examined {
-	off := ours.Sub(theirs).Round(time.Second)
-	if off.Abs() <= clockSkew {
+	skew := ours.Sub(theirs).Round(time.Second)
+	if skew.Abs() <= warnSkew {
 		return &weirv1.Examined{Check: "clock", State: OK, Text: "in sync with the leader"}
 	}
-	found := &weirv1.Examined{Check: "clock", State: Warning, Text: fmt.Sprintf("%s %s the leader; enable NTP (timedatectl set-ntp true)", off.Abs(), aheadOrBehind(off))}
-	if off.Abs() > maxSkew {
-		found.State = Error
+	result := &weirv1.Examined{Check: "clock", State: Warning, Text: fmt.Sprintf("%s %s the leader; enable NTP (timedatectl set-ntp true)", skew.Abs(), aheadOrBehind(skew))}
+	if skew.Abs() > maxSkew {
+		result.State = Error
 	}
-	return found
+	return result
 }
 
-func aheadOrBehind(off time.Duration) string {
-	if off > 0 {
+func aheadOrBehind(skew time.Duration) string {
+	if skew > 0 {
 		return "ahead of"
 	}
 	return "behind"
 }
 
-func (m Machine) lookAtStore(ctx context.Context) *weirv1.Examined {
+func (m Machine) checkStore(ctx context.Context) *weirv1.Examined {
 	if m.Store == nil {
 		return &weirv1.Examined{Check: "store", State: Unknown, Text: "no blob store is configured"}
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	key := "cluster/checks/" + rand.Text()
-	began := time.Now()
+	start := time.Now()
 	_, err := m.Store.Create(ctx, key, []byte("weir"))
 	if err == nil {
 		var content []byte
@@ -100,52 +101,52 @@ func (m Machine) lookAtStore(ctx context.Context) *weirv1.Examined {
 	if err != nil {
 		return &weirv1.Examined{Check: "store", State: Error, Text: fmt.Sprintf("not usable from this machine: %v", err)}
 	}
-	return &weirv1.Examined{Check: "store", State: OK, Text: fmt.Sprintf("written, read and deleted in %s", time.Since(began).Round(time.Millisecond))}
+	return &weirv1.Examined{Check: "store", State: OK, Text: fmt.Sprintf("written, read and deleted in %s", time.Since(start).Round(time.Millisecond))}
 }
 
-// lookAtDisk returns nil for a file system that was looked at.
-func lookAtDisk(folder string, seen map[uint64]bool) *weirv1.Examined {
-	for info, err := os.Stat(folder); (err != nil || !info.IsDir()) && folder != filepath.Dir(folder); info, err = os.Stat(folder) {
-		folder = filepath.Dir(folder)
+// checkDisk checks the free space for dir. It returns nil if the file system is already in seen.
+func checkDisk(dir string, seen map[uint64]bool) *weirv1.Examined {
+	for info, err := os.Stat(dir); (err != nil || !info.IsDir()) && dir != filepath.Dir(dir); info, err = os.Stat(dir) {
+		dir = filepath.Dir(dir)
 	}
 	var s unix.Statfs_t
 	var device unix.Stat_t
-	if err := errors.Join(unix.Statfs(folder, &s), unix.Stat(folder, &device)); err != nil {
-		return &weirv1.Examined{Check: "disk", State: Error, Text: fmt.Sprintf("%s: %v", folder, err)}
+	if err := errors.Join(unix.Statfs(dir, &s), unix.Stat(dir, &device)); err != nil {
+		return &weirv1.Examined{Check: "disk", State: Error, Text: fmt.Sprintf("%s: %v", dir, err)}
 	}
 	if seen[uint64(device.Dev)] {
 		return nil
 	}
 	seen[uint64(device.Dev)] = true
 	free := s.Bavail * uint64(s.Bsize)
-	found := &weirv1.Examined{Check: "disk", State: OK, Text: fmt.Sprintf("%.1f GiB free in %s", float64(free)/(1<<30), folder)}
-	if free < lowDisk {
-		found.State, found.Text = Warning, found.Text+"; free up disk space"
+	result := &weirv1.Examined{Check: "disk", State: OK, Text: fmt.Sprintf("%.1f GiB free in %s", float64(free)/(1<<30), dir)}
+	if free < lowDiskBytes {
+		result.State, result.Text = Warning, result.Text+"; free up disk space"
 	}
-	return found
+	return result
 }
 
-func lookAtIdentity(expires, now time.Time) *weirv1.Examined {
-	found := &weirv1.Examined{Check: "identity", State: OK, Text: "the certificate is valid until " + expires.Format("2006-01-02") + " and is renewed automatically"}
+func checkCertificate(expires, now time.Time) *weirv1.Examined {
+	result := &weirv1.Examined{Check: "identity", State: OK, Text: "the certificate is valid until " + expires.Format("2006-01-02") + " and is renewed automatically"}
 	if now.After(expires) {
-		found.State, found.Text = Error, "the certificate expired on "+expires.Format("2006-01-02")+"; restart the agent to get a new one"
+		result.State, result.Text = Error, "the certificate expired on "+expires.Format("2006-01-02")+"; restart the agent to get a new one"
 	}
-	return found
+	return result
 }
 
-// KnockAll connects to many doors at once.
+// ProbeAll probes the addresses concurrently and returns the results in the same order.
 func KnockAll(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), addresses []string) []*weirv1.Knock {
-	knocks := make([]*weirv1.Knock, len(addresses))
-	var knocking sync.WaitGroup
+	results := make([]*weirv1.Knock, len(addresses))
+	var wg sync.WaitGroup
 	for i, address := range addresses {
-		knocking.Go(func() {
-			number, err := Knock(ctx, dial, address)
-			knocks[i] = &weirv1.Knock{Number: number}
+		wg.Go(func() {
+			nonce, err := Knock(ctx, dial, address)
+			results[i] = &weirv1.Knock{Number: nonce}
 			if err != nil {
-				knocks[i].Problem = err.Error()
+				results[i].Problem = err.Error()
 			}
 		})
 	}
-	knocking.Wait()
-	return knocks
+	wg.Wait()
+	return results
 }

@@ -17,16 +17,16 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// NodeConfig says which machine offers itself.
+// NodeConfig describes a machine that joins as a node.
 type NodeConfig struct {
-	// Invitation is needed once. Nil is for a node that has joined.
+	// Invitation is required for the first join. It may be nil afterward.
 	Invitation *Invitation
-	// Folder keeps its identity.
+	// Dir is the directory that stores the node's identity.
 	Folder string
 	Name   string
-	// Host is where others reach it. Default: the first of its addresses that they do reach.
+	// Host is the address to advertise. Default: the machine's first address that the cluster can reach.
 	Host string
-	// Ports are those that others have to reach.
+	// Ports is the range that other machines must be able to reach.
 	Ports  portrange.Range
 	Logger *slog.Logger
 }
@@ -34,14 +34,14 @@ type NodeConfig struct {
 // Node is a machine that belongs to a cluster.
 type Node struct {
 	Name string
-	// Host is the address at which others reach it.
+	// Host is the node's advertised address.
 	Host string
-	// Storage is the URL of the blob store, and Credentials has the variables of the environment that open it.
+	// Storage is the URL of the blob store, and Credentials holds the environment variables needed to access it.
 	Storage     string
 	Credentials map[string]string
-	// Coordinators are their addresses, host:port.
+	// Coordinators lists the coordinators as host:port.
 	Coordinators []string
-	// Keys have its newest certificate.
+	// Keys holds the node's current certificate.
 	Keys *pki.Keyring
 
 	cfg NodeConfig
@@ -50,34 +50,34 @@ type Node struct {
 	identity *identity
 }
 
-// ErrUnknown says that there is neither an identity nor an invitation.
+// ErrNotJoined is returned by Join if there is neither a stored identity nor an invitation.
 var ErrUnknown = errors.New("this machine has not joined a cluster yet")
 
-// Join lets a machine into a cluster, or in again: a node that has joined does so at every start, and hears what has changed. It waits for the
-// cluster then; a newcomer gives up after some seconds.
+// Join enrolls this machine in a cluster. An enrolled node calls it at every start to refresh its configuration, and
+// waits indefinitely for the cluster. A first join times out after some seconds.
 func Join(ctx context.Context, cfg NodeConfig) (*Node, error) {
-	known, err := readIdentity(cfg.Folder)
+	stored, err := readIdentity(cfg.Folder)
 	if err != nil {
 		return nil, err
 	}
-	if known != nil && (cfg.Invitation == nil || known.belongsTo(cfg.Invitation.Token)) && (cfg.Name == "" || cfg.Name == known.Name) {
-		n, err := comeBack(ctx, cfg, known)
+	if stored != nil && (cfg.Invitation == nil || stored.belongsTo(cfg.Invitation.Token)) && (cfg.Name == "" || cfg.Name == stored.Name) {
+		n, err := rejoin(ctx, cfg, stored)
 		if cfg.Invitation == nil || !errors.Is(err, ErrRemoved) {
 			return n, err
 		}
-		cfg.Logger.Info("the cluster has no record of this node; rejoining", "node", known.Name)
+		cfg.Logger.Info("the cluster has no record of this node; rejoining", "node", stored.Name)
 	}
 	if cfg.Invitation == nil {
 		return nil, ErrUnknown
 	}
-	return comeFirst(ctx, cfg)
+	return joinWithToken(ctx, cfg)
 }
 
-// comeFirst joins with a token.
-func comeFirst(ctx context.Context, cfg NodeConfig) (*Node, error) {
+// joinWithToken enrolls a new node.
+func joinWithToken(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	token := cfg.Invitation.Token.String()
 	keys := pki.KeyringOf(token)
-	if err := greet(ctx, cfg.Invitation.Addresses, keys); err != nil {
+	if err := checkReachable(ctx, cfg.Invitation.Addresses, keys); err != nil {
 		return nil, err
 	}
 	key, err := pki.NewKey()
@@ -89,40 +89,40 @@ func comeFirst(ctx context.Context, cfg NodeConfig) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, identity: &identity{Name: cfg.Name, Key: encoded}}
-	err = n.enter(ctx, enterTime, control.Config{Addresses: cfg.Invitation.Addresses, Token: token, Keys: keys})
+	err = n.enter(ctx, enterTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: token, Keys: keys})
 	if err != nil {
-		return nil, refusal(err)
+		return nil, rejectionError(err)
 	}
 	cfg.Logger.Info("joined the cluster", "node", n.Name, "host", n.Host, "identity", cfg.Folder)
 	return n, nil
 }
 
-// comeBack shows the certificate, as long as nobody answers.
-func comeBack(ctx context.Context, cfg NodeConfig, known *identity) (*Node, error) {
-	certificate, err := known.certificate()
+// rejoin authenticates with the stored certificate, retrying until a coordinator responds.
+func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error) {
+	certificate, err := stored.certificate()
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, identity: known}
-	keys := pki.NewKeyring(known.Authorities, certificate)
+	n := &Node{cfg: cfg, identity: stored}
+	keys := pki.NewKeyring(stored.Authorities, certificate)
 	for {
-		err := n.enter(ctx, enterTime, control.Config{Addresses: known.Coordinators, Keys: keys})
+		err := n.enter(ctx, enterTimeout, control.Config{Addresses: stored.Coordinators, Keys: keys})
 		switch {
 		case err == nil:
 			return n, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case isRefusal(err):
+		case isRejection(err):
 			return nil, ErrRemoved
-		case !isLater(err):
-			return nil, refusal(err)
+		case !isRetryable(err):
+			return nil, rejectionError(err)
 		}
 		cfg.Logger.Warn("waiting for a coordinator to admit this node", "error", err)
 	}
 }
 
-// enter shows this machine to the leader, and keeps what it says.
-func (n *Node) enter(ctx context.Context, patience time.Duration, cfg control.Config) error {
+// enter requests admission and a certificate from the leader, and stores the result.
+func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Config) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	key, err := n.identity.privateKey()
@@ -135,7 +135,7 @@ func (n *Node) enter(ctx context.Context, patience time.Duration, cfg control.Co
 	}
 	request := &weirv1.EnterRequest{Role: string(pki.Node), Name: n.identity.Name, PublicKey: public, Ports: n.cfg.Ports.String()}
 	if n.Host != "" {
-		request.Hosts = []string{n.Host} // tasks are reached there already
+		request.Hosts = []string{n.Host} // Tasks already use this address.
 	} else {
 		request.Hosts = []string{n.cfg.Host}
 		if n.cfg.Host == "" {
@@ -147,11 +147,11 @@ func (n *Node) enter(ctx context.Context, patience time.Duration, cfg control.Co
 		if err != nil {
 			return ExplainListen(err, n.cfg.Host)
 		}
-		door := OpenDoor(listener)
-		defer door.Close()
-		request.Doors, request.Number = door.Ports(), door.Number
+		server := OpenDoor(listener)
+		defer server.Close()
+		request.Doors, request.Number = server.Ports(), server.Number
 	}
-	response, err := enter(ctx, patience, cfg, request)
+	response, err := enter(ctx, timeout, cfg, request)
 	if err != nil {
 		return err
 	}
@@ -183,12 +183,12 @@ func (n *Node) enter(ctx context.Context, patience time.Duration, cfg control.Co
 	return nil
 }
 
-// renewPause is the time between two looks at the age of a certificate.
-const renewPause = time.Hour
+// renewCheckInterval is how often Renew checks the certificate's age.
+const renewCheckInterval = time.Hour
 
-// Renew asks for the next certificate when it is time, until ctx ends.
+// Renew renews the node's certificate whenever it is due, until ctx is done.
 func (n *Node) Renew(ctx context.Context) {
-	ticker := time.NewTicker(renewPause)
+	ticker := time.NewTicker(renewCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -200,18 +200,18 @@ func (n *Node) Renew(ctx context.Context) {
 				continue
 			}
 		}
-		err := n.enter(ctx, enterTime, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
+		err := n.enter(ctx, enterTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
 		if err != nil && ctx.Err() == nil {
 			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Own().Leaf.NotAfter, "error", err)
 		}
 	}
 }
 
-// isNoOwnAddress reports whether somebody wanted to listen at the address of another machine.
-func isNoOwnAddress(err error) bool {
+// isNonlocalAddress reports whether a listen error means that the address does not belong to this machine.
+func isNonlocalAddress(err error) bool {
 	var name *net.DNSError
 	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, &name)
 }
 
-// ErrRemoved says that the cluster does not know this node any more.
+// ErrRemoved is returned if the cluster no longer recognizes this node.
 var ErrRemoved = errors.New("this node was removed from the cluster; to rejoin, run 'weir node token' against the cluster, then run the printed join command on this node")

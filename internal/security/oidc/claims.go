@@ -21,30 +21,30 @@ func (p *Provider) identity(issuer, subject string, token, userinfo map[string]a
 			claims[name] = value
 		}
 	}
-	who := Identity{Issuer: issuer, Subject: subject}
-	who.Email, _ = claims["email"].(string)
+	user := Identity{Issuer: issuer, Subject: subject}
+	user.Email, _ = claims["email"].(string)
 	claim := cmp.Or(p.cfg.NameClaim, "email")
-	if who.Name, _ = claims[claim].(string); who.Name == "" {
-		return who, fmt.Errorf("%s: the %s claim is missing; an admin can add it at the provider, "+
+	if user.Name, _ = claims[claim].(string); user.Name == "" {
+		return user, fmt.Errorf("%s: the %s claim is missing; an admin can add it at the provider, "+
 			"or choose another claim with --oidc-name", p.Name(), claim)
 	}
 	if claim == "email" {
-		who.Name = strings.ToLower(who.Name)
+		user.Name = strings.ToLower(user.Name)
 	}
 	if p.cfg.NameClaim == "" {
-		switch verified, reported := emailVerified(who.Email, token, userinfo); {
+		switch verified, reported := emailVerified(user.Email, token, userinfo); {
 		case !reported:
-			return who, fmt.Errorf("%s: cannot determine whether the email address %s is verified; an admin must configure the provider "+"to send email_verified or, for Entra ID, the optional claim xms_edov (see docs/operations/sso.md)", p.Name(), who.Email)
+			return user, fmt.Errorf("%s: cannot determine whether the email address %s is verified; an admin must configure the provider "+"to send email_verified or, for Entra ID, the optional claim xms_edov (see docs/operations/sso.md)", p.Name(), user.Email)
 		case !verified:
-			return who, fmt.Errorf("%s: the address %s is not verified; verify it with the identity provider and sign in again", p.Name(), who.Email)
+			return user, fmt.Errorf("%s: the address %s is not verified; verify it with the identity provider and sign in again", p.Name(), user.Email)
 		}
 	}
 	var complete bool
-	if who.Claims, complete = flatten(claims); !complete {
-		return who, fmt.Errorf("%s: the claims of %s exceed %d bytes; an admin must limit the groups and roles "+
-			"that the provider sends", p.Name(), who.Name, maxClaimBytes)
+	if user.Claims, complete = flatten(claims); !complete {
+		return user, fmt.Errorf("%s: the claims of %s exceed %d bytes; an admin must limit the groups and roles "+
+			"that the provider sends", p.Name(), user.Name, maxClaimBytes)
 	}
-	return who, nil
+	return user, nil
 }
 
 // emailVerified returns the verdict of the first source that has one for this address. Entra ID never sends

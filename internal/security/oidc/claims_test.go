@@ -19,7 +19,7 @@ func signIn(t *testing.T, token, userinfo claims) (oidc.Identity, error) {
 	t.Helper()
 	issuer := oidctest.New(t)
 	issuer.Claims, issuer.More = token, userinfo
-	p := provider(t, issuer, "")
+	p := newProvider(t, issuer, "")
 	attempt, response := begin(t, issuer, p)
 	return p.Finish(t.Context(), redirect, attempt, response)
 }
@@ -45,11 +45,11 @@ func TestEmailVerification(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			who, err := signIn(t, test.token, test.userinfo)
+			user, err := signIn(t, test.token, test.userinfo)
 			switch {
 			case test.wantError == "":
-				if err != nil || who.Name != "anna@example.com" {
-					t.Errorf("got %q, %v", who.Name, err)
+				if err != nil || user.Name != "anna@example.com" {
+					t.Errorf("got %q, %v", user.Name, err)
 				}
 			case err == nil || !strings.Contains(err.Error(), test.wantError):
 				t.Errorf("got error %v, want %q", err, test.wantError)
@@ -62,8 +62,8 @@ func TestEmailVerification(t *testing.T) {
 
 func TestAddressesOfRealProvidersAreValidUserNames(t *testing.T) {
 	for _, email := range []string{"O'Neil@example.com", "ada_example.org#EXT#@example.com", "a!b^c~d@example.com"} {
-		who, err := signIn(t, claims{"email": email}, nil)
-		if problem := state.PersonProblem(who.Name); err != nil || problem != "" {
+		user, err := signIn(t, claims{"email": email}, nil)
+		if problem := state.PersonProblem(user.Name); err != nil || problem != "" {
 			t.Errorf("%s: %v %s", email, err, problem)
 		}
 	}
@@ -75,14 +75,14 @@ func TestAddressesOfRealProvidersAreValidUserNames(t *testing.T) {
 }
 
 func TestNestedClaims(t *testing.T) {
-	who, err := signIn(t, claims{
+	user, err := signIn(t, claims{
 		"realm_access":   claims{"roles": []string{"ml", "leads"}, "roles=admin": "x"},
 		"_claim_sources": claims{"src1": claims{"access_token": "secret"}},
 	}, claims{"resource_access": claims{"weir": claims{"roles": []string{"operator"}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := slices.DeleteFunc(who.Claims, func(pair string) bool { return !strings.Contains(pair, "access") })
+	got := slices.DeleteFunc(user.Claims, func(pair string) bool { return !strings.Contains(pair, "access") })
 	want := []string{"realm_access.roles=leads", "realm_access.roles=ml", "resource_access.weir.roles=operator"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -94,12 +94,12 @@ func TestClaimsAreCompleteOrRefused(t *testing.T) {
 	for i := range groups {
 		groups[i] = fmt.Sprint("group-", i)
 	}
-	who, err := signIn(t, claims{"groups": groups, "roles": []string{"admin"}}, nil)
+	user, err := signIn(t, claims{"groups": groups, "roles": []string{"admin"}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"groups=group-0", "groups=group-2999", "roles=admin", "sub=7"} {
-		if !slices.Contains(who.Claims, want) {
+		if !slices.Contains(user.Claims, want) {
 			t.Errorf("%s was dropped", want)
 		}
 	}

@@ -1,10 +1,11 @@
 // Package pki authenticates the machines of a cluster with certificates and tokens.
 //
-// The coordinators share a secret, and the key of the cluster's authority follows from it. So every coordinator can give certificates, none
-// has to store or send that key, and all have the same one. A certificate names a role and whoever has it; its holder made the key for it
-// and keeps that to itself. The Digest of the authority's public key is all that others need to know a cluster again: tokens begin with it.
+// The key of the cluster's certificate authority (CA) is derived from the cluster secret. Every coordinator thus has
+// the same CA key and can issue certificates, and the key is never stored or transmitted. A certificate states its
+// holder's role and name; the holder generates the private key and never shares it. Clients recognize a cluster by
+// pinning the Digest of the CA's public key, which is also the first part of every token.
 //
-// Start with NewAuthority where the secret is, and with Pins elsewhere.
+// Start with NewAuthority on coordinators, and with Pins elsewhere.
 package pki
 
 import (
@@ -30,43 +31,43 @@ import (
 	"golang.org/x/crypto/argon2"
 )
 
-// Role says what the holder of a certificate is.
+// Role is the kind of machine that holds a certificate.
 type Role string
 
-// The roles that certificates have.
+// Certificate roles.
 const (
 	Coordinator Role = "coordinator"
 	Node        Role = "node"
 )
 
-// Identity is who a certificate belongs to.
+// Identity describes the holder of a certificate.
 type Identity struct {
 	Role Role
-	// Name is that of the coordinator or node.
+	// Name is the name of the coordinator or node.
 	Name string
-	// Key is the digest of its public key, and Authority that of whoever has certified it.
+	// Key is the digest of the holder's public key, and Authority is the digest of the CA that certified it.
 	Key, Authority Digest
-	// Expired is set where the time of the certificate is over. It is still good for getting the next one.
+	// Expired is set if the certificate has expired. An expired certificate can still be used for renewal.
 	Expired bool
 	// Issued is when the certificate was issued, in whole seconds.
 	Issued time.Time
 }
 
 const (
-	// Lifetime is how long a certificate lasts, and RenewAfter when its holder asks for the next one.
+	// Lifetime is the validity period of a certificate, and RenewAfter is the age at which its holder renews it.
 	Lifetime   = 90 * 24 * time.Hour
 	RenewAfter = 60 * 24 * time.Hour
-	// tolerance is how far the clocks of two machines may differ.
-	tolerance = time.Hour
+	// maxClockSkew is the tolerated difference between the clocks of two machines.
+	maxClockSkew = time.Hour
 )
 
-// Digest names a public key.
+// Digest is the fingerprint of a public key.
 type Digest string
 
-// encoding writes digests with letters and digits that no shell, address or list treats in a special way.
+// encoding uses only letters and digits, so that digests need no escaping in shells, URLs or lists.
 var encoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// digestLength is that of a written digest: 160 bits.
+// digestLength is the number of characters in a Digest, which encode 160 bits.
 const digestLength = 32
 
 func digestOf(publicKeyInfo []byte) Digest {
@@ -74,7 +75,7 @@ func digestOf(publicKeyInfo []byte) Digest {
 	return Digest(strings.ToLower(encoding.EncodeToString(sum[:])[:digestLength]))
 }
 
-// ParseDigest reads what Digest holds.
+// ParseDigest validates a digest and converts it to lowercase.
 func ParseDigest(text string) (Digest, error) {
 	if decoded, err := encoding.DecodeString(strings.ToUpper(text)); err != nil || len(decoded) != digestLength*5/8 {
 		return "", fmt.Errorf("invalid cluster key fingerprint %q: expected %d letters and digits", text, digestLength)
@@ -82,7 +83,7 @@ func ParseDigest(text string) (Digest, error) {
 	return Digest(strings.ToLower(text)), nil
 }
 
-// Authority gives certificates in the name of the cluster.
+// Authority is a cluster's certificate authority.
 type Authority struct {
 	seed        []byte
 	key         *ecdsa.PrivateKey
@@ -91,12 +92,12 @@ type Authority struct {
 
 var (
 	authoritiesLock sync.Mutex
-	// authorities remembers what took a while to compute.
+	// authorities caches NewAuthority by secret, because key derivation is slow.
 	authorities = make(map[string]*Authority)
 )
 
-// NewAuthority returns the authority that follows from a cluster's secret. People may have chosen it, and everybody can see the public key:
-// so every guess has a price.
+// NewAuthority derives the CA from a cluster secret. A user may have chosen the secret, and the public key is visible
+// to anyone, so the secret is stretched with Argon2id to slow down offline guessing.
 func NewAuthority(secret string) (*Authority, error) {
 	authoritiesLock.Lock()
 	defer authoritiesLock.Unlock()
@@ -105,11 +106,11 @@ func NewAuthority(secret string) (*Authority, error) {
 	}
 	const passes, kibibytes, threads = 2, 19 << 10, 1 // RFC 9106 and OWASP's advice for one thread
 	stretched := argon2.IDKey([]byte(secret), []byte("weir authority"), passes, kibibytes, threads, 32)
-	key, err := keyFrom(stretched)
+	key, err := deriveKey(stretched)
 	if err != nil {
 		return nil, err
 	}
-	// It differs between coordinators in its signature alone, which nobody looks at.
+	// Each coordinator's copy of this certificate differs only in its signature, which is never verified.
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Weir cluster"},
 		NotBefore: time.Date(1990, 1, 1, 0, 0, 0, 0, time.UTC), NotAfter: time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
@@ -128,10 +129,10 @@ func NewAuthority(secret string) (*Authority, error) {
 	return a, nil
 }
 
-// keyFrom makes the key of P-256 that follows from a seed.
-func keyFrom(seed []byte) (*ecdsa.PrivateKey, error) {
-	for try := byte(0); ; try++ { // A scalar above the order of the curve is as likely as one in 2^32.
-		scalar, err := hkdf.Key(sha256.New, seed, nil, "p256 "+string('0'+rune(try)), 32)
+// deriveKey deterministically derives a P-256 key from a seed.
+func deriveKey(seed []byte) (*ecdsa.PrivateKey, error) {
+	for attempt := byte(0); ; attempt++ { // A scalar exceeds the order of the curve with probability 2^-32.
+		scalar, err := hkdf.Key(sha256.New, seed, nil, "p256 "+string('0'+rune(attempt)), 32)
 		if err != nil {
 			return nil, fmt.Errorf("trust: %w", err)
 		}
@@ -141,25 +142,25 @@ func keyFrom(seed []byte) (*ecdsa.PrivateKey, error) {
 	}
 }
 
-// Digest returns by what others know the cluster.
+// Digest returns the fingerprint that identifies the cluster.
 func (a *Authority) Digest() Digest { return digestOf(a.certificate.RawSubjectPublicKeyInfo) }
 
-// Derive returns a key of 32 bytes for a purpose of the coordinators. Nobody else can know it.
+// Derive derives a 32-byte key for the given purpose. Only holders of the cluster secret can compute it.
 func (a *Authority) Derive(purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, a.seed, nil, "key for "+purpose, 32)
 	if err != nil {
-		panic(fmt.Sprintf("trust: derive a key: %v", err)) // only if it were too long
+		panic(fmt.Sprintf("trust: derive a key: %v", err)) // fails only for an excessive key length
 	}
 	return key
 }
 
-// Certificate returns that of the authority, for programs that want a file of it.
+// Certificate returns the CA certificate, for programs that need a CA file.
 func (a *Authority) Certificate() *x509.Certificate { return a.certificate }
 
-// Issue certifies that a public key belongs to somebody who answers at these hosts, which are names or addresses. It returns the new
-// certificate and then that of the authority.
-func (a *Authority) Issue(key crypto.PublicKey, who Identity, hosts []string, now time.Time) ([][]byte, error) {
-	if who.Role == "" || who.Name == "" {
+// Issue certifies that key belongs to subject, which serves at hosts (DNS names or IP addresses). It returns the chain:
+// the new certificate, then the CA certificate.
+func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string, now time.Time) ([][]byte, error) {
+	if subject.Role == "" || subject.Name == "" {
 		return nil, errors.New("trust: a certificate needs a role and a name")
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
@@ -167,8 +168,8 @@ func (a *Authority) Issue(key crypto.PublicKey, who Identity, hosts []string, no
 		return nil, fmt.Errorf("trust: %w", err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{OrganizationalUnit: []string{string(who.Role)}, CommonName: who.Name},
-		NotBefore: now.Add(-tolerance), NotAfter: now.Add(Lifetime), BasicConstraintsValid: true,
+		SerialNumber: serial, Subject: pkix.Name{OrganizationalUnit: []string{string(subject.Role)}, CommonName: subject.Name},
+		NotBefore: now.Add(-maxClockSkew), NotAfter: now.Add(Lifetime), BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, host := range hosts {
@@ -180,46 +181,47 @@ func (a *Authority) Issue(key crypto.PublicKey, who Identity, hosts []string, no
 	}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("trust: create a certificate for %s %s: %w", who.Role, who.Name, err)
+		return nil, fmt.Errorf("trust: create a certificate for %s %s: %w", subject.Role, subject.Name, err)
 	}
 	return [][]byte{encoded, a.certificate.Raw}, nil
 }
 
-// Vouch returns what follows the certificate of somebody, who got it from this authority, so that whoever trusts an earlier one knows them, too:
-// each of the earlier ones certifies the key of this one.
+// CrossSign extends a chain issued by a with a cross-certificate from each earlier CA, so that clients that still pin
+// an earlier CA accept the chain.
 func (a *Authority) Vouch(chain [][]byte, earlier []*Authority) ([][]byte, error) {
-	vouched := [][]byte{chain[0]}
+	extended := [][]byte{chain[0]}
 	var roots [][]byte
 	for _, e := range earlier {
 		if e.Digest() == a.Digest() {
 			continue
 		}
 		template := *a.certificate
-		template.AuthorityKeyId = e.certificate.SubjectKeyId // All authorities have one name, so OpenSSL tells them apart by their keys.
+		template.AuthorityKeyId = e.certificate.SubjectKeyId // All CAs have the same name, so OpenSSL distinguishes them by key id.
 		encoded, err := x509.CreateCertificate(rand.Reader, &template, e.certificate, a.certificate.PublicKey, e.key)
 		if err != nil {
 			return nil, fmt.Errorf("trust: cross-sign the next CA: %w", err)
 		}
-		vouched, roots = append(vouched, encoded), append(roots, e.certificate.Raw)
+		extended, roots = append(extended, encoded), append(roots, e.certificate.Raw)
 	}
-	// OpenSSL takes the first certificate of a key, and goes on from there: one that ends in itself would be the end.
-	return append(append(vouched, chain[1:]...), roots...), nil
+	// OpenSSL builds the path from the first certificate it finds for a key and stops at a self-signed one, so the
+	// cross-certificates must come first.
+	return append(append(extended, chain[1:]...), roots...), nil
 }
 
-// Own returns a new key with a certificate, for whoever has the authority itself.
-func (a *Authority) Own(who Identity, hosts []string, now time.Time) (*tls.Certificate, error) {
+// IssueWithKey generates a key and issues a certificate for it, for processes that hold the CA themselves.
+func (a *Authority) Own(subject Identity, hosts []string, now time.Time) (*tls.Certificate, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err
 	}
-	chain, err := a.Issue(key.Public(), who, hosts, now)
+	chain, err := a.Issue(key.Public(), subject, hosts, now)
 	if err != nil {
 		return nil, err
 	}
 	return &tls.Certificate{Certificate: chain, PrivateKey: key}, nil
 }
 
-// NewKey makes a key that a certificate can be asked for.
+// NewKey generates a private key for a certificate.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -228,7 +230,7 @@ func NewKey() (*ecdsa.PrivateKey, error) {
 	return key, nil
 }
 
-// Encode writes a certificate and its key as PEM, for a file that only its owner may read.
+// Encode returns a certificate chain and its private key as PEM. Store it in a file that only its owner can read.
 func Encode(c *tls.Certificate) ([]byte, error) {
 	key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
 	if err != nil {

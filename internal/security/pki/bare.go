@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// A bare certificate is one that no authority has given. Processes of tasks make one when they start, and the coordinators hand its digest
-// to those who shall talk to them, together with the address.
+// Task processes use self-signed certificates. Each generates one at startup, and the coordinators distribute its
+// digest to its peers along with its address.
 
-// NewBare returns a new one with its SHA-256.
+// NewSelfSigned returns a new self-signed certificate and its SHA-256.
 func NewBare() (*tls.Certificate, []byte, error) {
 	key, err := NewKey()
 	if err != nil {
@@ -30,14 +30,14 @@ func NewBare() (*tls.Certificate, []byte, error) {
 	return &tls.Certificate{Certificate: [][]byte{encoded}, PrivateKey: key}, digest[:], nil
 }
 
-// ErrAnother ends a connection to a process that is not the one meant.
+// ErrCertificateMismatch is returned if the peer's certificate does not have the pinned digest.
 var ErrAnother = errors.New("the process's certificate does not match the one that the coordinators reported")
 
-// Bare returns how to connect to the process whose certificate has this digest, and to no other.
+// PinnedClient returns a client configuration that accepts only the certificate with the given digest.
 func Bare(digest []byte, protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols,
-		// There is no name and no authority to check, but this very certificate.
+		// There is no host name or CA to verify; VerifyConnection pins the certificate instead.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if got := sha256.Sum256(state.PeerCertificates[0].Raw); !bytes.Equal(got[:], digest) {

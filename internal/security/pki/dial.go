@@ -12,16 +12,18 @@ import (
 	"syscall"
 )
 
-// Dialer connects to machines of a cluster: by TLS with somebody whom the keyring trusts, or in clear on this machine.
+// Dialer connects to the machines of a cluster. It uses TLS verified against the keyring, except that local connections
+// may be plaintext.
 type Dialer struct {
 	Keys *Keyring
-	// Roles are those of which one must answer. Default: Coordinator.
+	// Roles lists the acceptable roles of the peer. Default: Coordinator.
 	Roles []Role
-	// Protocols are offered to the other side (ALPN).
+	// Protocols are offered to the peer through ALPN.
 	Protocols []string
-	// Everywhere asks for TLS on this machine, too.
+	// AlwaysTLS requires TLS for local connections too.
 	Everywhere bool
-	// Older reports whether the other side may be of a release without TLS. Then it is reached in clear if it speaks none. Default: never.
+	// AllowPlaintext reports whether the peer may run a release without TLS. If so, a failed handshake falls back to
+	// plaintext. Default: never.
 	Older func() bool
 	// Dial opens connections. Default: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -36,16 +38,16 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		}
 	}
 	conn, err := dial(ctx, address)
-	if err != nil || !d.Everywhere && !d.Keys.speaks() && ThisMachine(conn) {
+	if err != nil || !d.Everywhere && !d.Keys.requiresTLS() && ThisMachine(conn) {
 		return conn, err
 	}
-	secured, err := d.secure(ctx, conn, address)
+	tlsConn, err := d.handshake(ctx, conn, address)
 	if err == nil {
-		return secured, nil
+		return tlsConn, nil
 	}
-	_ = conn.Close() // nobody used it
+	_ = conn.Close() // the handshake error takes precedence
 	if errors.Is(err, ErrStranger) || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.Older == nil || !d.Older() {
-		if speaksNone(err) {
+		if isPlaintextPeer(err) {
 			err = errors.New("the peer does not use TLS; if it runs an earlier release of Weir, upgrade it first")
 		}
 		return nil, fmt.Errorf("cannot establish a TLS connection to %s: %w", address, err)
@@ -53,13 +55,13 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 	return dial(ctx, address)
 }
 
-// speaksNone reports whether the other side took a greeting by TLS for something else.
-func speaksNone(err error) bool {
-	var odd tls.RecordHeaderError
-	return errors.As(err, &odd) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+// isPlaintextPeer reports whether a handshake error suggests that the peer does not use TLS.
+func isPlaintextPeer(err error) bool {
+	var recordErr tls.RecordHeaderError
+	return errors.As(err, &recordErr) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-func (d Dialer) secure(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+func (d Dialer) handshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	pins, err := d.Keys.Pins()
 	if err != nil {
 		return nil, err
@@ -69,24 +71,24 @@ func (d Dialer) secure(ctx context.Context, conn net.Conn, address string) (net.
 		roles = []Role{Coordinator}
 	}
 	config := pins.Client(d.Keys.Own(), d.Protocols, roles...)
-	config.ServerName, _, _ = net.SplitHostPort(address) // for those who pass on connections by their names
-	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
+	config.ServerName, _, _ = net.SplitHostPort(address) // for proxies that route by SNI
+	tlsConn := tls.Client(conn, config)
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return secured, nil
+	return tlsConn, nil
 }
 
-// ThisMachine reports whether both ends of a connection are on one machine.
+// IsLocal reports whether both ends of a connection are on this machine.
 func ThisMachine(conn net.Conn) bool {
 	if conn.LocalAddr().Network() == "unix" {
 		return true
 	}
-	near, far := hostOf(conn.LocalAddr()), hostOf(conn.RemoteAddr())
-	if ip := net.ParseIP(far); ip != nil && ip.IsLoopback() {
+	local, remote := hostOf(conn.LocalAddr()), hostOf(conn.RemoteAddr())
+	if ip := net.ParseIP(remote); ip != nil && ip.IsLoopback() {
 		return true
 	}
-	return near == far
+	return local == remote
 }
 
 func hostOf(address net.Addr) string {
@@ -94,6 +96,6 @@ func hostOf(address net.Addr) string {
 	if err != nil {
 		return address.String()
 	}
-	host, _, _ = strings.Cut(host, "%") // the zone of a link-local address
+	host, _, _ = strings.Cut(host, "%") // Strip the zone of a link-local address.
 	return host
 }

@@ -8,26 +8,26 @@ import (
 	"sync"
 )
 
-// Keyring is what a process knows of its cluster: whom it trusts, and what it shows of itself. Both may change while it is in use: a node
-// gets new certificates, and a cluster a new authority.
+// Keyring holds the CAs that a process trusts and its own certificate. Both may change while it is in use, when a node
+// renews its certificate or the cluster rotates its CA.
 type Keyring struct {
 	mu   sync.Mutex // guards the fields below
 	pins Pins
 	own  *tls.Certificate
-	// secret is that of the cluster, from which pins follow when they are needed first: that takes a while.
+	// secret is the cluster secret. Deriving pins from it is slow, so it is done lazily.
 	secret string
-	// always is set where a token names the authority.
-	always bool
-	// outdated has a token when the cluster has another authority than those of pins.
+	// alwaysTLS is set if the pins came from a token.
+	alwaysTLS bool
+	// outdated is signaled when the cluster's CA is not among pins.
 	outdated chan struct{}
 }
 
-// NewKeyring returns a keyring for whoever trusts these authorities. own is nil for people and tasks: they have tokens.
+// NewKeyring returns a keyring that trusts pins. own is nil for users and tasks, which authenticate with tokens.
 func NewKeyring(pins Pins, own *tls.Certificate) *Keyring {
 	return &Keyring{pins: pins, own: own, outdated: make(chan struct{}, 1)}
 }
 
-// Hear notes which authority a leader calls the newest.
+// ObserveAuthority records the newest CA as reported by a leader, and signals Outdated if it is not pinned.
 func (k *Keyring) Hear(newest Digest) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -36,29 +36,31 @@ func (k *Keyring) Hear(newest Digest) {
 	}
 	select {
 	case k.outdated <- struct{}{}:
-	default: // told already
+	default: // already signaled
 	}
 }
 
-// Outdated has something to receive when the own certificate has to be renewed at once, since the cluster changes its secret.
+// Outdated returns a channel that is signaled when the certificate must be renewed immediately, because the cluster is
+// rotating its secret.
 func (k *Keyring) Outdated() <-chan struct{} { return k.outdated }
 
-// KeyringOf returns what a token says of its cluster: a Token names the authority, and from the secret of a cluster it follows.
+// KeyringOf returns a keyring for the cluster that token belongs to. token is either a Token, which contains the CA
+// digest, or the cluster secret, from which the CA is derived.
 func KeyringOf(token string) *Keyring {
 	if t, err := ParseToken(token); err == nil {
-		return &Keyring{pins: Pins{t.Authority}, always: true}
+		return &Keyring{pins: Pins{t.Authority}, alwaysTLS: true}
 	}
 	return &Keyring{secret: token}
 }
 
-// Set replaces both.
+// Set replaces the pins and the certificate.
 func (k *Keyring) Set(pins Pins, own *tls.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.pins, k.own, k.secret = pins, own, ""
 }
 
-// Pins returns whom this process trusts.
+// Pins returns the CAs that this process trusts.
 func (k *Keyring) Pins() (Pins, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -76,40 +78,41 @@ func (k *Keyring) Pins() (Pins, error) {
 	return k.pins, nil
 }
 
-// Authority returns the pins for those whom this process starts, as ParsePins reads them; "" if it has none. A nil keyring has none.
+// Authority returns the pins in the format of ParsePins, for passing to child processes. It returns "" if k is nil or
+// has no pins.
 func (k *Keyring) Authority() string {
 	if k == nil {
 		return ""
 	}
-	pins, _ := k.Pins() // Whoever needs them is told.
+	pins, _ := k.Pins() // Callers that need the pins get this error from Pins.
 	return pins.String()
 }
 
-// Own returns the certificate that this process shows, or nil.
+// Certificate returns the certificate that this process presents, or nil.
 func (k *Keyring) Own() *tls.Certificate {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.own
 }
 
-// speaks reports whether connections on this machine are made by TLS, too: because a certificate says who calls, or a token that should not
-// fall into the hands of whoever listens at the port of a coordinator.
-func (k *Keyring) speaks() bool {
+// requiresTLS reports whether local connections need TLS too, either to present a client certificate or to protect a
+// token from another process that listens on the coordinator's port.
+func (k *Keyring) requiresTLS() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.always || k.own != nil
+	return k.alwaysTLS || k.own != nil
 }
 
-// String writes pins as ParsePins reads them.
+// String formats the pins for ParsePins.
 func (p Pins) String() string {
-	texts := make([]string, len(p))
+	values := make([]string, len(p))
 	for i, digest := range p {
-		texts[i] = string(digest)
+		values[i] = string(digest)
 	}
-	return strings.Join(texts, ",")
+	return strings.Join(values, ",")
 }
 
-// ParsePins reads digests with commas between them.
+// ParsePins parses a comma-separated list of digests.
 func ParsePins(text string) (Pins, error) {
 	var pins Pins
 	for part := range strings.SplitSeq(text, ",") {

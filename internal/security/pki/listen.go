@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// StartsTLS is the first byte of every connection by TLS (RFC 8446, section 5.1).
+// HandshakeRecordType is the first byte of every TLS connection (RFC 8446, section 5.1).
 const StartsTLS = 22
 
-// greetingTimeout is how long a connection may stay silent at first.
-const greetingTimeout = 20 * time.Second
+// handshakeTimeout limits the wait for a connection's first byte and TLS handshake.
+const handshakeTimeout = 20 * time.Second
 
-// Peeked is a connection of which the first bytes were looked at.
+// Peeked is a connection whose first bytes can be inspected without consuming them.
 type Peeked struct {
 	net.Conn
-	reader *bufio.Reader // nil when all that it held was read
+	reader *bufio.Reader // nil once its buffer is drained
 }
 
-// NewPeeked returns a connection for Peek.
+// NewPeeked wraps conn to support Peek.
 func NewPeeked(conn net.Conn) *Peeked { return &Peeked{conn, bufio.NewReaderSize(conn, 16)} }
 
-// Peek waits for the first n bytes, 16 at most. It must not be called after Read.
+// Peek waits for the first n bytes and returns them. n must be at most 16. Peek must not be called after Read.
 func (p *Peeked) Peek(n int) ([]byte, error) { return p.reader.Peek(n) }
 
 func (p *Peeked) Read(b []byte) (int, error) {
@@ -36,11 +36,12 @@ func (p *Peeked) Read(b []byte) (int, error) {
 	return p.Conn.Read(b)
 }
 
-// Listener takes connections by TLS and in clear at one port. The first Read finds out which it is, so nobody waits for those who are silent.
+// Listener accepts both TLS and plaintext connections on one port. The protocol is detected on the first Read, so an
+// idle client cannot block Accept.
 type Listener struct {
 	net.Listener
 	TLS *tls.Config
-	// Admit looks at a connection before anything of it is read. An error ends it: its reader sees io.EOF.
+	// Admit authorizes a connection before any application data is read. If it returns an error, Read returns io.EOF.
 	Admit func(*Conn) error
 }
 
@@ -50,24 +51,24 @@ func (l *Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{Conn: conn, from: l}, nil
+	return &Conn{Conn: conn, listener: l}, nil
 }
 
-// Conn is a connection that a Listener has taken. Whoever accepts it has to read before he writes, and from one goroutine at a time.
+// Conn is a connection accepted by a Listener. The server must read before it writes, and from one goroutine at a time.
 type Conn struct {
 	net.Conn
-	from   *Listener
-	looked bool
-	state  *tls.ConnectionState
-	opened net.Conn // nil for those that were refused
+	listener *Listener
+	sniffed  bool
+	state    *tls.ConnectionState
+	opened   net.Conn // nil if the connection was rejected
 }
 
-// State returns what TLS has agreed, or nil for a connection in clear. It is known after the first Read.
+// State returns the TLS state, or nil for a plaintext connection. It is valid after the first Read.
 func (c *Conn) State() *tls.ConnectionState { return c.state }
 
 func (c *Conn) Read(b []byte) (int, error) {
-	if !c.looked {
-		c.looked = true
+	if !c.sniffed {
+		c.sniffed = true
 		if opened, err := c.open(); err == nil {
 			c.opened = opened
 		}
@@ -79,7 +80,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 }
 
 func (c *Conn) open() (opened net.Conn, err error) {
-	if err := c.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
 	peeked := NewPeeked(c.Conn)
@@ -89,14 +90,14 @@ func (c *Conn) open() (opened net.Conn, err error) {
 		return nil, err
 	}
 	if first[0] == StartsTLS {
-		secured := tls.Server(peeked, c.from.TLS)
-		if err := secured.Handshake(); err != nil {
+		tlsConn := tls.Server(peeked, c.listener.TLS)
+		if err := tlsConn.Handshake(); err != nil {
 			return nil, err
 		}
-		state := secured.ConnectionState()
-		opened, c.state = secured, &state
+		state := tlsConn.ConnectionState()
+		opened, c.state = tlsConn, &state
 	}
-	if err := c.from.Admit(c); err != nil {
+	if err := c.listener.Admit(c); err != nil {
 		return nil, err
 	}
 	return opened, c.SetDeadline(time.Time{})

@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Meet asks a coordinator of an unknown cluster for its certificate. known is set if the machine's own list of authorities vouches for it, as for a
-// public name. Otherwise a person has to compare the digest before anything is said there.
-func Meet(ctx context.Context, address string) (authority Digest, known bool, err error) {
+// FetchAuthority connects to a coordinator of an unknown cluster and returns the digest of its CA. If the system's root
+// CAs verify the certificate, as for a public host name, it reports systemTrusted instead. Otherwise the user must
+// confirm the digest before anything is sent to that address (trust on first use).
+func Meet(ctx context.Context, address string) (authority Digest, systemTrusted bool, err error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", false, err
@@ -27,16 +28,16 @@ func Meet(ctx context.Context, address string) (authority Digest, known bool, er
 	}
 	defer conn.Close()
 	state := conn.(*tls.Conn).ConnectionState()
-	others := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, certificate := range state.PeerCertificates[1:] {
-		others.AddCert(certificate)
+		intermediates.AddCert(certificate)
 	}
-	if _, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{DNSName: host, Intermediates: others}); err == nil {
+	if _, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{DNSName: host, Intermediates: intermediates}); err == nil {
 		return "", true, nil
 	}
 	for _, certificate := range state.PeerCertificates[1:] {
 		digest := digestOf(certificate.RawSubjectPublicKeyInfo)
-		if who, err := (Pins{digest}).Identify(state, time.Now()); err == nil && who.Role == Coordinator {
+		if peer, err := (Pins{digest}).Identify(state, time.Now()); err == nil && peer.Role == Coordinator {
 			return digest, false, nil
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// The Python package knows a cluster by the token alone, with nothing but Python itself.
-func TestPythonKnowsTheClusterByItsToken(t *testing.T) {
+// The Python client verifies a cluster from the token alone, using only the standard library.
+func TestPythonVerifiesClusterByToken(t *testing.T) {
 	ours, theirs := authority(t, "ours"), authority(t, "theirs")
 	address := func(certificate *tls.Certificate) string {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -21,9 +21,9 @@ func TestPythonKnowsTheClusterByItsToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, _ = w.Write([]byte(r.Header.Get("Authorization"))) // the client says what it got
+			_, _ = w.Write([]byte(r.Header.Get("Authorization"))) // The client prints the response.
 		})}
-		go func() { // ends with Close
+		go func() { // exits on Close
 			_ = server.Serve(tls.NewListener(listener, pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, nil)))
 		}()
 		t.Cleanup(func() { _ = server.Close() })
@@ -44,13 +44,13 @@ for address in sys.argv[2:]:
 	if err != nil {
 		t.Skip("SKIPPED: no Python here")
 	}
-	command := exec.Command(interpreter, "-c", script, token, address(own(t, ours, pki.Coordinator, "c1", time.Now())),
-		address(successor(t, ours, theirs)), address(own(t, ours, "guest", "c1", time.Now())), address(own(t, theirs, pki.Coordinator, "c1", time.Now())))
+	command := exec.Command(interpreter, "-c", script, token, address(issueCert(t, ours, pki.Coordinator, "c1", time.Now())),
+		address(crossSignedCert(t, ours, theirs)), address(issueCert(t, ours, "guest", "c1", time.Now())), address(issueCert(t, theirs, pki.Coordinator, "c1", time.Now())))
 	command.Env = []string{"PYTHONPATH=../../python", "PYTHONDONTWRITEBYTECODE=1"}
-	said, err := command.CombinedOutput()
-	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
+	output, err := command.CombinedOutput()
+	lines := strings.Split(strings.TrimSpace(string(output)), "\n")
 	if err != nil || len(lines) != 4 || lines[0] != "Bearer "+token || lines[1] != lines[0] ||
 		!strings.Contains(lines[2], "not a coordinator or node certificate") || !strings.Contains(lines[3], "different cluster") {
-		t.Errorf("%v:\n%s", err, said)
+		t.Errorf("%v:\n%s", err, output)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// ParseKey reads the public key for which somebody wants a certificate, a SubjectPublicKeyInfo in DER, and returns its digest too.
+// ParseKey parses the public key of a certificate request, a DER SubjectPublicKeyInfo, and returns it with its digest.
 func ParseKey(encoded []byte) (crypto.PublicKey, Digest, error) {
 	key, err := x509.ParsePKIXPublicKey(encoded)
 	if err != nil {

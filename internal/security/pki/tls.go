@@ -10,28 +10,30 @@ import (
 	"time"
 )
 
-// Pins are the digests of the authorities that somebody trusts: one, and two while a cluster changes its secret.
+// Pins are the digests of the trusted CAs: normally one, and two while a cluster rotates its secret.
 type Pins []Digest
 
-// ErrStranger ends a connection to somebody who has no certificate of a trusted authority.
+// ErrUntrusted is returned for a peer without a certificate from a trusted CA.
 var ErrStranger = errors.New("the peer has no certificate from this cluster")
 
-// Client returns how to connect to somebody with one of these roles. own may be nil: people show who they are by tokens.
+// Client returns a client configuration that accepts only servers with one of the roles. own may be nil, since users
+// authenticate with tokens.
 func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *tls.Config {
 	if len(protocols) > 0 {
-		protocols = append(slices.Clone(protocols), expects+p.String())
+		protocols = append(slices.Clone(protocols), pinsALPNPrefix+p.String())
 	}
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols,
-		// Addresses change, and names belong to nobody here: what counts is who the authority says it is.
+		// Addresses change and host names are not authoritative, so VerifyConnection checks the role certified by the
+		// CA instead.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			who, err := p.Identify(state, time.Now())
+			peer, err := p.Identify(state, time.Now())
 			if err != nil {
 				return err
 			}
-			if who.Expired || !slices.Contains(roles, who.Role) {
-				return fmt.Errorf("%w that is valid for this connection: it identifies as %s %q", ErrStranger, who.Role, who.Name)
+			if peer.Expired || !slices.Contains(roles, peer.Role) {
+				return fmt.Errorf("%w that is valid for this connection: it identifies as %s %q", ErrStranger, peer.Role, peer.Name)
 			}
 			return nil
 		},
@@ -42,14 +44,14 @@ func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *t
 	return config
 }
 
-// expects begins the name of a protocol that nobody speaks. By it clients tell whom they trust, so that a server with a certificate of
-// another authority, too, shows the right one, and so that it asks no browser for a certificate.
-const expects = "weir-authority="
+// pinsALPNPrefix starts a pseudo-protocol in ALPN by which Weir clients announce their pins. A server that also has a
+// certificate from another CA uses it to pick the right one, and to avoid requesting client certificates from browsers.
+const pinsALPNPrefix = "weir-authority="
 
-// Expected returns whom a client trusts, and whether it is one of Weir's.
+// ClientPins returns the pins that a client announced, and whether it is a Weir client.
 func Expected(hello *tls.ClientHelloInfo) (Pins, bool) {
 	for _, protocol := range hello.SupportedProtos {
-		if text, ok := strings.CutPrefix(protocol, expects); ok {
+		if text, ok := strings.CutPrefix(protocol, pinsALPNPrefix); ok {
 			pins, err := ParsePins(text)
 			return pins, err == nil
 		}
@@ -57,7 +59,8 @@ func Expected(hello *tls.ClientHelloInfo) (Pins, bool) {
 	return nil, false
 }
 
-// Server returns how to answer. Clients of Weir may show a certificate; who they are says Identify. An unknown certificate counts as none.
+// Server returns a server configuration. Weir clients may present a certificate, which the caller verifies with
+// Identify. An untrusted certificate is treated as no certificate.
 func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), protocols []string) *tls.Config {
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols, GetCertificate: certificate, ClientAuth: tls.RequestClientCert,
@@ -65,26 +68,26 @@ func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), pr
 	if len(protocols) == 0 {
 		return config
 	}
-	// A browser would ask its user which certificate to show.
-	others := config.Clone()
-	others.ClientAuth = tls.NoClientCert
+	// A browser would prompt its user to choose a client certificate.
+	browserConfig := config.Clone()
+	browserConfig.ClientAuth = tls.NoClientCert
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if _, ours := Expected(hello); ours {
 			return nil, nil
 		}
-		return others, nil
+		return browserConfig, nil
 	}
 	return config
 }
 
-// Identify returns who is on the other side of a connection. An error wraps ErrStranger.
+// Identify verifies the peer's certificate chain and returns its identity. Errors wrap ErrUntrusted.
 func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, error) {
 	if len(state.PeerCertificates) == 0 {
 		return Identity{}, ErrStranger
 	}
-	leaf, between := state.PeerCertificates[0], x509.NewCertPool()
+	leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
 	for _, certificate := range state.PeerCertificates[1:] {
-		between.AddCert(certificate)
+		intermediates.AddCert(certificate)
 	}
 	for _, certificate := range state.PeerCertificates[1:] {
 		if !slices.Contains(p, digestOf(certificate.RawSubjectPublicKeyInfo)) {
@@ -92,18 +95,18 @@ func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, erro
 		}
 		authorities := x509.NewCertPool()
 		authorities.AddCert(certificate)
-		// The time is looked at below.
-		options := x509.VerifyOptions{Roots: authorities, Intermediates: between, CurrentTime: leaf.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+		// The validity period is checked below, because an expired certificate still identifies its holder.
+		options := x509.VerifyOptions{Roots: authorities, Intermediates: intermediates, CurrentTime: leaf.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 		if _, err := leaf.Verify(options); err != nil {
 			return Identity{}, fmt.Errorf("%w: %w", ErrStranger, err)
 		}
-		if len(leaf.Subject.OrganizationalUnit) != 1 || leaf.NotBefore.After(now.Add(tolerance)) {
+		if len(leaf.Subject.OrganizationalUnit) != 1 || leaf.NotBefore.After(now.Add(maxClockSkew)) {
 			return Identity{}, ErrStranger
 		}
 		return Identity{
 			Role: Role(leaf.Subject.OrganizationalUnit[0]), Name: leaf.Subject.CommonName,
 			Key: digestOf(leaf.RawSubjectPublicKeyInfo), Authority: digestOf(certificate.RawSubjectPublicKeyInfo), Expired: now.After(leaf.NotAfter),
-			Issued: leaf.NotBefore.Add(tolerance),
+			Issued: leaf.NotBefore.Add(maxClockSkew),
 		}, nil
 	}
 	return Identity{}, ErrStranger

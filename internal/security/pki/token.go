@@ -7,25 +7,25 @@ import (
 	"strings"
 )
 
-// Token opens a cluster to whoever has it: a person, a program, or a machine that joins. It is written AUTHORITY.ID.SECRET, so its holder can
-// check that it talks to the right cluster before it says the secret.
+// Token is a bearer credential for a user, a program or a joining machine. Its format is AUTHORITY.ID.SECRET, which
+// lets the holder verify the cluster before sending the secret.
 type Token struct {
 	Authority Digest
-	// ID is what lists show of it.
+	// ID is the public identifier shown in token lists.
 	ID string
-	// Secret is known to its holder alone; the cluster keeps Hash.
+	// Secret is known only to the holder; the cluster stores Hash.
 	Secret string
 }
 
-// ErrNoToken says that a text is not written as tokens are.
+// ErrNoToken is returned for a string that does not have the format of a token.
 var ErrNoToken = errors.New("a token must have three parts separated by dots")
 
-// NewToken makes one that nobody can guess.
+// NewToken returns a new random token.
 func NewToken(authority Digest) Token {
 	return Token{authority, strings.ToLower(rand.Text()[:8]), strings.ToLower(rand.Text())}
 }
 
-// ParseToken reads what String has written.
+// ParseToken parses the output of Token.String.
 func ParseToken(text string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(text), ".")
 	if len(parts) != 3 || parts[1] == "" || parts[2] == "" {
@@ -37,7 +37,8 @@ func ParseToken(text string) (Token, error) {
 
 func (t Token) String() string { return string(t.Authority) + "." + t.ID + "." + t.Secret }
 
-// Hash returns what a cluster keeps of the secret. It cannot be guessed, so no more than a digest is needed.
+// Hash returns the hash of the secret that the cluster stores. The secret is random, so it needs no salt or key
+// stretching.
 func (t Token) Hash() []byte {
 	sum := sha256.Sum256([]byte(t.Secret))
 	return sum[:]

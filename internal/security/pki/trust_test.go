@@ -19,7 +19,7 @@ func authority(t *testing.T, secret string) *pki.Authority {
 	return a
 }
 
-func own(t *testing.T, a *pki.Authority, role pki.Role, name string, at time.Time) *tls.Certificate {
+func issueCert(t *testing.T, a *pki.Authority, role pki.Role, name string, at time.Time) *tls.Certificate {
 	t.Helper()
 	c, err := a.Own(pki.Identity{Role: role, Name: name}, []string{"10.0.0.1", "host1"}, at)
 	if err != nil {
@@ -28,29 +28,30 @@ func own(t *testing.T, a *pki.Authority, role pki.Role, name string, at time.Tim
 	return c
 }
 
-func TestTheAuthorityFollowsFromTheSecret(t *testing.T) {
-	// The digest stands in tokens that people keep: it must never change for a secret.
+func TestAuthorityIsDerivedFromSecret(t *testing.T) {
+	// The digest is part of stored tokens, so it must never change for a given secret.
 	if got, want := authority(t, "correct horse").Digest(), pki.Digest("3u77le4epzp6ui25lxqjmpj6tnjlrlpb"); got != want {
-		t.Errorf("the digest is %s, was %s", got, want)
+		t.Errorf("got digest %s, want %s", got, want)
 	}
 	if authority(t, "another").Digest() == authority(t, "correct horse").Digest() {
 		t.Error("two secrets have the same authority")
 	}
 }
 
-// meet connects a client to a server and returns whom each has met.
-func meet(t *testing.T, server *tls.Config, client *tls.Config, pins pki.Pins) (caller pki.Identity, callerErr, clientErr error) {
+// handshake connects a client to a server, and returns the client's identity as seen by the server and the errors of
+// both sides.
+func handshake(t *testing.T, server *tls.Config, client *tls.Config, pins pki.Pins) (caller pki.Identity, callerErr, clientErr error) {
 	t.Helper()
-	near, far := net.Pipe()
-	defer near.Close()
-	defer far.Close()
+	local, remote := net.Pipe()
+	defer local.Close()
+	defer remote.Close()
 	ended := make(chan error, 1)
-	go func() { ended <- tls.Client(near, client).Handshake(); near.Close() }()
-	conn := tls.Server(far, server)
+	go func() { ended <- tls.Client(local, client).Handshake(); local.Close() }()
+	conn := tls.Server(remote, server)
 	if err := conn.Handshake(); err == nil {
 		caller, callerErr = pins.Identify(conn.ConnectionState(), time.Now())
 	}
-	far.Close()
+	remote.Close()
 	return caller, callerErr, <-ended
 }
 
@@ -61,31 +62,31 @@ func TestIdentities(t *testing.T) {
 	as := func(c *tls.Certificate) *tls.Config {
 		return pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c, nil }, nil)
 	}
-	leader := as(own(t, ours, pki.Coordinator, "c1", now))
+	leader := as(issueCert(t, ours, pki.Coordinator, "c1", now))
 	for name, test := range map[string]struct {
-		server        *tls.Config
-		own           *tls.Certificate
-		met           pki.Identity
-		stranger, end bool // the caller is one; the client ends the connection
+		server              *tls.Config
+		own                 *tls.Certificate
+		want                pki.Identity
+		untrusted, rejected bool // the server does not trust the client; the client rejects the server
 	}{
-		"a node":                        {server: leader, own: own(t, ours, pki.Node, "host1", now), met: pki.Identity{Role: pki.Node, Name: "host1"}},
-		"an expired one":                {server: leader, own: own(t, ours, pki.Node, "host1", now.Add(-pki.Lifetime-time.Hour)), met: pki.Identity{Role: pki.Node, Name: "host1", Expired: true}},
-		"somebody without certificate":  {server: leader, stranger: true},
-		"a node of another cluster":     {server: leader, own: own(t, theirs, pki.Node, "host1", now), stranger: true},
-		"a node in place of the leader": {server: as(own(t, ours, pki.Node, "host1", now)), end: true},
-		"a leader of another cluster":   {server: as(own(t, theirs, pki.Coordinator, "c1", now)), end: true},
+		"a node":                        {server: leader, own: issueCert(t, ours, pki.Node, "host1", now), want: pki.Identity{Role: pki.Node, Name: "host1"}},
+		"an expired certificate":        {server: leader, own: issueCert(t, ours, pki.Node, "host1", now.Add(-pki.Lifetime-time.Hour)), want: pki.Identity{Role: pki.Node, Name: "host1", Expired: true}},
+		"no client certificate":         {server: leader, untrusted: true},
+		"a node of another cluster":     {server: leader, own: issueCert(t, theirs, pki.Node, "host1", now), untrusted: true},
+		"a node in place of the leader": {server: as(issueCert(t, ours, pki.Node, "host1", now)), rejected: true},
+		"a leader of another cluster":   {server: as(issueCert(t, theirs, pki.Coordinator, "c1", now)), rejected: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			met, err, clientErr := meet(t, test.server, pins.Client(test.own, nil, pki.Coordinator), pins)
-			if test.end {
+			identity, err, clientErr := handshake(t, test.server, pins.Client(test.own, nil, pki.Coordinator), pins)
+			if test.rejected {
 				if !errors.Is(clientErr, pki.ErrStranger) {
-					t.Errorf("the client has met a stranger and says %v", clientErr)
+					t.Errorf("client error: got %v, want ErrUntrusted", clientErr)
 				}
 				return
 			}
-			met.Key, met.Authority, met.Issued = "", "", time.Time{}
-			if errors.Is(err, pki.ErrStranger) != test.stranger || met != test.met {
-				t.Errorf("met %+v, %v", met, err)
+			identity.Key, identity.Authority, identity.Issued = "", "", time.Time{}
+			if errors.Is(err, pki.ErrStranger) != test.untrusted || identity != test.want {
+				t.Errorf("got identity %+v, %v", identity, err)
 			}
 		})
 	}
@@ -103,10 +104,10 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// successor returns the certificate of a node in a cluster whose authority was another one before.
-func successor(t *testing.T, before, after *pki.Authority) *tls.Certificate {
+// crossSignedCert returns a node certificate issued after the CA was rotated from before to after.
+func crossSignedCert(t *testing.T, before, after *pki.Authority) *tls.Certificate {
 	t.Helper()
-	c := own(t, after, pki.Node, "host1", time.Now())
+	c := issueCert(t, after, pki.Node, "host1", time.Now())
 	chain, err := after.Vouch(c.Certificate, []*pki.Authority{after, before})
 	if err != nil {
 		t.Fatal(err)
@@ -115,17 +116,17 @@ func successor(t *testing.T, before, after *pki.Authority) *tls.Certificate {
 	return c
 }
 
-func TestWhoeverTrustsAnEarlierAuthorityKnowsTheNext(t *testing.T) {
+func TestCrossSignedChainIsTrustedByEarlierAuthority(t *testing.T) {
 	before, after := authority(t, "before"), authority(t, "after")
-	certificate := successor(t, before, after)
+	certificate := crossSignedCert(t, before, after)
 	server := pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, nil)
 	for _, test := range []struct {
 		trusted *pki.Authority
 		known   bool
 	}{{before, true}, {after, true}, {authority(t, "another"), false}} {
 		pins := pki.Pins{test.trusted.Digest()}
-		if _, _, err := meet(t, server, pins.Client(nil, nil, pki.Node), pins); (err == nil) != test.known {
-			t.Errorf("known: %v, want %v: %v", err == nil, test.known, err)
+		if _, _, err := handshake(t, server, pins.Client(nil, nil, pki.Node), pins); (err == nil) != test.known {
+			t.Errorf("trusted: got %v, want %v: %v", err == nil, test.known, err)
 		}
 	}
 }

@@ -17,24 +17,25 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// Issuer is a provider of identities in this process.
+// Issuer is an in-process OpenID Connect provider.
 type Issuer struct {
 	*httptest.Server
 	signer, forger jose.Signer
 	keys           jose.JSONWebKeySet
 
-	// Down is set while it does not answer, and Forged where somebody else signs its tokens.
+	// Down makes discovery fail. Forged makes the issuer sign tokens with an unpublished key.
 	Down, Forged bool
-	// Challenge is that of the last authorization.
+	// Challenge is the PKCE challenge of the last authorization request.
 	Challenge string
-	// Claims are those of the next token; what is missing is right. More is what it says when it is asked again.
+	// Claims overrides the valid default claims of ID tokens. UserInfo holds extra claims for the userinfo endpoint.
 	Claims, More map[string]any
 }
 
-// Code is what it sends browsers back with.
+// Code is the only authorization code that the issuer accepts.
 const Code = "the code"
 
-// New starts an issuer, which ends with the test. It lets in anna@example.com, who is in the groups ml and leads.
+// New starts an issuer that stops when the test ends. It authenticates anna@example.com, a member of the groups ml and
+// leads.
 func New(t *testing.T) *Issuer {
 	t.Helper()
 	i := &Issuer{Claims: make(map[string]any)}
@@ -53,9 +54,9 @@ func New(t *testing.T) *Issuer {
 		return signer
 	}
 	i.signer, i.forger = sign(true), sign(false)
-	answer := func(w http.ResponseWriter, value any) {
+	respond := func(w http.ResponseWriter, value any) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(value) // the client notices
+		_ = json.NewEncoder(w).Encode(value) // A failure surfaces in the client.
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
@@ -63,22 +64,22 @@ func New(t *testing.T) *Issuer {
 			http.Error(w, "out of order", http.StatusServiceUnavailable)
 			return
 		}
-		answer(w, map[string]any{
+		respond(w, map[string]any{
 			"issuer": i.URL, "authorization_endpoint": i.URL + "/authorize", "token_endpoint": i.URL + "/token", "jwks_uri": i.URL + "/keys",
 			"userinfo_endpoint": i.URL + "/userinfo", "id_token_signing_alg_values_supported": []string{"ES256"},
 		})
 	})
-	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) { answer(w, i.keys) })
+	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) { respond(w, i.keys) })
 	mux.HandleFunc("GET /userinfo", func(w http.ResponseWriter, _ *http.Request) {
-		more := map[string]any{"sub": "7"}
-		maps.Copy(more, i.More)
-		answer(w, more)
+		userinfo := map[string]any{"sub": "7"}
+		maps.Copy(userinfo, i.More)
+		respond(w, userinfo)
 	})
 	mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
 		verifier := sha256.Sum256([]byte(r.FormValue("code_verifier")))
 		if r.FormValue("code") != Code || base64.RawURLEncoding.EncodeToString(verifier[:]) != i.Challenge {
 			w.WriteHeader(http.StatusBadRequest)
-			answer(w, map[string]string{"error": "invalid_grant"})
+			respond(w, map[string]string{"error": "invalid_grant"})
 			return
 		}
 		claims := map[string]any{
@@ -86,7 +87,7 @@ func New(t *testing.T) *Issuer {
 			"email": "Anna@example.com", "email_verified": true, "groups": []string{"ml", "leads"}, "age": 40,
 		}
 		maps.Copy(claims, i.Claims)
-		content, _ := json.Marshal(claims) // texts and numbers
+		content, _ := json.Marshal(claims) // Strings and numbers always marshal.
 		signer := i.signer
 		if i.Forged {
 			signer = i.forger
@@ -100,7 +101,7 @@ func New(t *testing.T) *Issuer {
 		if err != nil {
 			t.Error(err)
 		}
-		answer(w, map[string]any{"access_token": "a", "token_type": "Bearer", "id_token": token})
+		respond(w, map[string]any{"access_token": "a", "token_type": "Bearer", "id_token": token})
 	})
 	i.Server = httptest.NewServer(mux)
 	t.Cleanup(i.Close)
