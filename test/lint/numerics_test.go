@@ -13,7 +13,7 @@ import (
 )
 
 // numeric packages make values that reach a parameter, a metric or a digest.
-var numeric = []string{"model", "model/onnx", "dataloader", "dataloader/synth", "training/shard", "training/optim", "training/codec", "internal/kernel", "internal/kernel/random", "internal/formula", "worker"}
+var numeric = []string{"model", "model/onnx", "dataloader", "dataloader/synth", "training/shard", "training/optim", "training/codec", "internal/kernel", "internal/kernel/random", "internal/formula", "worker", "worker/internal/operator"}
 
 // inexact functions differ between machines or versions of Go; internal/kernel has its own.
 var inexact = []string{
