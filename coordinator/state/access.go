@@ -4,7 +4,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// executeAccess runs the entries that say who may come in. known is false for all others.
+// executeAccess applies the entries that change access control. known is false for all other entries.
 func (c change) executeAccess(entry *weirv1.Entry) (known bool, err error) {
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_AddJoinToken:
@@ -17,10 +17,10 @@ func (c change) executeAccess(entry *weirv1.Entry) (known bool, err error) {
 	return false, nil
 }
 
-// Access returns who may come in. It is part of the state and must not be changed.
+// Access returns the access control state. The caller must not modify it.
 func (m *Machine) Access() *weirv1.Access { return m.state.Access }
 
-// access returns the same for an entry that changes it, and lets those hear who go by it.
+// access returns the access control state for modification, and sets Changes.Access for the current entry.
 func (c change) access() *weirv1.Access {
 	c.lookup.access = true
 	if c.state.Access == nil {

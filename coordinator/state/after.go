@@ -7,11 +7,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A process that was told to end may take its time to save its work. Whoever has to begin after it waits until it is gone: the next try
-// of its step, a step that cleans up, and the next run of a schedule.
+// A process that is asked to stop may need time to save its work. The next attempt of its step, cleanup steps and the
+// next run of a schedule therefore wait until it has exited.
 
-// behind returns the steps whose processes have to be gone before those of this one begin. Most steps need what others have made, and no
-// more; one that runs whatever becomes of the others may be there to clean up after them.
+// predecessors returns the steps whose processes must have exited before step starts. An ordinary step needs only the
+// outputs of its dependencies. A step that runs even after their failure may clean up their files, so it must wait.
 func behind(step *weirv1.Step) []string {
 	if step.GetOutlivesFailure() {
 		return step.Needs
@@ -19,7 +19,8 @@ func behind(step *weirv1.Step) []string {
 	return nil
 }
 
-// gone reports whether these steps of a run have no process any more, and neither have those that the run itself is behind.
+// allExited reports whether the given steps of run have no live processes. For a child run, the same must hold for the
+// predecessors of its parent step.
 func (m *Machine) gone(run *weirv1.Run, steps []string) bool {
 	if slices.ContainsFunc(steps, func(name string) bool { return m.stepLives(findStep(run, name)) }) {
 		return false
@@ -31,7 +32,8 @@ func (m *Machine) gone(run *weirv1.Run, steps []string) bool {
 	return parent == nil || m.gone(parent, behind(step))
 }
 
-// lives reports whether a run has not ended, or still has a process. One that was cancelled may have steps that clean up.
+// isRunAlive reports whether a run is unfinished or still has a process. That includes child runs, which may execute
+// cleanup steps after the parent is canceled.
 func (m *Machine) lives(run *weirv1.Run) bool {
 	return run != nil && (!workflow.RunEnded(run.State) || slices.ContainsFunc(run.Steps, m.stepLives))
 }

@@ -12,21 +12,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The state holds what goes on. Runs that have ended leave it in batches: a leader stores their records, and then an entry names the
-// batch and drops those runs that have not changed since. A run that somebody changes later comes back with the entry that does it.
+// Finished runs move from the state to the archive in batches. The leader first writes their records to the blob store.
+// It then proposes an entry that names the batch and drops the runs that are unchanged since. An entry that modifies an
+// archived run carries the run's record and restores it to the state.
 
 const (
-	// keptEnded and keptBytes bound the ended runs that stay, the newest ones: people look at them most.
+	// keepFinishedRuns and keepFinishedBytes limit the newest finished runs that stay in the state, because users view
+	// those most often.
 	keptEnded = 100
 	keptBytes = 8 << 20
-	// batchRuns or batchBytes are worth an object. No more than maxBatchRuns or maxBatchBytes go into one.
+	// A batch is written once it reaches batchRuns or batchBytes. It is capped at maxBatchRuns and maxBatchBytes.
 	batchRuns, maxBatchRuns   = 100, 1000
 	batchBytes, maxBatchBytes = 4 << 20, 32 << 20
-	// stayTime is how long every run stays that has ended, so that whoever watches it sees its end.
+	// archiveDelay is the minimum time that a finished run stays in the state, so that its watchers see it finish.
 	stayTime = 5 * time.Second
 )
 
-// Leaving returns the records of the runs that are worth a batch now, oldest first; nil if there are too few.
+// ArchivableRuns returns the records for the next archive batch, oldest first, or nil if there are too few.
 func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 	stay, stayBytes := 0, 0
 	var leaving []*weirv1.Run
@@ -59,7 +61,7 @@ func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 	return records
 }
 
-// mayLeave reports whether nothing in the state needs a run any more.
+// canArchive reports whether nothing in the state still depends on run.
 func (m *Machine) mayLeave(run *weirv1.Run) bool {
 	if !IsOver(run) {
 		return false
@@ -67,14 +69,14 @@ func (m *Machine) mayLeave(run *weirv1.Run) bool {
 	if parent, _, _ := m.placeOfRun(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
 		return false
 	}
-	// See PossiblyIdle.
+	// PossiblyIdle needs the run that created a deployment with the legacy reservation.
 	return !slices.ContainsFunc(m.fresh().servers, func(o *owner) bool {
 		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == releasedReservation
 	})
 }
 
-// ChangedRuns returns up to limit runs that were changed since somebody has seen them, or that have to be looked at again, without their specs
-// and events, and the ids of those that are gone. seen has the revisions by id.
+// ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
+// are listed in again. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
 func (m *Machine) ChangedRuns(seen map[string]uint64, again map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, gone []string) {
 	for _, run := range slices.Backward(m.shownRuns()) {
 		if revision := m.Revision(run.Id); (seen[run.Id] != revision || again[run.Id]) && len(changed) < limit {
@@ -90,16 +92,17 @@ func (m *Machine) ChangedRuns(seen map[string]uint64, again map[string]bool, lim
 	return changed, revisions, gone
 }
 
-// LastRunNumber returns the number of the newest run that there ever was.
+// LastRunNumber returns the highest run number assigned so far.
 func (m *Machine) LastRunNumber() uint64 { return m.state.LastRunNumber }
 
-// Archive returns the number of batches and the digest of the last one.
+// Archive returns the number of archived batches and the digest of the last one.
 func (m *Machine) Archive() (batches uint64, digest string) {
 	return m.state.Archive.GetBatches(), m.state.Archive.GetDigest()
 }
 
-// Named returns the ids of the runs in the state that a name may mean, at most two, and for "last" the number of the one. Of a user's runs
-// "last" is the newest; those without a user belong to all.
+// MatchRuns returns the ids of at most two runs in the state that match name: an id, an id prefix, a number or "last".
+// number is set if the match is definitive. "last" is the newest top-level run of user; a run without a user matches
+// every user.
 func (m *Machine) Named(name, user string) (ids []string, number uint64) {
 	if run := m.run(name); run != nil {
 		return []string{run.Id}, run.Number
@@ -113,7 +116,7 @@ func (m *Machine) Named(name, user string) (ids []string, number uint64) {
 			if run.Schedule == "" {
 				return []string{run.Id}, run.Number
 			}
-			if ids == nil { // for somebody who has submitted none
+			if ids == nil { // Fall back to a scheduled run if the user has submitted none.
 				ids = []string{run.Id}
 			}
 		case strconv.FormatUint(run.Number, 10) == name:
@@ -125,7 +128,7 @@ func (m *Machine) Named(name, user string) (ids []string, number uint64) {
 	return ids, 0
 }
 
-// archive returns that of the state for a change.
+// archive returns the archive metadata for modification.
 func (c change) archive() *weirv1.RunArchive {
 	if c.state.Archive == nil {
 		c.state.Archive = new(weirv1.RunArchive)
@@ -133,7 +136,8 @@ func (c change) archive() *weirv1.RunArchive {
 	return c.state.Archive
 }
 
-// depart takes in a batch.
+// archiveRuns records a batch and drops its runs. A run that changed after its record was written stays, because the
+// record is out of date.
 func (c change) depart(departure *weirv1.Departure) error {
 	archive := c.archive()
 	if departure.GetBatch() != archive.Batches+1 || departure.Digest == "" {
@@ -150,7 +154,7 @@ func (c change) depart(departure *weirv1.Departure) error {
 	return nil
 }
 
-// forget drops runs, and what is known of their checkpoints.
+// dropRuns removes runs and their checkpoint records from the state.
 func (c change) forget(gone map[string]bool) {
 	if len(gone) == 0 {
 		return
@@ -165,7 +169,8 @@ func (c change) forget(gone map[string]bool) {
 	}
 }
 
-// bringBack takes a run into the state again that had left it.
+// unarchive restores an archived run to the state. The record is rejected if a batch was committed since it was read,
+// because that batch may hold a newer record.
 func (c change) bringBack(returning *weirv1.ReturningRun) error {
 	run := returning.GetRecord().GetRun()
 	if run == nil || c.run(run.Id) != nil {
@@ -186,7 +191,7 @@ func (c change) bringBack(returning *weirv1.ReturningRun) error {
 	return nil
 }
 
-// touch notes that a run has changed.
+// touch records that the current entry has modified run.
 func (c change) touch(run *weirv1.Run) {
 	c.revisions[run.Id] = c.index
 	c.unsettle(run)

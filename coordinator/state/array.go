@@ -14,23 +14,24 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// An array is a run that never has a process. It keeps a bit for each of its tasks, and makes runs of a few of them ahead of the queue. So a
-// large array costs about as much as the tasks that run.
+// A job array is a run without processes. It tracks its tasks in bitmaps and creates runs for only a few of them ahead
+// of the queue, so its cost is proportional to the number of running tasks.
 
-// An array keeps leastAhead tasks in the queue and one more for each that runs, up to mostAhead: it fills an idle cluster in a few rounds.
+// An array queues minLookahead tasks plus one per running task, up to maxLookahead. The queue thus grows exponentially
+// and fills an idle cluster in a few rounds.
 const leastAhead, mostAhead = 8, 256
 
-// ulidDigits are those of the ids of runs.
+// ulidDigits is the base32 alphabet of run ids.
 var ulidDigits = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
 
-// ArrayTaskID returns the id that the run of a task has, or will have. It begins with the time of the array's id.
+// ArrayTaskID returns the deterministic run id of an array task. It shares the timestamp prefix of arrayID.
 func ArrayTaskID(arrayID string, index uint32) string {
 	const timeDigits, randomBytes = 10, 10
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%d", arrayID, index))
 	return arrayID[:min(len(arrayID), timeDigits)] + ulidDigits.EncodeToString(sum[:randomBytes])
 }
 
-// taskOf returns the run of a task for reading, or nil.
+// taskOf returns the run of an array task, read-only, or nil.
 func (m *Machine) taskOf(array *weirv1.Run, index uint32) *weirv1.Run {
 	if o := m.lookup.runs[ArrayTaskID(array.Id, index)]; o != nil {
 		return o.run
@@ -38,12 +39,13 @@ func (m *Machine) taskOf(array *weirv1.Run, index uint32) *weirv1.Run {
 	return nil
 }
 
-// isFolded reports whether a task is shown as a part of its array: it has never had a process, and nothing sets it apart.
+// isFolded reports whether an array task is listed as part of its array instead of on its own line: it has never had a
+// process and was not modified individually.
 func isFolded(run *weirv1.Run) bool {
 	return run.GetJob().GetTask() != nil && !run.Job.Task.Apart && len(run.Steps[0].Tasks) == 0
 }
 
-// reportToArray keeps the bits of a task current.
+// reportToArray updates the bitmaps of the array that run is a task of.
 func (c change) reportToArray(run *weirv1.Run) error {
 	task := run.Job.Task
 	if task == nil || c.peek(task.Job).GetJob().GetArray() == nil {
@@ -74,7 +76,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 		array.ExitCode = max(array.ExitCode, batch.ExitCode(jobOf(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
-		c.unsettle(parent) // It may have its turn.
+		c.unsettle(parent) // The array may be able to unpark it.
 	}
 	if !changed {
 		return nil
@@ -87,7 +89,8 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	})
 }
 
-// feed gives the queue as many tasks of an array as it should have, and ends the array with its last task.
+// fillArray creates runs for an array's waiting tasks up to its lookahead and throttle, and finishes the array after
+// its last task.
 func (c change) feed(run *weirv1.Run) error {
 	array := run.Job.Array
 	switch {
@@ -104,7 +107,7 @@ func (c change) feed(run *weirv1.Run) error {
 	if len(array.Waiting)+len(array.Going) == 0 {
 		return c.update(run, func() error { return c.endArray(run) })
 	}
-	room := c.throttle(run) // Single tasks may go on while their array waits.
+	room := c.throttle(run) // Individually released tasks may run while the array is held.
 	if workflow.Withheld(run) {
 		return nil
 	}
@@ -126,7 +129,8 @@ func (c change) feed(run *weirv1.Run) error {
 	return err
 }
 
-// throttle parks queued tasks beyond the limit of an array, and lets parked ones back within it. It returns how many more may be queued.
+// throttle parks queued tasks above an array's concurrency limit and unparks tasks below it. It returns how many more
+// tasks may be queued.
 func (c change) throttle(run *weirv1.Run) (room int) {
 	array := run.Job.Array
 	if room = batch.MaxIndex; array.Throttle > 0 {
@@ -157,7 +161,7 @@ func (c change) throttle(run *weirv1.Run) (room int) {
 	return room
 }
 
-// spawn makes the run of a task that waits.
+// spawn creates the run of a waiting array task.
 func (c change) spawn(parent *weirv1.Run, index uint32) error {
 	if err := c.checkRunNumber(); err != nil { // The task keeps waiting.
 		return err
@@ -180,12 +184,12 @@ func (c change) spawn(parent *weirv1.Run, index uint32) error {
 		return err
 	}
 	task.SubmittedAt = proto.CloneOf(parent.SubmittedAt)
-	c.depend(task, dependenciesOf(parent), parent.Job.AnyDependency) // It has some if a person changes the task early.
+	c.depend(task, dependenciesOf(parent), parent.Job.AnyDependency) // The array still has dependencies if a user modifies the task early.
 	array.Going, array.Queued = batch.Indices(array.Going).With(index), batch.Indices(array.Queued).With(index)
 	return nil
 }
 
-// unsettleTasks lets the tasks of an array look again that have a run and have not begun.
+// markTasksDirty marks the queued tasks of an array for reconciliation.
 func (c change) unsettleTasks(run *weirv1.Run) {
 	for index := range batch.Indices(run.Job.Array.Queued).All() {
 		if task := c.taskOf(run, index); task != nil {
@@ -194,7 +198,7 @@ func (c change) unsettleTasks(run *weirv1.Run) {
 	}
 }
 
-// dropTasks cancels tasks that have no run.
+// dropTasks cancels array tasks that have no run yet.
 func (c change) dropTasks(run *weirv1.Run, indices []uint32) {
 	array := run.Job.Array
 	for _, index := range indices {
@@ -205,7 +209,7 @@ func (c change) dropTasks(run *weirv1.Run, indices []uint32) {
 	}
 }
 
-// cancelTasks ends all tasks of an array that has been cancelled.
+// cancelTasks cancels all tasks of a canceled array.
 func (c change) cancelTasks(run *weirv1.Run) (err error) {
 	c.dropTasks(run, slices.Collect(batch.Indices(run.Job.Array.Waiting).All()))
 	for index := range batch.Indices(run.Job.Array.Going).All() {
@@ -217,7 +221,7 @@ func (c change) cancelTasks(run *weirv1.Run) (err error) {
 	return err
 }
 
-// endArray ends an array whose tasks are all over.
+// endArray finishes an array whose tasks are all done.
 func (c change) endArray(run *weirv1.Run) error {
 	array, step := run.Job.Array, run.Steps[0]
 	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()

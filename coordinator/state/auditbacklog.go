@@ -8,13 +8,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// maxAuditBacklog bounds the audit records that the state holds while the blob store is down. Later ones are only counted.
+// maxAuditBacklog limits the audit records that the state buffers while the blob store is down. Further records are
+// only counted.
 const maxAuditBacklog = 10_000
 
-// AuditBacklog returns the audit records that are not known to be in the blob store, or nil.
+// AuditBacklog returns the audit records that are not yet known to be in the blob store, or nil.
 func (m *Machine) AuditBacklog() *weirv1.AuditBacklog { return proto.CloneOf(m.state.AuditBacklog) }
 
-// mergeAuditBacklog adds records and drops those that are stored. Applying an update twice, or late, changes nothing.
+// mergeAuditBacklog appends new records and drops stored ones. It is idempotent, and a delayed update has no effect.
 func (c change) mergeAuditBacklog(update *weirv1.AuditBacklog) {
 	if c.state.AuditBacklog == nil {
 		c.state.AuditBacklog = new(weirv1.AuditBacklog)

@@ -9,31 +9,32 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// A node is away while it is not connected: it is silent, or its agent was stopped. It gets nothing new. Its processes may live all
-// the same, so they keep their places until others are found for them; those that still have one when the node comes back go on.
+// A node is disconnected when its lease has expired or its agent was stopped. It gets no new tasks. Its processes may
+// still be running, so they keep their slots until replacements are placed. If the node reconnects first, they
+// continue.
 
 const (
-	// commandPatience is how long the command of a node that is away keeps its place. A command may do things that must not be
-	// done twice at once, and, unlike other tasks, cannot say that it lives.
+	// commandGracePeriod is how long a command on a disconnected node keeps its slot. Two instances of a command may be
+	// unsafe to run concurrently, and unlike other tasks a command has no session that proves it is alive.
 	commandPatience = 2 * time.Minute
-	// servingPatience is how long a serving process that goes on keeps its place after its agent was stopped: usually the next one, of a
-	// newer release say, finds it again.
+	// servingGracePeriod is how long a live serving process keeps its slot after its agent was stopped. The next agent,
+	// for example after an upgrade, usually adopts it.
 	servingPatience = time.Minute
-	// enginePatience is how long the tasks of an engine keep their places when its agent is silent and they do not speak for themselves: they go on,
-	// or wait in the queue of the engine, and the next agent finds them again.
+	// engineGracePeriod is how long the tasks of an engine keep their slots while its agent is disconnected. They keep
+	// running, or stay in the engine's queue, and the next agent adopts them.
 	enginePatience = 10 * time.Minute
-	// touchPause is the time between two looks at tasks that speak for themselves while their node is away.
+	// recheckInterval is how often tasks with a live session are rechecked while their node is disconnected.
 	touchPause = time.Second
-	// forgetAfter is how long a node that is away, and has no tasks, stays on the list.
+	// nodeExpiry is how long a disconnected node without tasks stays listed.
 	forgetAfter = 24 * time.Hour
-	// maxNodeLosses is how many processes one place may lose with their nodes before that counts as its own failure: a command
-	// may be what ends them.
+	// maxNodeLosses is how many processes a slot may lose to node failures before the losses count against the step.
+	// The command itself may be crashing the nodes.
 	maxNodeLosses = 10
-	// movesSuffix follows the key of a step in those of gangs that take the places of live processes.
+	// movesSuffix is appended to a step's key to name the gangs that replace its live processes.
 	movesSuffix = "/moves"
 )
 
-// leaveNode notes that a node is away. What nobody wants any more has ended as far as others are concerned.
+// disconnectNode marks a node as disconnected. Its tasks that are no longer desired are treated as exited.
 func (c change) leaveNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 	if node.Connected {
 		node.AwaySince = c.timestamp()
@@ -51,7 +52,8 @@ func (c change) leaveNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 	return nil
 }
 
-// awaySince returns when a node went away; for one that did before this was noted, when it came.
+// disconnectedAt returns when a node disconnected. It falls back to the connection time for a node that disconnected
+// before that was recorded.
 func awaySince(node *weirv1.Node) time.Time {
 	if node.AwaySince != nil {
 		return node.AwaySince.AsTime()
@@ -59,8 +61,8 @@ func awaySince(node *weirv1.Node) time.Time {
 	return node.ConnectedAt.AsTime()
 }
 
-// releaseAway ends the tasks of a step that are no longer wanted and whose node is away: it would be long before anybody tells of
-// their end. When their node comes back, its agent ends them.
+// releaseDisconnected marks the undesired tasks of a step on disconnected nodes as ended, because no agent will report
+// their exit soon. If the node reconnects, its agent stops them.
 func (c change) releaseAway(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
@@ -71,13 +73,14 @@ func (c change) releaseAway(step *weirv1.Step) {
 	}
 }
 
-// forgetNodes drops the nodes that were away for a long time and have no tasks.
+// expireNodes removes the nodes that ExpiredNodes returns.
 func (c change) forgetNodes() {
 	old := c.Forgettable(c.now)
 	c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(node *weirv1.Node) bool { return slices.Contains(old, node.Name) })
 }
 
-// Forgettable returns the nodes that the next NodeLost entry will drop.
+// ExpiredNodes returns the nodes that the next NodeLost entry will remove: those without tasks that have been
+// disconnected for nodeExpiry.
 func (m *Machine) Forgettable(now time.Time) (names []string) {
 	x := m.fresh()
 	for _, node := range m.state.Nodes {
@@ -88,10 +91,12 @@ func (m *Machine) Forgettable(now time.Time) (names []string) {
 	return names
 }
 
-// Deserted returns the places whose processes are on nodes that are away or drained, and may have successors elsewhere: those of a step as one
-// gang, since it goes on only with all of them, and each replica by itself. inTouch says which tasks speak for themselves: they
-// live, and stay, unless their agent ends them. later is when it is worth another look, zero if never. The places of crowded servers come
-// last, see spread.go.
+// Evacuations returns the gangs that would replace processes on disconnected or drained nodes, followed by those that
+// would spread crowded servers (see spread.go). The slots that a step needs together form one gang, and each serving
+// replica is a gang of its own.
+//
+// hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
+// agent was stopped. later is when to call again, or zero if time alone changes nothing.
 func (m *Machine) Deserted(now time.Time, inTouch func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
 	look := func(at time.Time) {
 		if later.IsZero() || at.Before(later) {
@@ -107,11 +112,12 @@ func (m *Machine) Deserted(now time.Time, inTouch func(taskID string) bool) (gan
 	return gangs, later
 }
 
-// away returns who has live tasks on nodes that are away or drained: deployments by name, then runs by number.
+// evacuating returns the owners of live tasks on disconnected or drained nodes: deployments by name, then runs by
+// number.
 func (m *Machine) away() []*owner {
 	owners := make(map[*owner]bool)
 	x := m.fresh()
-	for _, node := range m.state.Nodes { // A node stays on the list while it has tasks.
+	for _, node := range m.state.Nodes { // A node stays listed while it has tasks.
 		if isLeaving(node) && x.nodes[node.Name] != nil {
 			maps.Copy(owners, x.nodes[node.Name].owners)
 		}
@@ -120,7 +126,8 @@ func (m *Machine) away() []*owner {
 	return append(deployments, runs...)
 }
 
-// desertedOf is Deserted for one run or deployment. look takes the times at which it is worth another look.
+// evacuationsOf is Evacuations for one run or deployment. It calls recheckAt with each time at which the result may
+// change.
 func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string) bool, look func(at time.Time)) (gangs []schedule.Gang) {
 	place := func(task *weirv1.Task) []schedule.Place {
 		node := m.node(task.Node)
@@ -159,7 +166,7 @@ func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string
 		taken := seats(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
 			if places := place(task); len(places) > 0 {
-				if m.Has(RulePools) { // its successor may have another size
+				if m.Has(RulePools) { // The replacement may have a different size.
 					places[0].Resources = schedule.FromProto(placeResources(o.deployment))
 				}
 				gangs = append(gangs, m.replicaGang(o.deployment, taken, places[0], task.Index))
@@ -172,7 +179,7 @@ func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string
 	}
 	for _, step := range o.run.Steps {
 		if step.Gang != nil {
-			continue // see Stranded
+			continue // A command gang restarts as a whole; see Stranded.
 		}
 		var places []schedule.Place
 		gone := make(map[*weirv1.Task]bool)
@@ -187,7 +194,8 @@ func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string
 	return gangs
 }
 
-// movesOf says how much a step needs successors for the processes that are gone. A training goes on with those on a drained node meanwhile.
+// moveDemands classifies the replacements for a step's evacuated processes by urgency. Processes on a drained node keep
+// working until they are replaced.
 func (m *Machine) movesOf(step *weirv1.Step, places []schedule.Place, gone map[*weirv1.Task]bool) []demand {
 	if len(places) == 0 || step.Yield != nil {
 		return nil
@@ -205,7 +213,8 @@ func (m *Machine) movesOf(step *weirv1.Step, places []schedule.Place, gone map[*
 	return oneByOne(step, places, func(task *weirv1.Task) bool { return !gone[task] })
 }
 
-// abandon gives up the process before this one in its place, whose node is away, drained or crowded.
+// evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained or crowded. The
+// process is either lost immediately, or stays until it has handed over its work.
 func (c change) abandon(successor string) error {
 	id, err := ParseTaskID(successor)
 	if err != nil {
@@ -224,7 +233,7 @@ func (c change) abandon(successor string) error {
 	return c.observeEnd(o, &weirv1.TaskStatus{TaskId: o.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 
-// givenUp says why a process is given up whose node is away or drained.
+// evictionExit returns the exit status for a process that is evicted from a disconnected or drained node.
 func givenUp(node *weirv1.Node) *weirv1.Exit {
 	message := "was given up: its node was silent"
 	switch {
@@ -236,7 +245,7 @@ func givenUp(node *weirv1.Node) *weirv1.Exit {
 	return &weirv1.Exit{Message: message, WithNode: true}
 }
 
-// blameless reports whether a task could do nothing about its end, so that this counts against nothing.
+// isBlameless reports whether a task's exit was caused by its node, so that it counts against no limit.
 func (c change) blameless(o owned) bool {
 	return c.unborn(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+o.task.Preemptions+requeuesOf(o)+maxNodeLosses
 }

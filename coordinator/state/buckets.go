@@ -14,7 +14,7 @@ import (
 // maxBucketGrants bounds the allow-list, which is sent to every worker.
 const maxBucketGrants = 1000
 
-// BucketAccess returns the mode that an admin has chosen, if any, and the grants that apply to the teams that m shows.
+// BucketAccess returns the mode that an admin has chosen, if any, and the grants of the teams visible to m.
 func (m *Machine) BucketAccess() *weirv1.BucketAccess {
 	stored := m.state.GetAccess().GetBuckets()
 	policy := &weirv1.BucketAccess{Mode: stored.GetMode()}
@@ -26,7 +26,7 @@ func (m *Machine) BucketAccess() *weirv1.BucketAccess {
 	return policy
 }
 
-// changeBuckets applies all of a request or nothing. The leader has validated the URLs.
+// changeBuckets applies a request atomically. The leader has validated the URLs.
 func (c change) changeBuckets(request *weirv1.ChangeBucketAccessRequest) error {
 	stored := c.state.GetAccess().GetBuckets()
 	next := &weirv1.BucketAccess{Mode: cmp.Or(request.GetMode(), stored.GetMode()), Grants: slices.Clone(stored.GetGrants())}

@@ -4,18 +4,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Census counts what a cluster has and what it has to do.
+// Census holds counts of a cluster's runs, steps and nodes.
 type Census struct {
-	// Runs that have not ended, and the steps of these runs.
+	// Runs and Steps count the unfinished runs and their steps by state.
 	Runs  map[weirv1.RunState]int
 	Steps map[weirv1.StepState]int
-	// Connected nodes and Lost ones.
+	// Connected and Lost count nodes.
 	Connected, Lost int
-	// Unhealthy are the connected nodes with a fault: only their names, faults and whether they are quarantined.
+	// Unhealthy lists the connected nodes with a fault. Only Name, Fault and Quarantined are set.
 	Unhealthy []*weirv1.Node
 }
 
-// Census counts the present state.
+// Census returns the counts for the current state.
 func (m *Machine) Census() Census {
 	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int)}
 	for _, o := range m.fresh().going {
@@ -29,7 +29,7 @@ func (m *Machine) Census() Census {
 	}
 	isQuarantined := m.quarantine()
 	for _, node := range m.state.Nodes {
-		if node.Connected && node.Fault != nil { // A fault is replaced and never changed.
+		if node.Connected && node.Fault != nil { // Faults are immutable, so they can be shared.
 			census.Unhealthy = append(census.Unhealthy, &weirv1.Node{Name: node.Name, Fault: node.Fault, Quarantined: isQuarantined(node)})
 		}
 		if node.Connected {

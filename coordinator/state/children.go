@@ -15,22 +15,23 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// A step that consists of runs has a place for each of them, as a gang has one for each process. When the step is queued all places
-// are open. The leader sees them, compiles a run for each, since only now its values are known, and proposes these. What fits an open
-// place becomes an ordinary run that names its parent. The parent keeps a row of it, and goes on when all rows have ended.
+// A step that consists of child runs has one slot per run, and all slots are open when the step is queued. The leader
+// compiles a run for each open slot, because its input values are known only then, and proposes it. A proposal that
+// still matches an open slot becomes an ordinary run that references its parent. The parent keeps a summary of each
+// child, and the step finishes when all children have.
 
-// OpenStep is a step that lacks runs.
+// OpenStep is a step that is waiting for child runs.
 type OpenStep struct {
-	// Parent is the run of the step, and Origin the one that a person submitted, from which it comes. Both are without events.
+	// Parent is the step's run, and Origin is its top-level ancestor. Neither includes events.
 	Parent, Origin *weirv1.Run
 	Step           string
-	// Places are the indexes of open places, as many as may begin now.
+	// Slots are the indexes of the open slots that may start now.
 	Places []int
-	// Earlier has the runs that had a place before and shall go on.
+	// Previous holds, by slot, the existing runs that must be resumed instead of created.
 	Earlier map[int]*weirv1.Run
 }
 
-// OpenSteps returns the steps that lack runs, with at most limit places altogether.
+// OpenSteps returns the steps that are waiting for child runs, with at most limit slots in total.
 func (m *Machine) OpenSteps(limit int) []OpenStep {
 	var open []OpenStep
 	for _, id := range slices.Sorted(maps.Keys(m.hatching)) {
@@ -53,7 +54,7 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 	return open
 }
 
-// brief returns a copy of a run without its events.
+// withoutEvents returns a copy of a run without its events.
 func brief(run *weirv1.Run) *weirv1.Run {
 	if run == nil {
 		return nil
@@ -68,7 +69,7 @@ func brief(run *weirv1.Run) *weirv1.Run {
 	return proto.CloneOf(shallow)
 }
 
-// openPlaces returns the places of a step whose runs may begin now.
+// openSlots returns the slots of a step whose child runs may start now, within its concurrency limit.
 func openPlaces(step *weirv1.Step) []int {
 	if step.Children == nil || !active(step) {
 		return nil
@@ -89,7 +90,7 @@ func openPlaces(step *weirv1.Step) []int {
 	return open
 }
 
-// origin returns the run from which another one comes: the one that a person submitted. It is nil if that is not in the state.
+// origin returns the top-level ancestor of a run, or nil if that is not in the state.
 func (m *Machine) origin(run *weirv1.Run) *weirv1.Run {
 	for run != nil && run.Parent != "" {
 		parent, _, _ := strings.Cut(run.Parent, "/")
@@ -98,7 +99,7 @@ func (m *Machine) origin(run *weirv1.Run) *weirv1.Run {
 	return run
 }
 
-// placeOfRun returns where a run belongs that a step has started.
+// childSlot resolves a Run.Parent value, "<run>/<step>/<index>". It returns nils if the slot does not exist.
 func (m *Machine) placeOfRun(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.Child) {
 	names := strings.Split(parent, "/")
 	if len(names) != 3 {
@@ -113,7 +114,7 @@ func (m *Machine) placeOfRun(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.
 	return run, step, step.Children.List[index]
 }
 
-// beginChildren begins runs in open places. What does not fit any more is left out.
+// startChildren starts child runs in open slots and skips stale proposals. It fails only if no run was started.
 func (c change) beginChildren(list []*weirv1.ChildRun) error {
 	var problems error
 	begun := 0
@@ -165,7 +166,7 @@ func (c change) beginChild(child *weirv1.ChildRun) error {
 	return nil
 }
 
-// resume lets a run go on that has had its place before, and train as much as its round wants.
+// resume restarts an existing child run with the fraction of training that its round calls for.
 func (c change) resume(retry *weirv1.RunRetry, fraction uint32) error {
 	run := c.run(retry.RunId)
 	if run == nil {
@@ -180,17 +181,17 @@ func (c change) resume(retry *weirv1.RunRetry, fraction uint32) error {
 	return err
 }
 
-// reportToParent keeps the row of a run current, and lets its parent draw the conclusions.
+// reportToParent updates the summary of a child run in its parent step, and advances the parent.
 func (c change) reportToParent(run *weirv1.Run) error {
 	if run.Parent == "" {
 		return nil
 	}
 	parent, step, place := c.placeOfRun(run.Parent)
 	if place == nil || place.RunId != run.Id || place.State == run.State || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return nil // A step that has succeeded keeps what it chose from, since others went on with that.
+		return nil // A succeeded step keeps its summaries, because later steps have used its choice.
 	}
 	if run.Fraction != workflow.Fraction(step.Children, place) {
-		return nil // A person has tried it again, and its place waits for more.
+		return nil // A user retried an earlier round, and the slot is waiting for a later one.
 	}
 	workflow.Report(step, place, run)
 	if !active(step) {
@@ -210,7 +211,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 	})
 }
 
-// describeChild tells of the end of a run in one line.
+// describeChild formats the result of a child run as one line.
 func describeChild(step *weirv1.Step, child *weirv1.Child) string {
 	text := fmt.Sprintf("run %d %s", child.Number, verbs[strings.TrimPrefix(child.State.String(), "RUN_STATE_")])
 	if score := child.Outputs[step.Children.Score]; score != "" {
@@ -222,7 +223,7 @@ func describeChild(step *weirv1.Step, child *weirv1.Child) string {
 	return text
 }
 
-// endChildren cancels the runs of a step that has ended, or that begins another try.
+// endChildren cancels the child runs of a step that has finished or is about to be retried.
 func (c change) endChildren(step *weirv1.Step) error {
 	var problems error
 	if step.Children == nil || active(step) {
@@ -241,8 +242,8 @@ func (c change) endChildren(step *weirv1.Step) error {
 	return problems
 }
 
-// expect notes what will have to be done for a run without an entry about it: begin runs of its steps, or end a try that takes too
-// long.
+// trackPending records the work that the leader must initiate for a run: starting child runs, checking deploy steps and
+// enforcing deadlines.
 func (m *Machine) expect(run *weirv1.Run) {
 	delete(m.hatching, run.Id)
 	delete(m.alarms, run.Id)
@@ -261,7 +262,7 @@ func (m *Machine) expect(run *weirv1.Run) {
 	}
 }
 
-// Alarm returns the run whose time limit passes first, and when; "" if none has one.
+// NextDeadline returns the run with the earliest deadline, and that deadline. runID is empty if no run has one.
 func (m *Machine) Alarm() (runID string, at time.Time) {
 	for id, other := range m.alarms {
 		if runID == "" || other.Before(at) || other.Equal(at) && id < runID {
@@ -271,7 +272,8 @@ func (m *Machine) Alarm() (runID string, at time.Time) {
 	return runID, at
 }
 
-// tick lets a run notice that time has passed.
+// tick advances a run to the entry's time, which enforces its deadlines. The state machine has no clock, so the leader
+// proposes a tick when one is due.
 func (c change) tick(id string) error {
 	run := c.run(id)
 	if run == nil || workflow.RunEnded(run.State) {

@@ -9,11 +9,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// The processes of a command that talk to each other are a gang. They get their nodes together. Without one of them the others cannot go on,
-// so all begin again, in a new round, from the checkpoint that they have saved last. The command has ended when all of them have, with
-// the outputs of process 0.
+// A command gang is a command whose processes communicate with each other. They are placed together. If one is lost,
+// the others cannot continue, so all restart in a new round from the last checkpoint. The command succeeds when all
+// processes have, with the outputs of process 0.
 
-// roundOf returns the round of a gang of commands that counts now; 0 for all other steps. Processes of earlier ones shall end.
+// roundOf returns the current round of a command gang, or 0 for other steps. Processes of earlier rounds must exit.
 func roundOf(step *weirv1.Step) uint32 {
 	switch {
 	case step.Gang == nil:
@@ -24,7 +24,8 @@ func roundOf(step *weirv1.Step) uint32 {
 	return max(step.Gang.Round, 1)
 }
 
-// waitingGangPlaces returns all places of a gang of commands, or none while a process of an earlier round or try lives.
+// waitingGangSlots returns all slots of a command gang, or none while the current round is placed or a process of an
+// earlier round or attempt is alive.
 func waitingGangPlaces(run *weirv1.Run, step *weirv1.Step) (places []schedule.Place) {
 	for _, task := range step.Tasks {
 		if id, err := ParseTaskID(task.Id); err == nil && (live(task) || seated(step, id)) {
@@ -40,14 +41,15 @@ func waitingGangPlaces(run *weirv1.Run, step *weirv1.Step) (places []schedule.Pl
 	return places
 }
 
-// gather notes that the processes of a gang of commands get their nodes.
+// startRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
+// processes resume from the same one.
 func gather(step *weirv1.Step, id TaskID) {
 	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
 		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
 	}
 }
 
-// disperse ends all other processes of a gang of commands that has lost one, so that all begin again.
+// abortRound stops the remaining processes of a command gang that has lost one, so that all restart together.
 func (c change) disperse(step *weirv1.Step, lost TaskID) {
 	if step.Gang == nil || !active(step) || lost.Attempt != step.Attempt {
 		return
@@ -56,9 +58,9 @@ func (c change) disperse(step *weirv1.Step, lost TaskID) {
 	c.releasePlaced(step)
 }
 
-// finish takes the good end of a command's process. The command has succeeded with the last of them.
+// finishCommand handles the successful exit of a command's process. The step succeeds when the last one exits.
 func (c change) finish(o owned, outputs map[string]string) error {
-	if o.step.Gang == nil || o.step.Job != nil && o.id.Index == 0 { // A job ends with its script.
+	if o.step.Gang == nil || o.step.Job != nil && o.id.Index == 0 { // A batch job finishes with its script.
 		return c.succeed(o.run, o.step, outputs)
 	}
 	if o.id.Index == 0 {
@@ -73,23 +75,23 @@ func (c change) finish(o owned, outputs map[string]string) error {
 		}
 	}
 	for _, task := range o.step.Tasks {
-		task.Outputs = nil // the step has them
+		task.Outputs = nil // The step holds them from here on.
 	}
 	return c.succeed(o.run, o.step, outputs)
 }
 
-// gangPlace tells a process of a gang of commands with whom it runs; nil for others.
+// gangPosition returns the rank of a process within its command gang and node, or nil for other steps.
 func (m *Machine) gangPlace(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 	if step.Gang == nil {
 		return nil
 	}
 	place := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
 	own := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
-	if m.node(own).GetEngine() != "" { // It decides later which of them share a machine.
+	if m.node(own).GetEngine() != "" { // The engine decides later which processes share a machine.
 		place.LocalSize, place.NodeRank, place.Nodes = 1, place.Rank, place.Size
 		return place
 	}
-	var nodes []string // in the order of the ranks
+	var nodes []string // in rank order
 	for _, task := range step.Tasks {
 		if !slices.Contains(nodes, task.Node) {
 			nodes = append(nodes, task.Node)
@@ -104,8 +106,9 @@ func (m *Machine) gangPlace(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 	return place
 }
 
-// Stranded returns the processes of command gangs that are to be given up, since their nodes are away or go out of service. None of
-// them can have a successor alone. Workers on drained nodes that their training can spare go as well. later is when it is worth another look, zero if never.
+// Stranded returns the loss reports to propose for processes on disconnected or drained nodes that get no individual
+// replacement: members of command gangs, and workers on drained nodes whose training job has enough others. later is
+// when to call again, or zero if time alone changes nothing.
 func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, later time.Time) {
 	pause := pausing(now, &later)
 	for _, o := range m.away() {

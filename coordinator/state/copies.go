@@ -11,15 +11,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// In a gang whose processes all know copies, a training goes on with those that it has: what a lost process did, others do at once, and its
-// successor gets some of that back. Partitions go back to a checkpoint only if all copies of one are lost. Who has which copies is decided by
-// training.Arrange, one step at a time: whenever an entry says that a copy has joined or is lost, or that a process came or went.
+// If all its processes support partition replication, a training job continues when one is lost: the others take over
+// its work immediately, and its replacement later gets a share back. The job rolls back to a checkpoint only if a
+// partition loses every copy. training.Arrange moves copies one step at a time, whenever an entry reports that a copy
+// or a process has joined or left.
 
-// successorPatience is how long the other servers leave copies alone that a lost one had. Usually its successor is there by then.
+// successorGracePeriod is how long the remaining servers wait before they rebuild the copies of a lost server. Its
+// replacement has usually joined by then, and the data is transferred only once.
 const successorPatience = 10 * time.Second
 
-// follows reports whether the partitions of a gang have copies that follow each other, or will from the next assignment on. All processes must
-// know that. A gang that began without goes on like that, until a lost server takes all partitions back anyway.
+// isReplicated reports whether a job's partitions are replicated, or will be from the next assignment on. All joined
+// processes must support replication. A job that started without it switches only when a lost server forces a rollback
+// anyway.
 func (c change) follows(step *weirv1.Step) bool {
 	if !c.Has(RuleCopies) {
 		return false
@@ -39,34 +42,37 @@ func (c change) follows(step *weirv1.Step) bool {
 	}))
 }
 
-// holds reports whether a task has its place in the gang of its step, and is not about to leave it to another one.
+// holdsSlot reports whether a task occupies a slot of its step and is neither being replaced nor preempted.
 func holds(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
 	return seated(step, id) && !task.Leaving && !task.Preempted
 }
 
-// isNeeded reports whether a task without a place has to stay for a while, since others follow it or its successor has not joined.
+// isNeeded reports whether a task without a slot must keep running because the assignment still lists it: its copies
+// are being transferred, or its replacement has not joined.
 func isNeeded(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
 	return len(step.Assignment.GetCopies()) > 0 && id.Attempt == step.Attempt && !task.Preempted && isMember(step.Assignment, task.Id)
 }
 
-// handsOver reports whether a process stays until its successor has taken over: its node is drained or crowded, and all goes on there until then.
+// handsOver reports whether a process that is being moved off a drained or crowded node keeps working until its
+// replacement has taken over.
 func (c change) handsOver(o owned) bool {
 	return c.node(o.task.Node).GetConnected() && o.step != nil && isNeeded(o.step, o.task, o.id) && !isLate(o.task)
 }
 
-// dismiss forgets a process that has left its place to another one.
+// removeReplaced removes a task that has handed its slot over to a replacement.
 func dismiss(o owned) {
 	if o.step != nil && o.task.Leaving {
 		o.step.Tasks = slices.DeleteFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t == o.task })
 	}
 }
 
-// crew are the processes of a training that can carry something now.
+// roster lists the processes of a training job that can be assigned work now.
 type crew struct {
 	workers, servers []*weirv1.Task
-	// whole says that each place but spare ones has a process that has joined and answers. Then those without a place can go.
+	// complete is set if every slot except the spares has a joined, responsive process. Processes without a slot can
+	// then leave.
 	whole bool
-	// awaited says that a server is about to join.
+	// serverPending is set if a server is placed but has not joined yet.
 	awaited bool
 }
 
@@ -78,7 +84,7 @@ func crewOf(step *weirv1.Step) crew {
 			continue
 		}
 		switch {
-		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || isLate(task)): // Those that work are counted below.
+		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || isLate(task)): // The working ones are counted below.
 		case task.CpuClass == "":
 			now.whole = false
 			now.awaited = now.awaited || task.Role == weirv1.Role_ROLE_PS
@@ -97,13 +103,14 @@ func crewOf(step *weirv1.Step) crew {
 	return now
 }
 
-// isGoing reports whether a live process has no place any more.
+// isDeparting reports whether a live process no longer holds a slot.
 func isGoing(step *weirv1.Step, task *weirv1.Task) bool {
 	id, err := ParseTaskID(task.Id)
 	return err != nil || !holds(step, task, id)
 }
 
-// arrange makes the next assignment of a gang whose partitions have copies. now are these as the entry has left them; nil if it changed none.
+// arrange computes the next assignment of a job with replicated partitions. now holds the copies as modified by the
+// current entry, or nil if it modified none.
 func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copies) error {
 	config, err := parts(step)
 	if err != nil {
@@ -112,7 +119,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	crew, old := crewOf(step), step.Assignment
 	begun := isBegun(step)
 	if len(crew.workers) == 0 || len(crew.servers) == 0 || !begun && !crew.whole && (!step.StartsShort || len(crew.servers) < leastServers(step)) {
-		return nil // Nobody can go on, and successors are on their way.
+		return nil // The job cannot progress until replacements join.
 	}
 	before := make([]training.Copies, config.Partitions)
 	if begun && len(old.Copies) == len(before) {
@@ -156,7 +163,8 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		swapSome(copies, now, c.index)
 	}
 	for i := range copies {
-		// One that was lost and joins again at once begins anew, although the list looks as before.
+		// A copy that was lost and rejoins in the same entry starts from scratch. It needs a new fence even though the
+		// list is unchanged.
 		if anew || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
 			copies[i].Fence = training.FenceOf(next.Fence)
 		}
@@ -192,7 +200,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	return nil
 }
 
-// swapSome makes a backup the primary of about every other partition, for the simulator.
+// swapSome promotes a backup in about half of the partitions, to exercise failover in the simulator.
 func swapSome(next, now []training.Copies, entry uint64) {
 	for i := range next {
 		if listed := slices.Clone(next[i].Listed); len(listed) > 1 && slices.Contains(now[i].Listed, listed[1]) && (entry*2654435761>>7+uint64(i))%2 == 0 {
@@ -202,7 +210,7 @@ func swapSome(next, now []training.Copies, entry uint64) {
 	}
 }
 
-// isBegun reports whether the assignment in force is of the current try.
+// isAssigned reports whether the step has an assignment for its current attempt.
 func isBegun(step *weirv1.Step) bool {
 	if len(step.Assignment.GetServers()) == 0 {
 		return false
@@ -219,7 +227,7 @@ func serversOf(step *weirv1.Step, crew crew) []training.Server {
 	return servers
 }
 
-// isLost reports whether some partition has no copy left.
+// hasLostPartition reports whether some partition has no copy on any of servers.
 func isLost(now []training.Copies, servers []training.Server) bool {
 	return slices.ContainsFunc(now, func(copies training.Copies) bool {
 		return !slices.ContainsFunc(copies.Listed, func(task string) bool {
@@ -228,8 +236,9 @@ func isLost(now []training.Copies, servers []training.Server) bool {
 	})
 }
 
-// canTakeAll reports whether the servers that are left can go back to the checkpoint by themselves. If none of those is left that had
-// partitions, successors are waited for that will be there in a moment. So are they if the state would not fit into the memory of the others.
+// canRestoreAll reports whether the remaining servers should restore the checkpoint without waiting for replacements.
+// They wait if none of them is in the current assignment and another server is about to join, or if the checkpoint
+// would fill half of their memory.
 func (c change) canTakeAll(step *weirv1.Step, crew crew) bool {
 	known := func(task *weirv1.Task) bool { return isMember(step.Assignment, task.Id) }
 	if crew.awaited && !slices.ContainsFunc(crew.servers, known) {
@@ -240,7 +249,8 @@ func (c change) canTakeAll(step *weirv1.Step, crew crew) bool {
 	return memory == 0 || share < memory/2 || len(crew.servers) >= int(groupOf(step, weirv1.Role_ROLE_PS).GetCount())
 }
 
-// leaveToSuccessors takes back that servers which have partitions already shall get more copies: those are left to who comes soon.
+// leaveToSuccessors cancels the new copies in next that would go to servers that already hold partitions, which leaves
+// them for the replacement servers.
 func leaveToSuccessors(next, now []training.Copies) {
 	busy := make(map[string]bool)
 	for _, copies := range now {
@@ -255,7 +265,7 @@ func leaveToSuccessors(next, now []training.Copies) {
 	}
 }
 
-// list writes servers and copies into an assignment. Servers that go are in it while they have copies.
+// writeServers adds servers and copies to an assignment. A departing server is listed only while it holds copies.
 func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, stays func(task string) bool) {
 	for _, task := range servers {
 		if stays(task.Id) || slices.ContainsFunc(copies, func(c training.Copies) bool { return c.Has(task.Id) }) {
@@ -265,7 +275,8 @@ func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Cop
 	writeCopies(next, copies)
 }
 
-// writeCopies sets the copies of an assignment whose servers are known, and with them the partitions that each server leads.
+// writeCopies sets the copies of an assignment whose servers are already listed, and the partitions of which each
+// server is the primary.
 func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
 	place := make(map[string]uint32)
 	for i, server := range next.Servers {
@@ -286,7 +297,7 @@ func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
 	}
 }
 
-// fenceOf writes a fence; nil for the zero one.
+// fenceOf converts a fence to its message, or to nil if it is zero.
 func fenceOf(f wire.Fence) *weirv1.Fence {
 	if f == (wire.Fence{}) {
 		return nil
@@ -298,8 +309,9 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 	return &weirv1.Member{TaskId: task.Id, Address: task.Address, Certificate: task.Certificate}
 }
 
-// shareOut gives workers their replicas. While one is missing, the others keep what they have, since an assignment interrupts only what it
-// changes (B7), and those with the fewest take its part. One that comes gets an equal share, even if others are still missing.
+// assignReplicas distributes replicas over the workers. While a worker is missing, the others keep their replicas,
+// because an assignment interrupts only what it changes (B7), and the least loaded ones take the orphaned replicas. A
+// new worker gets an equal share even if others are still missing.
 func shareOut(leaves uint32, before []*weirv1.Member, crew crew) []*weirv1.Member {
 	workers := make([]*weirv1.Member, len(crew.workers))
 	for i, task := range crew.workers {

@@ -17,12 +17,12 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// togetherWithin is the time within which the losses of a gang whose partitions have copies count as one: a node took them with it.
+// simultaneousWindow is the time within which the losses of a replicated job count as one, as after a node failure.
 const togetherWithin = time.Second
 
-// takeCopy lists a copy that has joined, or takes one off that is lost (B4). Only what the primary says under the copies in force counts: it has
-// promised to publish nothing that the joined one lacks, and would have to promise it again for others. A primary reports itself lost
-// if it was promoted without a state that it may go on with.
+// applyCopyReport lists a copy that has caught up, or removes a lost one (B4). A report counts only under the
+// partition's current fence: the primary's promise to publish nothing that the new copy lacks holds only for that set
+// of copies. A primary reports itself as lost if it was promoted without a state from which it may continue.
 func (c change) takeCopy(report *weirv1.CopyReport) error {
 	run, step, err := c.training(report.GetTraining())
 	if err != nil {
@@ -43,7 +43,7 @@ func (c change) takeCopy(report *weirv1.CopyReport) error {
 	}
 	copies.Listed = slices.DeleteFunc(slices.Clone(copies.Listed), func(task string) bool { return task == report.TaskId })
 	if report.Lost == "" {
-		copies.Listed, copies.Inherited = append(copies.Listed, report.TaskId), wire.Fence{} // Its primary has shown that it goes on.
+		copies.Listed, copies.Inherited = append(copies.Listed, report.TaskId), wire.Fence{} // The report proves that the primary was able to continue.
 	} else if o, err := c.find(report.TaskId); err == nil {
 		o.task.Full = o.task.Full || report.Full
 	}
@@ -63,8 +63,9 @@ func (c change) takeCopy(report *weirv1.CopyReport) error {
 	})
 }
 
-// amend returns an assignment that has other copies and is otherwise the same. It records a report while the gang waits for successors: a primary
-// says only once what became of a copy, and waits for the entry.
+// amend returns a copy of an assignment with different copies and a new fence. It records a report when arrange cannot,
+// because the job is waiting for replacements. A primary sends each report only once and blocks until it is applied, so
+// no report may be dropped.
 func amend(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *weirv1.Assignment {
 	next := proto.CloneOf(a)
 	next.Fence = fenceOf(fence)
@@ -72,8 +73,8 @@ func amend(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *we
 	return next
 }
 
-// news says in words what a new assignment changes; empty if nobody has to know. What others do for a lost process for a moment was told with
-// its loss, and copies come and go one by one: only the end of it is told.
+// describeChange returns the event message for a new assignment, or "" if it needs no event. Intermediate assignments
+// get none: the loss of a process has its own event, and copies move one at a time.
 func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
 	message := fmt.Sprintf("%s on %s, %s on %s", humanize.Amount(int(next.Replicas), "replica"), humanize.Amount(len(next.Workers), "worker"),
 		humanize.Amount(int(next.Partitions), "partition"), humanize.Amount(len(next.Servers), "server"))
@@ -91,7 +92,7 @@ func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
 	return message
 }
 
-// lackingCopies returns how many partitions have fewer copies than they shall have.
+// underReplicated returns the number of partitions with fewer copies than desired.
 func lackingCopies(a *weirv1.Assignment) (n int) {
 	for _, copies := range a.GetCopies() {
 		if len(copies.Listed) < int(a.CopiesWanted) {
@@ -101,7 +102,8 @@ func lackingCopies(a *weirv1.Assignment) (n int) {
 	return n
 }
 
-// isHarmless reports whether a training goes on without a process that it has lost: others have copies of all that it had, or do its work.
+// isHarmless reports whether a training job continues without the lost process, because other servers have copies of
+// all its partitions or other workers take its replicas.
 func isHarmless(o owned) bool {
 	a := o.step.Assignment
 	if len(a.GetCopies()) == 0 {
@@ -119,7 +121,8 @@ func isHarmless(o owned) bool {
 	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, works) })
 }
 
-// goesOn reports whether all processes of the assignment in force live, so that the training waits for no successor.
+// allMembersLive reports whether every process of the current assignment is alive, so the job needs no replacement to
+// progress.
 func goesOn(step *weirv1.Step) bool {
 	lost := func(member *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && live(t) })
@@ -127,18 +130,19 @@ func goesOn(step *weirv1.Step) bool {
 	return isBegun(step) && !slices.ContainsFunc(step.Assignment.Workers, lost) && !slices.ContainsFunc(step.Assignment.Servers, lost)
 }
 
-// A training goes on without a process that dies again and again, so nothing else would end that. From the third one on that has lived for less than
-// shortLife, its place rests for a while.
+// A job keeps progressing without a process that is in a crash loop, so its restart limit never ends the loop.
+// Replacements therefore back off after more than maxShortLives processes in a slot lived less than shortLife (RS3).
 const (
 	shortLife    = 5 * time.Second
 	mayDieAtOnce = 2
 )
 
-// pauseAfterShortLife lets the empty places of a gang wait if processes in one of them do not live long. Each loss decides anew, so no successor
-// waits for the pause of another place. A training that stands still gets none: its restarts bound a crash loop.
+// backOffCrashLoop delays the replacements of a step if a slot is in a crash loop. Each loss recomputes the delay, so
+// no replacement inherits the backoff of another slot. A stalled job gets no backoff, because its restart limit already
+// ends the loop.
 func (c change) pauseAfterShortLife(o owned) {
 	if !active(o.step) || o.id.Attempt != o.step.Attempt {
-		return // The try has failed, and the next one has a pause of its own.
+		return // The attempt has failed, and the next one has its own backoff.
 	}
 	o.step.NotBefore = nil
 	if began := cmp.Or(o.task.StartedAt, o.task.PlacedAt); o.task.Exit.GetWithNode() || c.now.Sub(began.AsTime()) >= shortLife {
@@ -150,7 +154,7 @@ func (c change) pauseAfterShortLife(o owned) {
 	}
 }
 
-// diedJustNow reports whether a training has lost another process a moment ago.
+// hasRecentLoss reports whether the job lost a process in another slot within simultaneousWindow.
 func (c change) diedJustNow(o owned) bool {
 	for _, event := range slices.Backward(o.run.Events) {
 		if c.now.Sub(event.Time.AsTime()) > togetherWithin {
@@ -165,8 +169,9 @@ func (c change) diedJustNow(o owned) bool {
 	return false
 }
 
-// isVerdict reports whether a process may say that its training can never succeed. Where partitions have copies, a server may do so only as the
-// primary of the partition under the newest fence: one that was replaced may have worked with gradients that were changed since.
+// mayFailPermanently reports whether a process is entitled to declare a permanent failure of its job. With replicated
+// partitions, a server is entitled only as the partition's primary under the current fence, because a deposed primary
+// may have used gradients that have since been replaced.
 func isVerdict(o owned, failure *weirv1.TaskFailure) bool {
 	if o.id.Role != weirv1.Role_ROLE_PS || len(o.step.GetAssignment().GetCopies()) == 0 || planted.Is(planted.AnyVerdict) {
 		return true

@@ -25,7 +25,7 @@ func (c change) restrictNewCluster() {
 	}
 }
 
-// withCrossTeamPreemption returns a copy, because readers keep the settings that they got.
+// withCrossTeamPreemption returns a modified copy of settings, because readers may still hold the original.
 func withCrossTeamPreemption(settings *weirv1.QueueSettings, value weirv1.CrossTeamPreemption) *weirv1.QueueSettings {
 	settings = cmp.Or(proto.CloneOf(settings), new(weirv1.QueueSettings))
 	settings.CrossTeamPreemption = value

@@ -15,22 +15,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A job keeps the dependencies that are not met yet. One that has failed stays for good, so the job waits until a person changes or cancels it.
+// A job stores only its unmet dependencies. A failed dependency is never removed, so the job waits until a user
+// modifies or cancels it.
 
-// jobIndex finds the jobs that wait for a run. It follows from the state, except that it may name some that wait no more.
+// jobIndex finds the jobs that wait for a run. It is derived from the state, but may list jobs that no longer wait.
 type jobIndex struct {
-	// dependents has the numbers of those that wait, by the number of the run that they wait for.
+	// dependents maps a run number to the numbers of the jobs that wait for that run.
 	dependents map[uint64]map[uint64]bool
-	// namesakes are the numbers of the jobs that are not over, ascending, and names the key of each by its number.
+	// byName lists the numbers of the unfinished jobs of each name in ascending order. names is its inverse.
 	namesakes map[jobName][]uint64
 	names     map[uint64]jobName
 
-	// unsettled are the ids of the runs that the entry under way has changed, in order.
+	// dirty lists, in order, the ids of the runs that the current entry has changed and that still need reconciliation.
 	unsettled   []string
 	isUnsettled map[string]bool
 }
 
-// jobName is what the dependency singleton goes by.
+// jobName is the key of the singleton dependency.
 type jobName struct{ team, user, name string }
 
 func newJobIndex() *jobIndex {
@@ -40,10 +41,10 @@ func newJobIndex() *jobIndex {
 	}
 }
 
-// JobName returns the name of a run as a job.
+// JobName returns the job name of a run, which defaults to its workflow name.
 func JobName(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
 
-// dependenciesOf returns all that a job waits for.
+// dependenciesOf returns the unmet dependencies of a job.
 func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
 	if workflow.RunEnded(run.GetState()) {
 		return nil
@@ -51,12 +52,12 @@ func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
 	return slices.Concat(run.GetJob().GetDependencies(), run.GetJob().GetArray().GetCorresponding())
 }
 
-// waitsForNamesakes reports whether a job has the dependency singleton.
+// hasSingletonDependency reports whether a job waits for earlier jobs with the same name.
 func waitsForNamesakes(run *weirv1.Run) bool {
 	return slices.ContainsFunc(dependenciesOf(run), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton })
 }
 
-// note brings the index up to date with a run that is settled.
+// add indexes a run that is already reconciled.
 func (x *jobIndex) note(run *weirv1.Run) {
 	if run.Job != nil {
 		x.noteName(run)
@@ -64,7 +65,8 @@ func (x *jobIndex) note(run *weirv1.Run) {
 	}
 }
 
-// noteDependencies notes what a job still waits for. It must have been reconsidered: an entry for a run that is over would stay for good.
+// indexDependencies indexes the unmet dependencies of a job. They must have been reevaluated first, because an index
+// entry for a finished run would never be removed.
 func (x *jobIndex) noteDependencies(run *weirv1.Run) {
 	for _, d := range dependenciesOf(run) {
 		if d.Kind == batch.Singleton || d.Failed {
@@ -77,7 +79,8 @@ func (x *jobIndex) noteDependencies(run *weirv1.Run) {
 	}
 }
 
-// noteName keeps a job among its namesakes until it is over. It returns the job that has become the first of a name by that, or 0.
+// indexName keeps a job listed under its name until it is done. If the update makes another job the first of that name,
+// it returns that job's number, and otherwise 0.
 func (x *jobIndex) noteName(run *weirv1.Run) (first uint64) {
 	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsOver(run)
 	before, counted := x.names[run.Number]
@@ -98,14 +101,14 @@ func (x *jobIndex) noteName(run *weirv1.Run) (first uint64) {
 	return first
 }
 
-// tellNamesakes keeps the names in the index current, and lets the next job of a name see that it is its turn.
+// wakeNextSingleton updates the name index, and marks the next job with the same name dirty if it waits for its turn.
 func (c change) tellNamesakes(run *weirv1.Run) {
 	if next := c.peek(c.jobs.noteName(run)); waitsForNamesakes(next) {
 		c.unsettle(next)
 	}
 }
 
-// peek returns the run with a number for reading, or nil.
+// peek returns the run with the given number, read-only, or nil.
 func (m *Machine) peek(number uint64) *weirv1.Run {
 	if i, found := m.placeOf(number); found && m.seesRun(m.state.Runs[i]) {
 		return m.state.Runs[i]
@@ -113,8 +116,8 @@ func (m *Machine) peek(number uint64) *weirv1.Run {
 	return nil
 }
 
-// checkDependencies refuses those that name what a team cannot see in the state, unless the leader has judged them, and those by which the
-// job with a number would wait for itself.
+// checkDependencies rejects dependencies on jobs that are missing from the state or belong to another team, unless the
+// leader has already evaluated them. If own is not 0, it also rejects a cycle through that job.
 func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, own uint64) error {
 	for _, d := range list {
 		if d == nil {
@@ -131,7 +134,7 @@ func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, o
 	return nil
 }
 
-// WaitsFor reports whether dependencies lead to a job, directly or through others.
+// WaitsFor reports whether list depends on job, directly or transitively.
 func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
 	seen := make(map[uint64]bool)
 	for open := slices.Clone(list); len(open) > 0; open = open[1:] {
@@ -145,7 +148,7 @@ func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
 	return false
 }
 
-// depend gives a job other dependencies. In an array, aftercorr concerns single tasks.
+// setDependencies replaces the dependencies of a job. For an array, aftercorr applies to each task separately.
 func (c change) depend(run *weirv1.Run, list []*weirv1.JobDependency, oneIsEnough bool) {
 	job := run.Job
 	job.Dependencies, job.AnyDependency = nil, oneIsEnough
@@ -164,7 +167,8 @@ func (c change) depend(run *weirv1.Run, list []*weirv1.JobDependency, oneIsEnoug
 	}
 }
 
-// counterpart returns what aftercorr means for the task with an index. If the other job has no such task, all of it has to succeed.
+// counterpart translates an aftercorr dependency for the array task with the given index. If the target has no such
+// task, the whole target must succeed.
 func (m *Machine) counterpart(d *weirv1.JobDependency, index uint32) *weirv1.JobDependency {
 	own := &weirv1.JobDependency{Kind: batch.AfterOK, Job: d.Job, Met: d.Met, Failed: d.Failed}
 	if batch.HasTask(m.peek(d.Job).GetJob().GetArray(), index) {
@@ -173,7 +177,7 @@ func (m *Machine) counterpart(d *weirv1.JobDependency, index uint32) *weirv1.Job
 	return own
 }
 
-// Judge marks a dependency as met or failed if the job that it names has got so far.
+// EvaluateDependency marks d as met or failed if the state of target decides it.
 func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
 	if target == nil || d.Met || d.Failed {
 		return
@@ -204,7 +208,7 @@ func verdict(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
 	return over, false
 }
 
-// tellDependents lets those look again for which a run has got far enough.
+// wakeDependents marks the jobs dirty whose dependencies on run have a new result.
 func (c change) tellDependents(run *weirv1.Run) {
 	waiting := c.jobs.dependents[run.Number]
 	for _, number := range slices.Sorted(maps.Keys(waiting)) {
@@ -224,7 +228,8 @@ func (c change) tellDependents(run *weirv1.Run) {
 	}
 }
 
-// reconsider drops the dependencies of a job that are met, and lets it begin after the last.
+// reevaluateDependencies removes the met dependencies of a job, and releases it after the last one. It cancels a job
+// that can never start if KillOnInvalidDependency is set.
 func (c change) reconsider(run *weirv1.Run) error {
 	job := run.Job
 	if len(dependenciesOf(run)) == 0 {
@@ -265,7 +270,7 @@ func (c change) reconsider(run *weirv1.Run) error {
 	return c.update(run, func() error { return nil })
 }
 
-// hasItsTurn reports whether singleton is met for a job. A task has its turn with its array.
+// isSingletonMet reports whether a job is the oldest unfinished one with its name. An array task follows its array.
 func (m *Machine) hasItsTurn(run *weirv1.Run) bool {
 	if task := run.Job.Task; task != nil {
 		return !waitsForNamesakes(m.peek(task.Job))
@@ -273,7 +278,7 @@ func (m *Machine) hasItsTurn(run *weirv1.Run) bool {
 	return m.jobs.namesakes[m.jobs.names[run.Number]][0] == run.Number
 }
 
-// startOf returns when the job began that a dependency names. If that is not known, it is now.
+// startOf returns the start time of the job that d refers to, or the entry's time if that is unknown.
 func (c change) startOf(d *weirv1.JobDependency) time.Time {
 	if target := c.peek(d.Job); target != nil && target.Job.GetArray() == nil {
 		if at := cmp.Or(startedAt(target), target.EndedAt); at != nil {

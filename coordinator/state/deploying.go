@@ -16,18 +16,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The leader looks at what the state machine cannot see: whether a new version takes the same inputs as the one in place. So a deploy step
-// that would put one beside or in the place of another waits for an entry of the leader, and whoever deploys without a run gets the same
-// answer at once.
+// The state machine cannot read the blob store, so the leader checks whether a new model version takes the same inputs
+// as the current one. A deploy step that replaces a version or starts a rollout therefore waits for an entry from the
+// leader. A deploy request without a run gets the same check synchronously.
 
-// Question asks the leader whether a version may be deployed.
+// DeployCheck asks the leader to validate a version before it is deployed.
 type Question struct {
 	RunID, Step string
 	Attempt     uint32
 	Config      workflow.DeployConfig
-	// Before is the version in place; nil if there is none, or if it does not matter.
+	// Current is the version that would be replaced, or nil if there is nothing to compare with.
 	Before *weirv1.ServedVersion
-	// Alias is set for a deployment that follows it, and has no run.
+	// Alias is set, instead of a run, for a deployment that follows an alias.
 	Alias string
 }
 
@@ -35,14 +35,15 @@ func queuedDeploy(step *weirv1.Step) bool {
 	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
 }
 
-// asks reports whether a queued deploy step has to wait for the leader: to compare versions, to look for the columns of metrics, or for the secret of
-// a trial.
+// needsCheck reports whether a queued deploy step must wait for the leader to compare versions, validate the columns of
+// metrics, or generate the secret of a rollout.
 func (m *Machine) asks(run *weirv1.Run, step *weirv1.Step) bool {
 	config, err := m.stepSettings(run, step)
 	return err == nil && (config.Tried() || config.Measures() != nil || !config.ChangeInputs && m.Replaces(&config) != nil)
 }
 
-// Replaces returns the version that answers where another one shall be deployed; nil if there is none, or the same one.
+// ReplacedVersion returns the current version of the deployment that config targets. It returns nil if there is none,
+// or if config deploys the same version without an A/B test.
 func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion {
 	w := wish{config: *config}
 	o := m.deployed(w.name())
@@ -56,22 +57,23 @@ func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion 
 	return before
 }
 
-// Questions returns the deploy steps that wait for the leader: all that are queued, since others begin as soon as they can.
+// DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
+// start immediately.
 func (m *Machine) Questions() (questions []Question) {
 	for _, id := range slices.Sorted(maps.Keys(m.asking)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
 			if !queuedDeploy(step) {
 				continue
 			}
-			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // asks has read it.
+			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
 			questions = append(questions, Question{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Before: m.Replaces(&config)})
 		}
 	}
 	return questions
 }
 
-// Followers returns the deployments that follow an alias which names another version by now, or a training with another checkpoint. Those in the middle of a test wait until it
-// has ended: later is true if there are such.
+// FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
+// has a new checkpoint. Deployments in an A/B test are skipped until it ends; later reports whether any were.
 func (m *Machine) Followers() (questions []Question, later bool) {
 	for _, d := range m.shownDeployments() {
 		if d.Settings.GetTraining() != "" {
@@ -103,7 +105,7 @@ func (m *Machine) Followers() (questions []Question, later bool) {
 	return questions, later
 }
 
-// deployAll carries out what the leader has looked at.
+// deployAll applies the deploys that the leader has checked.
 func (c change) deployAll(deploys *weirv1.Deploys) error {
 	var problems []error
 	for i, d := range deploys.GetDeployments() {
@@ -126,7 +128,7 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 		if err == nil {
 			err = c.upToDate(&w.config, d)
 		}
-		if err == nil && d.GetProblem() != "" { // Only who follows an alias is not told by an answer.
+		if err == nil && d.GetProblem() != "" { // A follower has no caller to receive the error.
 			c.passOver(w, d.Problem)
 			continue
 		}
@@ -141,7 +143,7 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 	return errors.Join(problems...)
 }
 
-// passOver leaves out a version that a deployment should follow.
+// skipVersion records that a following deployment rejected a version, so that it is not proposed again.
 func (c change) passOver(w wish, problem string) {
 	d := c.deployment(w.name())
 	if d == nil || d.Settings.GetFollow()+d.Settings.GetTraining() == "" {
@@ -152,7 +154,7 @@ func (c change) passOver(w wish, problem string) {
 	c.note(d, w.note(noteFailed, problem))
 }
 
-// upToDate refuses what was compared with another version than the one in place.
+// checkCompared returns ErrStale if the current version is no longer the one that the leader compared with.
 func (c change) upToDate(config *workflow.DeployConfig, d *weirv1.Deploying) error {
 	if before := c.Replaces(config); before != nil && d.GetCompared() != before.Digest {
 		return fmt.Errorf("%w: version %d was deployed concurrently", ErrStale, before.Version)
@@ -160,7 +162,8 @@ func (c change) upToDate(config *workflow.DeployConfig, d *weirv1.Deploying) err
 	return nil
 }
 
-// deployStep begins a deploy step that has waited for the leader, or fails it. It ends one that waits for the gateways.
+// deployStep starts or fails a deploy step that waited for the leader's check, or finishes one that waited for the
+// gateways.
 func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	run := c.run(d.RunId)
 	step := findStep(run, d.Step)
@@ -168,11 +171,11 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 		return c.switched(run, step, d.Problem)
 	}
 	if step == nil || step.Attempt != d.Attempt || !queuedDeploy(step) {
-		return nil // It has ended in between.
+		return nil // The step has finished in the meantime.
 	}
 	w := stepWish(run, step)
 	if c.upToDate(&w.config, d) != nil {
-		return nil // The leader looks again.
+		return nil // The leader will check again.
 	}
 	w.id, w.secret, w.revised = id, d.Secret, d.Config
 	return c.update(run, func() error {
@@ -185,10 +188,10 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	})
 }
 
-// startDeploy begins a deploy step.
+// startDeploy starts a deploy step, and fails it if the deploy is rejected.
 func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, w wish) {
 	if c.Has(RuleGatewayWait) {
-		step.Outputs = nil // of an earlier attempt
+		step.Outputs = nil // Drop the outputs of an earlier attempt.
 	}
 	err := workflow.StartStep(run, step.Name, c.now)
 	if err == nil {
@@ -199,7 +202,7 @@ func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, w wish) {
 	}
 }
 
-// settleTrial follows the end of a deploy step that waited for a trial: the trial goes with it.
+// settleRollout aborts the rollout that a deploy step was waiting for when the step ended.
 func (c change) settleTrial(run *weirv1.Run, step *weirv1.Step) {
 	config, err := deployConfig(step)
 	if err != nil {
@@ -216,10 +219,10 @@ func (c change) settleTrial(run *weirv1.Run, step *weirv1.Step) {
 	}
 }
 
-// stepWish returns what a deploy step wants. Its settings can be read.
+// stepRequest returns the request of a deploy step, whose settings must be valid.
 func stepWish(run *weirv1.Run, step *weirv1.Step) wish {
 	w := wish{run: run, step: step, user: run.User, where: step.Where}
-	w.config, _ = deployConfig(step) // The caller has read it.
+	w.config, _ = deployConfig(step) // The caller has parsed the settings.
 	if len(step.Groups) > 0 && !proto.Equal(step.Groups[0].Resources, unstatedResources) {
 		w.resources = step.Groups[0].Resources
 	}
@@ -232,7 +235,8 @@ func stepWish(run *weirv1.Run, step *weirv1.Step) wish {
 	return w
 }
 
-// changeDeployments carries out what people and the leader decide about deployments. Of several, those that are out of date change nothing.
+// changeDeployments applies traffic changes, promotions and rollbacks from users or the leader. A stale change fails
+// without affecting the others.
 func (c change) changeDeployments(changes *weirv1.DeploymentChanges) error {
 	var problems []error
 	for _, request := range changes.GetChanges() {
@@ -292,7 +296,8 @@ func because(reason string) string {
 	return ": " + reason
 }
 
-// put lets another version answer with the replicas that there are. An alias by which the version before was deployed goes with it.
+// switchVersion makes a deployment serve another version with its existing replicas. If the current version was
+// deployed through an alias, the alias moves too.
 func (c change) put(d *weirv1.Deployment, version *weirv1.ServedVersion, back bool) error {
 	if alias := d.Settings.GetAlias(); alias != "" && d.Model == version.Model && c.hasVersion(KindModel, version.Model, version.Version) &&
 		c.base(KindModel, d.Model).GetAliases()[alias] == d.Version {

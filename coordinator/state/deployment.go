@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// defaultReplicaResources is what a serving replica gets if its step does not say.
+// defaultReplicaResources is reserved for a serving replica whose step specifies no resources.
 var defaultReplicaResources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 256 << 20}
 
-// register gives an exported model its version and puts the number into the step's output.
+// register adds an exported model to the registry, and writes its version number into the step's outputs.
 func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	var exported model.Exported
 	if err := json.Unmarshal([]byte(outputs["model"]), &exported); err != nil || exported.Name == "" {
@@ -55,7 +55,7 @@ func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]
 	return nil
 }
 
-// reexported returns the registered version that an export step only gives an alias, or nil. See RuleAliasExport.
+// reexported returns the registered version to which an export step only adds an alias, or nil. See RuleAliasExport.
 func (c change) reexported(step *weirv1.Step, exported model.Exported) *weirv1.ModelVersion {
 	given, ok := workflow.AliasedVersion(step.Config)
 	if !ok || !c.Has(RuleAliasExport) || given.Name != exported.Name || given.Digest != exported.Digest {
@@ -64,7 +64,7 @@ func (c change) reexported(step *weirv1.Step, exported model.Exported) *weirv1.M
 	if version := c.modelVersion(given.Name, given.Version); version.GetPrefix() == given.Prefix {
 		return version
 	}
-	return nil // It was removed meanwhile.
+	return nil // The version was removed in the meantime.
 }
 
 // aliasVersion moves the alias of an export step to a registered version, which becomes the step's output.
@@ -79,7 +79,7 @@ func (c change) aliasVersion(run *weirv1.Run, step *weirv1.Step, v *weirv1.Model
 	return nil
 }
 
-// deployConfig reads the settings of a deploy step.
+// deployConfig parses the settings of a deploy step.
 func deployConfig(step *weirv1.Step) (workflow.DeployConfig, error) {
 	config := workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}
 	if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
@@ -92,11 +92,11 @@ func deployConfig(step *weirv1.Step) (workflow.DeployConfig, error) {
 	return config, nil
 }
 
-// unstatedResources are those that a compiled deploy step has if its text says nothing.
+// unstatedResources is what the compiler gives a deploy step whose spec specifies no resources.
 var unstatedResources = &weirv1.Resources{MemoryBytes: 256 << 20}
 
-// startDeployments carries out the deploy steps that are queued. They have no processes of their own: the deployment has,
-// and it outlives the run.
+// startDeployments starts the queued deploy steps of a run that need no check. A deploy step has no processes; they
+// belong to the deployment, which outlives the run.
 func (c change) startDeployments(run *weirv1.Run) {
 	for started := true; started; {
 		started = false
@@ -122,7 +122,8 @@ func (c change) startDeployments(run *weirv1.Run) {
 	}
 }
 
-// deploy changes or creates the deployment that a step names, and remembers how it was.
+// deploy creates or updates the deployment of a step, and saves its previous record for rollback. It is used only
+// before RuleTrials.
 func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, error) {
 	config, err := deployConfig(step)
 	if err != nil && config.Model.Version == 0 && c.Has(RuleNewValues) {
@@ -141,7 +142,7 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 		c.state.PreviousDeployments = append(c.state.PreviousDeployments, previous)
 	}
 	if deployment.Model != config.Model.Name {
-		clear(deployment.ReadyVersions) // numbers of another model
+		clear(deployment.ReadyVersions) // The version numbers refer to another model.
 	}
 	overtaken, overtakenStep := c.run(deployment.RunId), c.deployingStep(deployment)
 	deployment.Model, deployment.Version, deployment.Prefix = config.Model.Name, config.Model.Version, config.Model.Prefix
@@ -167,15 +168,15 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 	return deployment, c.update(overtaken, func() error { c.failDeploy(overtaken, overtakenStep, message); return nil })
 }
 
-// failDeploy ends a deploy step for good, since a second try would meet the same model and the same nodes, and draws the
-// conclusions for its run.
+// failDeploy fails a deploy step permanently and advances its run. A retry would meet the same model and the same
+// nodes.
 func (c change) failDeploy(run *weirv1.Run, step *weirv1.Step, message string) {
 	if c.failForGood(run, step, message) == nil {
 		workflow.Proceed(run, c.now)
 	}
 }
 
-// finishDeploy ends the step once every replica answers with the wished version.
+// finishDeploy finishes a deploy step once every replica serves the desired version.
 func (c change) finishDeploy(run *weirv1.Run, step *weirv1.Step, deployment *weirv1.Deployment) {
 	if len(deployment.Tasks) != int(deployment.Replicas) || len(deployment.Tasks) == 0 {
 		return
@@ -195,7 +196,7 @@ func (c change) finishDeploy(run *weirv1.Run, step *weirv1.Step, deployment *wei
 	}
 }
 
-// settleDeployment follows the end of a deploy step: a deployment whose step did not succeed becomes what it was before.
+// settleDeployment cleans up after a deploy step has ended. If the step did not succeed, the deployment is reverted.
 func (c change) settleDeployment(run *weirv1.Run, step *weirv1.Step) {
 	if c.Has(RulePools) {
 		c.settleExchange(run, step)
@@ -203,11 +204,11 @@ func (c change) settleDeployment(run *weirv1.Run, step *weirv1.Step) {
 	}
 	config, err := deployConfig(step)
 	if err != nil || step.StartedAt == nil {
-		return // it never touched a deployment
+		return // The step never modified a deployment.
 	}
 	deployment := c.deployment(config.Name)
 	if deployment == nil || deployment.RunId != run.Id {
-		return // deleted, or already in the hands of another run
+		return // The deployment was deleted, or another run has taken it over.
 	}
 	previous := c.previous(config.Name)
 	c.state.PreviousDeployments = slices.DeleteFunc(c.state.PreviousDeployments,
@@ -238,7 +239,7 @@ func (m *Machine) previous(name string) *weirv1.Deployment {
 	return nil
 }
 
-// deployingStep returns the running deploy step that changed the deployment last, or nil if it has ended.
+// deployingStep returns the deploy step that last modified a deployment, or nil if it is no longer running.
 func (m *Machine) deployingStep(deployment *weirv1.Deployment) *weirv1.Step {
 	for _, step := range m.run(deployment.RunId).GetSteps() {
 		if !deploys(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {

@@ -16,9 +16,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Settings belong to a deployment, not to one of its versions (RuleKeptSettings). A deploy changes the ones that it
-// names. Each change is recorded in the history when it takes effect: replicas and resources when the new version starts
-// serving, the others when the deploy is accepted.
+// Settings belong to a deployment, not to one of its versions (RuleKeptSettings). A deploy changes only the settings
+// that it specifies. Each change is recorded in the history when it takes effect: replicas and resources when the new
+// version starts serving, the others when the deploy is accepted.
 
 // noteSettings is the kind of note that lists changed settings.
 const noteSettings = "settings"
@@ -69,7 +69,7 @@ func (m *Machine) followerSettings(config *workflow.DeployConfig) {
 	}
 }
 
-// keepSettings completes a deploy with the settings that it does not name.
+// keepSettings fills in the settings that a deploy does not specify.
 func (c change) keepSettings(d *weirv1.Deployment, w *wish) {
 	if !c.Has(RuleKeptSettings) {
 		return
@@ -85,8 +85,8 @@ func (c change) keepSettings(d *weirv1.Deployment, w *wish) {
 	}
 }
 
-// configure applies the settings that do not wait for the new version. If the version does not replace the current one
-// now, as in a rollout, that includes the replicas.
+// configure applies the settings that take effect before the new version is loaded. If the version does not replace the
+// current one now, as in a rollout, that includes the replicas.
 func (c change) configure(d *weirv1.Deployment, w *wish, replaces bool) error {
 	before := settingsOf(d)
 	if err := c.follow(d, w); err != nil {
@@ -111,7 +111,7 @@ func (c change) configure(d *weirv1.Deployment, w *wish, replaces bool) error {
 	return nil
 }
 
-// changesProcesses reports whether a deploy asks for other processes than the deployment has.
+// changesProcesses reports whether a deploy requests isolation, resources or nodes that differ from the deployment's.
 func (w *wish) changesProcesses(d *weirv1.Deployment) bool {
 	resources := w.processes()
 	if d.Pool != "" {

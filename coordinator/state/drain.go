@@ -9,10 +9,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A node is drained before it goes out of service. It gets nothing new, and what it has goes on elsewhere: at once where that changes
-// nothing, and commands when they have ended.
+// A node is drained before maintenance. It gets no new tasks. Its tasks move to other nodes immediately, except running
+// commands, which may finish first.
 
-// changeNode drains a node, takes that back, or forgets one that is gone.
+// changeNode drains, undrains, labels or removes a node, or records its health.
 func (c change) changeNode(wanted *weirv1.NodeChange) error {
 	node := c.node(wanted.GetNode())
 	if c.Has(RuleAccess) && (wanted.Expelled || wanted.Removed && node == nil) && c.removeMember(RoleNode, wanted.GetNode()) {
@@ -47,7 +47,8 @@ func (c change) changeNode(wanted *weirv1.NodeChange) error {
 	return nil
 }
 
-// labelNode gives a node labels. Whoever reads the old ones goes on with them.
+// labelNode updates the labels that users have set on a node. It replaces the map, because readers may hold the old
+// one.
 func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 	given := maps.Clone(node.GivenLabels)
 	if given == nil {
@@ -61,11 +62,11 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 	node.GivenLabels = given
 }
 
-// isLeaving reports whether the tasks of a node shall go on elsewhere.
+// isEvacuating reports whether a node is disconnected or drained, so its tasks should move.
 func isLeaving(node *weirv1.Node) bool { return !node.GetConnected() || node.DrainedAt != nil }
 
-// staysUntil says how long a task of a connected node that is drained keeps its place: zero if it may move now. forever is for commands
-// that nobody hurries.
+// drainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. forever is
+// set for a running command if the drain has no deadline.
 func staysUntil(node *weirv1.Node, task *weirv1.Task) (until time.Time, forever bool) {
 	if task.Role != weirv1.Role_ROLE_COMMAND || task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 		return time.Time{}, false

@@ -11,13 +11,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A version takes the place of another one in two entries. The first notes it as what comes next, so that processes load it while the
-// other one answers. The second one says that enough of them have it, or why it cannot be loaded; only then anything changes for callers.
+// An exchange replaces the current version of a deployment in two entries. The first sets Deployment.Next, and
+// processes load the new version while the current one keeps serving. The second reports that enough processes have
+// loaded it, or why they cannot. Clients see no change before the second entry.
 
-// maxReplicas bounds the processes of a deployment.
+// maxReplicas limits the processes of a deployment.
 const maxReplicas = maxGang
 
-// deploymentFor returns the deployment with this name, and makes it for a team if there is none. A new one answers nothing before its first exchange.
+// deploymentFor returns the named deployment, and creates it for team if needed. A new deployment serves nothing until
+// its first exchange completes.
 func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 	deployment := c.deployment(name)
 	if deployment == nil {
@@ -27,8 +29,9 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 	return deployment
 }
 
-// exchange lets a version answer for a deployment, and its settings hold, as soon as enough processes have it. What it overtakes is given
-// up. If it names a step, that one runs, and the caller is within update of its run.
+// exchange starts to replace the version and settings of a deployment, and supersedes any pending exchange. It
+// completes when enough processes have loaded the version. If next names a step, that step must be running, and the
+// caller must be inside update for its run.
 func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > maxReplicas || next.LeastReplicas > next.MostReplicas {
 		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", ErrInvalid, d.Name)
@@ -38,7 +41,7 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	}
 	next.StartedAt = c.timestamp()
 	c.choosePool(d, next)
-	for i, version := range d.ReadyVersions { // It may be that number of another model.
+	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
 		if version == next.Version.Version && !proto.Equal(answering(d), next.Version) {
 			d.ReadyVersions[i] = 0
 		}
@@ -63,7 +66,7 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	return c.endWaiting(d, decided, decided.GetWaiting(), "", run)
 }
 
-// overtake fails the step that waits for an exchange which does not take place any more.
+// failSuperseded fails the step that waits for a superseded exchange.
 func (c change) overtake(d *weirv1.Deployment, overtaken *weirv1.Exchange) error {
 	run, step := c.waitingStep(overtaken)
 	if step == nil {
@@ -73,15 +76,16 @@ func (c change) overtake(d *weirv1.Deployment, overtaken *weirv1.Exchange) error
 	if by, next := c.waitingStep(d.Next); next != nil {
 		message = fmt.Sprintf("step %s of run %d deploys to %s too", next.Name, by.Number, d.Name)
 	}
-	if run.Id == d.Next.RunId { // the caller draws the conclusions for it
+	if run.Id == d.Next.RunId { // The caller is already inside update for this run.
 		c.failDeploy(run, step, message)
 		return nil
 	}
 	return c.update(run, func() error { c.failDeploy(run, step, message); return nil })
 }
 
-// neededFor returns how many processes have to have a version before it answers. One that nobody asks for yet has to be loaded by none,
-// unless it takes the place of another one: that must not be lost to a version that does not load.
+// requiredLoads returns how many processes must load a version before it is served. A deployment with zero replicas
+// needs none for its first version, but one for a replacement, so that a working version is never replaced by one that
+// fails to load.
 func neededFor(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
 	if next == nil {
 		return 0
@@ -104,7 +108,7 @@ func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step)
 	return nil, nil
 }
 
-// swap makes what comes next what answers. It returns the trial that is decided by that, or nil.
+// swap makes the pending version current. It returns the rollout that this concludes, or nil.
 func (c change) swap(d *weirv1.Deployment) *weirv1.Trial {
 	next, before, settings := d.Next, answering(d), settingsOf(d)
 	d.Next = nil
@@ -121,7 +125,8 @@ func (c change) swap(d *weirv1.Deployment) *weirv1.Trial {
 	return c.swapped(d, before, next.Back)
 }
 
-// takeServed takes in what became of versions that processes were to load. What nothing waits for any more changes nothing.
+// applyLoadResults applies the leader's reports on versions that processes were loading. It ignores versions that are
+// no longer pending.
 func (c change) takeServed(outcomes []*weirv1.Serving) error {
 	for _, outcome := range outcomes {
 		d := c.deployment(outcome.GetDeployment())
@@ -144,7 +149,7 @@ func isServed(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool {
 	return version != nil && version.Version == outcome.Version && version.Digest == outcome.Digest
 }
 
-// endExchange carries out the exchange that a deployment waits for or, if there is a problem, gives it up.
+// endExchange completes the pending exchange of a deployment, or aborts it if problem is not empty.
 func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 	run, step := c.waitingStep(d.Next)
 	if step == nil {
@@ -157,7 +162,7 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 	}
 	return c.update(run, func() error {
 		if problem != "" {
-			c.failDeploy(run, step, problem) // settleExchange gives it up
+			c.failDeploy(run, step, problem) // settleExchange aborts the exchange.
 			return nil
 		}
 		version := d.Next.Version
@@ -167,8 +172,8 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 	})
 }
 
-// giveUp leaves a deployment as it is, without what should have come next. One that never answered goes with the step that made it; else
-// it stays and says why.
+// abortExchange drops the pending version and records the problem. A deployment that a step created and that has never
+// served is removed.
 func (c change) giveUp(d *weirv1.Deployment, problem string) {
 	byStep := d.Next.GetStep() != ""
 	c.conclude(d, d.Next.GetVersion(), noteFailed, problem)
@@ -179,7 +184,7 @@ func (c change) giveUp(d *weirv1.Deployment, problem string) {
 	}
 }
 
-// settleExchange follows the end of a deploy step: if it still waited for a version, that one does not come.
+// settleExchange aborts the exchange that a deploy step was waiting for when the step ended.
 func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
 	config, err := deployConfig(step)
 	if err != nil {
@@ -190,8 +195,8 @@ func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
 	}
 }
 
-// succeedDeploy ends a deploy step with what it has made, or lets it wait for the gateways. The caller is within update
-// of the run.
+// succeedDeploy sets the outputs of a deploy step, and finishes it or makes it wait for the gateways. The caller must
+// be inside update for the run.
 func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Deployment, version *weirv1.ServedVersion) {
 	outputs := map[string]string{
 		"name":     strconv.Quote(d.Name),
@@ -208,8 +213,8 @@ func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Depl
 	}
 }
 
-// endpoint returns host:port where a deployment answers: the gateway of a node that has a process of it, else that of any node, else the
-// process itself.
+// endpoint returns a host:port for a deployment. It prefers the gateway of a node that runs one of its processes, then
+// any gateway, then the first process.
 func (m *Machine) endpoint(d *weirv1.Deployment) string {
 	tasks := d.Tasks
 	if d.Pool != "" {
@@ -231,7 +236,7 @@ func (m *Machine) endpoint(d *weirv1.Deployment) string {
 	return ""
 }
 
-// schemeOf returns how others ask an address: by TLS in a cluster that asks for it, but for addresses that only their own machine reaches.
+// schemeOf returns the URL scheme for an address: HTTPS in a TLS-only cluster, except on loopback.
 func (m *Machine) schemeOf(address string) string {
 	at, err := netip.ParseAddrPort(address)
 	if m.state.Access.GetTlsOnly() && (err != nil || !at.Addr().IsLoopback()) {
@@ -240,7 +245,7 @@ func (m *Machine) schemeOf(address string) string {
 	return "http://"
 }
 
-// answering returns the version that answers for a deployment, or nil.
+// servingVersion returns the current version of a deployment, or nil.
 func answering(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if d.GetVersion() == 0 {
 		return nil
@@ -248,8 +253,8 @@ func answering(d *weirv1.Deployment) *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point}
 }
 
-// adoptExchanges turns the deploy steps that were under way when the rules of today came into force into exchanges: a deployment becomes
-// what it was before, and what the step has made of it comes next.
+// adoptExchanges migrates the deploy steps that are in progress when RulePools takes effect. Each deployment reverts to
+// its previous record, and the step's change becomes a pending exchange.
 func (c change) adoptExchanges() {
 	for _, deployment := range c.state.Deployments {
 		step := c.deployingStep(deployment)

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Records of runs stay for ever, but their logs and checkpoints only for a time. Since runs are many, the state says how far in time this is
-// done, and which runs before are spared.
+// Run records are kept indefinitely, but their logs and checkpoints expire. To avoid a flag per run, the state stores a
+// time up to which files have been deleted, and a list of the exempt runs before it.
 
-// Expiry says until when the files of ended runs are deleted, and the ids of the runs before whose files are still there.
+// Expiry returns the time before which the files of finished runs have been deleted, and the ids of the exempt runs.
 func (m *Machine) Expiry() (until time.Time, spared []string) {
 	if at := m.state.Archive.GetSweptUntil(); at != nil {
 		until = at.AsTime()
@@ -22,13 +22,13 @@ func (m *Machine) Expiry() (until time.Time, spared []string) {
 	return until, slices.Clone(m.state.Archive.GetSpared())
 }
 
-// expired reports whether the files of a run are gone.
+// expired reports whether the files of a run have been deleted.
 func (m *Machine) expired(run *weirv1.Run) bool {
 	until, spared := m.Expiry()
 	return run.EndedAt != nil && run.EndedAt.AsTime().Before(until) && !slices.Contains(spared, run.Id)
 }
 
-// EndedBetween returns the ids of the runs in the state that have ended in a time.
+// EndedBetween returns the ids of the runs in the state that finished at or after from and before until.
 func (m *Machine) EndedBetween(from, until time.Time) (ids []string) {
 	for _, run := range m.shownRuns() {
 		if run.EndedAt != nil && !run.EndedAt.AsTime().Before(from) && run.EndedAt.AsTime().Before(until) {
@@ -38,8 +38,9 @@ func (m *Machine) EndedBetween(from, until time.Time) (ids []string) {
 	return ids
 }
 
-// NeedsFiles reports whether something alive needs the files of a run: itself, the run that it is a part of, a model that it has made and
-// that is the newest, has an alias or is in use, a deployment that follows its training, or a run that goes on from its checkpoint.
+// NeedsFiles reports whether the files of a run must be kept. That is the case if the run or its parent is unfinished,
+// if KeepsCheckpoint holds for a model that it produced, if a deployment follows one of its training jobs, or if an
+// unfinished run references its checkpoints.
 func (m *Machine) NeedsFiles(id string) bool {
 	if run := m.run(id); run != nil {
 		if !workflow.RunEnded(run.State) {
@@ -76,7 +77,7 @@ func (m *Machine) KeepsCheckpoint(version *weirv1.ModelVersion) bool {
 	return version.Version == m.newestModel(version.Model) || m.InUse(KindModel, version.Model, version.Version) != ""
 }
 
-// expire takes in how far files are deleted. What is known of checkpoints that are gone goes with them.
+// expire advances the expiry time, and drops the records of the deleted checkpoints.
 func (c change) expire(expiry *weirv1.Expiry) error {
 	archive := c.archive()
 	if until := expiry.GetUntil(); until.AsTime().After(archive.SweptUntil.AsTime()) {
@@ -96,7 +97,8 @@ func (c change) expire(expiry *weirv1.Expiry) error {
 	return nil
 }
 
-// dropCheckpointsOf takes away from the steps of a run what they would go on from, and reports whether there was any.
+// dropCheckpointsOf clears the checkpoints from which the steps of a run would resume, and reports whether there were
+// any.
 func (c change) dropCheckpointsOf(run *weirv1.Run) (any bool) {
 	for _, step := range run.Steps {
 		any = any || step.Checkpoint != nil

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// PlannedFault returns a fault as its process reads it, see package fault.
+// PlannedFault validates an injected fault and converts it to the form that package fault uses.
 func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	planned := fault.Fault{
 		Kind: fault.Kind(f.GetKind()), Point: fault.Point(f.GetPoint()), Version: f.GetVersion(), For: time.Duration(f.GetForMs()) * time.Millisecond,
@@ -35,8 +35,8 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	return planned, nil
 }
 
-// faults returns what is planned for the process of a task. Only the first attempt of a step has faults, so what a person tries again
-// succeeds.
+// faults returns the encoded faults to inject into a task's process. Except for fault.Tell, they apply only to the
+// first attempt, so that a retry succeeds.
 func (o owned) faults() string {
 	var texts []string
 	for _, f := range o.step.Faults {

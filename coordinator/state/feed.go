@@ -13,19 +13,21 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Feed keeps a schedule.Queue in step with the state. It reads only what entries have touched, so that a pass of the scheduler costs no more
-// when 100,000 runs wait. The zero value begins with everything.
+// Feed keeps a schedule.Queue in sync with the state. It rereads only what entries have touched, so the cost of a
+// scheduling pass does not grow with the number of waiting runs (QU1). The first Read of a zero Feed returns
+// everything.
 type Feed struct {
 	begun                bool
 	all, nodes, settings bool
-	// runs, deployments and pools have changed since the last Read. Runs stay in the set while a step of theirs waits for processes to be gone,
-	// which may be those of another run.
+	// runs, deployments and pools have changed since the last Read. A run stays in the set while one of its steps waits
+	// for processes to exit, because they may belong to another run.
 	runs, deployments, pools map[string]bool
-	// rejected are runs that wait after a rejection. Which nodes they avoid depends on the nodes that there are.
+	// rejected holds the runs that wait after a node rejected them. They are reread whenever the node list changes,
+	// because it determines which nodes they avoid.
 	rejected map[string]bool
 }
 
-// Note takes in whom an entry may concern.
+// Note records the changes of an entry for the next Read.
 func (f *Feed) Note(c Changes) {
 	if f == nil || !f.begun {
 		return
@@ -37,15 +39,15 @@ func (f *Feed) Note(c Changes) {
 	maps.Copy(f.pools, c.Pools)
 }
 
-// Demand is what a queue has to learn. No part of it changes with the state.
+// QueueUpdate is an incremental update for a schedule.Queue. It shares no mutable memory with the state.
 type Demand struct {
-	// Nodes are all that take new processes, if NewNodes is set.
+	// Nodes lists all schedulable nodes if NewNodes is set.
 	Nodes    []schedule.Node
 	NewNodes bool
-	// quarantined are those that Nodes lacks because of their faults.
+	// quarantined lists the nodes that are missing from Nodes because of a fault.
 	quarantined []schedule.Node
 	Sources     []Source
-	// Later is when time alone adds to it; zero if never.
+	// Later is when Read must be called again even without a new entry, or zero.
 	Later time.Time
 
 	settings    *weirv1.QueueSettings
@@ -54,15 +56,15 @@ type Demand struct {
 	heads       *weirv1.Heads
 }
 
-// Source is all that a run or a deployment waits for and holds.
+// Source holds the waiting gangs and the allocations of one run, deployment or pool.
 type Source struct {
-	// Name is the id of a run, if it is one.
+	// Name identifies the source. For a run it is the run id.
 	Name    string
 	Gangs   []schedule.Gang
 	Holders []schedule.Holder
 }
 
-// Tell passes all but the nodes on to a queue.
+// Apply passes everything except Nodes to q.
 func (d *Demand) Tell(q *schedule.Queue) {
 	if d.NewNodes {
 		q.SetQuarantined(d.quarantined)
@@ -76,7 +78,7 @@ func (d *Demand) Tell(q *schedule.Queue) {
 	q.Recall(d.usage, d.heads)
 }
 
-// Read returns what has changed since the last call. inTouch is as for Deserted.
+// Read returns the changes since the last call. hasSession is as for Evacuations.
 func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool) (d Demand) {
 	x := m.fresh()
 	if !f.begun {
@@ -105,7 +107,7 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 	}
 	d.settings, d.newSettings = m.state.QueueSettings, f.settings
 	withheld := make(map[string]bool)
-	for _, id := range slices.Sorted(maps.Keys(f.runs)) { // Ids are in the order of time, and so are the lines of the queue.
+	for _, id := range slices.Sorted(maps.Keys(f.runs)) { // Ids sort by creation time, as do the lines of the queue.
 		s := Source{Name: id}
 		delete(f.rejected, id)
 		if o := x.runs[id]; o != nil {
@@ -135,7 +137,7 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 	}
 	*f = Feed{begun: true, runs: withheld, rejected: f.rejected, deployments: make(map[string]bool), pools: make(map[string]bool)}
 
-	// Replicas and successors are few, and depend on the time. They are read anew each time.
+	// Replicas and replacements are few and depend on the time, so they are recomputed on every call.
 	urgent, later := m.Deserted(now, inTouch)
 	for i := range urgent {
 		urgent[i].Moves = true
@@ -156,7 +158,7 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 	return d
 }
 
-// described adds to the gang of a step what decides its place in the queue.
+// withQueueInfo returns the gang of a step with the attributes that determine its position in the queue.
 func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	name := gang.Work()[len(run.Id)+1:]
 	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
@@ -177,11 +179,12 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	return gang
 }
 
-// siblingGap is how far apart gangs count as arriving that one run queues side by side.
+// siblingGap is the virtual delay between the arrival times of sibling gangs.
 const siblingGap = time.Hour
 
-// arrivalOf returns when a step counts as submitted: with its run, and later for each sibling before it. Siblings are steps that need the same,
-// and the runs of one loop. So a sweep takes turns with the other runs of its owner.
+// arrivalOf returns the virtual submission time of a step: that of its run, plus siblingGap for each earlier sibling.
+// Siblings are steps with the same dependencies, and the child runs of one loop. This interleaves a sweep with its
+// owner's other runs.
 func arrivalOf(run *weirv1.Run, index int) schedule.Arrival {
 	siblings, _ := strconv.Atoi(run.Parent[strings.LastIndex(run.Parent, "/")+1:]) // 0 without a parent
 	for _, earlier := range run.Steps[:index] {
@@ -192,7 +195,7 @@ func arrivalOf(run *weirv1.Run, index int) schedule.Arrival {
 	return schedule.Arrival{UnixNano: run.SubmittedAt.AsTime().Add(time.Duration(siblings) * siblingGap).UnixNano(), Run: run.Number, Step: index}
 }
 
-// longest returns how long a step can hold room from its start on; 0 if it has no time limit.
+// maxRuntime returns how long a step can hold resources after it starts, or 0 if it has no time limit.
 func longest(run *weirv1.Run, step *weirv1.Step) time.Duration {
 	var limit time.Duration
 	if step.TimeoutMs > 0 {
@@ -209,10 +212,11 @@ func longest(run *weirv1.Run, step *weirv1.Step) time.Duration {
 
 func milliseconds(n uint64) time.Duration { return time.Duration(min(n, 1<<42)) * time.Millisecond }
 
-// maxNear is how many nodes a gang prefers.
+// maxNear limits the preferred nodes of a gang.
 const maxNear = 8
 
-// nearData returns nodes that have decoded the data of a step, or fetched it: those on which it has worked before, or a step that it needs.
+// nearData returns the nodes that probably have a step's data cached: those that ran workers of the step or of its
+// dependencies.
 func nearData(run *weirv1.Run, step *weirv1.Step) (nodes []string) {
 	for _, name := range append([]string{step.Name}, step.Needs...) {
 		for _, task := range findStep(run, name).GetTasks() {
@@ -224,7 +228,8 @@ func nearData(run *weirv1.Run, step *weirv1.Step) (nodes []string) {
 	return nodes
 }
 
-// holdersOfRun returns a holder for each step with processes, one for those of it that are leaving, and one for each spare worker.
+// holdersOfRun returns the allocations of a run. Each step has one for its regular processes, one for those that are
+// exiting, and one per spare worker.
 func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Holder) {
 	if len(o.held) == 0 {
 		return nil
@@ -280,7 +285,7 @@ func holdersOfServer(o *owner) []schedule.Holder {
 
 func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule.Holder {
 	h := schedule.Holder{Key: key, TaskID: tasks[0].Id, Tenure: tenure, Started: tasks[0].PlacedAt.AsTime()}
-	at := make(map[string]int) // in Held, by node
+	at := make(map[string]int) // index in h.Held, by node
 	for _, task := range tasks {
 		i, known := at[task.Node]
 		if !known {
@@ -295,11 +300,11 @@ func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule
 	return h
 }
 
-// Preemptions returns the entry that carries out those of a plan.
+// Preemptions returns the entry that applies the preemptions of a plan.
 func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 	all := new(weirv1.Preemptions)
 	for _, p := range plan.Preemptions {
-		id, _ := ParseTaskID(p.Holder.TaskID) // it is that of a task of the state
+		id, _ := ParseTaskID(p.Holder.TaskID) // The id comes from the state, so it is valid.
 		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
 		one.Stalled = p.Why == schedule.WhyStalled
 		if p.Holder.Tenure == schedule.UntilNeeded {

@@ -9,8 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// folderOf returns the folder of a command, or nil if it runs where its agent was started. code names what it sees, see workflow.CodeFolder.
-// A registered workflow has its code whoever submits the run.
+// workDirOf returns the work directory of a command, or nil if it runs in its agent's directory. code names the code
+// bundle to unpack there; see workflow.CodeFolder. A registered workflow includes its code regardless of who submits
+// the run.
 func folderOf(run *weirv1.Run, code string) *weirv1.TaskFolder {
 	i := slices.IndexFunc(run.Code, func(c *weirv1.CodeFolder) bool { return c.Name == code })
 	if i < 0 && !run.OwnFolders {
@@ -22,7 +23,7 @@ func folderOf(run *weirv1.Run, code string) *weirv1.TaskFolder {
 	return &weirv1.TaskFolder{Code: proto.CloneOf(run.Code[i].Content)}
 }
 
-// inputPaths returns the values of a run's inputs that may name files of its submitter, in order.
+// inputPaths returns, sorted, the inputs of a run that may be absolute paths of the submitter's files.
 func inputPaths(run *weirv1.Run) []string {
 	var paths []string
 	for _, value := range run.Inputs {

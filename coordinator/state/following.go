@@ -9,11 +9,12 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A deployment can follow a training: each checkpoint takes the place of the one before, like a new version and by the same entries. The
-// last one stays when the training has ended, or the best one if it hands on that.
+// A deployment can follow a training job. Each new checkpoint then replaces the previous one through the same entries
+// as a new model version. When the job finishes, the deployment keeps the checkpoint that the job outputs: the last or
+// the best.
 
-// Freshest returns the checkpoint with which a deployment shall answer that follows a training, under the name of a model. Its version is 0
-// if there is none yet. ok is false if the state does not know the training any more.
+// LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
+// should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
 func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool) {
 	found.Name = name
 	run, step, err := m.training(training)
@@ -47,7 +48,7 @@ func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool
 	return found, true
 }
 
-// handedOn returns the manifest of the model that a training has ended with, or "".
+// outputManifest returns the manifest of the model that a succeeded training job outputs, or "".
 func handedOn(step *weirv1.Step) string {
 	var trained model.Trained
 	if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || json.Unmarshal([]byte(step.Outputs["model"]), &trained) != nil {
@@ -56,8 +57,8 @@ func handedOn(step *weirv1.Step) string {
 	return trained.Checkpoint
 }
 
-// fresher returns what a deployment that follows a training shall answer with next, or nil. One checkpoint comes after the other: if a
-// training is quicker than those who load them, some are left out.
+// checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
+// checkpoint loads at a time, so some are skipped if the job produces them faster.
 func (m *Machine) fresher(d *weirv1.Deployment) *Question {
 	var q Question
 	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
@@ -72,8 +73,8 @@ func (m *Machine) fresher(d *weirv1.Deployment) *Question {
 	return &q
 }
 
-// keepsNewer reports whether a deployment has newer values than a training that went back. In the mode sync it computes the same ones again,
-// so they stay until it has passed them.
+// keepsNewer reports whether a deployment should keep serving a checkpoint that its job has rolled back from. In sync
+// mode the job recomputes identical parameters, so the checkpoint stays until the job passes it.
 func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
 	_, step, err := m.training(d.Settings.Training)
 	var config struct{ Mode string }
@@ -85,7 +86,7 @@ func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
 	return isPoint && before.Run == now.Run && before.Step == now.Step && found.Version <= before.Version
 }
 
-// checkpointsOf returns the checkpoints that a deployment needs: what answers or will, and the one before.
+// checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
 func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
 	versions := []*weirv1.ServedVersion{answering(d), d.Next.GetVersion(), d.Trial.GetVersion()}
 	for _, v := range append(versions, d.Earlier...) {
@@ -96,7 +97,7 @@ func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
 	return found
 }
 
-// answeringCheckpoints returns the versions of a training whose checkpoints deployments need.
+// servedCheckpoints returns the versions of a training job whose checkpoints are needed by deployments.
 func (m *Machine) answeringCheckpoints(training string) map[uint64]bool {
 	found := make(map[uint64]bool)
 	for o := range m.fresh().followers {
@@ -111,7 +112,7 @@ func (m *Machine) answeringCheckpoints(training string) map[uint64]bool {
 	return found
 }
 
-// concernsFollowers reports whether a deployment may have to follow its training after an entry.
+// concernsFollowers reports whether an entry touched a deployment that follows a training job, or the run of that job.
 func (m *Machine) concernsFollowers(changes Changes) bool {
 	for o := range m.lookup.followers {
 		run, _, _ := strings.Cut(o.deployment.Settings.GetTraining(), "/")

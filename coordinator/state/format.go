@@ -5,128 +5,137 @@ import (
 	"fmt"
 )
 
-// Format is the newest format of entries and state that this program knows. docs/internals/compatibility.md names the release that
-// brought each one.
+// Format is the newest log and state format that this binary supports. docs/internals/compatibility.md lists the
+// release that introduced each format.
 const Format = 6
 
-// ErrNewer marks an entry or a snapshot of a format that this program does not know. Whoever meets one has to stop: it cannot
-// know what the cluster has decided since.
+// ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
+// because it cannot compute the cluster's state beyond that point (F3).
 var ErrNewer = errors.New("written by a newer release of Weir; install that release on this machine")
 
-// Rule is something that entries do since a certain format: the number is that of the format. A change asks for it with
-// Machine.Has, and does what it has always done where the answer is no.
+// Rule is a feature gate for state transitions. Its value is the format that introduced the behavior. A transition
+// tests it with Machine.Has, and keeps the old behavior if the rule is not in force (F2).
 type Rule uint32
 
-// The rules since format 2.
+// Rules introduced by format 2.
 const (
-	// RuleOwnSettings: a training that is tried again goes on from its checkpoint only if its settings are still those that the
-	// checkpoint was made with, but for processes and checkpoints. Otherwise it begins anew. What was
-	// being committed when it was tried again is ignored.
+	// RuleOwnSettings: a retried training job resumes from its checkpoint only if its settings are unchanged, apart
+	// from process counts and checkpointing. Otherwise it starts from scratch. A checkpoint that was being committed
+	// during the retry is ignored.
 	RuleOwnSettings Rule = 2
-	// RuleServedDigest: a replica is ready when it answers with the parameters that are wished. Before, another model with the same
-	// version number would do.
+	// RuleServedDigest: a replica is ready only when it serves the desired digest. Without the rule, another model with
+	// the same version number qualifies.
 	RuleServedDigest Rule = 2
-	// RuleWear: restarts are forgiven when a training gets further than it ever was, what dies together counts once, and a process
-	// that always ends in the same way at the same version ends the try. A task whose process was never seen is no loss.
+	// RuleWear: the restart count resets when a training job passes its highest version, processes that die together
+	// count once, and a crash loop at one version fails the attempt. A task whose process never started does not count
+	// as a loss.
 	RuleWear Rule = 2
-	// RuleDamage: a damaged checkpoint gives way to the one before, for good. One that was committed for an earlier lineage is ignored:
-	// it may be the damaged one, told again.
+	// RuleDamage: a corrupt checkpoint is permanently replaced by the previous one. A checkpoint of an earlier lineage
+	// is ignored, because it may be a repeated commit of the corrupt one.
 	RuleDamage Rule = 2
-	// RuleNodesReturn: the processes of a node that is away live until others have their places, and go on if it is back before.
-	// Otherwise a node that is silent for a lease loses them for good. Node.away_since, Node.stopped, NodeLost.stopped and
-	// Exit.with_node came with it. See away.go.
+	// RuleNodesReturn: the processes of a disconnected node keep their slots until they are replaced, and continue if
+	// it reconnects first. Without the rule, they are lost when the lease expires. It added Node.away_since,
+	// Node.stopped, NodeLost.stopped and Exit.with_node. See evacuate.go.
 	RuleNodesReturn Rule = 2
-	// RuleReservation: what the replicas of a deployment keep from others can change while they serve. The entry Reservation came with it.
+	// RuleReservation: the resources reserved for a deployment's replicas can change while they serve. It added the
+	// entry Reservation.
 	RuleReservation Rule = 2
 )
 
-// The rules since format 3.
+// Rules introduced by format 3.
 const (
-	// RuleChildren: steps can start runs, outlive failures and have a time limit, and a run can go on after a failure. All of it hangs on
-	// fields of runs and steps that earlier formats do not have, so a leader fills them in only where this rule holds. With halving a step
-	// starts its runs in rounds. The entries ChildRuns and tick came with it.
+	// RuleChildren: steps can start child runs (in rounds, with halving), run after failures and have a time limit, and
+	// a run can continue after a failure. This depends on fields of runs and steps that earlier formats lack, so the
+	// leader sets them only under this rule. It added the entries ChildRuns and tick.
 	RuleChildren Rule = 3
-	// RuleRestarts: lost processes are replaced after a pause that grows, but for those of trainings. A command that its node took with it
-	// is started again only if its step has restarts or retries: what it did may not be done twice.
+	// RuleRestarts: lost processes are replaced with exponential backoff, except in training jobs. A command that is
+	// lost with its node restarts only if its step has restarts or retries, because it may not be idempotent.
 	RuleRestarts Rule = 3
-	// RuleArchive: ended runs leave the state when their records are stored, and come back when somebody changes them. Before, a
-	// thousand of them stayed and older ones were forgotten.
+	// RuleArchive: finished runs leave the state once their records are stored, and return when an entry modifies them.
+	// Without the rule, the newest thousand stay and older ones are discarded.
 	RuleArchive Rule = 3
-	// RuleReuse: queued steps can end with the outputs of equal ones. The entry Reuses came with it.
+	// RuleReuse: a queued step can finish with outputs from the step cache. It added the entry Reuses.
 	RuleReuse Rule = 3
-	// RuleNames: versions of models, data sets and workflows have aliases and a lineage, and numbers that are never given again.
-	// Schedules start runs. All entries of names.go and schedule.go came with it.
+	// RuleNames: versions of models, datasets and workflows have aliases, lineage and numbers that are never reused,
+	// and schedules start runs. It added all entries of names.go and schedule.go.
 	RuleNames Rule = 3
-	// RuleNewValues: steps take values that earlier releases would refuse in the middle of a run, such as a table in the place of a data set.
-	// A leader accepts specs with anything that came after the first edition only where it holds.
+	// RuleNewValues: steps accept values that earlier releases would reject in the middle of a run, such as a table in
+	// place of a dataset. The leader accepts specs with features newer than the first edition only under this rule.
 	RuleNewValues Rule = 3
-	// RuleBest: the checkpoint of the best version that a training has scored so far stays, however old it is. Checkpoint.best came with it.
+	// RuleBest: the best-scoring checkpoint of a training job is retained regardless of its age. It added
+	// Checkpoint.best.
 	RuleBest Rule = 3
-	// RulePools: deployments share processes, and a version takes the place of another one when enough processes have it. Before, each had
-	// processes of its own, which changed one after the other. A version that was on its way then goes on as one of today's. The entries of
-	// pool.go and exchange.go came with it.
+	// RulePools: deployments share processes, and a version becomes current once enough processes have loaded it.
+	// Without the rule, each deployment has dedicated processes that are updated one by one. A deploy in progress at
+	// the upgrade becomes an exchange. It added the entries of pool.go and exchange.go.
 	RulePools Rule = 3
-	// RulePacks: a setting takes what stands for a value or a file in the blob store, whatever its kind. A leader lets runs have such values,
-	// by Run.packs, only where this rule holds.
+	// RulePacks: a setting of any type accepts a reference to a value or file in the blob store. The leader sets
+	// Run.packs, which enables such values, only under this rule.
 	RulePacks Rule = 3
-	// RuleTrials: a version can be tried beside the one in place, and deployments change without a run. A deploy step that would put a version
-	// in the place of another one waits until the leader has compared both. The entries Deploys and DeploymentChanges came with it.
+	// RuleTrials: a candidate version can be rolled out beside the current one, and deployments can change without a
+	// run. A deploy step that replaces a version waits until the leader has compared the two. It added the entries
+	// Deploys and DeploymentChanges.
 	RuleTrials Rule = 3
-	// RuleLogged: programs log runs that no workflow drives, and add to others. The entry RunLog and Run.logged came with it.
+	// RuleLogged: external programs can log runs without a workflow, and add to other runs. It added the entry RunLog
+	// and Run.logged.
 	RuleLogged Rule = 3
-	// RuleDrain: nodes are drained before they go out of service, and forgotten when they are gone. The entry NodeChange, Node.drained_at and
-	// Node.drained_until came with it.
+	// RuleDrain: nodes can be drained and removed. It added the entry NodeChange, Node.drained_at and
+	// Node.drained_until.
 	RuleDrain Rule = 3
-	// RuleSaved: commands have checkpoints, by TaskStatus.saved. One that has saved something is started again after the loss of its node,
-	// whatever its step says: by saving it says that it can go on, and that it may do again what it has done since. Its restarts count anew
-	// when it has saved more than before.
+	// RuleSaved: commands report checkpoints in TaskStatus.saved. A command with a checkpoint restarts after a node
+	// failure regardless of its step's settings, because saving one declares that it can resume and safely repeat later
+	// work. Each newer checkpoint resets its restart count.
 	RuleSaved Rule = 3
 )
 
-// The rules since format 4.
+// Rules introduced by format 4.
 const (
-	// RuleAccess: the state says who may come in. The entries of access.go and all fields of ClusterState.access came with it.
+	// RuleAccess: the state holds access control. It added the entries of access.go and all fields of
+	// ClusterState.access.
 	RuleAccess Rule = 4
-	// RuleRecovery: a cluster can go on from a backup, or from one coordinator that is left. The entry Recovery came with it.
+	// RuleRecovery: a cluster can be restored from a backup or from one surviving coordinator. It added the entry
+	// Recovery.
 	RuleRecovery Rule = 4
-	// RuleSecrets: the state has secrets of teams, and steps name those that they need. The entry SecretsChange came with it.
+	// RuleSecrets: the state holds the secrets of teams, and steps list the ones that they need. It added the entry
+	// SecretsChange.
 	RuleSecrets Rule = 4
-	// RuleTLS: coordinators have certificates, and reach each other in no other way. The entry TrustChange came with it.
+	// RuleTLS: coordinators have certificates and connect to each other only over TLS. It added the entry TrustChange.
 	RuleTLS Rule = 4
-	// RuleEngines: a node may stand for machines that an engine gives out. Its tasks keep their places for longer while it is silent, since they go
-	// on without its agent, or wait in a queue. Node.engine and Node.largest came with it.
+	// RuleEngines: a node can represent the machines of an engine. Its tasks keep their slots longer while it is
+	// disconnected, because they run, or stay queued, without its agent. It added Node.engine and Node.largest.
 	RuleEngines Rule = 4
-	// RulePlacing: processes have GPUs and other devices for themselves, and run on nodes with labels that their steps ask for. The processes of
-	// a command run as a gang. Resources.gpus and devices, Node.labels, NodeChange.labels, Step.where and Step.gang came with it, and what
-	// follows from them.
+	// RulePlacing: processes get exclusive GPUs and other devices, steps select nodes by label, and the processes of a
+	// command can run as a gang. It added Resources.gpus and devices, Node.labels, NodeChange.labels, Step.where,
+	// Step.gang and the fields derived from them.
 	RulePlacing Rule = 4
-	// RuleTeams: runs, deployments, schedules and names belong to teams, and an entry that is made for a team changes only what belongs to it.
-	// Entry.team and the entry ShareNameRequest came with it.
+	// RuleTeams: runs, deployments, schedules and names belong to teams, and an entry proposed for a team can modify
+	// only that team's objects. It added Entry.team and the entry ShareNameRequest.
 	RuleTeams Rule = 4
 )
 
-// The rules since format 5.
+// Rules introduced by format 5.
 const (
-	// RuleCopies: partitions of trainings have copies that follow each other, so a lost server takes nothing with it, and partitions move while a
-	// training goes on. Assignment.copies, Task.copies and the entry CopyReport came with it.
+	// RuleCopies: partitions are replicated, so a training job survives the loss of a server without a rollback, and
+	// partitions can move while it runs. It added Assignment.copies, Task.copies and the entry CopyReport.
 	RuleCopies Rule = 5
-	// RuleLate: a process of a training that does not answer carries nothing until it does again. The entry TaskLate, Task.late_since and
-	// Task.lapses came with it.
+	// RuleLate: an unresponsive process of a training job is assigned no work until it responds again. It added the
+	// entry TaskLate, Task.late_since and Task.lapses.
 	RuleLate Rule = 5
-	// RuleDrainReasons: a node that is drained says why, and by whom. Node.drain_reason and drained_by came with it.
+	// RuleDrainReasons: a drained node records the reason and the user. It added Node.drain_reason and drained_by.
 	RuleDrainReasons Rule = 5
-	// RuleJobs: runs can be batch jobs and arrays of them, be held, and depend on others. Run.job, Step.job, TaskStatus.job and the entry
-	// JobsChange came with it.
+	// RuleJobs: runs can be batch jobs or job arrays, be held, and depend on other runs. It added Run.job, Step.job,
+	// TaskStatus.job and the entry JobsChange.
 	RuleJobs Rule = 5
-	// RulePreempt: steps give their room back and are queued again, and trainings have spare workers. The entry Preemptions, TaskDelivery.yielded,
-	// TaskGroup.most and the fields of steps and tasks about preemption came with it.
+	// RulePreempt: steps can be preempted and requeued, and training jobs can have spare workers. It added the entry
+	// Preemptions, TaskDelivery.yielded, TaskGroup.most and the preemption fields of steps and tasks.
 	RulePreempt Rule = 5
-	// RuleQueue: runs have priorities, the state has the settings of the queue and what people have used, and tasks know how they came by their
-	// nodes. The entries of queue.go, Run.priority, Step.per_node and whole_nodes, and the new fields of Placement came with it.
+	// RuleQueue: runs have priorities, the state holds the queue settings and past usage, and tasks record how they
+	// were scheduled. It added the entries of queue.go, Run.priority, Step.per_node and whole_nodes, and the scheduling
+	// fields of Placement.
 	RuleQueue Rule = 5
 )
 
-// The rules since format 6.
+// Rules introduced by format 6.
 const (
 	// RuleScopes: an admin decides which buckets steps read with the cluster's credentials. It added Access.buckets,
 	// AccessChange.buckets and Team.ownership_recorded. Since a run reads shared data through its names, it also added
@@ -152,7 +161,7 @@ const (
 	RuleCrossTeamPreemption Rule = 6
 	// RuleLateParent: a logged run can be nested in another one after it was created. It added RunLog.parent.
 	RuleLateParent Rule = 6
-	// RuleKeptSettings: a deploy keeps the settings that it does not name, and records the ones that change in the
+	// RuleKeptSettings: a deploy keeps the settings that it does not specify, and records changed settings in the
 	// deployment's history. See deploysettings.go.
 	RuleKeptSettings Rule = 6
 	// RuleAliasExport: exporting a registered version under its own name with an alias only moves the alias.
@@ -166,14 +175,14 @@ const (
 	RuleGatewayWait Rule = 6
 )
 
-// Format returns the format in force: its rules, and those of all before it, hold for the next entry.
+// Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.
 func (m *Machine) Format() uint32 { return m.state.Format }
 
-// Has reports whether a rule is in force. The state machine asks in the middle of a change; a leader asks before it proposes a
-// kind of entry, or fills in a field, that came with the rule.
+// Has reports whether a rule is in force. Transitions call it to select their behavior. The leader calls it before it
+// proposes an entry type, or sets a field, that the rule introduced.
 func (m *Machine) Has(rule Rule) bool { return m.state.Format >= uint32(rule) }
 
-// known returns an error if this program does not know a format.
+// checkFormat returns an error that wraps ErrNewer if this binary does not support format.
 func known(what string, format uint32) error {
 	if format > Format {
 		return fmt.Errorf("%s has format %d, but this release supports formats up to %d: %w", what, format, Format, ErrNewer)

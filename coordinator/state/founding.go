@@ -8,8 +8,8 @@ const formatOfFounding Rule = 6
 // FoundedFormat returns the newest format of the release that founded the cluster, or 0 if that was before format 6.
 func (m *Machine) FoundedFormat() uint32 { return m.state.FoundedFormat }
 
-// FoundedWith reports whether the cluster was founded by a release that has the rule. Use it to choose a default that is
-// strict in new clusters and keeps the old behaviour in upgraded ones. It is true from the first entry on, before the
+// FoundedWith reports whether the cluster was founded by a release that has the rule. Use it to choose a default that
+// is strict in new clusters and keeps the old behavior in upgraded ones. It is true from the first entry on, before the
 // rule is in force, so a state transition must check Has too.
 func (m *Machine) FoundedWith(rule Rule) bool { return m.state.FoundedFormat >= uint32(rule) }
 

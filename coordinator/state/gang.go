@@ -12,14 +12,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trains reports whether a step is a gang of workers and parameter servers.
+// trains reports whether a step is a training job, with workers and parameter servers.
 func trains(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Trains }
 
 // deploys reports whether a step creates or updates a deployment.
 func deploys(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Deploys }
 
-// assign says who carries what, once all processes of a training have joined and whenever that has changed. The fence is the index of the
-// entry that did so.
+// assign maps replicas to workers and partitions to servers, once all processes of a training job have joined and
+// whenever they change. The fence is the index of the current entry, so it increases with every assignment.
 func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 	if trains(step) && c.follows(step) {
 		return c.arrange(run, step, nil)
@@ -33,7 +33,7 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 			continue
 		}
 		if task.CpuClass == "" {
-			return nil // it runs, but has not joined
+			return nil // The process is running but has not joined.
 		}
 		member := &weirv1.Member{TaskId: task.Id, Address: task.Address, Certificate: task.Certificate}
 		if task.Role == weirv1.Role_ROLE_PS {
@@ -62,7 +62,8 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 	}
 	message := config.describe(next)
 	if !sameMembers(old.GetServers(), servers) || len(old.GetCopies()) > 0 {
-		// The state of at least one partition is gone, may lie on another server, or there was none yet: all go back to where they agree.
+		// This is the first assignment, or the state of some partition is lost or on another server. All partitions
+		// roll back to the checkpoint, the only version that they are known to share.
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 		if old != nil {
@@ -77,12 +78,12 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 	return nil
 }
 
-// goBack gives the processes of a training what they have already, but lets all partitions begin anew with the checkpoint in use.
+// rollBack starts a new lineage with the same processes, in which all partitions restore the step's checkpoint.
 func (c change) goBack(run *weirv1.Run, step *weirv1.Step) error {
 	if len(step.Assignment.Copies) > 0 {
 		step.Assignment = proto.CloneOf(step.Assignment)
 		for _, copies := range step.Assignment.Copies {
-			copies.Listed, copies.Joining = nil, nil // none of them is worth anything
+			copies.Listed, copies.Joining = nil, nil // Every copy is invalid.
 		}
 		return c.assign(run, step)
 	}
@@ -98,20 +99,22 @@ func (c change) goBack(run *weirv1.Run, step *weirv1.Step) error {
 	return nil
 }
 
-// carried is what the processes of a training share: its numbers belong to the experiment.
+// topology holds the settings of a training job that determine how its work is divided. They are part of the experiment
+// and independent of the number of processes.
 type carried struct {
 	Replicas, Partitions uint32
 	Parallel             struct{ Shards uint32 } `json:"model_parallel"`
-	// Copies is what each partition shall have; 0 leaves it to training.CopiesWanted.
+	// Copies is the replication factor. If it is 0, training.DesiredCopies chooses one.
 	Copies uint32
 	Mode   string
 }
 
-// leaves is what workers carry: the replicas, or their shards if the model is divided. Shard m of replica r has the number
-// m·Replicas + r, so that a worker with several of them usually holds a single part of the model.
+// leaves returns the number of units that are assigned to workers: replicas, or replica shards under model parallelism.
+// Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one shard of the
+// model.
 func (c carried) leaves() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
 
-// describe says in words who carries how much.
+// describe formats an assignment for an event message.
 func (c carried) describe(a *weirv1.Assignment) string {
 	shards := ""
 	if c.Parallel.Shards > 1 {
@@ -132,7 +135,7 @@ func parts(step *weirv1.Step) (carried, error) {
 	return c, nil
 }
 
-// divide gives each member a contiguous range of 0 to n−1; the ranges differ in length by at most one.
+// divide assigns each member a contiguous range of 0 to n−1. The ranges differ in length by at most one.
 func divide(n uint32, members []*weirv1.Member) {
 	count := uint64(len(members))
 	for i, member := range members {
@@ -147,7 +150,7 @@ func sameMembers(a, b []*weirv1.Member) bool {
 	return slices.EqualFunc(a, b, func(x, y *weirv1.Member) bool { return x.TaskId == y.TaskId && x.Address == y.Address })
 }
 
-// sortTasks orders the places of a gang by role and index.
+// sortTasks sorts tasks by role, index and incarnation.
 func sortTasks(tasks []*weirv1.Task) {
 	slices.SortFunc(tasks, func(a, b *weirv1.Task) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Index, b.Index), cmp.Compare(a.Incarnation, b.Incarnation))

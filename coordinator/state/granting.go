@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxTokens bounds those of one person.
+// maxTokens limits the unexpired tokens of one user.
 const maxTokens = 200
 
 func (c change) changeAccess(wanted *weirv1.AccessChange) error {
@@ -32,13 +32,13 @@ func (c change) changeAccess(wanted *weirv1.AccessChange) error {
 			return fmt.Errorf("%w: the audit log has already advanced past this point", ErrStale)
 		}
 		c.access().Audit = wanted.Audited
-		c.lookup.access = false // Nobody may do more or less by it.
+		c.lookup.access = false // The audit mark affects no permissions.
 		return nil
 	}
 	return fmt.Errorf("%w: unknown access change", ErrInvalid)
 }
 
-// grant gives somebody a token. Who is new becomes known by it.
+// grant adds a token, and creates its user if the grant includes one.
 func (c change) grant(grant *weirv1.TokenGrant) error {
 	token, person := grant.GetToken(), grant.GetPerson()
 	if token.GetId() == "" || c.Token(token.GetId(), c.now) != nil {
@@ -69,7 +69,8 @@ func (c change) grant(grant *weirv1.TokenGrant) error {
 	return nil
 }
 
-// meet makes a person known, with a right in a team. Whoever signs in again keeps their rights, and has the claims of today.
+// upsertUser creates a user, and gives it a role in team if that is not empty. An existing user who signs in again
+// keeps their roles, and their claims are refreshed.
 func (c change) meet(person *weirv1.Person, team string, right weirv1.Right) error {
 	if person.Name == "" || len(person.Name) > maxPersonName || IsClaim(person.Name) {
 		return fmt.Errorf("%w: %q is not a valid user name", ErrInvalid, person.Name)
@@ -86,7 +87,7 @@ func (c change) meet(person *weirv1.Person, team string, right weirv1.Right) err
 	case !found:
 		person.CreatedAt = c.timestamp()
 		c.access().People = slices.Insert(people, i, person)
-	case person.Subject == "": // Two admins let the same person in at the same moment.
+	case person.Subject == "": // Two admins added the same user concurrently.
 		return fmt.Errorf("%w: user %s already exists", ErrStale, person.Name)
 	case people[i].Subject != "" && (people[i].Subject != person.Subject || people[i].Issuer != person.Issuer):
 		return fmt.Errorf("%w: user %s previously signed in with a different identity; ask an admin to remove the user", ErrInvalid, person.Name)
@@ -113,7 +114,7 @@ func (c change) noTeam(name string) error {
 	return &UnknownTeamError{Name: name}
 }
 
-// changeTeam makes or removes a team, or changes what somebody may do there.
+// changeTeam creates or removes a team, or changes the role of a member.
 func (c change) changeTeam(wanted *weirv1.ChangeTeamRequest) error {
 	name, member := wanted.GetTeam(), wanted.GetMember()
 	if problem := workflow.CheckBase(name); problem != "" {
@@ -179,7 +180,7 @@ func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
 	return nil
 }
 
-// isLastAdmin reports whether nobody else is an admin of the cluster.
+// isLastAdmin reports whether the user is the only cluster admin.
 func (c change) isLastAdmin(name string) bool {
 	admin := func(p *weirv1.Person) bool { return p.Everywhere == weirv1.Right_RIGHT_ADMIN }
 	others := func(p *weirv1.Person) bool { return admin(p) && p.Name != name }
@@ -191,7 +192,7 @@ func (c change) lastAdmin(name string) error {
 	return fmt.Errorf("%w: %s is the last admin; first add another one with 'weir team set %s NAME admin'", ErrInvalid, name, rbac.Cluster)
 }
 
-// removePerson forgets somebody. What they have made stays with its team.
+// removeUser removes a user with their tokens and memberships. The objects that they created stay with their teams.
 func (c change) removePerson(name string) error {
 	i, found := findPerson(c.access().People, name)
 	if !found {

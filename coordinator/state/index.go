@@ -11,84 +11,88 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// index answers what would else take a look at everything after every entry, so that one costs as much with 100,000 runs as with ten. It
-// follows from the state alone.
+// index holds lookup structures derived from the state, so that an entry costs the same with 100,000 runs as with ten
+// (K2).
 //
-// What an entry may change of a run or a deployment, it gets by Machine.run and Machine.deployment. They note it, and at the end of the entry
-// it is looked at again. So no change may take a run from the list of the state, or put one there by itself: addRun and removeRuns do that.
+// An entry must obtain any run or deployment that it modifies through Machine.run or Machine.deployment, which mark it
+// for reindexing at the end of the entry. It must never take one directly from the state's lists, and must use addRun
+// and removeRuns to change the list of runs.
 type index struct {
 	runs        map[string]*owner // by id
 	deployments map[string]*owner // by name
 	pools       map[string]*owner // by name
-	// servers are the pools, and the deployments with processes of their own, in the order in which they get nodes.
+	// servers lists the pools and the deployments with dedicated processes, in scheduling order.
 	servers []*owner
-	// loading are deployments with a version that processes have to load before something goes on.
+	// loading holds the deployments that are waiting for processes to load a version.
 	loading map[*owner]bool
-	// followers are deployments that answer with checkpoints of trainings, or will.
+	// followers holds the deployments that serve, or will serve, checkpoints of training jobs.
 	followers map[*owner]bool
-	// crowded are runs with a training whose servers should be spread.
+	// crowded holds the runs with a training job whose servers should be spread.
 	crowded map[*owner]bool
-	// needs counts the deployments without processes of their own by how many processes each needs.
+	// needs counts the deployments in the shared pool by the number of processes that they need.
 	needs  map[uint32]int
 	models map[string][]*weirv1.ModelVersion // by name, in the order of registration
-	// uses counts the deployments that answer with a version of a model, will, or try it.
+	// uses counts, per model version, the deployments in which it is current, pending or the candidate.
 	uses     map[modelNumber]int
-	going    []*owner         // runs that have not ended, by number
-	nodes    map[string]*load // by name; none for a node without live tasks
+	going    []*owner         // unfinished runs, by number
+	nodes    map[string]*load // by name; only nodes with live tasks
 	receipts map[string]*weirv1.Receipt
 
-	// touched are those that the entry under way has asked for, as they were before; nil between entries.
+	// touched maps the owners that the current entry has accessed to their views before the entry. It is nil between
+	// entries.
 	touched map[*owner]view
-	// added are the deployments that are not in the list of the state yet: see listAdded.
+	// added holds the new deployments that flushAdded has yet to insert into the state's list.
 	added []*weirv1.Deployment
-	// fired is set if a schedule has fired in the entry under way.
+	// fired is set if a schedule has fired in the current entry.
 	fired bool
-	// named are the models that the entry under way has given other versions or aliases.
+	// changedModels lists the models whose versions or aliases the current entry has changed.
 	named []string
-	// access is set if the entry under way has changed who may come in.
+	// access is set if the current entry has changed access control.
 	access bool
-	// epoch counts snapshots. A run that is older than the last one belongs to that, too, and is copied before it changes.
+	// epoch counts snapshots. An owner with a lower epoch is shared with a snapshot, and is copied before it is
+	// modified (K4).
 	epoch uint64
 }
 
-// owner is a run, a deployment or a pool, and what the index knows of it.
+// owner is the index record of a run, deployment or pool, which are the objects that own tasks.
 type owner struct {
 	run *weirv1.Run
-	// deployment is the record of a pool, too: see isPool.
+	// deployment is also set for a pool; see isPool.
 	deployment *weirv1.Deployment
-	epoch      uint64 // in which the run was made or copied
-	gone       bool   // it is no part of the state any more
+	epoch      uint64 // when the record was created or last copied
+	gone       bool   // it has been removed from the state
 	view
 }
 
-// view is what follows from an owner. It is replaced and never changed.
+// view is the data that the index derives from an owner. It is immutable, so an old view can be compared with a new
+// one.
 type view struct {
-	going bool // it is a run that has not ended
+	going bool // the owner is an unfinished run
 	held  map[string]share
-	gangs []waitingGang // of a run
-	// crowdings are those of a run.
+	gangs []waitingGang // runs only
+	// crowdings is set only for runs.
 	crowdings []crowding
 
-	serves  bool   // it has, or may get, processes that answer
+	serves  bool   // the owner has, or may get, serving processes
 	loading bool   // see index.loading
 	follows bool   // see index.followers
-	needs   uint32 // see index.needs; 0 for those with processes of their own
+	needs   uint32 // see index.needs; 0 with dedicated processes
 	uses    []modelNumber
 }
 
-// modelNumber names a version of a model.
+// modelNumber identifies a model version.
 type modelNumber struct {
 	model  string
 	number uint64
 }
 
-// share is what an owner has on a node.
+// share is an owner's allocation on one node.
 type share struct {
-	tasks []*weirv1.Task // live ones
+	tasks []*weirv1.Task // live tasks only
 	used  schedule.Resources
 }
 
-// load is what all have on a node.
+// load is the total allocation on one node.
 type load struct {
 	tasks  int
 	used   schedule.Resources
@@ -123,14 +127,14 @@ func newIndex(state *weirv1.ClusterState) *index {
 	return x
 }
 
-// touch notes that the entry under way may change an owner.
+// touch records that the current entry may modify o.
 func (x *index) touch(o *owner) {
 	if _, noted := x.touched[o]; !noted {
 		x.touched[o] = o.view
 	}
 }
 
-// look brings what is known of an owner up to date.
+// reindex recomputes the view of o and updates the index by the difference.
 func (x *index) look(o *owner) {
 	now := viewOf(o)
 	for node, share := range o.held {
@@ -184,14 +188,14 @@ func (x *index) look(o *owner) {
 	o.view = now
 }
 
-// count changes how many there are of something.
+// addCount adds to a counter, and deletes it when it reaches zero.
 func count[K comparable](counts map[K]int, of K, by int) {
 	if counts[of] += by; counts[of] == 0 {
 		delete(counts, of)
 	}
 }
 
-// kept puts an owner into a sorted list, or takes it out, if that has changed.
+// updateSorted inserts o into a sorted list, or removes it, if its membership has changed.
 func kept(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []*owner {
 	if was == is {
 		return list
@@ -205,7 +209,7 @@ func kept(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []
 
 func byNumber(a, b *owner) int { return cmp.Compare(a.run.Number, b.run.Number) }
 
-// byPlace orders pools before deployments, and each by name.
+// bySchedulingOrder sorts pools before deployments, and each group by name.
 func byPlace(a, b *owner) int {
 	return cmp.Or(cmp.Compare(a.deployment.Name, b.deployment.Name), cmp.Compare(a.deployment.Pool, b.deployment.Pool))
 }
@@ -241,7 +245,7 @@ func viewOf(o *owner) view {
 	return v
 }
 
-// fresh returns the index, up to date also in the middle of an entry.
+// fresh returns the index, after reindexing the owners that the current entry has touched so far.
 func (m *Machine) fresh() *index {
 	for o := range m.lookup.touched {
 		m.lookup.look(o)
@@ -249,7 +253,8 @@ func (m *Machine) fresh() *index {
 	return m.lookup
 }
 
-// run returns the run with this id, or nil.
+// run returns the run with the given id, or nil. During an entry the result may be modified: it is marked for
+// reindexing, and copied first if a snapshot shares it.
 func (m *Machine) run(id string) *weirv1.Run {
 	o := m.lookup.runs[id]
 	if o == nil || !m.seesRun(o.run) {
@@ -257,7 +262,7 @@ func (m *Machine) run(id string) *weirv1.Run {
 	}
 	if m.lookup.touched != nil {
 		m.lookup.touch(o)
-		if o.epoch < m.lookup.epoch { // a snapshot has it
+		if o.epoch < m.lookup.epoch { // copy on write
 			o.epoch, o.run = m.lookup.epoch, proto.CloneOf(o.run)
 			i, _ := m.placeOf(o.run.Number)
 			m.state.Runs[i] = o.run
@@ -266,12 +271,12 @@ func (m *Machine) run(id string) *weirv1.Run {
 	return o.run
 }
 
-// placeOf returns where the run with a number stands in the list of the state, or would.
+// runIndex returns the position at which the run with the given number is, or would be inserted, in the state's list.
 func (m *Machine) placeOf(number uint64) (i int, found bool) {
 	return slices.BinarySearchFunc(m.state.Runs, number, func(run *weirv1.Run, n uint64) int { return cmp.Compare(run.Number, n) })
 }
 
-// addRun puts a run into the state, which has none with its id and number.
+// addRun adds a run to the state. Its id and number must be unused.
 func (c change) addRun(run *weirv1.Run) {
 	i, _ := c.placeOf(run.Number)
 	c.state.Runs = slices.Insert(c.state.Runs, i, run)
@@ -280,7 +285,7 @@ func (c change) addRun(run *weirv1.Run) {
 	c.lookup.touch(o)
 }
 
-// removeRuns takes runs out of the state.
+// removeRuns removes the runs with the given ids from the state.
 func (c change) removeRuns(gone map[string]bool) {
 	c.state.Runs = slices.DeleteFunc(c.state.Runs, func(run *weirv1.Run) bool { return gone[run.Id] })
 	for id := range gone {
@@ -292,7 +297,7 @@ func (c change) removeRuns(gone map[string]bool) {
 	}
 }
 
-// on returns who has live tasks on a node: runs by number, and then pools and deployments by name.
+// ownersOn returns the owners of the live tasks on a node: runs by number, and pools and deployments by name.
 func (x *index) on(node string) (runs, deployments []*owner) {
 	l := x.nodes[node]
 	if l == nil {
@@ -314,29 +319,30 @@ func sorted(owners func(yield func(*owner) bool)) (runs, deployments []*owner) {
 	return runs, deployments
 }
 
-// Changes says whom an entry may concern.
+// Changes describes what an entry may have affected, so that only the relevant watchers are woken (K3).
 type Changes struct {
-	// Runs by id, Deployments and Pools by name, and the Nodes that have tasks of them.
+	// Runs holds run ids, Deployments and Pools hold names, and Nodes holds the nodes that run their tasks.
 	Runs, Deployments, Pools, Nodes map[string]bool
-	// Models are those with other versions or aliases than before, by name.
+	// Models lists the models whose versions or aliases have changed.
 	Models []string
-	// Room is set if a process may find a place that did not before.
+	// Capacity is set if a scheduling pass may now place a process that it could not place before.
 	Room bool
-	// NodeList is set if other nodes may take processes than before, or have other labels. QueueSettings is set if these have changed.
+	// NodeList is set if the schedulable nodes or their labels may have changed, and QueueSettings if the queue
+	// settings have.
 	NodeList, QueueSettings bool
 	// Rules is set if the entry has raised the format.
 	Rules bool
-	// Schedules is set if one was changed or has fired, or if a run has ended, for which one may wait.
+	// Schedules is set if a schedule has changed or fired, or if a run that a schedule may wait for has finished.
 	Schedules bool
-	// Children is set if a run of a step may begin, Times if a run has a time limit that it did not have.
+	// Children is set if a child run may be ready to start, and Deadlines if a changed run has a deadline.
 	Children, Times bool
-	// Questions is set if a deploy step may wait for the leader.
+	// DeployChecks is set if a deploy step or a following deployment may be waiting for the leader.
 	Questions bool
-	// Access is set if other people, machines or tokens may come in than before.
+	// Access is set if users, machines, tokens or roles may have changed.
 	Access bool
 }
 
-// changes ends an entry.
+// finishEntry reindexes the owners that entry has touched, and returns its changes.
 func (x *index) changes(entry *weirv1.Entry) Changes {
 	c := Changes{Runs: make(map[string]bool), Deployments: make(map[string]bool), Pools: make(map[string]bool), Nodes: make(map[string]bool)}
 	c.Models, x.named = x.named, nil
@@ -352,7 +358,7 @@ func (x *index) changes(entry *weirv1.Entry) Changes {
 			} else {
 				c.Deployments[o.deployment.Name] = true
 			}
-			c.Room = c.Room || before.serves || o.serves // it may lack a process
+			c.Room = c.Room || before.serves || o.serves // It may need a process.
 		}
 		for _, held := range []map[string]share{before.held, o.held} {
 			for node := range held {

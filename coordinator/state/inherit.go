@@ -13,9 +13,9 @@ import (
 // A run reads what another team shares only through Run.names; see Scope. Inputs, specs and code that are copied from
 // another run or from a registered workflow are already resolved, so compiling them does not find their names again.
 
-// InheritNames returns the names of a new run: used, which its spec resolved, and those of inherited that stand behind
-// its inputs or workflows. Each is looked up again by its number among the names that m shows, so a share that has
-// ended grants nothing.
+// InheritNames returns the names of a new run: used, which its spec resolved, plus the elements of inherited that are
+// workflows or that supplied one of its inputs. Each is looked up again by number among the names visible to m, so a
+// revoked share grants no access.
 func (m *Machine) InheritNames(used, inherited []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
 	names := slices.Clone(used)
 	for _, old := range inherited {
@@ -48,7 +48,8 @@ func hasVersionOf(names []*weirv1.NameUse, use *weirv1.NameUse) bool {
 	})
 }
 
-// isInput reports whether an input has the value of a name. The compiler encodes values again, so their text can differ.
+// isInput reports whether one of inputs equals the value of use. It compares decoded values, because the compiler
+// reencodes them.
 func isInput(use *weirv1.NameUse, inputs map[string]string) bool {
 	var want any
 	if json.Unmarshal([]byte(use.Value), &want) != nil {

@@ -16,13 +16,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A batch job is a run with one step, which has a process on each of its nodes. What one job means for others follows at the end of each
-// entry: every run that the entry has changed is settled, and so are those that this changes in turn.
+// A batch job is a run with one step, which has one process per node. Effects between jobs, such as dependencies and
+// array bookkeeping, are resolved at the end of each entry: every run that the entry changed is reconciled, and so is
+// every run that this changes in turn.
 
-// maxJobSteps bounds the job steps that are kept of a job, the newest ones.
+// maxJobSteps limits the job steps that a job retains. The oldest are dropped.
 const maxJobSteps = 1000
 
-// IsOver reports whether a run has ended and nothing of it lives.
+// IsDone reports whether a run has finished and has no live processes or array tasks.
 func IsOver(run *weirv1.Run) bool {
 	return workflow.RunEnded(run.State) && !hasLiveTasks(run) && len(run.Job.GetArray().GetGoing()) == 0
 }
@@ -37,12 +38,12 @@ func hasBegun(run *weirv1.Run) bool {
 	return run.Logged.GetAlone() || slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
 }
 
-// staysOutOfQueue reports whether a run asks for no nodes now. An array never does: its tasks do.
+// staysOutOfQueue reports whether a run currently requests no nodes. An array never does; its tasks do.
 func staysOutOfQueue(run *weirv1.Run) bool {
 	return run.Job != nil && (workflow.Withheld(run) || run.Job.Array != nil || run.Job.Task.GetParked())
 }
 
-// admitJob checks a run that is submitted as a job.
+// admitJob validates a run that is submitted as a job, and sets its dependencies.
 func (c change) admitJob(run *weirv1.Run) error {
 	job := run.Job
 	if job == nil {
@@ -59,7 +60,7 @@ func (c change) admitJob(run *weirv1.Run) error {
 	return nil
 }
 
-// unsettle notes that a run has to be settled at the end of the entry.
+// markDirty schedules a run for reconciliation at the end of the entry.
 func (c change) unsettle(run *weirv1.Run) {
 	if x := c.jobs; c.Has(RuleJobs) && !x.isUnsettled[run.Id] {
 		x.isUnsettled[run.Id] = true
@@ -67,7 +68,7 @@ func (c change) unsettle(run *weirv1.Run) {
 	}
 }
 
-// settleJobs ends an entry. Settling a run twice changes nothing more than settling it once.
+// reconcileJobs reconciles the dirty runs until none is left. It terminates because reconciling a run is idempotent.
 func (c change) settleJobs() (err error) {
 	x := c.jobs
 	for i := 0; i < len(x.unsettled); i++ {
@@ -91,11 +92,12 @@ func (c change) settle(run *weirv1.Run) (err error) {
 	return err
 }
 
-// tidy keeps the step of a job in line with the job, and forgets the last start of one that is queued again.
+// syncJobStep derives the start time and timeout of a job's step from the job, and resets the per-start fields of a
+// requeued job.
 func (c change) tidy(run *weirv1.Run) {
 	job := run.Job
 	if workflow.RunEnded(run.State) {
-		job.Held, job.Dependencies = false, nil // It waits for nothing if it is tried again.
+		job.Held, job.Dependencies = false, nil // A retry starts without a hold or dependencies.
 		return
 	}
 	if workflow.Withheld(run) && !hasBegun(run) {
@@ -119,12 +121,12 @@ func (c change) tidy(run *weirv1.Run) {
 	c.expect(run)
 }
 
-// mayRequeue reports whether a job may begin again.
+// mayRequeue reports whether a job may be requeued.
 func mayRequeue(run *weirv1.Run) bool {
 	return run.Job.GetKind() == weirv1.JobKind_JOB_KIND_BATCH && (run.Steps[0].Job.Requeue == nil || *run.Steps[0].Job.Requeue)
 }
 
-// loseJobNode queues a job again that has lost a node, or fails it.
+// loseJobNode requeues or fails a job that has lost a node.
 func (c change) loseJobNode(o owned, event *weirv1.Event) error {
 	c.tell(o.run, event)
 	if mayRequeue(o.run) && c.blameless(o) {
@@ -135,7 +137,7 @@ func (c change) loseJobNode(o owned, event *weirv1.Event) error {
 	}, c.now)
 }
 
-// reportOf returns what the first node of a job has said since its last start, or nil.
+// reportOf returns the report of a job's first node for the current start, or nil.
 func reportOf(run *weirv1.Run) *weirv1.JobReport {
 	if report := run.Job.GetReport(); report != nil && report.Restarts == run.Steps[0].Preemptions {
 		return report
@@ -143,12 +145,12 @@ func reportOf(run *weirv1.Run) *weirv1.JobReport {
 	return nil
 }
 
-// reportsAnew reports whether a task says something of its job that the state does not have.
+// isNewReport reports whether a task's job report is newer than the one in the state.
 func reportsAnew(o owned, report *weirv1.JobReport) bool {
 	return report != nil && workflow.IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
 }
 
-// takeJobReport keeps what the first node of a job says.
+// applyJobReport stores a report from the first node of a job, and merges its job steps with the known ones.
 func (c change) takeJobReport(o owned, report *weirv1.JobReport) {
 	if !reportsAnew(o, report) {
 		return
@@ -166,7 +168,7 @@ func (c change) takeJobReport(o owned, report *weirv1.JobReport) {
 	c.touch(o.run)
 }
 
-// sortJobNodes gives the processes of each job its nodes in the order of their names, as scripts know it from Slurm.
+// sortJobNodes renumbers the placements of each job in the order of their node names, as Slurm scripts expect.
 func (c change) sortJobNodes(plan []*weirv1.Placement) {
 	byStep := make(map[*weirv1.Step][]*weirv1.Placement)
 	for _, p := range plan {
@@ -176,17 +178,17 @@ func (c change) sortJobNodes(plan []*weirv1.Placement) {
 			}
 		}
 	}
-	for _, placements := range byStep { // The order of the steps does not matter.
+	for _, placements := range byStep { // The steps are independent, so map order cannot affect the result.
 		slices.SortFunc(placements, func(a, b *weirv1.Placement) int { return slurm.CompareHosts(a.Node, b.Node) })
 		for i, p := range placements {
-			id, _ := ParseTaskID(p.TaskId) // It was read above.
+			id, _ := ParseTaskID(p.TaskId) // The id was parsed above.
 			id.Index = uint32(i)
 			p.TaskId = id.String()
 		}
 	}
 }
 
-// jobPlace tells a process what its job is; nil for other steps. The leader adds the keys.
+// jobInfo returns the description of a job for one of its processes, or nil for other steps. The leader adds the keys.
 func jobPlace(o owned) *weirv1.JobPlace {
 	if o.step.Job == nil {
 		return nil
@@ -197,7 +199,7 @@ func jobPlace(o owned) *weirv1.JobPlace {
 	}
 }
 
-// layoutOf returns what a job has, or had, on its nodes.
+// layoutOf returns the resources that a job has, or had, on each node.
 func layoutOf(step *weirv1.Step) *weirv1.JobLayout {
 	nodes, had := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
 	for i, task := range step.Tasks {
@@ -206,14 +208,14 @@ func layoutOf(step *weirv1.Step) *weirv1.JobLayout {
 	return batch.Lay(step.Job, nodes, had)
 }
 
-// JobOrder is what holds for the process of a job. Order is without the time that remains until Deadline, which is zero if the process need
-// not know it.
+// JobOrder is the desired state of a job's process. Order omits the time remaining until Deadline, which is zero if the
+// process does not need it.
 type JobOrder struct {
 	Order    *weirv1.JobOrder
 	Deadline time.Time
 }
 
-// JobOrders returns what holds for the jobs on a node, as far as there is anything to say. The orders are read only.
+// JobOrders returns the nonempty orders for the job processes on a node. They are read-only.
 func (m *Machine) JobOrders(node string) (orders []JobOrder) {
 	runs, _ := m.fresh().on(node)
 	for _, owner := range runs {
@@ -240,7 +242,7 @@ func (m *Machine) JobOrders(node string) (orders []JobOrder) {
 	return orders
 }
 
-// endingOf returns why the process of a job is not wanted any more.
+// stopReason returns why the process of a job must stop.
 func endingOf(o owned) weirv1.JobState {
 	switch {
 	case !workflow.StepEnded(o.step.State):
@@ -253,7 +255,8 @@ func endingOf(o owned) weirv1.JobState {
 	return weirv1.JobState_JOB_STATE_COMPLETED
 }
 
-// JobCaller returns as whom the process of a job calls while it lives: as its owner, who is at most a submitter in the team of the job.
+// JobCaller returns the identity of a job's live process for API calls: the job's owner, limited to the submitter role
+// in the job's team.
 func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool) {
 	o, err := m.find(taskID)
 	if err != nil || o.step.GetJob() == nil || !live(o.task) {
@@ -267,7 +270,8 @@ func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool
 	return caller, o.step.Job.Vouched, caller.Sees(team)
 }
 
-// JobDoor returns the first process of a job that runs, and where that starts job steps. Both are empty until it has said so.
+// JobEndpoint returns the first task of a running job and the address at which it starts job steps. Both are empty
+// until the task has reported the address.
 func JobDoor(run *weirv1.Run) (taskID, address string) {
 	if !workflow.IsJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
 		return "", ""
@@ -275,7 +279,7 @@ func JobDoor(run *weirv1.Run) (taskID, address string) {
 	return run.Steps[0].Tasks[0].Id, reportOf(run).Address
 }
 
-// laterOf returns the later of two times, of which the first may be unset.
+// laterOf returns the later of two times. a may be nil.
 func laterOf(a *timestamppb.Timestamp, b time.Time) *timestamppb.Timestamp {
 	if a != nil && a.AsTime().After(b) {
 		return a

@@ -13,15 +13,16 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// keptSignals is how many signals a job remembers for a node that has not heard of them yet.
+// maxSignals is how many recent signals a job retains for nodes that have not received them yet.
 const keptSignals = 16
 
-// HasStarted reports whether a run has begun, or has been given nodes for that.
+// HasStarted reports whether a run has started or has been placed on nodes.
 func HasStarted(run *weirv1.Run) bool {
 	return hasBegun(run) || slices.ContainsFunc(run.Steps, holdsRoom)
 }
 
-// Refusal returns why a change does not fit a job as it is, or 0. A change of a whole array concerns those of its tasks that it fits.
+// CheckJobChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
+// whole array affects only the tasks to which it applies.
 func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
 	verb, job := change.GetVerb(), run.Job
 	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
@@ -37,7 +38,7 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
 	case limits && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
-		return weirv1.JobRefusal_CAUSE_DISABLED // The step would keep its own.
+		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
 	case job.GetArray() != nil:
 		return 0
 	case !begun && (needsProcess || requeues):
@@ -52,13 +53,15 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 	return 0
 }
 
-// endsGrace reports whether a change is a cancellation with SIGKILL of a job that has ended, and whose processes still live.
+// endsGrace reports whether a change cancels, with SIGKILL, a finished job whose processes are still in their grace
+// period.
 func endsGrace(run *weirv1.Run, change *weirv1.JobChange) bool {
 	return change.GetVerb() == weirv1.JobChange_VERB_CANCEL && change.Signal.GetName() == "SIGKILL" &&
 		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsOver(run)
 }
 
-// changeJobs changes the jobs that the change still fits. The leader has told the caller of the others.
+// changeJobs applies a change to its targets, and skips those to which it no longer applies. The leader has already
+// reported refusals to the caller.
 func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 	if entry.GetChange() == nil {
 		return fmt.Errorf("%w: no job change specified", ErrInvalid)
@@ -85,7 +88,7 @@ func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 	return err
 }
 
-// changeArray changes an array and its tasks that have runs. Those that follow take after the array.
+// changeArray changes an array and its tasks that have runs. Tasks created later inherit the change from the array.
 func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err error) {
 	switch entry.Change.Verb {
 	case weirv1.JobChange_VERB_CANCEL:
@@ -103,7 +106,7 @@ func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err erro
 	return err
 }
 
-// changeRunless changes tasks of an array that had no run when the leader looked.
+// changeArrayTasks changes array tasks that had no run when the leader proposed the entry.
 func (c change) changeRunless(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
 	array, verb := run.Job.Array, entry.Change.Verb
 	for _, index := range indices {
@@ -126,7 +129,7 @@ func (c change) changeRunless(run *weirv1.Run, indices []uint32, entry *weirv1.J
 	return err
 }
 
-// changeJob changes one job, if the change fits it. alone is set where that is not a part of the change of a whole array.
+// changeJob changes one job if the change applies to it. alone is false if the job is changed as part of a whole array.
 func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool) error {
 	change := entry.Change
 	if Refusal(run, change) != 0 {
@@ -174,7 +177,7 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 	default:
 		return fmt.Errorf("%w: unknown job action %v", ErrInvalid, change.Verb)
 	}
-	c.tidy(run) // The time limit that counts now, before it is looked at.
+	c.tidy(run) // Update the timeout before update enforces it.
 	return c.update(run, func() error {
 		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+what, entry.User)})
 		return nil
@@ -183,7 +186,7 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 
 func byUser(sentence, user string) string { return strings.TrimSuffix(sentence+" by "+user, " by ") }
 
-// requeueJob lets a job begin again that runs or has ended.
+// requeueJob requeues a running or finished job.
 func (c change) requeueJob(run *weirv1.Run, user string) error {
 	if !workflow.RunEnded(run.State) {
 		return c.requeue(run, run.Steps[0], byUser("run was requeued", user))
@@ -198,10 +201,10 @@ func (c change) requeueJob(run *weirv1.Run, user string) error {
 	if began {
 		run.Steps[0].Preemptions++
 	}
-	return errors.Join(err, c.reportToArray(run)) // The array is settled first, and would end again without this task.
+	return errors.Join(err, c.reportToArray(run)) // Otherwise the array, which is reconciled first, would finish again without this task.
 }
 
-// reopen queues a job again if it has ended.
+// reopen requeues a job if it has finished.
 func (c change) reopen(run *weirv1.Run) error {
 	if !workflow.RunEnded(run.State) {
 		c.touch(run)
@@ -216,7 +219,7 @@ func (c change) reopen(run *weirv1.Run) error {
 	})
 }
 
-// TimeLimit returns that of a job in milliseconds, 0 for none.
+// TimeLimit returns the time limit of a job in milliseconds, or 0 if it has none.
 func TimeLimit(run *weirv1.Run) uint64 {
 	if workflow.IsJob(run) {
 		return run.Steps[0].Job.TimeLimitMs
@@ -224,7 +227,7 @@ func TimeLimit(run *weirv1.Run) uint64 {
 	return run.TimeoutMs
 }
 
-// LimitAfter returns the time limit that a job has after a change.
+// LimitAfter returns the time limit that a job would have after a change.
 func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
 	limit := TimeLimit(run)
 	if change.TimeLimitMs != nil {
@@ -236,7 +239,7 @@ func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
 	return uint64(max(int64(limit)+change.MoreTimeMs, 1))
 }
 
-// updateJob sets what a change has.
+// updateJob applies the fields that are set in a change.
 func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 	job, change := run.Job, entry.Change
 	spec, limit := new(weirv1.JobSpec), LimitAfter(run, change)
@@ -246,7 +249,7 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 		run.TimeoutMs = limit
 	}
 	spec.TimeLimitMs = limit
-	if change.Name != nil { // As in Slurm, the script is still told the name that it was submitted with.
+	if change.Name != nil { // As in Slurm, the script still sees the name that it was submitted with.
 		job.Name = *change.Name
 	}
 	if change.Comment != nil {

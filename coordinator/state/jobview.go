@@ -16,21 +16,22 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Runs as Slurm's commands show them. What these functions return is the caller's own.
+// This file presents runs as Slurm jobs. The caller owns the results, unless they are documented as read-only.
 
-// outOfMemorySignal is what Slurm shows in the place of a signal for a job that had too little memory.
+// outOfMemorySignal is the pseudo-signal that Slurm reports for a job that ran out of memory.
 const outOfMemorySignal = 125
 
-// Numbered returns the run with a number, or nil. It is read only.
+// RunByNumber returns the run with the given number, or nil. It is read-only.
 func (m *Machine) Numbered(number uint64) *weirv1.Run { return m.peek(number) }
 
-// Identified returns the run with an id, or nil. It is read only.
+// RunByID returns the run with the given id, or nil. It is read-only.
 func (m *Machine) Identified(id string) *weirv1.Run { return m.run(id) }
 
-// KnownNodes returns all nodes, also those that are away or drained. They are read only.
+// KnownNodes returns all nodes, including disconnected and drained ones. They are read-only.
 func (m *Machine) KnownNodes() []*weirv1.Node { return m.state.Nodes }
 
-// EachRun calls f with the runs after a number, in order, until it returns false. f must neither change nor keep them.
+// EachRun calls f for each run with a number greater than after, in order, until f returns false. f must not modify or
+// retain the run.
 func (m *Machine) EachRun(after uint64, f func(*weirv1.Run) bool) {
 	first, _ := m.placeOf(after + 1)
 	for _, run := range m.state.Runs[first:] {
@@ -40,8 +41,8 @@ func (m *Machine) EachRun(after uint64, f func(*weirv1.Run) bool) {
 	}
 }
 
-// JobsOf returns how a run stands in lists. An array has a line for its tasks that wait and one for those that were cancelled before they
-// began; these tasks have none of their own. The run may be one that has left the state.
+// JobsOf returns the rows that a run contributes to a job listing. An array has one row for its pending tasks and one
+// for the tasks that were canceled before they started; those tasks have no rows of their own. The run may be archived.
 func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*weirv1.Job) {
 	array := run.Job.GetArray()
 	if isFolded(run) || run.Logged.GetAlone() {
@@ -71,7 +72,7 @@ func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*we
 	}
 	if len(waiting) > 0 {
 		job := line(waiting, weirv1.JobState_JOB_STATE_PENDING)
-		job.CancelledBy, job.RunId = "", cmp.Or(next, run.Id) // The queue knows that one.
+		job.CancelledBy, job.RunId = "", cmp.Or(next, run.Id) // The queue has a wait reason for that run.
 		if job.Reason, job.Detail = waitingReason(run, now); next == "" && job.Reason == NoReason {
 			job.Reason, job.Detail = arrayReason(array)
 		}
@@ -82,7 +83,7 @@ func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*we
 	return jobs
 }
 
-// WholeJob returns a run as one job, also if it is an array.
+// WholeJob returns a run as a single job, even if it is an array.
 func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
 	job := jobOf(run, now, false)
 	if array := run.Job.GetArray(); array != nil {
@@ -91,10 +92,10 @@ func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
 	return job
 }
 
-// NoReason is that of a job which needs none, or waits in the queue.
+// NoReason is the reason of a job that needs none, or that is waiting in the queue.
 const NoReason = "None"
 
-// describeJob returns what holds for a job whatever its state.
+// describeJob returns a job with the fields that do not depend on its state.
 func describeJob(run *weirv1.Run) *weirv1.Job {
 	control := run.Job
 	job := &weirv1.Job{
@@ -133,7 +134,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 	return job
 }
 
-// measure sums up what a job has on its nodes.
+// sumResources sets the resource totals of job from its per-node resources.
 func measure(job *weirv1.Job, spec *weirv1.JobSpec, had []*weirv1.Resources) {
 	job.Cpus, job.MemoryBytes, job.Gpus = 0, 0, 0
 	for i, cpus := range batch.Lay(spec, make([]string, len(had)), had).Cpus {
@@ -141,7 +142,7 @@ func measure(job *weirv1.Job, spec *weirv1.JobSpec, had []*weirv1.Resources) {
 	}
 }
 
-// startedAt returns when a run began to have processes; nil if it waits for them.
+// startedAt returns when the first step of a run started, or was placed, or nil if none has been.
 func startedAt(run *weirv1.Run) (first *timestamppb.Timestamp) {
 	for _, step := range run.Steps {
 		at := step.StartedAt
@@ -155,7 +156,7 @@ func startedAt(run *weirv1.Run) (first *timestamppb.Timestamp) {
 	return proto.CloneOf(first)
 }
 
-// jobOf returns a run as a job of its own.
+// jobOf returns a run as an individual job.
 func jobOf(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 	job := describeJob(run)
 	job.StartedAt, job.EndedAt, job.Detail = startedAt(run), proto.CloneOf(run.EndedAt), run.Failure.GetMessage()
@@ -211,7 +212,7 @@ func outcomeOf(run *weirv1.Run) weirv1.JobState {
 	return weirv1.JobState_JOB_STATE_PENDING
 }
 
-// failureOf tells the kinds of failures apart.
+// failureOf maps the failure of a run to a Slurm job state.
 func failureOf(run *weirv1.Run) weirv1.JobState {
 	switch task := run.Failure.GetTask(); {
 	case task == nil && strings.Contains(run.Failure.GetMessage(), workflow.TookTooLong):
@@ -224,7 +225,7 @@ func failureOf(run *weirv1.Run) weirv1.JobState {
 	return weirv1.JobState_JOB_STATE_FAILED
 }
 
-// slurmExit returns the code of an exit or its signal.
+// slurmExit returns the exit code or the signal number of an exit.
 func slurmExit(exit *weirv1.Exit) (code, signal int32) {
 	switch {
 	case exit.GetOutOfMemory():
@@ -235,7 +236,8 @@ func slurmExit(exit *weirv1.Exit) (code, signal int32) {
 	return exit.GetCode(), 0
 }
 
-// withheldReason says why a run asks for no nodes, in Slurm's word and in a sentence. Both are empty if it does ask.
+// withheldReason returns why a run requests no nodes, as a Slurm reason code and a sentence. Both are empty if it does
+// request nodes.
 func withheldReason(run *weirv1.Run) (word, sentence string) {
 	switch job := run.Job; {
 	case job.GetHeld():
@@ -251,7 +253,7 @@ func withheldReason(run *weirv1.Run) (word, sentence string) {
 	return "", ""
 }
 
-// waitingReason is withheldReason with the time at which a job may begin. The reasons of the queue are the leader's to add.
+// waitingReason is like withheldReason, but also considers the job's begin time. The leader adds the queue's reasons.
 func waitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
 	if word, sentence = withheldReason(run); word != "" {
 		return word, sentence
@@ -262,7 +264,7 @@ func waitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
 	return NoReason, ""
 }
 
-// arrayReason says why an array has no task in the queue.
+// arrayReason returns why an array has no task in the queue.
 func arrayReason(array *weirv1.JobArray) (word, sentence string) {
 	switch full := array.GetThrottle() > 0 && batch.Indices(array.Going).Len() >= int(array.Throttle); {
 	case full || len(array.GetCorresponding()) == 0:
@@ -273,7 +275,7 @@ func arrayReason(array *weirv1.JobArray) (word, sentence string) {
 	return "Dependency", "each task is waiting for the corresponding task of another array"
 }
 
-// addProcesses adds what the processes of a batch job or an allocation say.
+// addProcesses adds the nodes, resource usage and job steps of a batch job or allocation.
 func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	step := run.Steps[0]
 	if len(step.Tasks) == 0 {
@@ -300,7 +302,7 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	}
 	for _, s := range all {
 		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+s.CpuSeconds, max(job.PeakMemoryBytes, s.PeakMemoryBytes)
-		if s.EndedAt == nil && !live(first) { // Its node could not say so any more.
+		if s.EndedAt == nil && !live(first) { // The process exited before it reported the end of the job step.
 			s.State, s.EndedAt = weirv1.JobState_JOB_STATE_CANCELLED, proto.CloneOf(first.EndedAt)
 		}
 	}
@@ -309,13 +311,14 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	}
 }
 
-// stepStates are those of job steps for those of the steps of a workflow.
+// stepStates maps the states of workflow steps to those of job steps.
 var stepStates = map[weirv1.StepState]weirv1.JobState{
 	weirv1.StepState_STEP_STATE_RUNNING: weirv1.JobState_JOB_STATE_RUNNING, weirv1.StepState_STEP_STATE_SUCCEEDED: weirv1.JobState_JOB_STATE_COMPLETED,
 	weirv1.StepState_STEP_STATE_FAILED: weirv1.JobState_JOB_STATE_FAILED, weirv1.StepState_STEP_STATE_CANCELLED: weirv1.JobState_JOB_STATE_CANCELLED,
 }
 
-// addWorkflow shows the steps of a workflow as job steps. The job has what its steps have now, or ask for; after its end, what the largest had.
+// addWorkflow presents the steps of a workflow as job steps. The job's resources are the total of its active steps or,
+// once it has finished, those of its largest step.
 func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	for i, step := range run.Steps {
 		shown := &weirv1.JobStep{Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt)}

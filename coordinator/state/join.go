@@ -10,13 +10,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The roles of machines, as certificates name them.
+// Machine roles, as they appear in certificates.
 const (
 	RoleNode        = "node"
 	RoleCoordinator = "coordinator"
 )
 
-// JoinToken returns what lets machines join by this id, or nil: there never was one, or its time is over.
+// JoinToken returns the join token with the given id, or nil if it does not exist or has expired.
 func (m *Machine) JoinToken(id string, now time.Time) *weirv1.JoinToken {
 	for _, token := range m.state.GetAccess().GetJoinTokens() {
 		if token.Id == id && now.Before(token.GetExpiresAt().AsTime()) {
@@ -26,7 +26,7 @@ func (m *Machine) JoinToken(id string, now time.Time) *weirv1.JoinToken {
 	return nil
 }
 
-// Member returns a machine that has joined by a token, or nil. A certificate with another key than this one is worth nothing.
+// Member returns a machine that joined with a token, or nil. A certificate is valid only if it has the member's key.
 func (m *Machine) Member(role, name string) *weirv1.JoinedMachine {
 	if i, found := findMember(m.state.GetAccess().GetMembers(), role, name); found {
 		return proto.CloneOf(m.state.Access.Members[i])
@@ -34,7 +34,7 @@ func (m *Machine) Member(role, name string) *weirv1.JoinedMachine {
 	return nil
 }
 
-// JoinedWith returns the newest machine that has come with a token, or nil.
+// JoinedWith returns the last listed machine that joined with the given token, or nil.
 func (m *Machine) JoinedWith(token string) *weirv1.JoinedMachine {
 	for _, member := range slices.Backward(m.state.GetAccess().GetMembers()) {
 		if member.Token == token {
@@ -51,7 +51,7 @@ func findMember(list []*weirv1.JoinedMachine, role, name string) (int, bool) {
 	})
 }
 
-// addJoinToken also forgets those whose time is over.
+// addJoinToken adds a join token and removes the expired ones.
 func (c change) addJoinToken(token *weirv1.JoinToken) error {
 	if token.GetId() == "" || len(token.Hash) == 0 || token.Role != RoleNode && token.Role != RoleCoordinator {
 		return fmt.Errorf("%w: a join token needs an id, a secret and the role 'node' or 'coordinator'", ErrInvalid)
@@ -65,7 +65,7 @@ func (c change) addJoinToken(token *weirv1.JoinToken) error {
 	return nil
 }
 
-// joinMachine lets a machine in that has come with a token. It takes the place of an earlier one with its name.
+// joinMachine admits a machine that presents a join token. It replaces any member with the same role and name.
 func (c change) joinMachine(machine *weirv1.JoinedMachine) error {
 	access := c.access()
 	i := slices.IndexFunc(access.JoinTokens, func(t *weirv1.JoinToken) bool {
@@ -78,7 +78,7 @@ func (c change) joinMachine(machine *weirv1.JoinedMachine) error {
 	switch {
 	case machine.Key == "":
 		return fmt.Errorf("%w: a joining machine needs a key", ErrInvalid)
-	case token.SpentBy == machine.Key: // it has not heard the answer
+	case token.SpentBy == machine.Key: // The machine is retrying after a lost response.
 		return nil
 	case token.SpentBy != "":
 		return fmt.Errorf("%w: join token %s is single-use and was already used; create a new one", ErrStale, token.Id)
@@ -104,7 +104,8 @@ func (c change) joinMachine(machine *weirv1.JoinedMachine) error {
 	return nil
 }
 
-// nameCoordinator returns a name that no coordinator has had: whoever had it may come back and would be taken for the new one.
+// nameCoordinator returns a name that no coordinator has ever had. If a name were reused, its previous holder could
+// return and be mistaken for the new coordinator.
 func (c change) nameCoordinator() string {
 	access := c.access()
 	for {
@@ -116,7 +117,7 @@ func (c change) nameCoordinator() string {
 	}
 }
 
-// removeMember ends what a certificate is worth, and reports whether there was one.
+// removeMember removes a member, which revokes its certificate, and reports whether it existed.
 func (c change) removeMember(role, name string) bool {
 	if role == RoleNode {
 		c.barFromRejoining(name)

@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Bounds of what people write to a run.
+// Limits on the tags and the note of a run.
 const (
 	maxTags     = 100
 	maxTagName  = 250
@@ -16,7 +16,7 @@ const (
 	maxNote     = 10000
 )
 
-// label changes tags and the note of a run.
+// label updates the tags and the note of a run. An empty value removes a tag.
 func (c change) label(labels *weirv1.RunLabels) error {
 	run := c.run(labels.GetRunId())
 	if run == nil {
@@ -42,7 +42,7 @@ func (c change) label(labels *weirv1.RunLabels) error {
 	return nil
 }
 
-// CheckLabels reports what is wrong with the tags and the note of a run, if anything.
+// CheckLabels validates the tags and the note of a run.
 func CheckLabels(tags map[string]string, note string) error {
 	if len(tags) > maxTags {
 		return fmt.Errorf("a run can have at most %d tags, got %d", maxTags, len(tags))

@@ -9,17 +9,19 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A process of a training is late while it does not answer: it is frozen, swapped out or cut off. It keeps its place, lives and carries
-// nothing (L5, I12). When it answers again it is used again, and given more time from then on.
+// A process of a training job is late while it is unresponsive, for example frozen, swapped out or partitioned. It
+// stays alive and keeps its slot, but is assigned no work (L5, I12). When it responds again, it gets work back and a
+// longer timeout.
 
-// bridgedPause is how long a process may have been late for more patience to help the next time. After a much longer pause it would only
-// hold up the others for longer. It doubles with the patience.
+// maxShortPause is the longest pause after which a process gets a longer timeout. After a much longer pause, a longer
+// timeout would only stall the other processes. The limit doubles with the timeout.
 const bridgedPause = time.Second
 
-// isLate reports whether a process does not answer now, so that others do its work.
+// isLate reports whether a process is marked as unresponsive.
 func isLate(task *weirv1.Task) bool { return task.GetLateSince() != nil }
 
-// takeLate notes that a process of a training does not answer, or that it does again.
+// setLate marks a process of a training job as late, or as responsive if the entry has no reason, and reassigns the
+// work.
 func (c change) takeLate(late *weirv1.TaskLate) error {
 	o, err := c.find(late.GetTaskId())
 	if err != nil {
@@ -54,35 +56,36 @@ func (c change) takeLate(late *weirv1.TaskLate) error {
 	})
 }
 
-// Watched is a training that goes on, as a leader sees it that looks after its processes.
+// TrainingStatus describes a running training job for the leader's failure detection.
 type Watched struct {
 	Training string
-	// Assigned is the index of the entry that said last who carries what.
+	// Assigned is the log index of the current assignment.
 	Assigned uint64
-	// Saved is when its newest checkpoint was committed, or when it began.
+	// Saved is when the newest checkpoint was committed, or when the job started if it has none.
 	Saved time.Time
-	// Async says that its replicas do not wait for each other. It then makes versions also while a worker stands still.
+	// Async is set if replicas do not wait for each other, so the job advances even while a worker is stalled.
 	Async bool
 	Tasks []WatchedTask
-	// Awaited are successors that have not joined, while it cannot go on without some. They end with their agents.
+	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
+	// agents.
 	Awaited []WatchedTask
 }
 
-// WatchedTask is a process of a training that has joined.
+// TrainingTask is a process of a training job.
 type WatchedTask struct {
 	ID, Node string
 	Role     weirv1.Role
 	Joined   time.Time
-	// LateSince is zero for one that answers.
+	// LateSince is zero if the process is responsive.
 	LateSince time.Time
 	Lapses    uint32
-	// Spared says that others can do its work until it answers again.
+	// Redundant is set if other processes can do its work while it is late.
 	Spared bool
-	// Costly says that without it the training goes back to its newest checkpoint.
+	// LastCopy is set if losing the process rolls the job back to its newest checkpoint.
 	Costly bool
 }
 
-// Trainings returns the ids of those that have been assigned and go on, and says which of them have processes that are late.
+// Trainings maps the id of each running, assigned training job to whether it has late processes.
 func (m *Machine) Trainings() map[string]bool {
 	ids := make(map[string]bool)
 	for _, o := range m.fresh().going {
@@ -95,7 +98,7 @@ func (m *Machine) Trainings() map[string]bool {
 	return ids
 }
 
-// Watch returns what there is to know of a training, and false if it does not go on.
+// Watch returns the status of a training job. ok is false unless the job is running and has an assignment.
 func (m *Machine) Watch(training string) (w Watched, ok bool) {
 	_, step, err := m.training(training)
 	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {

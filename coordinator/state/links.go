@@ -10,11 +10,11 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// The leader decides to set a process aside on a state that may be out of date when the entry is applied: another
+// The leader decides to set a process aside based on a state that may be stale when the entry is applied: another
 // server may have been set aside, or may have lost its copy. The checks in this file run when the entry is applied, so
 // no order of proposals can drop the last copy of a healthy server (rule L7).
 
-// maySetAside returns an error if an entry that sets a process aside no longer fits the state.
+// maySetAside returns an error if an entry that sets a process aside is stale.
 func (c change) maySetAside(o owned, late *weirv1.TaskLate) error {
 	if !c.Has(RuleLinks) {
 		return nil
@@ -65,8 +65,8 @@ func (c change) lostToLink(o owned) bool {
 	return c.Has(RuleLinks) && len(o.task.Exit.GetFailedLink()) > 0
 }
 
-// avoidedNodes returns the nodes of the failed links because of which processes of a step wait for successors. The
-// nodes on which they ran come first.
+// avoidedNodes returns the nodes at the ends of the failed links that caused a step's processes to be replaced. The
+// nodes on which those processes ran come first.
 func avoidedNodes(step *weirv1.Step) []string {
 	var own, peers []string
 	for _, task := range step.Tasks {

@@ -12,17 +12,17 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Programs log runs: their settings, tags and how they end are small entries. Whatever they tell step by step lies in the blob store, and the
-// last value of each metric comes with the end of the run.
+// External programs can log runs. Their parameters, tags and final state are small log entries. Per-step metrics go to
+// the blob store, and the last value of each metric is recorded when the run finishes.
 
 const (
-	// maxLoggedBytes bounds a run that a program logs: all of it is kept as one record.
+	// maxLoggedBytes limits the size of a logged run, which is stored as a single record.
 	maxLoggedBytes = 4 << 20
-	// maxLoggedText bounds a name or a value of a setting or tag.
+	// maxLoggedText limits the name and the value of a parameter or tag.
 	maxLoggedText = 64 << 10
 )
 
-// checkLogged refuses a new run that no workflow drives if it is not one that a program begins.
+// checkLogged validates a new run that an external program logs without a workflow.
 func checkLogged(run *weirv1.Run) error {
 	if len(run.Steps) > 0 || run.Schedule != "" || workflow.RunEnded(run.State) {
 		return fmt.Errorf("%w: externally logged run %s cannot be created with steps, with a schedule or in a finished state", ErrInvalid, run.Id)
@@ -47,14 +47,14 @@ func checkLog(settings, tags map[string]string, logged *weirv1.Logged) error {
 	return nil
 }
 
-// log takes in what a program says of a run: all of it, or nothing.
+// logRun atomically applies an update that a program has logged for a run.
 func (c change) log(log *weirv1.RunLog) error {
 	run := c.run(log.GetRunId())
 	if run == nil {
 		return fmt.Errorf("%w: run %s", ErrNotFound, log.GetRunId())
 	}
 	known := run.Inputs
-	if !run.Logged.GetAlone() { // Its inputs are those of a workflow.
+	if !run.Logged.GetAlone() { // Its inputs belong to its workflow.
 		known = run.Logged.GetSettings()
 	}
 	settings, tags, logged := mergeLog(run, log, known)
@@ -76,7 +76,7 @@ func (c change) log(log *weirv1.RunLog) error {
 	if logged.DeletedAt != nil && log.Deleted != nil && *log.Deleted {
 		logged.DeletedAt = c.timestamp()
 	}
-	if !logged.Alone { // Its workflow says how it is.
+	if !logged.Alone { // The workflow determines the run's state.
 		logged.Settings = settings
 		c.touch(run)
 		return nil
@@ -104,7 +104,8 @@ func (c change) log(log *weirv1.RunLog) error {
 	})
 }
 
-// mergeLog returns what a run has after a log, beside the settings that are known. It changes nothing.
+// mergeLog returns the parameters, tags and metadata that a run would have after log. known holds its current
+// parameters. The arguments are not modified.
 func mergeLog(run *weirv1.Run, log *weirv1.RunLog, known map[string]string) (settings, tags map[string]string, logged *weirv1.Logged) {
 	settings, tags = maps.Clone(known), maps.Clone(run.Tags)
 	if settings == nil {
@@ -157,7 +158,7 @@ func (m *Machine) LoggedRuns() (ids []string) {
 	return ids
 }
 
-// GoingLoggedRuns returns the ids of the runs that go on until their program says that they have ended.
+// ActiveLoggedRuns returns the ids of the unfinished runs that only their logging program can finish.
 func (m *Machine) GoingLoggedRuns() (ids []string) {
 	for _, o := range m.fresh().going {
 		if o.run.Logged.GetAlone() {

@@ -1,22 +1,25 @@
 // Package state is the replicated state machine: the cluster state as a pure function of the Raft log.
 //
-// Machine.Apply takes one entry after the other and reads no clock, no random source and no map order, so every
-// coordinator comes to the same state. An entry that does not fit the state is refused, which is as much part of the
-// history as one that is accepted; no entry makes it panic. The package starts no goroutine and takes no lock: the caller
-// serialises.
+// Machine.Apply is deterministic: it uses no clock, no randomness and no map iteration order, so every coordinator
+// computes the same state. An entry that is invalid in the current state is rejected, and the rejection is replicated
+// like any other result. No entry may cause a panic. The package starts no goroutines and takes no locks; the caller
+// serializes access.
 //
-// What an entry does is part of its format, for ever: coordinators replay different tails of the log after a restart, and must
-// come to the same state whatever release they run. So:
+// The effect of an entry is a permanent part of its format. After a restart, coordinators replay different suffixes of
+// the log, possibly with different releases, and must still agree. Therefore:
 //
-//   - The state has the number of the format in force. It is 1 in a new cluster, and an entry of a higher format raises it. The
-//     leader writes such an entry once all coordinators know the format, and writes all others in the format in force.
-//   - An entry is applied by the rules in force at its place in the log, even if it was under way when they were raised.
-//   - To change what an entry does to the state, or to add a kind of entry, make it a Rule of the newest format that is not
-//     released yet, and ask Has for it. What the code did before stays beside it.
-//   - What steps give each other is checked in the middle of a change, by the table of operators in package workflow. New settings do
-//     no harm there; other limits or choices of an old setting need a Rule.
+//   - The state records the format in force. It starts at 1, and an entry with a higher format raises it. The leader
+//     proposes such an entry once all coordinators support the format, and writes all other entries in the format in
+//     force.
+//   - An entry is applied under the rules in force at its position in the log, even if it was proposed before they were
+//     raised.
+//   - To change the effect of an entry, or to add an entry type, add a Rule to the newest unreleased format and test it
+//     with Has. Keep the old behavior beside the new one.
+//   - Values that steps pass to each other are validated during a transition, against the operator table of package
+//     workflow. Adding a setting there is safe, but changing the limits or choices of an existing one needs a Rule.
 //
-// Start with Machine. A Feed says which processes lack a node, Desired which ones shall run.
+// Start with Machine. Feed tells the scheduler which processes need a node, and Machine.Desired lists the processes
+// that should be running. DESIGN.md defines the rules that comments cite, such as K2.
 package state
 
 import (
@@ -32,67 +35,69 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Bounds of what is kept. The oldest goes first.
+// Retention limits. The oldest items are dropped first.
 const (
 	maxReceipts    = 4096
 	maxEndedRuns   = 1000
-	maxEvents      = 1000 // of one run
+	maxEvents      = 1000 // per run
 	maxCheckpoints = 10000
 )
 
-// Reasons for which an entry is refused. The error that Result carries wraps one of them and says what was wrong.
+// Reasons for rejecting an entry. Result.Err wraps one of them and adds details.
 var (
-	// ErrInvalid marks an entry that no state would accept.
+	// ErrInvalid marks an entry that is malformed or not allowed.
 	ErrInvalid = errors.New("invalid entry")
-	// ErrNotFound marks one that names something that does not exist.
+	// ErrNotFound marks an entry that refers to something that does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrStale marks one that was right once: the task, attempt or plan has been replaced since.
+	// ErrStale marks an entry that was valid when it was proposed, but whose task, attempt or plan has since been
+	// replaced.
 	ErrStale = errors.New("out of date")
 )
 
-// Result is what an entry did.
+// Result is the outcome of applying an entry.
 type Result struct {
-	// RunID names the run that the entry made or changed, if it was about one. For an entry about deployments it is the number of the
-	// change, see weirv1.DeploymentNote.
+	// RunID is the run that the entry created or changed, if any. For an entry that changes deployments, it is the
+	// number of the change; see weirv1.DeploymentNote.
 	RunID string
-	// Err is nil, or wraps one of the reasons above.
+	// Err is nil, or wraps ErrInvalid, ErrNotFound, ErrStale or ErrNewer.
 	Err error
-	// News are the events that the entry gave rise to, in their order, for logs and counters.
+	// Events are the events that the entry produced, in order, for logging and metrics.
 	News []News
 }
 
-// News is an event with what it belongs to.
+// RunEvent is an event together with the run that it belongs to.
 type News struct {
-	// Run is the number of a run, 0 if the event is about a deployment that no run waits for.
+	// Run is the run number, or 0 for an event of a deployment that no run waits for.
 	Run uint64
-	// Ended is the state in which the event ended the run, else 0.
+	// Ended is the final state of the run if the event finished it, and otherwise 0.
 	Ended weirv1.RunState
-	// Event is part of the state and must not be changed.
+	// Event is shared with the state and must not be modified.
 	Event *weirv1.Event
 }
 
-// Machine holds the state.
+// Machine holds the replicated state and the indexes derived from it.
 type Machine struct {
 	state *weirv1.ClusterState
-	// revisions has the index of the entry that changed a run last. It is rebuilt after a restore.
+	// revisions maps a run id to the index of the last entry that changed the run. Restore rebuilds it.
 	revisions map[string]uint64
-	// hatching are runs with open places for runs of their steps; alarms says when the time limit of a run passes. Both are rebuilt after
-	// a restore.
+	// awaitingChildren holds the runs with open slots for child runs, and deadlines holds the next deadline of each
+	// run. Restore rebuilds both.
 	hatching map[string]bool
 	alarms   map[string]time.Time
-	// asking are runs with deploy steps that wait for the leader, see Questions. They are rebuilt, too.
+	// awaitingLeader holds the runs with deploy steps that wait for the leader; see DeployChecks and Switching. Restore
+	// rebuilds it.
 	asking map[string]bool
 	jobs   *jobIndex
 	lookup *index
-	// changes are those of the last entry.
+	// changes describes the last applied entry.
 	changes Changes
-	// news are those of the entry that is being applied.
+	// events collects the events of the entry that is being applied.
 	news []News
-	// teams are those whose things it shows, see For. Where entries are applied it shows all.
+	// teams limits what is visible; see For. It is nil, meaning all teams, in the Machine that applies entries.
 	teams rbac.Teams
 }
 
-// New returns the state of a cluster without history.
+// New returns the state machine of a cluster with an empty log.
 func New() *Machine {
 	state := &weirv1.ClusterState{Format: 1, Incarnation: 1}
 	return &Machine{
@@ -101,7 +106,7 @@ func New() *Machine {
 	}
 }
 
-// Snapshot returns the whole state. Equal states give equal bytes.
+// Snapshot returns the encoded state. Equal states have identical encodings.
 func (m *Machine) Snapshot() ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m.state)
 }
@@ -109,19 +114,19 @@ func (m *Machine) Snapshot() ([]byte, error) {
 // Index returns the index of the last entry that was applied.
 func (m *Machine) Index() uint64 { return m.state.Index }
 
-// change is the application of one entry.
+// change is the context of one state transition: the application of one entry.
 type change struct {
 	*Machine
 	index uint64
 	now   time.Time
-	// reached says how far trainings are, see Entry.
+	// reached holds the progress of training jobs, as the leader attached it to the entry.
 	reached []*weirv1.Reached
-	// team is the one for which the entry is made; empty for the coordinators themselves.
+	// team is the team on whose behalf the entry was proposed. It is empty for the coordinators' own entries.
 	team string
 }
 
-// Apply changes the state by the entry that the log has at index. The machine keeps no part of the entry that the caller
-// might change: entries belong to it. After ErrNewer the state is as it was, and no other entry may be applied.
+// Apply applies the entry at the given log index. It takes ownership of entry, which the caller must not modify
+// afterward. After ErrNewer the state is unchanged, and no further entry may be applied.
 func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	if err := known(fmt.Sprintf("entry %d of the log", index), entry.GetFormat()); err != nil {
 		return Result{Err: err}
@@ -149,6 +154,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 		m.state.Format = entry.Format
 		c.raised(before)
 	}
+	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
 	if id := entry.GetRequestId(); id != "" {
 		if receipt := m.lookup.receipts[id]; receipt != nil {
 			return Result{RunID: receipt.RunId}
@@ -335,17 +341,17 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	return "", fmt.Errorf("%w: unknown command", ErrInvalid)
 }
 
-// raised turns what has another form since the rules in force into that form. before is the format until now.
+// migrate converts the state after the format has been raised from before.
 func (c change) raised(before uint32) {
 	if before < uint32(RulePools) && c.Has(RulePools) {
 		c.adoptExchanges()
 	}
 }
 
-// Changes says whom the last entry may concern.
+// Changes returns what the last entry may have affected.
 func (m *Machine) Changes() Changes { return m.changes }
 
-// keepReceipt remembers a request, so that it takes no effect a second time.
+// keepReceipt records an applied request, so that a retry of it has no effect.
 func (c change) keepReceipt(receipt *weirv1.Receipt) {
 	c.state.Receipts = append(c.state.Receipts, receipt)
 	c.lookup.receipts[receipt.RequestId] = receipt
@@ -357,7 +363,7 @@ func (c change) keepReceipt(receipt *weirv1.Receipt) {
 
 func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.now) }
 
-// bounded drops the first elements beyond limit.
+// bounded drops elements from the front of list until at most limit remain.
 func bounded[T any](list []T, limit int) []T {
 	if extra := len(list) - limit; extra > 0 {
 		return slices.Delete(list, 0, extra)

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Coordinators returns the members of the control plane, by id. There are none before the first leader has named them.
+// Coordinators returns the members of the control plane, sorted by id. It is empty until the first leader has recorded
+// them.
 func (m *Machine) Coordinators() []*weirv1.Coordinator {
 	return selected(m.state.Coordinators, func(*weirv1.Coordinator) bool { return true })
 }
@@ -26,7 +27,7 @@ func findCoordinator(list []*weirv1.Coordinator, id string) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(c *weirv1.Coordinator, id string) int { return cmp.Compare(c.Id, id) })
 }
 
-// keepCoordinators adds members, or changes those that are known. All or none take effect.
+// putCoordinators atomically adds or updates members.
 func (c change) keepCoordinators(members []*weirv1.Coordinator) error {
 	for _, member := range members {
 		if member.GetId() == "" || member.Address == "" || member.RaftAddress == "" {
@@ -34,7 +35,7 @@ func (c change) keepCoordinators(members []*weirv1.Coordinator) error {
 		}
 	}
 	for _, member := range members {
-		member.Leader, member.Silent = false, false // known to the leader alone
+		member.Leader, member.Silent = false, false // Only the leader knows these; they are not replicated.
 		i, found := findCoordinator(c.state.Coordinators, member.Id)
 		if found {
 			c.state.Coordinators[i] = member
@@ -45,7 +46,7 @@ func (c change) keepCoordinators(members []*weirv1.Coordinator) error {
 	return nil
 }
 
-// removeCoordinator lets a member go, but never the last that counts for the majority.
+// removeCoordinator removes a member, unless no other voter would remain.
 func (c change) removeCoordinator(id string) error {
 	i, found := findCoordinator(c.state.Coordinators, id)
 	if !found {

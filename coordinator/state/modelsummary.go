@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// SummarizeModels returns a line about each model that a request asks for, by name, and how many there are on all pages.
+// SummarizeModels returns one page of summaries of the models that match a request, sorted by name, and the total
+// number of matches.
 func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*weirv1.ModelSummary, total uint64) {
 	limit := int(request.GetLimit())
 	if limit == 0 {
@@ -45,7 +46,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 	return found, total
 }
 
-// answering returns the deployments that answer with each version of a model, will, or try it.
+// deploymentsByVersion maps each model version to the deployments in which it is current, pending or the candidate.
 func (m *Machine) answering() map[modelNumber][]string {
 	answer := make(map[modelNumber][]string)
 	for _, d := range m.shownDeployments() {

@@ -11,23 +11,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// What names stand for outlives runs: versions of models, data sets and workflows, and aliases that people move from one version to
-// another. Numbers are given once, so that clicks@3 never means anything else.
+// Models, datasets and workflows have named versions that outlive runs, and aliases that users move between versions.
+// Version numbers are never reused, so clicks@3 always means the same thing (V1).
 
-// Kinds of what has a name. Each has names of its own.
+// Kinds of named objects. Each kind has its own namespace.
 const (
 	KindModel    = "model"
 	KindData     = "data"
 	KindWorkflow = "workflow"
 )
 
-// nouns continue "there is no …".
+// nouns holds the word for each kind in messages.
 var nouns = map[string]string{KindModel: "model", KindData: "data set", KindWorkflow: "workflow"}
 
-// lineageRuns is how many of the runs that use a version are kept by number.
+// lineageRuns is how many of the most recent runs that used a version its lineage lists.
 const lineageRuns = 20
 
-// executeNamed carries out what is about names and schedules. known is false if the entry is about something else.
+// executeNamed applies the entries for names and schedules. known is false for all other entries.
 func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_AddVersion:
@@ -50,7 +50,7 @@ func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 	return false, nil
 }
 
-// base returns what is known of a name, or nil.
+// base returns the record of a name, or nil if it does not exist or is not visible.
 func (m *Machine) base(kind, name string) *weirv1.Base {
 	if i, found := m.baseIndex(kind, name); found && m.seesName(kind, name) {
 		return m.state.Bases[i]
@@ -64,7 +64,7 @@ func (m *Machine) baseIndex(kind, name string) (int, bool) {
 	})
 }
 
-// needBase is base for those who change it.
+// ensureBase returns the record of a name for modification, and creates it if needed.
 func (c change) needBase(kind, name string) *weirv1.Base {
 	i, found := c.baseIndex(kind, name)
 	if !found {
@@ -73,7 +73,8 @@ func (c change) needBase(kind, name string) *weirv1.Base {
 	return c.state.Bases[i]
 }
 
-// number gives the next version of a name, which belongs to a team from its first one on. newest is the highest one that still exists.
+// allocateVersion returns the next version number of a name, and assigns the name to team if it has no owner yet.
+// newest is the highest version that still exists.
 func (c change) number(kind, name, team string, newest uint64) (uint64, error) {
 	if i, found := c.baseIndex(kind, name); found {
 		newest = max(newest, c.state.Bases[i].LastVersion)
@@ -101,7 +102,7 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 		return fmt.Errorf("%w: %q: %s", ErrInvalid, version.Name, problem)
 	}
 	if newest := c.newest(version.Kind, version.Name); newest != nil && newest.Digest == version.Digest {
-		return nil // what is asked for is there
+		return nil // The newest version already has this content.
 	}
 	team, err := c.claim(version.Kind, version.Name, nil)
 	if err != nil {
@@ -117,7 +118,7 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 	return nil
 }
 
-// addForeign makes a version of a model that no run has trained. Its value is that of a model.Exported.
+// addImported registers a version of an imported model. version.Value is an encoded model.Exported.
 func (c change) addForeign(version *weirv1.NamedVersion) error {
 	var added model.Exported
 	if json.Unmarshal([]byte(version.Value), &added) != nil || added.Prefix == "" || added.Digest == "" || added.Runtime == "" {
@@ -128,7 +129,7 @@ func (c change) addForeign(version *weirv1.NamedVersion) error {
 	}
 	newest := c.newestModel(version.Name)
 	if existing := c.modelVersion(version.Name, newest); existing.GetDigest() == added.Digest {
-		return nil // what is asked for is there
+		return nil // The newest version already has this content.
 	}
 	team, err := c.claim(KindModel, version.Name, nil)
 	if err != nil {
@@ -145,7 +146,7 @@ func (c change) addForeign(version *weirv1.NamedVersion) error {
 	return nil
 }
 
-// nameModel gives a new version of a model its lineage and its alias, and starts what waits for it.
+// publishModel sets the lineage and the alias of a new model version, and fires the schedules that wait for it.
 func (c change) nameModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.ModelVersion) {
 	version.Lineage = ancestry(run)
 	c.fire(occurrence{kind: KindModel, name: version.Model, version: version.Version}, run)
@@ -155,7 +156,7 @@ func (c change) nameModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.Mo
 	}
 }
 
-// newest returns the newest version of a data set or workflow, or nil.
+// newest returns the newest version of a dataset or workflow, or nil.
 func (m *Machine) newest(kind, name string) *weirv1.NamedVersion {
 	for _, version := range slices.Backward(m.shownVersions()) {
 		if version.Kind == kind && version.Name == name {
@@ -165,7 +166,7 @@ func (m *Machine) newest(kind, name string) *weirv1.NamedVersion {
 	return nil
 }
 
-// version returns a version of a data set or workflow, or nil.
+// version returns a version of a dataset or workflow, or nil.
 func (m *Machine) version(kind, name string, number uint64) *weirv1.NamedVersion {
 	if !m.seesName(kind, name) {
 		return nil
@@ -214,7 +215,8 @@ func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 	return nil
 }
 
-// moveAlias lets an alias name another version. run is the one that does it, or nil.
+// moveAlias points an alias at a version, and fires the schedules that wait for it. run is the run that moves it, or
+// nil.
 func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.Run) {
 	base := c.needBase(kind, name)
 	if base.Aliases[alias] == version {
@@ -238,7 +240,7 @@ func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 	}
 	if kind == KindModel {
 		base := c.needBase(kind, name)
-		base.LastVersion = max(base.LastVersion, c.newestModel(name)) // no number is given again
+		base.LastVersion = max(base.LastVersion, c.newestModel(name)) // Never reuse a number.
 		c.removeModel(name, number)
 		return nil
 	}
@@ -256,7 +258,7 @@ func (m *Machine) newestModel(name string) (newest uint64) {
 	return newest
 }
 
-// InUse says what still needs a version, or "".
+// InUse returns why a version cannot be removed, or "" if it can.
 func (m *Machine) InUse(kind, name string, number uint64) string {
 	written := fmt.Sprintf("%s@%d", name, number)
 	if alias := m.aliases(kind, name, number); len(alias) > 0 {
@@ -265,7 +267,7 @@ func (m *Machine) InUse(kind, name string, number uint64) string {
 	return m.NeededBy(kind, name, number)
 }
 
-// NeededBy is InUse for those who take the aliases away as well.
+// NeededBy is like InUse but ignores aliases, for callers that remove the aliases too.
 func (m *Machine) NeededBy(kind, name string, number uint64) string {
 	if !m.seesName(kind, name) {
 		return ""
@@ -294,7 +296,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 	return ""
 }
 
-// aliases returns those that name a version, in order.
+// aliases returns the sorted aliases of a version.
 func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
 	for alias, version := range m.base(kind, name).GetAliases() {
 		if version == number {
@@ -305,7 +307,7 @@ func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
 	return aliases
 }
 
-// checkNames refuses a run whose names mean what was removed since somebody looked them up.
+// checkNames rejects a run that refers to a version that was removed after the leader resolved it (V2).
 func (c change) checkNames(run *weirv1.Run) error {
 	for _, use := range run.Names {
 		if use.GetVersion() > 0 && !c.hasVersion(use.Kind, use.Name, use.Version) {
@@ -315,7 +317,8 @@ func (c change) checkNames(run *weirv1.Run) error {
 	return nil
 }
 
-// noteUses tells the versions that a run uses of it. A run that a step has started uses what its first ancestor does.
+// recordUses adds a run to the lineage of the versions that it uses. Child runs are skipped, because their top-level
+// ancestor has the same uses.
 func (c change) noteUses(run *weirv1.Run) {
 	if run.Parent != "" {
 		return
@@ -332,7 +335,7 @@ func (c change) noteUses(run *weirv1.Run) {
 	}
 }
 
-// lineage returns that of a version for those who change it, or nil if there is no such version.
+// lineage returns the lineage of a version for modification, or nil if the version does not exist.
 func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
 	var place **weirv1.Lineage
 	if version := c.modelVersion(name, number); kind == KindModel && version != nil {
@@ -348,7 +351,7 @@ func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
 	return *place
 }
 
-// ancestry returns what a run has used by name, for the lineage of what it makes.
+// ancestry returns the lineage for a version that run produces: the named versions that it used.
 func ancestry(run *weirv1.Run) *weirv1.Lineage {
 	lineage := new(weirv1.Lineage)
 	for _, use := range run.Names {

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Find returns what a name means now. The error says what there is instead.
+// Find resolves a name to a version. If there is no match, the error suggests alternatives.
 func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error) {
 	use := &weirv1.NameUse{Kind: kind, Name: name.Base, Written: name.String(), Value: "null"}
 	numbers := m.numbers(kind, name.Base)
@@ -40,7 +40,7 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 	return use, err
 }
 
-// numbers returns the versions of a name, oldest first.
+// numbers returns the version numbers of a name, oldest first.
 func (m *Machine) numbers(kind, name string) (numbers []uint64) {
 	if kind == KindModel {
 		for _, version := range m.modelVersions(name) {
@@ -56,7 +56,7 @@ func (m *Machine) numbers(kind, name string) (numbers []uint64) {
 	return numbers
 }
 
-// missing says what there is instead of a name.
+// notFoundError returns the error for a name that does not resolve, with suggestions.
 func (m *Machine) missing(kind string, name workflow.Name, numbers []uint64) error {
 	if len(numbers) == 0 {
 		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, nouns[kind], name.Base, nearest(name.Base, m.names(kind)))
@@ -71,7 +71,7 @@ func (m *Machine) missing(kind string, name workflow.Name, numbers []uint64) err
 	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, nouns[kind], name.Base, name.Version, nearest(name.Version, aliases))
 }
 
-// nearest ends a sentence that says what is missing.
+// suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
 func nearest(name string, known []string) string {
 	const most = 12
 	slices.Sort(known)
@@ -87,7 +87,7 @@ func nearest(name string, known []string) string {
 	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
 }
 
-// names returns the names of a kind that have versions, in no order.
+// names returns the names of a kind that have versions, unordered and possibly repeated.
 func (m *Machine) names(kind string) (names []string) {
 	if kind == KindModel {
 		for name := range m.lookup.models {
@@ -122,7 +122,7 @@ func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 	return versions
 }
 
-// Versions returns the versions of a data set or workflow. An empty kind means both, an empty name all.
+// Versions returns the versions of a dataset or workflow. An empty kind or name matches all.
 func (m *Machine) Versions(kind, name string) []*weirv1.NamedVersion {
 	versions := selected(m.shownVersions(), func(v *weirv1.NamedVersion) bool {
 		return (kind == "" || v.Kind == kind) && (name == "" || v.Name == name)
@@ -134,12 +134,12 @@ func (m *Machine) Versions(kind, name string) []*weirv1.NamedVersion {
 	return versions
 }
 
-// Alias returns the version that an alias names, 0 for none.
+// Alias returns the version that an alias points to, or 0.
 func (m *Machine) Alias(kind, name, alias string) uint64 {
 	return m.base(kind, name).GetAliases()[alias]
 }
 
-// SharedWith returns the teams that may use a name besides the one to which it belongs.
+// SharedWith returns the teams other than the owner that may use a name.
 func (m *Machine) SharedWith(kind, name string) []string {
 	return slices.Clone(m.base(kind, name).GetSharedWith())
 }

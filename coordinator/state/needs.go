@@ -9,17 +9,17 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A step does not need all its empty places equally. This file says which of them it needs to get on at all, which make it whole, and which are
-// spare.
+// This file classifies the empty slots of a step by urgency: those that it needs to make any progress, those that
+// restore its minimum size, and spares (PR7).
 
-// demand is a set of places that are filled together or not at all.
+// demand is a set of slots that are filled together or not at all.
 type demand struct {
 	kind   schedule.Kind
 	places []schedule.Place
 }
 
-// demandsOf sorts the empty places of a step by how much it needs them. A training that cannot get on asks for the least that would let it,
-// and for nothing else: more would only be room that it holds while it waits.
+// demandsOf classifies the empty slots of a step. A stalled training job requests only the minimum that would unblock
+// it, because it would hold any further resources idle while it waits (QU5).
 func demandsOf(step *weirv1.Step, places []schedule.Place) []demand {
 	if len(places) == 0 || step.Yield != nil {
 		return nil
@@ -35,7 +35,7 @@ func demandsOf(step *weirv1.Step, places []schedule.Place) []demand {
 		if needed, _ := take(places, shortfall(step, live)); len(needed) > 0 {
 			return []demand{{kind, needed}}
 		}
-		return nil // It gets no spares before it has begun.
+		return nil // A job gets no spares before it has started.
 	}
 	if needed, _ := take(places, leastToGoOn(step, live)); len(needed) > 0 {
 		return []demand{{kind, needed}}
@@ -43,7 +43,8 @@ func demandsOf(step *weirv1.Step, places []schedule.Place) []demand {
 	return oneByOne(step, places, live)
 }
 
-// oneByOne returns the demands of a training that goes on meanwhile. stays says which processes it can count on. Spares wait until it is whole.
+// singleDemands returns one demand per slot for a training job that is progressing. stays reports which processes it
+// can rely on. Spares are requested only once no repair is needed.
 func oneByOne(step *weirv1.Step, places []schedule.Place, stays func(*weirv1.Task) bool) (demands []demand) {
 	repairs, rest := take(places, shortfall(step, stays))
 	for _, place := range repairs {
@@ -57,7 +58,7 @@ func oneByOne(step *weirv1.Step, places []schedule.Place, stays func(*weirv1.Tas
 	return demands
 }
 
-// goesOnShort reports whether a training works while some of its places are empty.
+// toleratesEmptySlots reports whether a training job can progress while some of its slots are empty.
 func goesOnShort(step *weirv1.Step) bool {
 	if isBegun(step) {
 		return len(step.Assignment.Copies) > 0 && knowsCopies(step)
@@ -65,7 +66,7 @@ func goesOnShort(step *weirv1.Step) bool {
 	return step.StartsShort && knowsCopies(step)
 }
 
-// runsShort reports whether a training that may start short has enough processes that run.
+// canStartShort reports whether a training job that may start below its minimum size has enough running processes.
 func runsShort(step *weirv1.Step) bool {
 	if !step.StartsShort {
 		return false
@@ -74,7 +75,7 @@ func runsShort(step *weirv1.Step) bool {
 	return lacking[weirv1.Role_ROLE_WORKER] <= 0 && lacking[weirv1.Role_ROLE_PS] <= 0
 }
 
-// take returns the first places of each role, as many as wanted says, and the others.
+// splitSlots returns the first wanted[role] slots of each role, and the rest.
 func take(places []schedule.Place, wanted map[weirv1.Role]int) (taken, rest []schedule.Place) {
 	counted := make(map[weirv1.Role]int)
 	for _, place := range places {
@@ -91,7 +92,7 @@ func staying(step *weirv1.Step, role weirv1.Role, stays func(*weirv1.Task) bool)
 	return slices.DeleteFunc(holders(step, role), func(task *weirv1.Task) bool { return !stays(task) })
 }
 
-// shortfall returns how many processes of each role a step lacks of its least size.
+// shortfall returns, by role, how many processes a step lacks to reach its minimum size.
 func shortfall(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
 	lacking := make(map[weirv1.Role]int)
 	for _, group := range step.Groups {
@@ -106,7 +107,7 @@ func hasLeastSize(step *weirv1.Step, stays func(*weirv1.Task) bool) bool {
 	return len(shortfall(step, stays)) == 0
 }
 
-// leastToGoOn returns how many more processes of each role a training needs to make versions.
+// minToProgress returns, by role, how many more processes a training job needs to make progress.
 func leastToGoOn(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
 	workers, servers := staying(step, weirv1.Role_ROLE_WORKER, stays), staying(step, weirv1.Role_ROLE_PS, stays)
 	lacking := map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: 1 - len(workers)}
@@ -116,12 +117,13 @@ func leastToGoOn(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Ro
 	return lacking
 }
 
-// hasAllPartitions reports whether these servers have a copy of each partition between them.
+// hasAllPartitions reports whether servers together hold a copy of every partition.
 func hasAllPartitions(step *weirv1.Step, servers []*weirv1.Task) bool {
 	return !isLost(training.GangOf(step.Assignment).Partitions, serversOf(step, crew{servers: servers}))
 }
 
-// leastServers returns how few servers can restore the checkpoint of a training. Without one the size of its state is not known: it needs all.
+// minServers returns the fewest servers that can hold a job's checkpoint in half their memory. Without a checkpoint the
+// size of the state is unknown, so all servers are needed (PR8).
 func leastServers(step *weirv1.Step) int {
 	group := groupOf(step, weirv1.Role_ROLE_PS)
 	all, half := uint64(group.GetCount()), group.GetResources().GetMemoryBytes()/2
@@ -134,7 +136,8 @@ func leastServers(step *weirv1.Step) int {
 	return int(min(all, step.Checkpoint.RawBytes/half+1))
 }
 
-// gangsFor returns demands as the scheduler sees them. The first has this key, unless it is spare; the keys of the others begin with it.
+// gangsFor converts demands to scheduler gangs. The first gang gets key, unless it is a spare. The others get key as a
+// prefix.
 func gangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []demand) (gangs []schedule.Gang) {
 	if len(demands) == 0 {
 		return nil
@@ -146,7 +149,7 @@ func gangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []demand) 
 	for i, d := range demands {
 		gang.Key, gang.Kind, gang.Places = key, d.kind, d.places
 		if i > 0 || d.kind == schedule.Spare {
-			id, _ := ParseTaskID(d.places[0].TaskID) // it was made from one
+			id, _ := ParseTaskID(d.places[0].TaskID) // The id was formatted from a TaskID.
 			gang.Key = fmt.Sprintf("%s/%s-%d", key, RoleName(id.Role), id.Index)
 		}
 		gangs = append(gangs, gang)

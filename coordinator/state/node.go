@@ -26,15 +26,15 @@ func (c change) joinNode(node *weirv1.Node) error {
 	node.Connected, node.ConnectedAt = true, c.timestamp()
 	if c.Has(RuleNodesReturn) {
 		node.AwaySince = nil
-		if node.Stopped { // an agent that ends may lose its leader on the way
+		if node.Stopped { // An agent that is shutting down may reconnect to a new leader.
 			node.Connected, node.AwaySince = false, c.timestamp()
 		}
 	}
-	node.Used, node.Tasks = nil, 0 // Nodes computes them
+	node.Used, node.Tasks = nil, 0 // Nodes computes these.
 	node.DrainedAt, node.DrainedUntil, node.GivenLabels = nil, nil, nil
 	node.DrainReason, node.DrainedBy = "", ""
 	if c.Has(RuleNodeHealth) {
-		node.Quarantined = false // Nodes computes it
+		node.Quarantined = false // Nodes computes this.
 		c.setFault(node, node.Fault, c.node(node.Name).GetFault())
 	}
 	if before := c.node(node.Name); before != nil {
@@ -50,7 +50,8 @@ func (c change) joinNode(node *weirv1.Node) error {
 	return nil
 }
 
-// loseNode gives up a node and every process on it. Should they live on, their fence is out of date.
+// loseNode marks a node as disconnected. Before RuleNodesReturn it also marks all of the node's processes as lost; any
+// that survive are fenced off.
 func (c change) loseNode(lost *weirv1.NodeLost) error {
 	node := c.node(lost.GetName())
 	if node == nil {
@@ -73,7 +74,7 @@ func (c change) loseNode(lost *weirv1.NodeLost) error {
 	for _, id := range ids {
 		o, err := c.find(id)
 		if err != nil {
-			continue // what became of an earlier one has replaced it
+			continue // The loss of an earlier task has removed this one.
 		}
 		exit := &weirv1.Exit{Message: "was lost with its node: " + lost.Reason}
 		if err := c.observeEnd(o, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit}); err != nil {
@@ -83,7 +84,7 @@ func (c change) loseNode(lost *weirv1.NodeLost) error {
 	return nil
 }
 
-// Nodes returns copies of all nodes that were ever connected, with what is used of them.
+// Nodes returns copies of all known nodes, with their resource usage.
 func (m *Machine) Nodes() []*weirv1.Node {
 	x, isQuarantined := m.fresh(), m.quarantine()
 	nodes := make([]*weirv1.Node, len(m.state.Nodes))
@@ -98,7 +99,7 @@ func (m *Machine) Nodes() []*weirv1.Node {
 	return nodes
 }
 
-// Connected returns the names of the connected nodes, in order.
+// Connected returns the sorted names of the connected nodes.
 func (m *Machine) Connected() (names []string) {
 	for _, node := range m.state.Nodes {
 		if node.Connected {
@@ -108,10 +109,11 @@ func (m *Machine) Connected() (names []string) {
 	return names
 }
 
-// Room returns the nodes that take new processes, as the scheduler sees them. They do not change with the state.
+// SchedulableNodes returns the nodes that accept new processes, in the scheduler's representation. The result shares no
+// mutable memory with the state.
 func (m *Machine) Room() []schedule.Node { return m.room(false) }
 
-// AllNodes is Room with the nodes that are drained, quarantined or away.
+// AllNodes is like SchedulableNodes, but includes drained, quarantined and disconnected nodes.
 func (m *Machine) AllNodes() []schedule.Node { return m.room(true) }
 
 func (m *Machine) room(all bool) []schedule.Node {
@@ -125,18 +127,18 @@ func (m *Machine) room(all bool) []schedule.Node {
 	return room
 }
 
-// schedulable returns a node as the scheduler sees it.
+// schedulerNode converts a node to the scheduler's representation.
 func (m *Machine) schedulable(node *weirv1.Node) schedule.Node {
 	return schedule.Node{
 		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeOf(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
-		Record: &weirv1.Node{ // Maps of labels and faults are replaced and never changed.
+		Record: &weirv1.Node{ // Label maps and faults are immutable, so they can be shared.
 			Name: node.Name, CpuClass: node.CpuClass, Labels: node.Labels, GivenLabels: node.GivenLabels, Engine: node.Engine, Largest: node.Largest,
 			Fault: node.Fault,
 		},
 	}
 }
 
-// freeOf returns what no task uses of a node.
+// freeOf returns the unallocated resources of a node.
 func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
 	free := schedule.FromProto(node.Capacity)
 	if l := m.fresh().nodes[node.Name]; l != nil {
@@ -145,7 +147,7 @@ func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
 	return free
 }
 
-// Edition returns the newest one that all nodes know which take new processes.
+// Edition returns the newest edition that all connected, undrained nodes support (F4).
 func (m *Machine) Edition() edition.Edition {
 	e := edition.Newest
 	for _, node := range m.state.Nodes {

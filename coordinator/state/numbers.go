@@ -12,8 +12,8 @@ import (
 // Run and version numbers are reserved in the blob store, in blocks, before the state machine assigns them. A restore
 // continues above every reservation, so it cannot reuse a number however much of the log it has lost.
 
-// The sizes of reserved blocks. They bound how far a cluster gets while the store is down, and how many numbers a
-// restore skips.
+// The sizes of reserved blocks. They limit how many numbers a cluster can assign while the store is down, and how many
+// a restore skips.
 const (
 	RunBlock     = 10_000
 	VersionBlock = 1_000
@@ -33,7 +33,7 @@ func (m *Machine) HighestVersion() (highest uint64) {
 	for _, base := range m.state.Bases {
 		highest = max(highest, base.LastVersion)
 	}
-	for _, version := range m.state.Models { // Those from before RuleNames have no base.
+	for _, version := range m.state.Models { // Models from before RuleNames have no base.
 		highest = max(highest, version.Version)
 	}
 	return highest

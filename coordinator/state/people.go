@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// People have rights in teams, and tokens by which a cluster knows them. A team may have a claim such as "groups=ml" in the place of a person: it
-// stands for everybody whom the provider of identities gives that claim.
+// Users have roles in teams, and authenticate with tokens. A team member can also be a claim such as "groups=ml", which
+// matches every user to whom the identity provider gives that claim.
 
 const maxPersonName = 100
 
@@ -32,17 +32,19 @@ func findTeam(list []*weirv1.Team, name string) (int, bool) {
 	return slices.BinarySearchFunc(list, name, func(t *weirv1.Team, name string) int { return cmp.Compare(t.Name, name) })
 }
 
-// Caller returns who may call with the token that has this id and hash. There is none if it was removed or its time is over.
+// Caller authenticates the token with the given id and hash. ok is false if the token is unknown, revoked or expired,
+// or the hash does not match.
 func (m *Machine) Caller(id string, hash []byte, now time.Time) (caller rbac.Caller, ok bool) {
 	token := m.Token(id, now)
-	// The hash of a secret that nobody can guess: how long it takes to compare tells nothing.
+	// The comparison need not be constant-time, because the timing of a hash comparison reveals nothing about the
+	// random secret.
 	if token == nil || len(hash) == 0 || !bytes.Equal(token.Hash, hash) {
 		return rbac.Caller{}, false
 	}
 	return m.Bearer(token), true
 }
 
-// Token returns a token that is good, or nil. It belongs to the state.
+// Token returns the unexpired token with the given id, or nil. The caller must not modify it.
 func (m *Machine) Token(id string, now time.Time) *weirv1.PersonToken {
 	tokens := m.state.GetAccess().GetTokens()
 	if i, found := findToken(tokens, id); found && !isOver(tokens[i], now) {
@@ -55,12 +57,12 @@ func isOver(token *weirv1.PersonToken, now time.Time) bool {
 	return token.ExpiresAt != nil && !now.Before(token.ExpiresAt.AsTime())
 }
 
-// Bearer returns what a token lets its person do.
+// Bearer returns the permissions of a token: those of its user, limited by the token's scope.
 func (m *Machine) Bearer(token *weirv1.PersonToken) rbac.Caller {
 	return m.Person(token.GetPerson()).Limited(rbac.Right(token.GetAtMost()), token.GetTeam())
 }
 
-// Person returns somebody with all their rights; one who is not known has none.
+// Person returns a user with all their roles. An unknown user has none.
 func (m *Machine) Person(name string) rbac.Caller {
 	caller := rbac.Caller{Name: name, Rights: make(map[string]rbac.Right)}
 	var claims []string
@@ -82,7 +84,8 @@ func (m *Machine) Person(name string) rbac.Caller {
 	return caller
 }
 
-// AdminCanEnter reports whether an admin of the cluster gets in without its secret: somebody has a token for that, or can sign in to get one.
+// AdminCanEnter reports whether a cluster admin can authenticate without the cluster secret, either with a token or by
+// signing in with a claim.
 func (m *Machine) AdminCanEnter(now time.Time) bool {
 	known := m.state.GetAccess()
 	if i, found := findTeam(known.GetTeams(), rbac.Cluster); found {
@@ -95,27 +98,28 @@ func (m *Machine) AdminCanEnter(now time.Time) bool {
 	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isOver(t, now) && m.Bearer(t).Governs(rbac.Admin) })
 }
 
-// KnowsPerson reports whether somebody has this name.
+// HasUser reports whether a user exists.
 func (m *Machine) KnowsPerson(name string) bool {
 	_, found := findPerson(m.state.GetAccess().GetPeople(), name)
 	return found
 }
 
-// HasTeam reports whether there is a team; DefaultTeam always is.
+// HasTeam reports whether a team exists. rbac.DefaultTeam always does.
 func (m *Machine) HasTeam(name string) bool {
 	_, found := findTeam(m.state.GetAccess().GetTeams(), name)
 	return found && name != rbac.Cluster || name == rbac.DefaultTeam
 }
 
-// SeveralTeams reports whether anything has to be kept apart: DefaultTeam always is there, and access.Cluster is no team of its own.
+// SeveralTeams reports whether the cluster has a team besides rbac.DefaultTeam, and so needs isolation. rbac.Cluster
+// does not count as a team.
 func SeveralTeams(known *weirv1.Access) bool {
 	return slices.ContainsFunc(known.GetTeams(), func(t *weirv1.Team) bool { return t.Name != rbac.DefaultTeam && t.Name != rbac.Cluster })
 }
 
-// People returns everybody, by name.
+// People returns all users, sorted by name.
 func (m *Machine) People() []*weirv1.Person { return copies(m.state.GetAccess().GetPeople()) }
 
-// Tokens returns all tokens that are good, without their hashes, by id.
+// Tokens returns the unexpired tokens without their hashes, sorted by id.
 func (m *Machine) Tokens(now time.Time) []*weirv1.PersonToken {
 	tokens := slices.DeleteFunc(copies(m.state.GetAccess().GetTokens()), func(t *weirv1.PersonToken) bool { return isOver(t, now) })
 	for _, token := range tokens {
@@ -124,7 +128,7 @@ func (m *Machine) Tokens(now time.Time) []*weirv1.PersonToken {
 	return tokens
 }
 
-// Teams returns all teams by name. access.Cluster is among them if somebody has a right there.
+// Teams returns all teams, sorted by name. It includes rbac.Cluster if any user has a cluster-wide role.
 func (m *Machine) Teams() []*weirv1.Team {
 	teams := copies(m.state.GetAccess().GetTeams())
 	put := func(name string) *weirv1.Team {
@@ -163,10 +167,10 @@ func copies[T proto.Message](list []T) []T {
 	return copied
 }
 
-// AuditMark returns the end of the audit trail as the log knows it.
+// AuditMark returns the last position of the audit log that the state has recorded.
 func (m *Machine) AuditMark() *weirv1.AuditMark { return proto.CloneOf(m.state.GetAccess().GetAudit()) }
 
-// KnownClaims returns those of somebody's claims that a team has as a member. All others are nobody's business.
+// KnownClaims returns the elements of claims that are members of some team. For privacy, no other claims are stored.
 func (m *Machine) KnownClaims(claims []string) []string {
 	var known []string
 	for _, team := range m.state.GetAccess().GetTeams() {
@@ -180,8 +184,8 @@ func (m *Machine) KnownClaims(claims []string) []string {
 	return slices.Compact(known)
 }
 
-// PersonProblem says what is wrong with the name of somebody new; "" for nothing. It is for leaders, before they propose an entry: which letters
-// there are depends on the Go of a program, and the state must not.
+// CheckUserName returns the problem with a new user name, or "". The leader calls it before proposing an entry. The
+// state machine must not, because the Unicode tables depend on the Go version.
 func PersonProblem(name string) string {
 	// The punctuation is what Google and Entra ID allow in addresses, and "+" for subaddresses.
 	odd := func(r rune) bool {
@@ -193,5 +197,5 @@ func PersonProblem(name string) string {
 	return ""
 }
 
-// IsClaim reports whether a member of a team is a claim, which stands for all who sign in with it.
+// IsClaim reports whether a team member is a claim, which matches all users who sign in with it.
 func IsClaim(member string) bool { return strings.Contains(member, "=") }

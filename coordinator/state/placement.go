@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Waiting returns the places that lack a process, in the order in which they are served: first deployments, then runs by
-// number. later is when the next one comes out of its pause; zero if none is in one.
+// Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. later is when
+// the next backoff expires, or zero if there is none.
 func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, later time.Time) {
 	x := m.fresh()
 	pause := pausing(now, &later)
@@ -24,7 +24,8 @@ func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, later time.Time
 	return gangs, later
 }
 
-// pausing returns a function that says whether a pause goes on, and keeps in later when the first one ends.
+// backoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
+// in later.
 func pausing(now time.Time, later *time.Time) func(until time.Time) bool {
 	return func(until time.Time) bool {
 		if !until.After(now) {
@@ -37,21 +38,21 @@ func pausing(now time.Time, later *time.Time) func(until time.Time) bool {
 	}
 }
 
-// waitingGang is a step of a run that lacks processes, or will when its pause ends.
+// waitingGang is a gang of a step that needs nodes, now or after a backoff.
 type waitingGang struct {
-	notBefore time.Time // zero without a pause
+	notBefore time.Time // zero without a backoff
 	gang      schedule.Gang
-	// behind are the steps whose processes have to be gone before.
+	// predecessors are the steps whose processes must exit first.
 	behind []string
 }
 
-// gangsOf returns what the steps of a run lack.
+// gangsOf returns the waiting gangs of a run's steps.
 func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 	if staysOutOfQueue(run) {
 		return nil
 	}
 	for _, step := range run.Steps {
-		// The processes of a deploy step are those of its deployment.
+		// The processes of a deploy step belong to its deployment.
 		if deploys(step) || !active(step) {
 			continue
 		}
@@ -70,7 +71,7 @@ func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 	return gangs
 }
 
-// waitingSteps returns the gangs of a run that wait for nodes, and neither for the end of a pause nor for that of other processes.
+// waitingSteps returns the gangs of a run that wait only for nodes, not for a backoff or for other processes to exit.
 func (m *Machine) waitingSteps(o *owner, pause func(until time.Time) bool) (gangs []schedule.Gang) {
 	for _, g := range o.gangs {
 		if (g.notBefore.IsZero() || !pause(g.notBefore)) && len(g.gang.Places) > 0 && m.gone(o.run, g.behind) {
@@ -80,7 +81,7 @@ func (m *Machine) waitingSteps(o *owner, pause func(until time.Time) bool) (gang
 	return gangs
 }
 
-// gangOf returns places of a step as the scheduler sees them.
+// gangOf returns a scheduler gang for the given slots of a step.
 func gangOf(run *weirv1.Run, step *weirv1.Step, places []schedule.Place) schedule.Gang {
 	return schedule.Gang{
 		Key: run.Id + "/" + step.Name, Places: places, Seated: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
@@ -88,7 +89,7 @@ func gangOf(run *weirv1.Run, step *weirv1.Step, places []schedule.Place) schedul
 	}
 }
 
-// seats returns where the processes among these tasks are.
+// seats returns the role and node of each live task.
 func seats(tasks []*weirv1.Task) []schedule.Seat {
 	var taken []schedule.Seat
 	for _, task := range tasks {
@@ -99,8 +100,8 @@ func seats(tasks []*weirv1.Task) []schedule.Seat {
 	return taken
 }
 
-// waitingPlaces returns the empty places of a step's gang. A new try begins when no process of the last one is left, and so does a step
-// that was preempted.
+// waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
+// processes have exited.
 func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 	if step.Gang != nil {
 		return waitingGangPlaces(run, step)
@@ -148,8 +149,8 @@ func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 	return places
 }
 
-// place gives processes to nodes. The plan was made from an older state, so it is checked against this one; a plan that
-// does not fit any more takes no effect at all.
+// place assigns processes to nodes. The plan was computed from an older state, so it is validated again (QU8). If any
+// placement is stale, none is applied.
 func (c change) place(placements []*weirv1.Placement) error {
 	waiting, deserted := c.places(placements)
 	free, planned := make(map[string]schedule.Resources), make(map[string]schedule.Resources)
@@ -182,7 +183,7 @@ func (c change) place(placements []*weirv1.Placement) error {
 		free[p.Node] = left.Minus(place.Resources)
 	}
 	for _, p := range placements {
-		if deserted[p.TaskId] && c.waits(p.TaskId) { // the loss of the one before may have ended its step or deployment
+		if deserted[p.TaskId] && c.waits(p.TaskId) { // An earlier eviction may have ended the step or deployment.
 			if err := c.abandon(p.TaskId); err != nil {
 				return err
 			}
@@ -197,8 +198,8 @@ func (c change) place(placements []*weirv1.Placement) error {
 	return nil
 }
 
-// stillTakes reports whether a process takes what the plan has found room for. The loss of the one before may have changed what its
-// deployment wants.
+// matchesPlan reports whether a serving process is still desired with the planned resources. The loss of its
+// predecessor may have aborted an exchange and changed them. It is true for all other processes.
 func (c change) stillTakes(taskID string, planned schedule.Resources) bool {
 	id, err := ParseTaskID(taskID)
 	if err != nil || !id.Serves() || !c.Has(RulePools) {
@@ -208,16 +209,16 @@ func (c change) stillTakes(taskID string, planned schedule.Resources) bool {
 	return id.Index < places(d) && schedule.FromProto(placeResources(d)) == planned
 }
 
-// openPlace is a place that waits for a process, with the labels that its node must have.
+// openSlot is a slot that waits for a process, with its node selector.
 type openPlace struct {
 	schedule.Place
 	where []*weirv1.Where
 }
 
-// whole returns an error if a plan has some processes of a command's gang and not all.
+// checkWholeGangs returns an error if a plan places only part of a command gang.
 func (c change) whole(plan []*weirv1.Placement) error {
 	planned := make(map[*weirv1.Step]uint32)
-	var gangs []*weirv1.Step // in the order of the plan
+	var gangs []*weirv1.Step // in plan order, so that the error is deterministic
 	for _, p := range plan {
 		if id, err := ParseTaskID(p.GetTaskId()); err == nil && !id.Serves() {
 			if step := findStep(c.run(id.Run), id.Step); step.GetGang() != nil {
@@ -235,8 +236,8 @@ func (c change) whole(plan []*weirv1.Placement) error {
 	return nil
 }
 
-// places returns the places that wait for a process, by the id that it gets, of all that a plan names. Those of deserted have one on a node
-// that is away.
+// placeableSlots returns the slots that the owners in a plan can fill, keyed by the id of the new task. occupied marks
+// the slots whose current process must be evicted first.
 func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, deserted map[string]bool) {
 	waiting, deserted = make(map[string]openPlace), make(map[string]bool)
 	known := make(map[*owner]bool)
@@ -260,7 +261,7 @@ func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, 
 		if !c.Has(RuleNodesReturn) {
 			continue
 		}
-		moving := c.desertedOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // the leader knows who speaks for itself
+		moving := c.desertedOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // Only the leader knows which tasks have sessions.
 		for _, gang := range append(moving, c.spreading(o, c.now, func(time.Time) {})...) {
 			for _, place := range gang.Places {
 				waiting[place.TaskID], deserted[place.TaskID] = openPlace{place, gang.Where}, true
@@ -270,7 +271,7 @@ func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, 
 	return waiting, deserted
 }
 
-// ownerOf returns the run or deployment to which a task belongs, or nil.
+// ownerOf returns the run, deployment or pool that owns a task, or nil.
 func (m *Machine) ownerOf(taskID string) *owner {
 	x := m.fresh()
 	id, err := ParseTaskID(taskID)
@@ -286,7 +287,7 @@ func (m *Machine) ownerOf(taskID string) *owner {
 	return x.runs[id.Run]
 }
 
-// waits reports whether a process with this id would get an empty place.
+// hasSlotFor reports whether the step or deployment of a task id still has a slot for it.
 func (m *Machine) waits(taskID string) bool {
 	id, err := ParseTaskID(taskID)
 	if err != nil {
@@ -299,7 +300,7 @@ func (m *Machine) waits(taskID string) bool {
 	return step != nil && active(step) && seated(step, id)
 }
 
-// seat puts a new process into its place.
+// addTask creates the task for a placement, and carries over the counters of the slot's previous task.
 func (c change) seat(p *weirv1.Placement) {
 	id, err := ParseTaskID(p.TaskId)
 	if err != nil {
@@ -345,7 +346,7 @@ func (c change) seat(p *weirv1.Placement) {
 	sortTasks(step.Tasks)
 	gather(step, id)
 	if workflow.IsJob(run) {
-		run.Job.Report = nil // Its new first node counts reports from 1.
+		run.Job.Report = nil // The new first node numbers its reports from 1.
 	}
 	c.touch(run)
 }

@@ -12,24 +12,25 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A pool is a set of equal processes that answer for deployments. A deployment that asks for it has processes of its own, and is its own
-// pool; all others share one. The record of a shared pool is a Deployment without a name, so processes are placed, lost and replaced by the
-// same rules everywhere.
+// A pool is a set of identical serving processes. An isolated deployment has dedicated processes and is its own pool;
+// all other deployments share one. A shared pool is stored as a Deployment without a name, so the same code places and
+// replaces the processes of both.
 
-// leastMemory is what a process that answers keeps from others at least. What it takes is measured, and its size follows.
+// minServingMemory is the minimum memory reserved for a serving process. The leader measures actual usage and resizes
+// the reservation.
 const leastMemory = 256 << 20
 
-// runtimeMemory is what a process with a runtime for models from elsewhere keeps from others, if nobody has said.
+// runtimeMemory is the default memory reservation of a process that serves imported models, by runtime.
 var runtimeMemory = map[string]uint64{"torch": 1 << 30}
 
 func isPool(d *weirv1.Deployment) bool { return d.Name == "" }
 
-// ownProcesses reports whether a record has, or may get, processes of its own.
+// hasOwnProcesses reports whether a pool or deployment has, or may get, processes of its own.
 func ownProcesses(d *weirv1.Deployment) bool {
 	return isPool(d) || d.Pool == "" || d.Next.GetIsolated() || len(d.Tasks) > 0
 }
 
-// neededOfPool returns how many processes the pool of a deployment has to have for it; 0 if it has its own.
+// neededOfPool returns how many processes of the shared pool a deployment needs, or 0 if it has dedicated ones.
 func neededOfPool(d *weirv1.Deployment) uint32 {
 	if isPool(d) || d.Pool == "" {
 		return 0
@@ -37,7 +38,7 @@ func neededOfPool(d *weirv1.Deployment) uint32 {
 	return max(d.Replicas, neededFor(d, d.Next), 1)
 }
 
-// places returns how many processes of its own a record shall have.
+// desiredProcesses returns how many processes of its own a pool or deployment should have.
 func places(d *weirv1.Deployment) uint32 {
 	wanted := uint32(0)
 	if isPool(d) || d.Pool == "" {
@@ -49,7 +50,7 @@ func places(d *weirv1.Deployment) uint32 {
 	return wanted
 }
 
-// placeResources returns what a new process of a record keeps from others.
+// processResources returns the resources to reserve for a new process of a pool or deployment.
 func placeResources(d *weirv1.Deployment) *weirv1.Resources {
 	if d.Next.GetIsolated() {
 		return ownResources(d, d.Next)
@@ -57,7 +58,7 @@ func placeResources(d *weirv1.Deployment) *weirv1.Resources {
 	return d.Resources
 }
 
-// ownResources returns what each process of a deployment keeps from others once an exchange has taken place.
+// ownResources returns the resources to reserve for each dedicated process of a deployment after the exchange next.
 func ownResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources {
 	if next.Resources != nil {
 		return proto.CloneOf(next.Resources)
@@ -72,7 +73,7 @@ func ownResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources
 	return &weirv1.Resources{MemoryBytes: memory}
 }
 
-// ownWhere returns the labels that the nodes of a deployment's own processes must have.
+// ownWhere returns the node selector for the dedicated processes of a deployment.
 func ownWhere(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
 	if len(next.GetWhere()) > 0 {
 		return next.Where
@@ -80,9 +81,9 @@ func ownWhere(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
 	return d.Where
 }
 
-// choosePool decides whose processes answer after an exchange. A deployment that has processes of its own keeps them, since their addresses
-// are known. Others share, unless they ask for resources or isolation, bring a runtime, or live in a cluster without a gateway: there
-// callers reach nothing but processes.
+// choosePool decides whether a deployment uses the shared pool after an exchange. A deployment with dedicated processes
+// keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
+// nodes, or needs a runtime. Without a gateway nothing is shared, because clients can only call processes directly.
 func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
 	next.Isolated = next.Isolated || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != "" || d.Pool == "" && d.Version != 0 || !c.hasGateway()
 	if !next.Isolated && d.Pool == "" {
@@ -90,14 +91,14 @@ func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
 	}
 }
 
-// hasGateway reports whether a node has a gateway; of those that are connected, if there are any.
+// hasGateway reports whether a connected node has a gateway. If no node is connected, it considers all nodes.
 func (m *Machine) hasGateway() bool {
 	connected := slices.ContainsFunc(m.state.Nodes, func(node *weirv1.Node) bool { return node.Connected })
 	return slices.ContainsFunc(m.state.Nodes, func(node *weirv1.Node) bool { return node.Gateway != "" && node.Connected == connected })
 }
 
-// resize gives a pool another number of processes, or its processes another size. Those that live go on. A size that no longer fits the
-// nodes of its processes is refused. A deployment without processes of its own gets some for the version that comes next.
+// resize changes the number or the size of a pool's processes without restarting them. It rejects a size that does not
+// fit their nodes. For a deployment in the shared pool, it gives the pending version dedicated processes instead.
 func (c change) resize(size *weirv1.PoolSize) error {
 	d := c.poolNamed(size.GetPool())
 	if d == nil && size.GetPool() == route.Shared {
@@ -134,7 +135,7 @@ func (c change) resize(size *weirv1.PoolSize) error {
 	return nil
 }
 
-// roomToGrow returns an error if a node of the processes of a pool has no room for their new size.
+// checkResize returns an error if a node lacks the capacity to grow the pool's processes to size.
 func (c change) roomToGrow(d *weirv1.Deployment, size *weirv1.Resources) error {
 	free := make(map[string]schedule.Resources)
 	for _, node := range append(c.Room(), c.quarantined()...) {
@@ -153,7 +154,7 @@ func (c change) roomToGrow(d *weirv1.Deployment, size *weirv1.Resources) error {
 	return nil
 }
 
-// poolNamed returns the record whose processes make a pool: see package route.
+// poolNamed returns the shared pool or isolated deployment that a pool name refers to, or nil. See package route.
 func (m *Machine) poolNamed(name string) *weirv1.Deployment {
 	if deployment, own := route.OwnerOf(name); own {
 		return m.deployment(deployment)
@@ -161,7 +162,7 @@ func (m *Machine) poolNamed(name string) *weirv1.Deployment {
 	return m.pool(name)
 }
 
-// editionOf returns the one that a node has to know to run a process of a record.
+// editionOf returns the edition that a node must support to run a process of a pool or deployment.
 func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 	if isPool(d) {
 		return edition.SharedServing

@@ -11,10 +11,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// The scheduler decides who is preempted; this file carries that out. A training that makes versions first yields: it commits a checkpoint and
-// stands still. Then, and at once for all other steps, the processes are told to end and the step is queued again in the same attempt.
+// This file applies the preemptions that the scheduler has chosen. A training job that is progressing first yields: it
+// commits a checkpoint and pauses (PR2). Its processes are then stopped, and the step is requeued within the same
+// attempt (PR1). All other steps are stopped immediately.
 
-// A training without a grace of its own has yieldPatience for its last checkpoint, and the time that a slow store takes to write it.
+// A training job without a grace setting gets baseYieldTimeout for its last checkpoint, plus the time that a slow blob
+// store needs to write it (PR4).
 const (
 	yieldPatience           = 30 * time.Second
 	slowStoreBytesPerSecond = 50 << 20
@@ -23,7 +25,7 @@ const (
 // reasonPreempted is the Step.reason of a command that the scheduler has preempted. It is part of the replicated state.
 const reasonPreempted = "it was preempted"
 
-// preemptible reports whether the scheduler may take all room from a step.
+// preemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
 func (m *Machine) preemptible(step *weirv1.Step) bool {
 	if !m.Has(RulePreempt) || deploys(step) || step.Children != nil || trains(step) && !knowsCopies(step) {
 		return false
@@ -34,17 +36,19 @@ func (m *Machine) preemptible(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND })
 }
 
-// dissolvable reports whether a step that cannot go on may be queued again, whatever it says of preemption.
+// preemptibleIfStalled reports whether a step may be requeued when it is stalled, even if it is not preemptible (QU5).
 func (m *Machine) dissolvable(step *weirv1.Step) bool {
 	return m.Has(RulePreempt) && trains(step) && knowsCopies(step)
 }
 
-// knowsCopies reports whether no process of a training is of a release without copies. Those cannot yield either.
+// supportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
+// not, cannot yield either.
 func knowsCopies(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && t.CpuClass != "" && !t.Copies })
 }
 
-// isYielding reports whether a live task is on its way out, so that its room will be free without another decision.
+// isYielding reports whether a live task is already stopping, so that its resources will be freed without another
+// preemption.
 func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
 	if !live(task) {
 		return false
@@ -53,8 +57,8 @@ func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
 	return err != nil || step.Yield != nil || !active(step) || !holds(step, task, id)
 }
 
-// savedAt returns when the work began that a step would lose if it ended now: at its newest checkpoint, or at its start. It is zero for a step
-// without processes.
+// savedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
+// its start. It is zero for a step that has not started and has no processes.
 func savedAt(step *weirv1.Step) (at time.Time) {
 	if step.StartedAt != nil {
 		at = step.StartedAt.AsTime()
@@ -69,7 +73,7 @@ func savedAt(step *weirv1.Step) (at time.Time) {
 	return at
 }
 
-// preempt takes room from steps. What does not fit the state any more is passed over.
+// preempt applies preemptions, and skips the stale ones.
 func (c change) preempt(preemptions []*weirv1.Preemption) error {
 	var problems error
 	for _, p := range preemptions {
@@ -86,8 +90,8 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 	return problems
 }
 
-// requeue ends the processes of a step and queues it again, because a person wants that. The step need not be preemptible, and has its whole
-// timeout again. reason is a sentence for an event of the run.
+// requeue stops the processes of a step and requeues it at a user's request. The step need not be preemptible, and gets
+// its full timeout again. reason is the message of the event.
 func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	if !active(step) || !holdsRoom(step) {
 		return fmt.Errorf("%w: step %s of run %d has no process", ErrInvalid, step.Name, run.Number)
@@ -100,7 +104,7 @@ func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error
 	})
 }
 
-// holdsRoom reports whether a step has a process that is still wanted.
+// holdsResources reports whether a step has a live process that holds a slot.
 func holdsRoom(step *weirv1.Step) bool {
 	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool {
 		id, err := ParseTaskID(task.Id)
@@ -119,7 +123,7 @@ func (c change) preemptStep(run *weirv1.Run, step *weirv1.Step, reason string) e
 	})
 }
 
-// yieldTime is how long a training may take for its last checkpoint.
+// yieldTimeout returns how long a preempted training job may take for its last checkpoint.
 func yieldTime(step *weirv1.Step) time.Duration {
 	if step.GraceMs > 0 {
 		return time.Duration(step.GraceMs) * time.Millisecond
@@ -127,7 +131,8 @@ func yieldTime(step *weirv1.Step) time.Duration {
 	return yieldPatience + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
 }
 
-// makesVersions reports whether a step is a training that can get on: it has a worker and a copy of each partition, and these answer.
+// canProgress reports whether a step is a training job with a responsive worker and a responsive copy of every
+// partition.
 func (m *Machine) makesVersions(step *weirv1.Step) bool {
 	if !trains(step) || !isBegun(step) {
 		return false
@@ -140,7 +145,7 @@ func (m *Machine) makesVersions(step *weirv1.Step) bool {
 	return slices.ContainsFunc(crew.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(crew.servers, away))
 }
 
-// takeYielded ends a training that stands still at a committed checkpoint.
+// completeYield requeues a yielding training job that has paused at a committed checkpoint.
 func (c change) takeYielded(o owned, version uint64) error {
 	if o.step.GetYield() == nil || o.step.Checkpoint.GetVersion() < version {
 		return fmt.Errorf("%w: no checkpoint was requested from task %s, or there is none at step %d", ErrStale, o.task.Id, version)
@@ -148,7 +153,8 @@ func (c change) takeYielded(o owned, version uint64) error {
 	return c.update(o.run, func() error { return c.vacate(o.run, o.step, fmt.Sprintf("it was preempted at version %d", version)) })
 }
 
-// settleYields ends the trainings of a run whose last checkpoint will not come, or not in time.
+// settleYields requeues the yielding jobs of a run that can no longer write their last checkpoint, or have missed the
+// deadline.
 func (c change) settleYields(run *weirv1.Run) (err error) {
 	for _, step := range run.Steps {
 		if step.Yield == nil || c.makesVersions(step) && c.now.Before(step.Yield.Until.AsTime()) {
@@ -160,7 +166,7 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 	return err
 }
 
-// alarmOf returns when time alone changes a run: a timeout passes, or the time for a last checkpoint. It is zero if neither will.
+// deadlineOf returns the earliest timeout or yield deadline of a run, or zero if it has none.
 func alarmOf(run *weirv1.Run) time.Time {
 	first := workflow.Deadline(run)
 	for _, step := range run.Steps {
@@ -171,7 +177,7 @@ func alarmOf(run *weirv1.Run) time.Time {
 	return first
 }
 
-// vacate tells all processes of a step to end, and queues it again.
+// vacate marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacate(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	step.StartsShort = trains(step) && (step.StartsShort && !isBegun(step) || !hasLeastSize(step, c.isReachable))
 	for _, task := range step.Tasks {
@@ -180,7 +186,7 @@ func (c change) vacate(run *weirv1.Run, step *weirv1.Step, reason string) error 
 	if step.Gang != nil {
 		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}
 	}
-	if a := step.Assignment; isBegun(step) { // The next one begins a new lineage, from the newest checkpoint.
+	if a := step.Assignment; isBegun(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{
 			Training: a.Training, Fence: &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
 			Lineage: a.Lineage, Replicas: a.Replicas, Partitions: a.Partitions,

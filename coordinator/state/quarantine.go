@@ -8,10 +8,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// A quarantined node gets no new tasks. Unlike a drained node it keeps those that it has, since they may not need what
-// is broken. Its agent probes it, and reports both the fault and the repair.
+// A quarantined node gets no new tasks. Unlike a drained node it keeps its existing tasks, because they may not need
+// the broken component. Its agent probes it, and reports both the fault and the repair.
 
-// setFault records a node's fault, or with nil its repair. before is the fault that it had.
+// setFault records a node's fault, or its repair if fault is nil. before is the previous fault, whose start time is
+// kept.
 func (c change) setFault(node *weirv1.Node, fault, before *weirv1.NodeFault) {
 	if node.Fault = fault; fault == nil {
 		return
@@ -21,7 +22,7 @@ func (c change) setFault(node *weirv1.Node, fault, before *weirv1.NodeFault) {
 	}
 }
 
-// HasFault reports whether recording this fault of a node, or with nil its repair, would change nothing.
+// HasFault reports whether the state already records this fault for a node. A nil fault matches a healthy node.
 func (m *Machine) HasFault(node string, fault *weirv1.NodeFault) bool {
 	has := m.node(node).GetFault()
 	return has.GetProbe() == fault.GetProbe() && has.GetReason() == fault.GetReason() && has.GetPartial() == fault.GetPartial()
@@ -29,8 +30,8 @@ func (m *Machine) HasFault(node string, fault *weirv1.NodeFault) bool {
 
 // quarantine returns a function that reports whether a node is quarantined. It is valid until the nodes change.
 //
-// A partial fault quarantines a node only while another one is healthy. If all nodes have lost their Python, for
-// example, the work that needs none goes on, and the rest fails with the reason.
+// A partial fault quarantines a node only while another node is healthy. If Python is broken on all nodes, for example,
+// work that does not need it continues, and the rest fails with the reason.
 func (m *Machine) quarantine() func(*weirv1.Node) bool {
 	anyHealthy := sync.OnceValue(func() bool {
 		return slices.ContainsFunc(m.state.Nodes, func(node *weirv1.Node) bool {
@@ -49,7 +50,7 @@ func (m *Machine) requiresHealth(name string) bool {
 	return m.Has(RuleNodeHealth) && (node.GetFault() == nil || m.quarantine()(node))
 }
 
-// quarantined returns the nodes that would take new tasks but for their quarantine.
+// quarantined returns the nodes that would be schedulable if they were not quarantined.
 func (m *Machine) quarantined() (nodes []schedule.Node) {
 	isQuarantined := m.quarantine()
 	for _, node := range m.state.Nodes {

@@ -7,9 +7,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// The order of the queue is decided by the leader, in package schedule. The state keeps what the next leader needs to decide in the same way.
+// The leader orders the queue in memory, with package schedule. The state keeps only what the next leader needs to make
+// the same decisions (QU7).
 
-// executeQueue applies an entry that is about the queue, and reports whether it was one.
+// executeQueue applies the entries for the queue. known is false for all other entries.
 func (c change) executeQueue(entry *weirv1.Entry) (runID string, known bool, err error) {
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_QueueSettings:
@@ -26,7 +27,7 @@ func (c change) executeQueue(entry *weirv1.Entry) (runID string, known bool, err
 	return "", true, nil
 }
 
-// QueueSettings returns how the cluster is shared; nil for the defaults. They are replaced and never changed, so the caller may keep them.
+// QueueSettings returns the queue settings, or nil for the defaults. They are immutable, so the caller may retain them.
 func (m *Machine) QueueSettings() *weirv1.QueueSettings { return m.state.QueueSettings }
 
 func (c change) setPriority(request *weirv1.SetPriorityRequest) error {
@@ -42,7 +43,7 @@ func (c change) setPriority(request *weirv1.SetPriorityRequest) error {
 	return nil
 }
 
-// prioritize gives a priority to a run and to those that it has started.
+// prioritize sets the priority of a run and of its descendants.
 func (c change) prioritize(run *weirv1.Run, priority weirv1.Priority) {
 	run.Priority = priority
 	c.touch(run)

@@ -9,17 +9,18 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Obstacles are what a leader knows of why work does not get on. They live in its memory alone.
+// WaitReasons holds the leader's knowledge of why work is blocked. It is not replicated (QU8).
 type Obstacles struct {
-	// Room says why a step, a deployment or a pool has no place, by its key; empty if it waits for none. It may be nil.
+	// Capacity returns why the step, deployment or pool with the given key is not placed, or "" if it is not waiting
+	// for a node. It may be nil.
 	Room func(work string) string
-	// Tasks says by id what a running task waits for.
+	// Tasks maps the id of a running task to what it is waiting for.
 	Tasks map[string]string
-	// Store says why the leader itself cannot write to the blob store, without which no checkpoint is committed.
+	// Store is the reason why the leader cannot write to the blob store, which blocks all checkpoint commits.
 	Store string
 }
 
-// Explain gives every step of a run that does not get on its reason. The run is the caller's own, as FindRun returns it.
+// Explain sets the Reason of each blocked step of run. The run must be a copy, such as FindRun returns.
 func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 	if workflow.RunEnded(run.State) {
 		return
@@ -50,7 +51,7 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 	}
 }
 
-// servingGang names the processes that answer for a deployment, which is nil if there is none yet.
+// servingGang returns the key of the processes that serve a deployment. d is nil if the deployment does not exist yet.
 func servingGang(name string, d *weirv1.Deployment) string {
 	if d.GetPool() != "" && !d.Next.GetIsolated() {
 		return poolOwner + "/" + d.Pool
@@ -58,7 +59,8 @@ func servingGang(name string, d *weirv1.Deployment) string {
 	return deploymentOwner + "/" + name
 }
 
-// ExplainDeployment returns what keeps a version of a deployment from being loaded; it is empty if nothing waits, or nobody knows.
+// ExplainDeployment returns why a deployment's pending version is not loaded yet, or "" if none is pending or the
+// reason is unknown.
 func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o Obstacles) string {
 	if !loads(d) {
 		return ""
@@ -74,7 +76,7 @@ func (o Obstacles) room(work string) string {
 	return o.Room(work)
 }
 
-// childrenWait says why none of the runs of a step gets on; it is empty if one does.
+// childrenReason returns why none of a step's child runs is progressing, or "" if one is.
 func (m *Machine) childrenWait(children *weirv1.Children, o Obstacles) string {
 	reason := ""
 	for _, child := range children.List {
@@ -96,7 +98,7 @@ func (m *Machine) childrenWait(children *weirv1.Children, o Obstacles) string {
 	return reason
 }
 
-// firstReason returns the reason of a gang or, of those that begin with its name, that of the first.
+// firstReason returns the reason for the key gang or, failing that, for the first key below it.
 func firstReason(reasons map[string]string, gang string) string {
 	if reason := reasons[gang]; reason != "" {
 		return reason
@@ -110,7 +112,7 @@ func firstReason(reasons map[string]string, gang string) string {
 	return reasons[first]
 }
 
-// OfDeployment reports whether a gang or a task belongs to a deployment or a pool, and not to a run.
+// OfDeployment reports whether a gang key or task id belongs to a deployment or pool rather than a run.
 func OfDeployment(name string) bool {
 	return strings.HasPrefix(name, deploymentOwner+"/") || strings.HasPrefix(name, poolOwner+"/")
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// recoveryGap is how many numbers a cluster leaves out that goes on from an earlier state. What it has decided since is lost, and processes may
-// live that have the next numbers.
+// recoveryGap is how many task incarnations and lineages a restore skips. The end of the log is lost, and surviving
+// processes may already use the next numbers.
 const recoveryGap = 100
 
-// recover lets the cluster go on with one coordinator from a state that may not be its newest. The incarnation of the cluster grows, so every
-// assignment from now on is newer than those of before. Trainings go on from their newest checkpoint; commands and serving processes
-// keep their places, and go on if their nodes still have them.
+// recover restarts the cluster with a single coordinator from a possibly outdated state. It increases the cluster's
+// incarnation, so every new fence is higher than all earlier ones. Training jobs resume from their newest checkpoints.
+// Commands and serving processes keep their slots, and continue if they are still running.
 func (c change) recover(r *weirv1.Recovery) error {
 	self := r.GetCoordinator()
 	if self.GetId() == "" || self.Address == "" || self.RaftAddress == "" {
@@ -24,7 +24,7 @@ func (c change) recover(r *weirv1.Recovery) error {
 	}
 	restores := uint32(1)
 	if c.Has(RuleLogArchive) {
-		// Earlier restores from the same state have used the numbers behind their own gaps.
+		// Earlier restores from the same state have used the numbers after their own gaps.
 		restores = max(r.Incarnation, c.state.Incarnation+1) - c.state.Incarnation
 		if err := c.startTimeline(r); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 		step.SkippedIncarnations += gap
 		if step.Assignment != nil {
 			step.Assignment.Lineage += gap
-			step.Assignment.Copies = nil // What they hold may be newer than the state knows.
+			step.Assignment.Copies = nil // The copies may be ahead of the restored state.
 		}
 		for _, task := range step.Tasks {
 			if live(task) && task.Role != weirv1.Role_ROLE_COMMAND {
@@ -114,7 +114,7 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 	for _, id := range lost {
 		o, err := c.find(id)
 		if err != nil {
-			continue // It ended with another one.
+			continue // The loss of an earlier task has removed this one.
 		}
 		exit := &weirv1.Exit{Message: "goes on from what is saved: the cluster was restored", WithNode: true}
 		if err := c.observeEnd(o, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit}); err != nil {

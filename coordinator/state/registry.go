@@ -8,9 +8,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// There may be 100,000 deployments. They are found by name in the index, which also says which of them an entry may concern.
+// A cluster can have 100,000 deployments, so they are looked up by name in the index, which also tracks the ones that
+// an entry touches.
 
-// deployment returns the deployment with this name, or nil.
+// deployment returns the named deployment, or nil. During an entry the result may be modified, as with Machine.run.
 func (m *Machine) deployment(name string) *weirv1.Deployment {
 	o := m.deployed(name)
 	if o == nil {
@@ -18,7 +19,7 @@ func (m *Machine) deployment(name string) *weirv1.Deployment {
 	}
 	if m.lookup.touched != nil {
 		m.lookup.touch(o)
-		if o.epoch < m.lookup.epoch { // a snapshot has it
+		if o.epoch < m.lookup.epoch { // copy on write
 			o.epoch, o.deployment = m.lookup.epoch, proto.CloneOf(o.deployment)
 			i, _ := placeOfDeployment(m.state.Deployments, name)
 			m.state.Deployments[i] = o.deployment
@@ -31,7 +32,7 @@ func placeOfDeployment(list []*weirv1.Deployment, name string) (i int, found boo
 	return slices.BinarySearchFunc(list, name, func(d *weirv1.Deployment, name string) int { return cmp.Compare(d.Name, name) })
 }
 
-// addDeployment puts a deployment into the state, which has none with its name.
+// addDeployment adds a deployment to the state. Its name must be unused.
 func (c change) addDeployment(deployment *weirv1.Deployment) {
 	o := &owner{deployment: deployment, epoch: c.lookup.epoch}
 	c.lookup.deployments[deployment.Name] = o
@@ -39,7 +40,8 @@ func (c change) addDeployment(deployment *weirv1.Deployment) {
 	c.lookup.touch(o)
 }
 
-// listAdded puts the deployments of an entry into the list of the state, all at once: there may be thousands.
+// flushAdded merges the deployments that an entry added into the state's sorted list. An entry can add thousands, so
+// inserting them one by one would be quadratic.
 func (m *Machine) listAdded() {
 	added := m.lookup.added
 	m.lookup.added = nil
@@ -59,7 +61,7 @@ func (m *Machine) listAdded() {
 	m.state.Deployments = all
 }
 
-// removeDeployment forgets a deployment; its processes leave the desired state with it.
+// removeDeployment removes a deployment, which also removes its processes from the desired state.
 func (c change) removeDeployment(name string) {
 	named := func(d *weirv1.Deployment) bool { return d.Name == name }
 	if i, found := placeOfDeployment(c.state.Deployments, name); found {
@@ -86,7 +88,7 @@ func (m *Machine) pool(name string) *weirv1.Deployment {
 	return o.deployment
 }
 
-// addPool puts a shared pool into the state, which has none with its name.
+// addPool adds a shared pool to the state. Its name must be unused.
 func (c change) addPool(pool *weirv1.Deployment) {
 	o := &owner{deployment: pool}
 	c.state.Pools = append(c.state.Pools, pool)
@@ -95,7 +97,7 @@ func (c change) addPool(pool *weirv1.Deployment) {
 	c.lookup.touch(o)
 }
 
-// served returns the deployment or the pool to which a task belongs, or nil.
+// deploymentOf returns the deployment or pool that owns a serving task, or nil.
 func (m *Machine) served(id TaskID) *weirv1.Deployment {
 	if id.Run == poolOwner {
 		return m.pool(id.Step)
@@ -110,7 +112,7 @@ func (c change) addModel(version *weirv1.ModelVersion) {
 	c.lookup.rename(KindModel, version.Model)
 }
 
-// removeModel forgets a version of a model.
+// removeModel removes a version of a model.
 func (c change) removeModel(name string, number uint64) {
 	removed := func(v *weirv1.ModelVersion) bool { return v.Model == name && v.Version == number }
 	c.state.Models = slices.DeleteFunc(c.state.Models, removed)
@@ -120,7 +122,7 @@ func (c change) removeModel(name string, number uint64) {
 	c.lookup.rename(KindModel, name)
 }
 
-// rename notes that a name has other versions or aliases than before.
+// markNameChanged records that the versions or aliases of a name have changed. Only models are tracked.
 func (x *index) rename(kind, name string) {
 	if kind == KindModel {
 		x.named = append(x.named, name)

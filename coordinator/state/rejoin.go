@@ -13,7 +13,7 @@ import (
 // A certificate is valid only while the state lists its node as a member, and a restore forgets the nodes that joined
 // after the restored state. They differ from removed nodes in that their certificates were issued in the lost period.
 
-// rejoinPeriod is how long after a restore such nodes are readmitted. It bounds the list of removed nodes.
+// rejoinPeriod is how long after a restore such nodes are readmitted. The limit keeps the list of removed nodes finite.
 const rejoinPeriod = 30 * 24 * time.Hour
 
 func (m *Machine) rejoinWindow(now time.Time) *weirv1.RejoinWindow {
@@ -35,7 +35,7 @@ func (c change) openRejoinWindow(since *timestamppb.Timestamp) {
 // MayRejoin reports whether a node that is not listed with its key is readmitted, given when its certificate was issued.
 func (m *Machine) MayRejoin(name string, issued, now time.Time) bool {
 	w := m.rejoinWindow(now)
-	// Certificates have whole seconds.
+	// Certificate times have a resolution of one second.
 	if w == nil || issued.Before(w.Since.AsTime().Truncate(time.Second)) || issued.After(w.Until.AsTime()) {
 		return false
 	}
@@ -65,7 +65,7 @@ func (c change) rejoinNode(node *weirv1.JoinedMachine) error {
 	return nil
 }
 
-// barFromRejoining invalidates the certificates that a node has now, also if it has not rejoined yet.
+// barFromRejoining invalidates a node's existing certificates, even if it has not rejoined yet.
 func (c change) barFromRejoining(name string) {
 	w := c.rejoinWindow(c.now)
 	if w == nil {

@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	// maxDeployLosses is how many replicas may be lost before a deploy step gives up.
+	// maxDeployLosses is how many replicas may be lost before a deploy fails.
 	maxDeployLosses = 3
-	// A replica that was lost before it answered is replaced after a pause, which doubles while its successors do no better.
+	// A replica that is lost before it serves is replaced with exponential backoff between these limits.
 	firstReplicaPause = time.Second
 	lastReplicaPause  = time.Minute
-	// lastPoolPause is the longest pause of a process that has joined and answers for many models.
+	// maxPoolBackoff is the maximum backoff for a process that had joined and can serve many models.
 	lastPoolPause = 2 * time.Second
-	// A process of a pool has begun well if it lived for that long. Which models it has, only the leader knows.
+	// steadyTime is how long a pool's process must live to count as a successful start. The state cannot use loaded
+	// models as the criterion, because only the leader knows them.
 	steadyTime = 10 * time.Second
 )
 
-// setReplicas gives a deployment these tasks, without those beyond the wished number, whose processes leave the desired
-// state. It keeps what is known of the versions that they answer with.
+// setReplicas sets the tasks of a deployment and keeps ReadyVersions aligned with them. Tasks beyond the desired number
+// are dropped, which stops their processes.
 func setReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	ready := make(map[string]uint64)
 	for i, task := range deployment.Tasks {
@@ -36,7 +37,8 @@ func setReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	}
 }
 
-// waitingReplicas returns the empty places of a deployment or a pool, each as a gang of its own: one replica is better than none.
+// waitingReplicas returns the empty slots of a deployment or pool. Each is a separate gang, because one replica is
+// useful without the others.
 func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, pause func(until time.Time) bool) []schedule.Gang {
 	byIndex := make(map[uint32]*weirv1.Task)
 	for _, task := range deployment.Tasks {
@@ -67,8 +69,8 @@ func firstReplica(deployment *weirv1.Deployment) TaskID {
 	return id
 }
 
-// replicaGang returns the place of a replica as the scheduler sees it. taken has the seats of the deployment. Only
-// nodes that know the edition of the model can serve it.
+// replicaGang returns the scheduler gang for one replica. taken lists where the deployment's other replicas run. Only
+// nodes that support the model's edition qualify.
 func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Seat, place schedule.Place, index uint32) schedule.Gang {
 	id := firstReplica(deployment)
 	kin := id.Run + "/" + id.Step
@@ -78,15 +80,15 @@ func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Se
 	}
 }
 
-// replacementTime returns when a lost replica may have a successor: at once if it has answered, since then nothing is wrong
-// with the model.
+// replacementTime returns when a lost replica may be replaced. There is no backoff if it had served, because that
+// proves that the model loads.
 func replacementTime(lost *weirv1.Task) time.Time {
 	ended := lost.EndedAt.AsTime()
 	if lost.FailedStarts == 0 {
 		return ended
 	}
 	failed, longest := lost.FailedStarts, lastReplicaPause
-	if lost.Frames { // many models wait for it, of which one at most is to blame
+	if lost.Frames { // Many models wait for the process, and at most one of them is at fault.
 		failed, longest = failed-1, lastPoolPause
 	}
 	if failed == 0 {
@@ -99,7 +101,7 @@ func replacementTime(lost *weirv1.Task) time.Time {
 	return ended.Add(min(pause, longest))
 }
 
-// seatReplica puts a new process into its place.
+// addReplica puts a new task into its slot, and carries over the counters of the slot's previous task.
 func (c change) seatReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
 	task.Resources = placeResources(deployment)
 	others := slices.DeleteFunc(slices.Clone(deployment.Tasks), func(t *weirv1.Task) bool {
@@ -115,8 +117,8 @@ func (c change) seatReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
 	setReplicas(deployment, append(others, task))
 }
 
-// recordServing notes which version a replica answers with, and ends the deploy step that waited for it. Since RulePools only replicas that
-// take no frames say so here: see takeServed.
+// recordServing records which version a replica serves, and finishes the deploy step that waits for it. Under
+// RulePools, only replicas without the frame protocol report this way; see applyLoadResults for the others.
 func (c change) recordServing(o owned, status *weirv1.ServingStatus) error {
 	deployment, version := o.deployment, status.GetVersion()
 	if c.Has(RulePools) {
@@ -144,12 +146,12 @@ func (c change) recordServing(o owned, status *weirv1.ServingStatus) error {
 	})
 }
 
-// recordAnswer is recordServing since RulePools.
+// recordReadyVersion implements recordServing under RulePools.
 func (c change) recordAnswer(o owned, status *weirv1.ServingStatus) error {
 	d, wished := o.deployment, Wished(o.deployment)
 	version := status.GetVersion()
 	if version == wished.GetVersion() && wished.GetDigest() != "" && status.GetDigest() != "" && status.Digest != wished.Digest {
-		version = 0 // the same number of another model
+		version = 0 // The number refers to another model.
 	}
 	d.ReadyVersions[slices.Index(d.Tasks, o.task)] = version
 	if status.GetVersion() != 0 {
@@ -167,7 +169,7 @@ func (c change) recordAnswer(o owned, status *weirv1.ServingStatus) error {
 	return c.endExchange(d, "")
 }
 
-// isReady reports whether enough processes have said through the log that they answer with what comes next.
+// isReady reports whether enough processes have reported, through the log, that they serve the pending version.
 func isReady(d *weirv1.Deployment) bool {
 	ready := uint32(0)
 	for i, task := range d.Tasks {
@@ -178,13 +180,13 @@ func isReady(d *weirv1.Deployment) bool {
 	return ready >= neededFor(d, d.Next)
 }
 
-// answersWith reports whether a replica that names the wished version means the wished model, and not the one before, whose version
-// has the same number. Deployments of format 1 and replicas of that release do not say which parameters are theirs.
+// digestMatches reports whether a replica that reports the desired version number also has the desired model, rather
+// than a previous model with the same number. Deployments and replicas of format 1 have no digest, and always match.
 func answersWith(deployment *weirv1.Deployment, status *weirv1.ServingStatus) bool {
 	return deployment.Digest == "" || status.GetDigest() == "" || status.Digest == deployment.Digest
 }
 
-// loseReplica leaves the place of a lost replica empty. A deploy step gives up if that happens too often.
+// loseReplica marks a replica as lost, which empties its slot. A deploy step fails after too many losses.
 func (c change) loseReplica(o owned) error {
 	deployment := o.deployment
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
@@ -221,7 +223,7 @@ func (c change) loseReplica(o owned) error {
 	})
 }
 
-// bearReplicaLoss tells of a lost process. An exchange is given up if it loses too many.
+// recordReplicaLoss emits the event for a lost serving process, and aborts the pending exchange after too many losses.
 func (c change) bearReplicaLoss(o owned, event *weirv1.Event, blameless bool) error {
 	next := o.deployment.Next
 	run, step := c.waitingStep(next)

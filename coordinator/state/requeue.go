@@ -9,21 +9,21 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// A task that its node cannot start is requeued: it is placed again, and that costs no attempt and no restart.
+// A task that its node cannot start is requeued: it is placed again without using up an attempt or a restart.
 //
-// After a node fault the node is quarantined, so the task goes elsewhere or waits for the repair. After a rejection by
-// a healthy node it is unknown whether the node or the spec is at fault: a misspelt program looks like one that only
-// this node lacks. The task then avoids the node, and the failure counts once no other node is left to try.
+// After a node fault the node is quarantined, so the task moves or waits for the repair. After a rejection by a healthy
+// node, either the node or the spec may be at fault: a misspelled program looks like one that only this node lacks. The
+// task then avoids the node, and the failure counts once no other node is left to try.
 
 const (
-	// maxRejections is on how many nodes a task is tried, so that a mistake in a spec fails soon on a large cluster.
+	// maxRejections limits the nodes on which a task is tried, so that a mistake in a spec fails quickly on a large
+	// cluster.
 	maxRejections = 8
 	// maxRequeues bounds the requeues of one slot, in case the task itself breaks the nodes on which it runs.
 	maxRequeues = 32
 )
 
-// requeueTask reports whether a lost task is placed again at no cost. It records that in the task, and in the message of
-// the event of its loss.
+// requeueTask reports whether a lost task is requeued. If so, it records that in the task and in the message of event.
 func (c change) requeueTask(o owned, event *weirv1.Event) bool {
 	task, exit := o.task, o.task.Exit
 	if !c.Has(RuleNodeHealth) || !exit.GetNodeFault() && !exit.GetRejected() || task.Requeues >= maxRequeues || repeatsScript(o) {
@@ -49,7 +49,7 @@ func (c change) requeueTask(o owned, event *weirv1.Event) bool {
 	return true
 }
 
-// repeatsScript reports whether a requeue would run the script of a job again that was submitted with --no-requeue.
+// repeatsScript reports whether a requeue would rerun the script of a job that was submitted with --no-requeue.
 func repeatsScript(o owned) bool {
 	job := o.step.GetJob()
 	return job != nil && job.Requeue != nil && !*job.Requeue &&
@@ -84,8 +84,8 @@ func rejections(tasks []*weirv1.Task) (nodes []string, message string) {
 	return slices.Compact(nodes), message
 }
 
-// hasOtherNode reports whether a node with the right labels takes tasks, apart from the avoided ones. Whether the task
-// fits there is left to the scheduler: if it does not, it returns to a node that rejected it, and fails there.
+// hasOtherNode reports whether a schedulable node outside avoided matches the task's node selector. The scheduler
+// decides whether the task fits there. If it does not, it returns to a node that rejected it, and fails there.
 func (c change) hasOtherNode(o owned, avoided []string) bool {
 	isQuarantined := c.quarantine()
 	return slices.ContainsFunc(c.state.Nodes, func(node *weirv1.Node) bool {
@@ -111,7 +111,7 @@ func requeuesOf(o owned) (n uint32) {
 }
 
 // avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports
-// whether there are such nodes: then the result depends on room, which returns the nodes that take new tasks.
+// whether there are such nodes, in which case the result depends on the node list that schedulable returns.
 func (m *Machine) avoidRejections(gang *schedule.Gang, room func() []schedule.Node) (rejected bool) {
 	id, err := ParseTaskID(gang.Places[0].TaskID)
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// releasedReservation is what the first release kept for a replica, in thousandths of a core, if the step did not say.
+// legacyCPUMillis is the CPU that the first release reserved for a replica by default, in millicores.
 const releasedReservation = 250
 
-// Deployer is the step that made a deployment what it is.
+// Deployer identifies the step that last configured a deployment.
 type Deployer struct {
 	Deployment string
 	Resources  *weirv1.Resources
@@ -18,8 +18,9 @@ type Deployer struct {
 	Step       string
 }
 
-// PossiblyIdle returns the deployments that keep as much CPU from others as the first release gave to those whose steps do not say. A spec
-// may state the same amount, so whoever asks has to read it; stated says of which deployments of which runs that is known.
+// PossiblyIdle returns the deployments that reserve exactly legacyCPUMillis, and so may hold CPU that was never
+// requested. A spec can also request that amount explicitly, so the caller must check it. stated reports the
+// deployments for which that is already known.
 func (m *Machine) PossiblyIdle(stated func(runID, deployment string) bool) []Deployer {
 	var found []Deployer
 	for _, o := range m.fresh().servers {
@@ -40,7 +41,7 @@ func (m *Machine) PossiblyIdle(stated func(runID, deployment string) bool) []Dep
 	return found
 }
 
-// reserve changes what the replicas of a deployment keep from others, now and from now on.
+// reserve changes the resources reserved for the existing and future replicas of a deployment.
 func (c change) reserve(r *weirv1.Reservation) error {
 	deployment := c.deployment(r.GetDeployment())
 	switch {

@@ -12,22 +12,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// StepResult is a step whose outputs equal steps may take, by the key that both have.
+// StepResult is an entry of the step cache, or a lookup in it. Steps with the same Key can share their outputs.
 type StepResult struct {
 	Key     string // see workflow.ResultKey
 	RunID   string
 	Number  uint64
 	Step    string
 	Attempt uint32
-	Outputs map[string]string // read only; nil for one that has not begun
+	Outputs map[string]string // read-only; nil for a step that has not started
 	// Software is the digest of the software that computed Outputs, if the result depends on it.
 	Software string
-	// Inline are the outputs of a command that must not be references to the blob store. Only Unbegun sets it.
+	// Inline lists the outputs of a command that must not be references to the blob store. Only CacheCandidates sets
+	// it.
 	Inline []string
 }
 
-// Unbegun returns those of the waiting gangs whose step has done nothing yet, and may take its outputs from an equal one. ids has all that
-// wait for their first process; of those that are known already nothing else is returned.
+// CacheCandidates returns the waiting gangs whose steps have not started and may take their outputs from the step
+// cache. ids holds all of them. results omits the ones in known.
 func (m *Machine) Unbegun(gangs []schedule.Gang, known map[string]bool) (ids map[string]bool, results []StepResult) {
 	ids = make(map[string]bool)
 	for _, gang := range gangs {
@@ -50,10 +51,11 @@ func (m *Machine) Unbegun(gangs []schedule.Gang, known map[string]bool) (ids map
 	return ids, results
 }
 
-// untouched reports whether no process has worked for a step yet.
+// untouched reports whether a step has never had a process or a checkpoint.
 func untouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Checkpoint == nil }
 
-// Made returns the result of a step that has succeeded by its own work, if others may take it.
+// CacheableResult returns the result of a step for the step cache, if the step succeeded without a cache hit and is
+// cacheable.
 func (m *Machine) Made(run, name string) (StepResult, bool) {
 	step := m.step(run, name)
 	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" {
@@ -72,7 +74,7 @@ func (m *Machine) Made(run, name string) (StepResult, bool) {
 	return *r, true
 }
 
-// step returns a step to read, or nil.
+// step returns a step, read-only, or nil.
 func (m *Machine) step(run, name string) *weirv1.Step {
 	if o := m.lookup.runs[run]; o != nil {
 		for _, step := range o.run.Steps {
@@ -87,7 +89,7 @@ func (m *Machine) step(run, name string) *weirv1.Step {
 func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
 	run := m.lookup.runs[id].run
 	if key := workflow.ResultKey(run, step); key != "" {
-		if run.Team != "" && run.Team != rbac.DefaultTeam { // Equal work of another team is not known to this one.
+		if run.Team != "" && run.Team != rbac.DefaultTeam { // Each team has its own cache.
 			sum := sha256.Sum256([]byte(run.Team + "/" + key))
 			key = hex.EncodeToString(sum[:])
 		}
@@ -96,7 +98,7 @@ func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
 	return nil
 }
 
-// reuse ends queued steps with the outputs of equal ones. A step that has begun meanwhile goes on.
+// reuse finishes queued steps with cached outputs. A step that has started in the meantime continues.
 func (c change) reuse(steps []*weirv1.Reuse) error {
 	for _, r := range steps {
 		run := c.run(r.GetRunId())

@@ -52,7 +52,8 @@ func (c change) submit(run *weirv1.Run) error {
 	return c.update(run, func() error { return nil })
 }
 
-// checkSteps refuses what package workflow would never compile and what would break the rules on the way.
+// checkSteps rejects steps that package workflow would never produce and that would break the state machine's
+// invariants.
 func (c change) checkSteps(steps []*weirv1.Step) error {
 	names := make(map[string]bool)
 	for _, step := range steps {
@@ -71,7 +72,7 @@ func (c change) checkSteps(steps []*weirv1.Step) error {
 	return nil
 }
 
-// checkGang makes sure that every process of a step has a place of its own, and that there is one.
+// checkGang checks that a step has at least one process, if it needs any, and that each process has a unique slot.
 func checkGang(step *weirv1.Step) error {
 	roles := make(map[weirv1.Role]bool)
 	processes := uint32(0)
@@ -88,10 +89,10 @@ func checkGang(step *weirv1.Step) error {
 	return nil
 }
 
-// maxGang bounds the processes of one role in a step.
+// maxGang limits the processes of one role in a step.
 const maxGang = 65536
 
-// forgetOldRuns drops ended runs, oldest first, and what is known of their checkpoints. Since format 3 they have records, see depart.
+// dropOldRuns drops the oldest finished runs beyond maxEndedRuns. Under RuleArchive, archiveRuns replaces it.
 func (c change) forgetOldRuns() {
 	if c.Has(RuleArchive) {
 		return
@@ -118,12 +119,12 @@ func (c change) cancel(id string) error {
 		return fmt.Errorf("%w: run %s", ErrNotFound, id)
 	}
 	if workflow.RunEnded(run.State) {
-		return nil // it has ended before: the wish is fulfilled
+		return nil // Cancellation is idempotent.
 	}
 	return c.update(run, func() error { return workflow.Cancel(run, c.now) })
 }
 
-// retry lets a run go on that has ended.
+// retry resumes a finished run (RS4).
 func (c change) retry(retry *weirv1.RunRetry) error {
 	run := c.run(retry.GetRunId())
 	if run == nil {
@@ -160,14 +161,16 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.Spec, run.SpecSha256 = retry.Spec, retry.SpecSha256
 		}
 		if run.TimeoutMs > 0 {
-			run.StartedAt = c.timestamp() // It has all its time again.
+			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
 		c.rememberSettings(before, run.Steps)
 		return nil
 	})
 }
 
-// update is the only way to change a run: it draws the conclusions, and tells what became of its steps.
+// update calls f to modify a run, then advances the workflow and emits an event for each state change. Every change to
+// the state of a run or its steps must go through it, so that tasks, deployments, schedules, and parent and child runs
+// follow.
 func (c change) update(run *weirv1.Run, f func() error) error {
 	runBefore := run.State
 	stepsBefore := make([]weirv1.StepState, len(run.Steps))
@@ -187,7 +190,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		}
 	}
 	if !workflow.RunEnded(run.State) {
-		tellRun() // a run begins before its steps and ends after them
+		tellRun() // A run's start precedes the events of its steps, and its end follows them.
 	}
 	for i, step := range run.Steps {
 		if workflow.Round(step.Children) > roundsBefore[i] {
@@ -220,7 +223,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	return errors.Join(err, c.reportToParent(run))
 }
 
-// tell appends an event to a run.
+// emit appends an event to a run and to the entry's result.
 func (c change) tell(run *weirv1.Run, event *weirv1.Event) {
 	event.Index, event.Time = c.index, c.timestamp()
 	run.Events = bounded(append(run.Events, event), maxEvents)
@@ -231,7 +234,7 @@ func (c change) tell(run *weirv1.Run, event *weirv1.Event) {
 	c.news = append(c.news, news)
 }
 
-// verbs continue a sentence that begins with the name of a step or with "run".
+// verbs holds the phrase for each run or step state in event messages.
 var verbs = map[string]string{
 	"PENDING": "waits", "WAITING": "waits", "QUEUED": "is queued", "RUNNING": "is running",
 	"SUCCEEDED": "succeeded", "FAILED": "failed", "SKIPPED": "was skipped", "CANCELLED": "was cancelled",

@@ -8,10 +8,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// keptSaved is how many checkpoints of a command stay: one to go on from, and the one before in case that it cannot be read.
+// maxCommandCheckpoints is how many checkpoints of a command are retained: the newest, and a fallback in case it is
+// unreadable.
 const keptSaved = 2
 
-// save takes in what a command has saved last. One that its agent tells again changes nothing.
+// recordCommandCheckpoint records the newest checkpoint of a command. It is idempotent.
 func (c change) save(o owned, saved *weirv1.Checkpoint) {
 	if !savesAnew(o, saved) || !c.Has(RuleSaved) {
 		return
@@ -34,13 +35,13 @@ func (c change) save(o owned, saved *weirv1.Checkpoint) {
 	})
 }
 
-// savesAnew reports whether a task tells of a checkpoint that the state does not have. What a process saves when it is told to end counts
-// too, although its step may have ended before it: the next process begins when this one is gone.
+// isNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
+// shutdown counts even if the step has already ended, because the next process starts only after this one has exited.
 func savesAnew(o owned, saved *weirv1.Checkpoint) bool {
 	return saved.GetFile() != "" && o.id.Role == weirv1.Role_ROLE_COMMAND && live(o.task) && saved.Version > o.step.Checkpoint.GetVersion()
 }
 
-// saved returns the checkpoints of a step, the oldest first. They are the state's own.
+// checkpointsFor returns the checkpoints of a step, oldest first. They are shared with the state.
 func (m *Machine) saved(training string) (found []*weirv1.Checkpoint) {
 	for _, checkpoint := range m.state.Checkpoints {
 		if checkpoint.Training == training {
@@ -50,7 +51,8 @@ func (m *Machine) saved(training string) (found []*weirv1.Checkpoint) {
 	return found
 }
 
-// forgive lets a command count its restarts anew when it has saved more than it ever had: one that runs for weeks loses many processes.
+// resetRestarts resets the restart count of a command that has saved a newer checkpoint than ever before. Otherwise a
+// command that runs for weeks would fail from occasional losses.
 func (c change) forgive(step *weirv1.Step) {
 	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !trains(step) && version > step.Furthest {
 		step.Furthest, step.Restarts = version, 0

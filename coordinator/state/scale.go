@@ -7,9 +7,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// scale gives a training more or fewer processes. Those that lose their place end; new ones are placed like any other, and
-// until they have joined the old assignment stays in force. A new number of servers takes all partitions back to the newest
-// checkpoint, since their state does not move.
+// scale changes the number of workers or servers of a training job. Processes that lose their slots stop. New ones are
+// scheduled normally, and the old assignment stays in force until they join. Without replication, partitions cannot
+// move, so changing the servers rolls the job back to its newest checkpoint.
 func (c change) scale(scale *weirv1.RunScale) error {
 	run := c.run(scale.GetRunId())
 	if run == nil {
@@ -51,7 +51,7 @@ func (c change) scale(scale *weirv1.RunScale) error {
 	})
 }
 
-// trainingToScale returns the training with this name, or the only one that has not ended.
+// trainingToScale returns the named unfinished training job of a run, or the only one if name is empty.
 func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var found *weirv1.Step
 	for _, step := range run.Steps {
@@ -74,7 +74,7 @@ func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	return nil, fmt.Errorf("%w: run %d has no unfinished training job %s to scale", ErrInvalid, run.Number, name)
 }
 
-// begin notes that a queued step runs once its gang is complete, or large enough for a training that starts short.
+// startIfReady starts a queued step once its gang is complete, or large enough for a training job that may start short.
 func (c change) begin(run *weirv1.Run, step *weirv1.Step) error {
 	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !complete(step) && !runsShort(step) {
 		return nil
@@ -82,7 +82,7 @@ func (c change) begin(run *weirv1.Run, step *weirv1.Step) error {
 	return workflow.StartStep(run, step.Name, c.now)
 }
 
-// seated reports whether a task has a place in the gang of its step, which may have become smaller.
+// isCurrentSlot reports whether id refers to a slot of the step's current attempt, round and size.
 func seated(step *weirv1.Step, id TaskID) bool {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A schedule lets a workflow start by itself. Whatever starts it becomes a firing in this state: an instant that the leader proposes is
-// accepted once and in order, and events are entries of the log themselves. A firing waits here until an entry submits its run, or says
-// why there is none. So each has one run, whatever became of the leaders in between.
+// A schedule starts a workflow automatically. Each trigger becomes a firing in the state. The leader proposes scheduled
+// times, which are accepted once and in order, and other triggers are log entries already (V5). A firing stays pending
+// until an entry submits its run or reports a failure, so each firing has one run even across leader changes (V6).
 
-// maxWaiting bounds the firings of a schedule that wait. Then the oldest goes.
+// maxWaiting limits the pending firings of a schedule. The oldest are dropped.
 const maxWaiting = 1000
 
 func (m *Machine) schedule(name string) *weirv1.Schedule {
@@ -62,7 +62,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 		c.drop(s, len(s.Waiting))
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME:
 		if s.Paused {
-			s.Paused, s.Decided = false, c.timestamp() // What came during the pause is over.
+			s.Paused, s.Decided = false, c.timestamp() // Times that passed during the pause are skipped.
 		}
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER:
 		if s.Overlap == workflow.OverlapSkip && c.busy(s) {
@@ -77,7 +77,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	return nil
 }
 
-// reachInstant fires a schedule for an instant, unless it or a later one is decided.
+// fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) reachInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
 	if s == nil || stopped(s) || !instant.After(s.Decided.AsTime()) {
@@ -90,9 +90,9 @@ func (c change) reachInstant(reached *weirv1.ScheduleInstant) error {
 	return nil
 }
 
-// occurrence is something that schedules can wait for: a new version, an alias that names another one, or a run that has succeeded.
+// trigger is an event that can fire schedules: a new version, a moved alias or a succeeded run.
 type occurrence struct {
-	kind, name string // kind is one of a name, or kindRun
+	kind, name string // kind is KindModel, KindData, KindWorkflow or kindRun
 	version    uint64
 	alias      string // empty for a new version
 }
@@ -109,7 +109,7 @@ func (o occurrence) String() string {
 	return fmt.Sprintf("%s %s@%d", nouns[o.kind], o.name, o.version)
 }
 
-// starts reports whether a schedule waits for this.
+// matches reports whether a start condition of a schedule matches the trigger.
 func (o occurrence) starts(start *weirv1.Start) bool {
 	wanted := map[string]string{KindData: start.GetData(), KindModel: start.GetModel(), kindRun: start.GetRun()}[o.kind]
 	name, alias, _ := strings.Cut(wanted, "@")
@@ -119,8 +119,8 @@ func (o occurrence) starts(start *weirv1.Start) bool {
 	return wanted != "" && name == o.name && alias == o.alias
 }
 
-// fire starts what waits for an occurrence. cause is the run that brought it about, or nil. No schedule is started by what it has
-// led to itself, so that two workflows cannot start each other for ever.
+// fire fires the schedules that match a trigger. cause is the run that produced it, or nil. A schedule in the chain
+// that led to cause is skipped, so two workflows cannot trigger each other forever (V7).
 func (c change) fire(o occurrence, cause *weirv1.Run) {
 	for _, s := range c.state.Schedules {
 		led := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
@@ -135,7 +135,7 @@ func (c change) fire(o occurrence, cause *weirv1.Run) {
 	}
 }
 
-// addFiring gives a firing its number, and lets it wait for its run as the schedule wishes.
+// addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy.
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
 	firing.Number = s.Firings
@@ -151,21 +151,21 @@ func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	c.drop(s, max(len(s.Waiting)-maxWaiting, 0))
 }
 
-// busy reports whether a schedule has a run that has not ended, or will have one.
+// busy reports whether a schedule has an active run or a pending firing.
 func (m *Machine) busy(s *weirv1.Schedule) bool { return len(s.Waiting) > 0 || m.goesOn(s) }
 
-// drop gives up the oldest firings that wait.
+// dropFirings drops the oldest count pending firings.
 func (c change) drop(s *weirv1.Schedule, count int) {
 	s.Waiting = slices.Delete(s.Waiting, 0, count)
 	s.Dropped += uint64(count)
 }
 
-// goesOn reports whether the last run of a schedule has not ended, or still has processes.
+// hasActiveRun reports whether the last run of a schedule is unfinished or still has processes.
 func (m *Machine) goesOn(s *weirv1.Schedule) bool {
 	return m.lives(m.run(s.RunId))
 }
 
-// takeFiring lets a run take the place of the firing that it is submitted for. number is that of the run.
+// consumeFiring removes the pending firing for which run is submitted. number is the run's number.
 func (c change) takeFiring(run *weirv1.Run, number uint64) error {
 	s, err := c.firing(run.Schedule, run.Firing)
 	if err != nil {
@@ -180,7 +180,7 @@ func (c change) takeFiring(run *weirv1.Run, number uint64) error {
 	return nil
 }
 
-// firing returns a schedule whose oldest firing has this number.
+// firing returns the named schedule, or ErrStale unless its oldest pending firing has the given number.
 func (c change) firing(name string, number uint64) (*weirv1.Schedule, error) {
 	s := c.schedule(name)
 	if len(s.GetWaiting()) == 0 || s.Waiting[0].Number != number {
@@ -189,7 +189,7 @@ func (c change) firing(name string, number uint64) (*weirv1.Schedule, error) {
 	return s, nil
 }
 
-// failFiring notes that a firing can have no run.
+// failFiring drops a firing for which no run can be submitted, and records the problem.
 func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	s, err := c.firing(failure.GetSchedule(), failure.GetFiring())
 	if err != nil {
@@ -200,7 +200,8 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	return nil
 }
 
-// Clocks returns the schedules that are neither paused nor suspended, with their names, starts and what is decided. The caller must not change them.
+// ActiveSchedules returns the schedules that are neither paused nor suspended. Only Name, Starts, Decided and CreatedAt
+// are set. The caller must not modify them.
 func (m *Machine) Clocks() (clocks []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
 		if !stopped(s) && m.seesSchedule(s) {
@@ -210,9 +211,9 @@ func (m *Machine) Clocks() (clocks []*weirv1.Schedule) {
 	return clocks
 }
 
-// Due is a firing whose run can be submitted now, or wants another one to be cancelled before.
+// Due is a firing whose run can be submitted now, or for which the previous run must be canceled first.
 type Due struct {
-	// Replaces is the id of that other run. Nothing but it and the schedule is set then.
+	// Replaces is the id of the run to cancel. If it is set, only Schedule and Unmigrated are valid.
 	Replaces string
 	Schedule string
 	Team     string
@@ -225,7 +226,7 @@ type Due struct {
 	Names []*weirv1.NameUse
 }
 
-// Due returns the oldest firing of every schedule that can have its run now, and what is in the way of others.
+// Due returns, for each schedule with pending firings, the oldest one if it can start, or the run that it must replace.
 func (m *Machine) Due() (due []Due) {
 	for _, s := range m.state.Schedules {
 		if !m.seesSchedule(s) {
@@ -246,7 +247,7 @@ func (m *Machine) Due() (due []Due) {
 	return due
 }
 
-// Schedules returns the schedule with this name, or all if it is empty. Their specs are left out.
+// Schedules returns the named schedule, or all schedules if name is empty, without their specs.
 func (m *Machine) Schedules(name string) []*weirv1.Schedule {
 	var found []*weirv1.Schedule
 	for _, s := range m.state.Schedules {

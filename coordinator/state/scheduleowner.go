@@ -39,7 +39,7 @@ func Suspension(s *weirv1.Schedule) string {
 	return fmt.Sprintf("%s; take it over with 'weir schedule take-over %s'", s.Suspended, s.Name)
 }
 
-// checkScheduleOwners follows an entry that has changed users, teams or roles.
+// checkScheduleOwners checks all schedules after an entry that has changed users, teams or roles (V9).
 func (c change) checkScheduleOwners() {
 	for _, s := range c.state.Schedules {
 		c.checkScheduleOwner(s)
@@ -80,7 +80,7 @@ func (c change) setScheduleOwner(owner *weirv1.ScheduleOwner) error {
 // Schedule returns a copy of the schedule with this name, including its spec, or nil.
 func (m *Machine) Schedule(name string) *weirv1.Schedule { return proto.CloneOf(m.schedule(name)) }
 
-// UnmigratedSchedules returns copies of the schedules that have no authority yet, once the format allows them one.
+// UnmigratedSchedules returns copies of the schedules that have no authority yet, once the format supports one.
 func (m *Machine) UnmigratedSchedules() []*weirv1.Schedule {
 	return selected(m.state.Schedules, m.unmigrated)
 }

@@ -81,8 +81,9 @@ func (m *Machine) RunMayUseModel(runID, name string) bool {
 	return m.mayUse(KindModel, name, rbac.Teams{teamName(o.run.Team)})
 }
 
-// CheckDeployedModel refuses a deployment of files that are not those of a model which the run may use; without a run, of
-// one that m shows. The setting is an ordinary value, so a user can write its prefix or its checkpoint by hand.
+// CheckDeployedModel rejects a deploy whose files do not belong to a model that the run may use or, without a run, that
+// is visible to m. The check is needed because the model setting is an ordinary value, in which a user can write any
+// prefix or checkpoint.
 func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig) error {
 	if !SeveralTeams(m.state.Access) || runID == "" && (m.teams == nil || config.Training != "") {
 		return nil // The leader has looked up the training job among the caller's runs.
@@ -93,7 +94,7 @@ func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig
 		return nil
 	}
 	if config.Model.Prefix+config.Model.Point+config.Training == "" {
-		return nil // It names no files, and is refused for that.
+		return nil // It references no files, and is rejected later for that reason.
 	}
 	return fmt.Errorf("model %s@%d: not found; pass the output of an export step, or a name such as digits@3", name, config.Model.Version)
 }

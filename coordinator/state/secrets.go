@@ -12,15 +12,16 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Secrets are values that steps get by name. The state has them sealed: it never sees a value.
+// Secrets are values that steps request by name. The state stores only their ciphertext.
 
 const (
-	// maxSecrets bounds those of a cluster, and maxSealed each of them.
+	// maxSecrets limits the secrets of a cluster, and maxSealed the encrypted size of each.
 	maxSecrets = 10_000
 	maxSealed  = 80 << 10
 )
 
-// JobsKey names the secret of the cluster itself from which the keys of jobs follow. No step can name it, and no person can set it.
+// JobsKey is the name of the internal secret from which job keys are derived. It is not a valid name for a user's
+// secret, so no step can request it and no user can set it.
 const JobsKey = "key of jobs"
 
 func (m *Machine) secretIndex(team, name string) (int, bool) {
@@ -29,7 +30,7 @@ func (m *Machine) secretIndex(team, name string) (int, bool) {
 	})
 }
 
-// Secret returns a secret of a team, sealed, or nil.
+// Secret returns an encrypted secret of a team, or nil.
 func (m *Machine) Secret(team, name string) *weirv1.Secret {
 	if i, found := m.secretIndex(team, name); found {
 		return proto.CloneOf(m.state.Access.Secrets[i])
@@ -37,12 +38,13 @@ func (m *Machine) Secret(team, name string) *weirv1.Secret {
 	return nil
 }
 
-// Secrets returns all secrets of a team, sealed, by name; those of all teams if the team is empty.
+// Secrets returns the encrypted secrets of a team, sorted by name, or those of all teams if team is empty.
 func (m *Machine) Secrets(team string) []*weirv1.Secret {
 	return selected(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && s.Name != JobsKey })
 }
 
-// changeSecrets sets and removes secrets: all of them, or none.
+// changeSecrets atomically sets and removes secrets. When it reencrypts, Resealed holds the expected old ciphertexts,
+// so that a concurrent update is not overwritten.
 func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
 	again := len(wanted.Resealed) > 0
 	if again && len(wanted.Resealed) != len(wanted.Set) {
@@ -67,7 +69,7 @@ func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
 	for i, s := range wanted.Set {
 		at, found := c.secretIndex(s.Team, s.Name)
 		switch {
-		case again && (!found || !bytes.Equal(c.state.Access.Secrets[at].Sealed, wanted.Resealed[i])): // somebody was faster
+		case again && (!found || !bytes.Equal(c.state.Access.Secrets[at].Sealed, wanted.Resealed[i])): // The secret was changed concurrently.
 		case again:
 			c.state.Access.Secrets[at].Sealed, c.state.Access.Secrets[at].Lost = s.Sealed, s.Lost
 		case found:

@@ -12,26 +12,26 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Served is what a leader has to know of a deployment to let processes answer for it.
+// Served is the serving configuration of a deployment, from which the leader derives routes and model placement.
 type Served struct {
-	// Route is nil as long as nothing answers.
+	// Route is nil until the deployment has a current version.
 	Route *weirv1.Route
-	// Holds has, by pool, the versions that its processes shall have in memory, and how many of them.
+	// Loads lists, per pool, the versions that its processes must load.
 	Holds []Hold
 }
 
-// Hold is a wish to have versions in the memory of some processes of a pool.
+// LoadRequest asks for versions to be loaded by a number of processes of a pool.
 type Hold struct {
 	Pool      string
 	Processes int
 	Versions  []*weirv1.ServedVersion
-	// Awaited are those of them for which something waits.
+	// Awaited is the subset of Versions that an exchange or rollout is waiting for.
 	Awaited []*weirv1.ServedVersion
-	// Measures are what the processes shall tell of the records; nil for nothing besides the usual.
+	// Measures are the custom metrics that the processes compute on requests, or nil for only the standard ones.
 	Measures *weirv1.Measures
 }
 
-// Served returns what follows from a deployment, or false if there is none with this name.
+// Served returns the serving configuration of the named deployment, or false if it does not exist.
 func (m *Machine) Served(name string) (Served, bool) {
 	d := m.deployment(name)
 	if d == nil {
@@ -81,7 +81,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 	return s, true
 }
 
-// poolOf returns the name of the pool whose processes answer for a deployment.
+// poolOf returns the name of the pool that serves a deployment.
 func poolOf(d *weirv1.Deployment) string {
 	if d.Pool != "" {
 		return d.Pool
@@ -89,7 +89,7 @@ func poolOf(d *weirv1.Deployment) string {
 	return route.OwnPool(d.Name)
 }
 
-// versionsOf returns the versions that a deployment needs.
+// versionsOf returns the registered versions that a deployment needs: current, pending and candidate.
 func versionsOf(d *weirv1.Deployment) (versions []modelNumber) {
 	if d.Version != 0 && d.Point == "" {
 		versions = append(versions, modelNumber{d.Model, d.Version})
@@ -102,12 +102,12 @@ func versionsOf(d *weirv1.Deployment) (versions []modelNumber) {
 	return versions
 }
 
-// loads reports whether something waits for processes to load a version of a deployment.
+// isLoading reports whether an exchange or rollout of a deployment is waiting for processes to load a version.
 func loads(d *weirv1.Deployment) bool {
 	return neededFor(d, d.Next) > 0 || d.Trial != nil && !d.Trial.Ready
 }
 
-// Loading returns the names of the deployments for which processes load what something waits for, in order.
+// Loading returns the sorted names of the deployments that are waiting for processes to load a version.
 func (m *Machine) Loading() []string {
 	var names []string
 	for o := range m.fresh().loading {
@@ -119,7 +119,7 @@ func (m *Machine) Loading() []string {
 	return names
 }
 
-// DeploymentNames returns the names of all deployments, in order.
+// DeploymentNames returns the sorted names of all deployments.
 func (m *Machine) DeploymentNames() []string {
 	all := m.shownDeployments()
 	names := make([]string, len(all))
@@ -129,7 +129,7 @@ func (m *Machine) DeploymentNames() []string {
 	return names
 }
 
-// ServedModel returns the registered versions of a model, or nil if there is none.
+// ServedModel returns the versions of a model that gateways route to, or nil if it has none.
 func (m *Machine) ServedModel(name string) *weirv1.ServedModel {
 	versions := m.modelVersions(name)
 	if len(versions) == 0 {
@@ -152,27 +152,27 @@ func (m *Machine) ServedModel(name string) *weirv1.ServedModel {
 	return served
 }
 
-// maxRoutedVersions is how many versions of a model gateways know, besides those with an alias.
+// maxRoutedVersions is how many of a model's newest versions gateways route to, in addition to those with an alias.
 const maxRoutedVersions = 100
 
 func servedVersion(v *weirv1.ModelVersion) *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Digest: v.Digest, Runtime: v.Runtime}
 }
 
-// ModelNames returns the names of all models with versions, in order.
+// ModelNames returns the sorted names of all models that have versions.
 func (m *Machine) ModelNames() []string { return slices.Sorted(slices.Values(m.names(KindModel))) }
 
-// ServingPool is a pool with what a leader has to know of it.
+// ServingPool is a pool with the details that the leader needs to manage it.
 type ServingPool struct {
 	*weirv1.Pool
-	// Processes that are wished, and what each keeps from others.
+	// Desired is the desired number of processes, and Resources is the reservation of each.
 	Wished    int
 	Resources *weirv1.Resources
-	// Answers has, by id, the number of the version with which a process answers that takes no frames.
+	// ReadyVersions holds, by task id, the version served by each process without the frame protocol.
 	Answers map[string]uint64
 }
 
-// Pool returns a pool by the name that routes have for it, with the processes that have joined. It is nil if there is none.
+// Pool returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
 func (m *Machine) Pool(name string) *ServingPool {
 	d := m.poolNamed(name)
 	if d == nil || !ownProcesses(d) {
@@ -191,7 +191,7 @@ func (m *Machine) Pool(name string) *ServingPool {
 	return pool
 }
 
-// Without returns the processes that another state of the pool has not.
+// Without returns the task ids of the processes that are in p but not in other. Either may be nil.
 func (p *ServingPool) Without(other *ServingPool) (gone []string) {
 	if p == nil {
 		return nil
@@ -204,7 +204,7 @@ func (p *ServingPool) Without(other *ServingPool) (gone []string) {
 	return gone
 }
 
-// PoolNames returns the names of all pools, in order.
+// PoolNames returns the sorted names of all pools.
 func (m *Machine) PoolNames() []string {
 	var names []string
 	for _, o := range m.fresh().servers {
@@ -221,7 +221,7 @@ func nameOfPool(d *weirv1.Deployment) string {
 	return route.OwnPool(d.Name)
 }
 
-// Needed returns how many processes the shared pool has to have for the deployment that needs most of them, 0 without any.
+// MinSharedPoolSize returns the most processes that any deployment needs from the shared pool, or 0 if none uses it.
 func (m *Machine) Needed() int {
 	most := uint32(0)
 	for processes := range m.fresh().needs {
@@ -230,7 +230,8 @@ func (m *Machine) Needed() int {
 	return int(most)
 }
 
-// Wished returns the version that processes of a deployment shall have: the next one if there is one, else the one that answers.
+// DesiredVersion returns the version that a deployment's processes should load: the pending one, or else the current
+// one.
 func Wished(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if next := d.Next.GetVersion(); next != nil {
 		return next
@@ -238,7 +239,8 @@ func Wished(d *weirv1.Deployment) *weirv1.ServedVersion {
 	return answering(d)
 }
 
-// whole returns a deployment as processes of the first release know it: with the version that they shall have.
+// legacyDeployment returns a copy of a deployment for processes of the first release, which expect the desired version
+// in its top-level fields.
 func whole(d *weirv1.Deployment) *weirv1.Deployment {
 	d = proto.CloneOf(d)
 	if next := d.Next.GetVersion(); next != nil {
@@ -247,7 +249,8 @@ func whole(d *weirv1.Deployment) *weirv1.Deployment {
 	return d
 }
 
-// scaleDeployments changes how many processes answer for deployments. One that is gone is passed over, if it is not the only one.
+// scaleDeployments changes the replica counts of deployments. A missing deployment is an error only if it is the sole
+// target.
 func (c change) scaleDeployments(scales []*weirv1.DeploymentScale) error {
 	for _, scale := range scales {
 		d := c.deployment(scale.GetDeployment())
@@ -277,7 +280,7 @@ func (c change) scaleDeployments(scales []*weirv1.DeploymentScale) error {
 	return nil
 }
 
-// ServingTask returns a process that answers, or nil.
+// ServingTask returns the serving task with the given id, or nil.
 func (m *Machine) ServingTask(id string) *weirv1.Task {
 	if o, err := m.find(id); err == nil && o.deployment != nil {
 		return proto.CloneOf(o.task)
@@ -285,7 +288,7 @@ func (m *Machine) ServingTask(id string) *weirv1.Task {
 	return nil
 }
 
-// ServingSizes returns what the processes that answer on a node may use, by id.
+// ServingSizes returns the resources of the serving tasks on a node, by task id.
 func (m *Machine) ServingSizes(node string) map[string]*weirv1.Resources {
 	sizes := make(map[string]*weirv1.Resources)
 	_, deployments := m.fresh().on(node)

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// rememberSettings keeps, for every training that is tried again, the settings that its checkpoint was made with: steps before it
-// may give it others. before are the steps of the run as they were, in the same order.
+// rememberSettings saves, for each retried training job, the settings under which its checkpoint was written, because
+// upstream steps may now produce different ones. before holds the steps before the retry, in the same order.
 func (c change) rememberSettings(before, steps []*weirv1.Step) {
 	if !c.Has(RuleOwnSettings) {
 		return
@@ -22,7 +22,7 @@ func (c change) rememberSettings(before, steps []*weirv1.Step) {
 			continue
 		}
 		if step.Assignment != nil {
-			// What is still being committed was made with the settings of before, and is now of an earlier lineage.
+			// A checkpoint that is still being committed used the old settings. The new lineage invalidates it.
 			step.Assignment = proto.CloneOf(step.Assignment)
 			step.Assignment.Lineage++
 		}
@@ -33,7 +33,8 @@ func (c change) rememberSettings(before, steps []*weirv1.Step) {
 	}
 }
 
-// compareSettings lets trainings begin anew whose settings are no longer those of their checkpoint, now that they are known.
+// compareSettings discards the checkpoint of each retried training job whose resolved settings differ from the
+// checkpoint's, so that it starts from scratch (RS4).
 func (c change) compareSettings(run *weirv1.Run) {
 	for _, step := range run.Steps {
 		if step.CheckpointConfig == "" || step.State != weirv1.StepState_STEP_STATE_QUEUED {
@@ -54,8 +55,8 @@ func (c change) compareSettings(run *weirv1.Run) {
 	}
 }
 
-// changedSettings returns the names of settings that make another model of a training. A setting that only one side has was added
-// by another release, since a run keeps its spec: it changes nothing.
+// changedSettings returns the names of the changed settings that affect the trained model. A setting that only one side
+// has is ignored: a run keeps its spec, so another release must have added it.
 func (c change) changedSettings(before, now string) []string {
 	var old, young map[string]json.RawMessage
 	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &young) != nil {
@@ -71,8 +72,8 @@ func (c change) changedSettings(before, now string) []string {
 	return changed
 }
 
-// aboutProcesses reports whether a setting of a training says how it is carried, and nothing of the result. The list is part of the
-// rule.
+// isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
+// list needs a new Rule.
 func (c change) aboutProcesses(setting string) bool {
 	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(RuleCopies) || setting == "double_after" || strings.HasPrefix(setting, "checkpoint_")
 }

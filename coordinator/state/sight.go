@@ -7,10 +7,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// Whoever asks in the name of a person gets the state by Machine.For. Then what other teams have does not exist, whatever is asked. All
-// methods that find or list something go by the functions of this file.
+// Requests on behalf of a user read the state through Machine.For, which hides the objects of other teams. Every method
+// that finds or lists objects must filter through the functions in this file.
 
-// For returns the state as those see it who may know what some teams have. It is good for as long as m may be read, and is never changed.
+// For returns a read-only view of the state that shows only the objects of the given teams. It shares memory with m, so
+// it is valid only while m may be read.
 func (m *Machine) For(teams rbac.Teams) *Machine {
 	seen := *m
 	seen.teams = teams
@@ -29,7 +30,8 @@ func (m *Machine) seesName(kind, name string) bool {
 	return m.teams == nil || m.mayUse(kind, name, m.teams)
 }
 
-// Sees reports whether something is shown.
+// IsVisible reports whether the named run, deployment or schedule exists and is visible to m. For other kinds, it
+// reports whether m may use the name.
 func (m *Machine) Sees(kind, name string) bool {
 	switch kind {
 	case KindRun:
@@ -42,28 +44,29 @@ func (m *Machine) Sees(kind, name string) bool {
 	return m.seesName(kind, name)
 }
 
-// mayUse reports whether one of some teams has a name, or may use it.
+// mayUse reports whether one of teams owns a name or has it shared with it.
 func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 	i, found := m.baseIndex(kind, name)
 	if !found {
-		return teams.Has("") // It is older than teams.
+		return teams.Has("") // The name predates teams.
 	}
 	base := m.state.Bases[i]
 	return teams.Has(base.Team) || slices.ContainsFunc(base.SharedWith, teams.Has)
 }
 
-// sees reports whether a task or gang is that of somebody whom m shows.
+// visibleTo reports whether the owner is visible to m.
 func (o *owner) seenBy(m *Machine) bool {
 	switch {
 	case o.run != nil:
 		return m.seesRun(o.run)
 	case isPool(o.deployment):
-		return true // All teams have their models there.
+		return true // All teams use the shared pool.
 	}
 	return m.seesDeployment(o.deployment)
 }
 
-// deployed returns what the index knows of a deployment, or nil.
+// deploymentRecord returns the index record of a visible deployment, or nil. Unlike deployment, it does not mark it as
+// touched.
 func (m *Machine) deployed(name string) *owner {
 	if o := m.lookup.deployments[name]; o != nil && m.seesDeployment(o.deployment) {
 		return o
@@ -71,20 +74,20 @@ func (m *Machine) deployed(name string) *owner {
 	return nil
 }
 
-// shownDeployments returns all deployments, by name. They are read only.
+// visibleDeployments returns the visible deployments, sorted by name. They are read-only.
 func (m *Machine) shownDeployments() []*weirv1.Deployment {
 	return shown(m, m.state.Deployments, m.seesDeployment)
 }
 
-// shownRuns returns all runs, by number. They are read only.
+// visibleRuns returns the visible runs, sorted by number. They are read-only.
 func (m *Machine) shownRuns() []*weirv1.Run { return shown(m, m.state.Runs, m.seesRun) }
 
-// shownVersions returns all versions of data sets and workflows. They are read only.
+// visibleVersions returns the visible versions of datasets and workflows. They are read-only.
 func (m *Machine) shownVersions() []*weirv1.NamedVersion {
 	return shown(m, m.state.Versions, func(v *weirv1.NamedVersion) bool { return m.seesName(v.Kind, v.Name) })
 }
 
-// modelVersions returns the versions of a model. They are read only.
+// modelVersions returns the versions of a visible model. They are read-only.
 func (m *Machine) modelVersions(name string) []*weirv1.ModelVersion {
 	if !m.seesName(KindModel, name) {
 		return nil

@@ -14,21 +14,21 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// fieldOf says where a ClusterState has a field.
+// fieldOf returns the number of a ClusterState field.
 func fieldOf(name protoreflect.Name) protowire.Number {
 	return new(weirv1.ClusterState).ProtoReflect().Descriptor().Fields().ByName(name).Number()
 }
 
-// Frozen is the state as it was at one entry. It may be written while others are applied.
+// Frozen is a point-in-time snapshot of the state. It can be written while further entries are applied (K4).
 type Frozen struct {
-	rest []byte // all but what follows
-	// These are not changed any more: an entry that wants to gets copies.
+	rest []byte // the encoded state without runs and deployments
+	// These are immutable, because an entry copies a run or deployment before it modifies it.
 	runs        []*weirv1.Run
 	deployments []*weirv1.Deployment
 }
 
-// Freeze returns the state as it is. That takes no longer with many runs and deployments, since they are copied when they change next. The caller keeps others
-// from reading the state meanwhile.
+// Freeze returns a snapshot of the state. It is fast even with many runs and deployments, which are copied on write.
+// The caller must exclude readers during the call.
 func (m *Machine) Freeze() (*Frozen, error) {
 	f := &Frozen{runs: m.state.Runs, deployments: m.state.Deployments}
 	m.state.Runs, m.state.Deployments = nil, nil
@@ -39,7 +39,8 @@ func (m *Machine) Freeze() (*Frozen, error) {
 	return f, err
 }
 
-// WriteTo writes an encoded ClusterState, whose parts may come in any order. So it is never in memory whole, and has no limit of size.
+// WriteTo writes the snapshot as an encoded ClusterState. Protobuf fields may appear in any order, so it streams one
+// run or deployment at a time. The encoding is thus never fully in memory, and has no size limit.
 func (f *Frozen) WriteTo(w io.Writer) (written int64, err error) {
 	buffered := bufio.NewWriterSize(w, 1<<20)
 	write := func(content []byte) {
@@ -70,10 +71,10 @@ func (f *Frozen) WriteTo(w io.Writer) (written int64, err error) {
 	return written, errors.Join(err, buffered.Flush())
 }
 
-// maxPart bounds one part of a snapshot, such as a run. No entry of the log is as large.
+// maxPart limits one field of a snapshot, such as a run. No log entry is that large.
 const maxPart = 1 << 30
 
-// Restore replaces the state by that of a snapshot. After an error it is as it was.
+// Restore replaces the state with a snapshot. On error the state is unchanged.
 func (m *Machine) Restore(snapshot io.Reader) error {
 	state, err := readState(bufio.NewReaderSize(snapshot, 1<<20))
 	if err != nil {
@@ -96,7 +97,7 @@ func (m *Machine) Restore(snapshot io.Reader) error {
 	return nil
 }
 
-// readState reads an encoded ClusterState part by part.
+// readState decodes a ClusterState one field at a time.
 func readState(r *bufio.Reader) (*weirv1.ClusterState, error) {
 	state := new(weirv1.ClusterState)
 	var content []byte
@@ -134,7 +135,7 @@ func readState(r *bufio.Reader) (*weirv1.ClusterState, error) {
 	}
 }
 
-// readVarint returns io.EOF only if there is nothing left.
+// readVarint reads a varint. It returns io.EOF only if the input ends before the first byte.
 func readVarint(r *bufio.Reader) (uint64, error) {
 	var encoded []byte
 	for {

@@ -71,8 +71,8 @@ func (c change) cacheHit(o owned, status *weirv1.TaskStatus) *weirv1.CachedResul
 	return nil
 }
 
-// lookedAt returns the outputs of a run that have to stay in the state, because its loops and conditions, or those of
-// the runs above it, look at them.
+// inlineOutputs returns the outputs of a run that must be stored inline in the state, because loops or conditions of
+// the run or its ancestors read them.
 func (m *Machine) lookedAt(run *weirv1.Run) []string {
 	names := workflow.LookedAt(run)
 	id, _, _ := strings.Cut(run.Parent, "/")

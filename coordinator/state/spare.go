@@ -8,13 +8,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A training with a range of workers needs the least number. All others are spares: they use room that is idle, and give it back at once. No
-// place is special. The workers that came last are the spare ones, so places may have holes, and a spare stands in for a worker that is lost.
+// A training job with a range of workers needs only the minimum. The other workers are spares, which use idle capacity
+// and release it immediately on demand. No slot is special: the most recently placed workers are the spares, so slots
+// can have gaps and a spare can stand in for a lost worker (PR6).
 
-// numPlaces returns how many places a group has, spare ones included.
+// numSlots returns the number of slots of a group, including spares.
 func numPlaces(group *weirv1.TaskGroup) uint32 { return max(group.Count, group.Most) }
 
-// groupOf returns the processes that a step asks for in a role; nil if none.
+// groupOf returns the task group of a step with the given role, or nil.
 func groupOf(step *weirv1.Step, role weirv1.Role) *weirv1.TaskGroup {
 	for _, group := range step.Groups {
 		if group.Role == role {
@@ -30,7 +31,7 @@ func isElastic(step *weirv1.Step) bool {
 	return workers.GetMost() > workers.GetCount()
 }
 
-// holders returns the live processes that have the places of a role.
+// slotHolders returns the live tasks that hold the slots of a role.
 func holders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 	for _, task := range step.Tasks {
 		if task.Role == role && live(task) && !isGoing(step, task) {
@@ -40,7 +41,7 @@ func holders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 	return tasks
 }
 
-// spares returns the workers beyond the least number: those that came last, and before them those that do not answer.
+// spares returns the workers above the minimum. Late workers are chosen first, then the most recently placed.
 func spares(step *weirv1.Step) []*weirv1.Task {
 	if !isElastic(step) || !active(step) {
 		return nil
@@ -58,10 +59,10 @@ func spares(step *weirv1.Step) []*weirv1.Task {
 	return workers[min(len(workers), int(groupOf(step, weirv1.Role_ROLE_WORKER).Count)):]
 }
 
-// isSpare reports whether a training goes on in full order without this worker. To ask for all tasks of a step, call spares once.
+// isSpare reports whether a task is a spare worker. To test many tasks of a step, call spares once instead.
 func isSpare(step *weirv1.Step, task *weirv1.Task) bool { return slices.Contains(spares(step), task) }
 
-// preemptSpare ends a spare worker. The others take its replicas by the same entry.
+// preemptSpare stops a spare worker, and reassigns its replicas in the same entry.
 func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preemption) error {
 	o, err := c.find(p.TaskId)
 	if err != nil || o.step != step || !isSpare(step, o.task) {
@@ -78,7 +79,8 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 	})
 }
 
-// drainedSpares returns the workers on drained nodes of trainings that have enough others. They need no successor, so no drain waits for room.
+// drainedSpares returns loss reports for the workers on drained nodes whose training jobs have enough other workers.
+// They need no replacement, so the drain does not wait for capacity.
 func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
 	for _, step := range run.Steps {
 		if !isElastic(step) || !active(step) {

@@ -9,20 +9,21 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// The servers of a training crowd together while a node is drained or away, and then the copies of a partition share a node. When there is idle room
-// elsewhere, some servers move there as they would from a drained node: each stays until its successor has its partitions.
+// While a node is drained or disconnected, the servers of a training job crowd onto the other nodes, and copies of a
+// partition can end up on the same node. When capacity is idle elsewhere, some servers move there as they would from a
+// drained node: each keeps running until its replacement has its partitions.
 
 const (
-	// settleTime is how long a node has to be connected before servers move to it that could stay where they are.
+	// settleTime is how long a node must have been connected before servers are spread to it.
 	settleTime = 10 * time.Second
-	// spreadSuffix follows the key of a step in those of gangs that take the places of crowded servers.
+	// spreadSuffix is appended to a step's key to name the gangs that replace its crowded servers.
 	spreadSuffix = "/spread"
 )
 
-// crowding is a training with more servers on some node than its copies allow.
+// crowding describes a training job with too many servers on one node to keep its copies apart.
 type crowding struct {
 	step string
-	// surplus are the places that would move. full are the nodes that must get none of them.
+	// surplus lists the slots that should move, and full lists the nodes that must not receive them.
 	surplus []schedule.Place
 	full    []string
 }
@@ -37,8 +38,9 @@ func crowdingsOf(run *weirv1.Run) (all []crowding) {
 	return all
 }
 
-// crowdingOf finds the servers that should move. A node may have one n-th of them where partitions have n copies. With more, the servers elsewhere
-// would hold a copy of everything, and be too few for that. No node is left with less, so moves come to an end.
+// crowdingOf finds the servers that should move. With n copies per partition, a node may host 1/n of the servers,
+// rounded up. With more, the few servers elsewhere would have to hold a copy of every partition. No move takes a node
+// below that share, so the moves terminate.
 func crowdingOf(step *weirv1.Step) crowding {
 	c := crowding{step: step.Name}
 	if len(step.Assignment.GetCopies()) == 0 || !isSettled(step) {
@@ -64,7 +66,8 @@ func crowdingOf(step *weirv1.Step) crowding {
 	return c
 }
 
-// isSettled reports whether a training goes on with all its processes, and no process or copy comes or goes.
+// isSteady reports whether a training job is running with all its processes, and no process or copy is joining or
+// leaving.
 func isSettled(step *weirv1.Step) bool {
 	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && goesOn(step) && crewOf(step).whole &&
 		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Role == weirv1.Role_ROLE_PS && live(t) && isGoing(step, t) }) &&
@@ -77,16 +80,16 @@ func (m *Machine) crowded() []*owner {
 	return runs
 }
 
-// spreading returns a gang for each server of a run that should move. They are spare: they take no room that other work could use, and wait for
-// none. look takes the times at which it is worth another look.
+// spreadGangs returns a gang for each server of a run that should move. The gangs are spares, so they use only idle
+// capacity and get no reservation. It calls recheckAt with each time at which the result may change.
 func (m *Machine) spreading(o *owner, now time.Time, look func(at time.Time)) (gangs []schedule.Gang) {
 	for _, c := range o.crowdings {
 		step := findStep(o.run, c.step)
 		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && isLeaving(m.node(t.Node)) }) {
-			continue // Those that have to move go first.
+			continue // Evacuations come first.
 		}
 		if slices.ContainsFunc(c.full, func(node string) bool { return m.node(node).GetEngine() != "" }) {
-			continue // Such a node stands for many machines.
+			continue // An engine node represents many machines.
 		}
 		barred, open := slices.Clone(c.full), false
 		for _, node := range m.state.Nodes {
@@ -94,7 +97,7 @@ func (m *Machine) spreading(o *owner, now time.Time, look func(at time.Time)) (g
 				continue
 			}
 			switch settled := node.ConnectedAt.AsTime().Add(settleTime); {
-			case node.Engine != "": // Its room may be a place in a queue.
+			case node.Engine != "": // Its capacity may only be a position in the engine's queue.
 				barred = append(barred, node.Name)
 			case settled.After(now):
 				barred = append(barred, node.Name)

@@ -65,7 +65,7 @@ func (m *Machine) StoreQuotas() map[string]uint64 { return maps.Clone(m.state.St
 // RemovedRuns returns the removed runs whose files have not been deleted yet, oldest first.
 func (m *Machine) RemovedRuns() []*weirv1.RemovedRun { return copies(m.state.Store.GetRemoved()) }
 
-// IsRemoved reports whether RemovedRuns has the run with a number.
+// IsRemoved reports whether RemovedRuns includes the run with the given number.
 func (m *Machine) IsRemoved(number uint64) bool {
 	return slices.ContainsFunc(m.state.Store.GetRemoved(), func(run *weirv1.RemovedRun) bool { return run.Number == number })
 }
@@ -73,7 +73,7 @@ func (m *Machine) IsRemoved(number uint64) bool {
 // HasReceipt reports whether a recent request with this id has taken effect.
 func (m *Machine) HasReceipt(requestID string) bool { return m.lookup.receipts[requestID] != nil }
 
-// OwnerOfRun returns who a run belongs to, also if it is not in the state.
+// OwnerOfRun returns the owner of a run, which need not be in the state.
 func OwnerOfRun(run *weirv1.Run) Owner { return Owner{Team: teamName(run.Team), User: run.User} }
 
 // ChildRuns returns the ids of the runs in the state that other runs have started, by the id of the parent.
@@ -118,7 +118,7 @@ func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
 }
 
 // RemovalBlockers returns, by run id, why some of these runs cannot be removed and how to resolve that. It considers
-// all teams, but names only what m shows.
+// all teams, but names only objects that are visible to m.
 func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 	numbers, ids := make(map[string]uint64), make(map[uint64]string)
 	for _, run := range runs {
@@ -178,16 +178,16 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 	return blockers
 }
 
-// InputUser is a run that has not ended, or a schedule, with the values that a user gave it.
+// InputUser holds the user-supplied values of an unfinished run or a schedule.
 type InputUser struct {
-	// Texts are its spec and its inputs.
+	// Values are its inputs and its spec.
 	Texts []string
 	// Reason explains why a run whose checkpoints it uses cannot be removed.
 	Reason string
 }
 
-// InputUsers returns those of all teams, but names only what m shows. The caller searches their stored values for
-// checkpoints, which RemovalBlockers cannot see.
+// InputUsers returns the unfinished top-level runs and the schedules of all teams, but names only those visible to m.
+// The caller searches their values in the blob store for checkpoints, which RemovalBlockers cannot see.
 func (m *Machine) InputUsers() (users []InputUser) {
 	add := func(spec string, inputs map[string]string, visible bool, reason string) {
 		if !visible {
@@ -218,17 +218,17 @@ func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion)
 	return versions
 }
 
-// IsReused reports whether a run that has not ended has taken a step from the run with a number.
+// IsReused reports whether an unfinished run reuses a step of the run with the given number.
 func (m *Machine) IsReused(number uint64) bool {
 	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool { return !IsOver(run) && slices.Contains(reusedRuns(run), number) })
 }
 
-// reusedRuns returns the numbers of the runs from which a run has taken steps. A large output is stored as an object,
-// where checkpointOwners does not see its checkpoint.
+// reusedRuns returns the numbers of the runs whose steps a run reuses. checkpointOwners does not suffice, because it
+// cannot see a checkpoint inside a large output in the blob store.
 func reusedRuns(run *weirv1.Run) (numbers []uint64) {
 	for _, step := range run.Steps {
 		sources := []string{step.ReusedFrom}
-		for _, cached := range step.Cached { // It may still take one of these.
+		for _, cached := range step.Cached { // The step may still use one of these.
 			sources = append(sources, cached.From)
 		}
 		for _, source := range sources {
@@ -243,7 +243,7 @@ func reusedRuns(run *weirv1.Run) (numbers []uint64) {
 
 // checkpointOwners returns the ids of the runs whose checkpoints a message names in any of its fields.
 func checkpointOwners(message proto.Message) (ids []string) {
-	text, _ := proto.MarshalOptions{Deterministic: true}.Marshal(message) // Everything in the state can be marshalled.
+	text, _ := proto.MarshalOptions{Deterministic: true}.Marshal(message) // Everything in the state can be marshaled.
 	for {
 		_, rest, found := bytes.Cut(text, []byte("checkpoints/"))
 		if !found {

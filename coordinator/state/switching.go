@@ -10,13 +10,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// switching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running
+// isSwitching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running
 // and already has its outputs. See RuleGatewayWait.
 func switching(step *weirv1.Step) bool {
 	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && len(step.Outputs) > 0
 }
 
-// Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements ends them; a
+// Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements finishes them; a
 // problem in an element becomes a note of its step.
 func (m *Machine) Switching() (steps []*weirv1.Deploying) {
 	for _, id := range slices.Sorted(maps.Keys(m.asking)) {
@@ -29,7 +29,7 @@ func (m *Machine) Switching() (steps []*weirv1.Deploying) {
 	return steps
 }
 
-// switched ends a step that waited for the gateways.
+// finishSwitch finishes a step that waited for the gateways.
 func (c change) switched(run *weirv1.Run, step *weirv1.Step, warning string) error {
 	return c.update(run, func() error {
 		outputs := maps.Clone(step.Outputs)
@@ -43,7 +43,8 @@ func (c change) switched(run *weirv1.Run, step *weirv1.Step, warning string) err
 	})
 }
 
-// settleSwitch handles a deploy step that was cancelled or timed out while it waited for the gateways. Its change stays.
+// settleSwitch handles a deploy step that was canceled or timed out while it waited for the gateways. Its change stays
+// in effect.
 func (c change) settleSwitch(step *weirv1.Step) {
 	if !c.Has(RuleGatewayWait) || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED || len(step.Outputs) == 0 {
 		return

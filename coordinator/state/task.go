@@ -25,7 +25,7 @@ func hasLiveTasks(run *weirv1.Run) bool {
 	return false
 }
 
-// owned is a task with the step or the deployment that it works for.
+// taskRef is a task together with the run and step, or the deployment, that owns it.
 type owned struct {
 	id         TaskID
 	task       *weirv1.Task
@@ -34,7 +34,7 @@ type owned struct {
 	deployment *weirv1.Deployment
 }
 
-// current reports whether the task's work is still wanted: its process shall live, and what it delivers counts.
+// current reports whether the task is still desired: its process should run, and its results count.
 func (o owned) current() bool {
 	if !live(o.task) {
 		return false
@@ -47,7 +47,8 @@ func active(step *weirv1.Step) bool {
 	return step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING
 }
 
-// find returns the task with this id. A task that was replaced is not found: nothing that it does counts any more.
+// findTask returns the task with the given id. It returns ErrStale for a task that was replaced, which fences off all
+// further reports from its process.
 func (m *Machine) find(taskID string) (owned, error) {
 	id, err := ParseTaskID(taskID)
 	if err != nil {
@@ -72,7 +73,7 @@ func (m *Machine) find(taskID string) (owned, error) {
 	return owned{}, fmt.Errorf("%w: task %s", ErrStale, taskID)
 }
 
-// observe records what an agent saw of a process.
+// observe applies an agent's status report for a task.
 func (c change) observe(status *weirv1.TaskStatus) error {
 	o, err := c.find(status.GetTaskId())
 	if err != nil {
@@ -90,7 +91,7 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	return fmt.Errorf("%w: task %s reported the unexpected state %v", ErrInvalid, status.TaskId, status.State)
 }
 
-// observeRunning takes a task from PLACED to RUNNING; both its agent and the task itself may say so first.
+// observeRunning moves a task from PLACED to RUNNING. Either its agent or the task itself may report that first.
 func (c change) observeRunning(o owned, pid uint32) error {
 	if o.task.State != weirv1.TaskState_TASK_STATE_PLACED {
 		return nil
@@ -110,12 +111,12 @@ func (c change) observeRunning(o owned, pid uint32) error {
 	})
 }
 
-// complete reports whether every place in the step's gang, spare ones aside, has a running process of the current attempt.
+// isComplete reports whether every slot of a step, except the spares, has a running process of the current attempt.
 func complete(step *weirv1.Step) bool {
 	for _, group := range step.Groups {
 		running := uint32(0)
 		for _, task := range step.Tasks {
-			ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // the life of one may be short
+			ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // A gang member may exit before the others start.
 			if task.Role == group.Role && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) && !isGoing(step, task) {
 				running++
 			}
@@ -127,13 +128,13 @@ func complete(step *weirv1.Step) bool {
 	return true
 }
 
-// observeEnd records the end of a process and decides what follows from it.
+// observeEnd records the exit of a process, and applies the consequences to its step or deployment.
 func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
 	if !live(o.task) {
 		return nil
 	}
 	if status.Pid != 0 {
-		// A short life may be told by its end alone.
+		// The exit may be the only report of a short-lived process.
 		if err := c.observeRunning(o, status.Pid); err != nil {
 			return err
 		}
@@ -168,7 +169,7 @@ func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
 	})
 }
 
-// mergeExits adds what the task said before its end to what its agent saw.
+// mergeExits combines the failure that a task reported before it exited with the exit that its agent observed.
 func mergeExits(said, seen *weirv1.Exit) *weirv1.Exit {
 	exit := new(weirv1.Exit)
 	if seen != nil {
@@ -180,7 +181,8 @@ func mergeExits(said, seen *weirv1.Exit) *weirv1.Exit {
 	return exit
 }
 
-// loseTask replaces a lost process of a step, or fails the try. A lost task leaves its place empty; Waiting finds it.
+// loseTask marks a task of a step as lost, and fails the attempt if it may not be replaced. Otherwise its slot is left
+// empty for the scheduler to fill.
 func (c change) loseTask(o owned) error {
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
 	event := lostEvent(o)
@@ -207,7 +209,7 @@ func (c change) loseTask(o owned) error {
 	}, c.now)
 }
 
-// lostEvent says how a task was lost.
+// lostEvent returns the event for a lost task.
 func lostEvent(o owned) *weirv1.Event {
 	return &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: o.task.Id, Pid: o.task.Pid, Exit: proto.CloneOf(o.task.Exit),
@@ -215,8 +217,8 @@ func lostEvent(o owned) *weirv1.Event {
 	}
 }
 
-// releasePlaced ends the tasks of a step that are no longer wanted and whose process nobody has seen: their agent may never
-// start one and then has nothing to report. Processes that run stay RUNNING until their agent has seen them end.
+// releasePlaced ends the undesired tasks of a step that have not been seen running, because their agent may never start
+// them and would then report nothing. Running tasks stay RUNNING until their agent reports their exit.
 func (c change) releasePlaced(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
@@ -231,7 +233,7 @@ func (c change) releasePlaced(step *weirv1.Step) {
 	}
 }
 
-// joinTask records that a task speaks for itself, and where it can be reached.
+// joinTask records that a task has connected to the leader, and its address.
 func (c change) joinTask(hello *weirv1.TaskHello) error {
 	o, err := c.find(hello.GetTaskId())
 	if err != nil {
@@ -247,7 +249,7 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 		return err
 	}
 	o.task.Address, o.task.Certificate, o.task.Frames = hello.Address, hello.Certificate, hello.Frames && c.Has(RulePools)
-	// The class also marks the task as joined.
+	// A nonempty CPU class also marks the task as joined.
 	o.task.CpuClass = orElse(hello.CpuClass, "unknown")
 	o.task.Copies = hello.Copies && c.Has(RuleCopies)
 	if o.deployment != nil {
@@ -256,7 +258,7 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 	return c.update(o.run, func() error { return c.assign(o.run, o.step) })
 }
 
-// deliver records what a task said of its work. Outputs count for the current attempt only.
+// deliver applies a result that a task has reported. Only tasks that are still desired count.
 func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	o, err := c.find(delivery.GetTaskId())
 	if err != nil {
@@ -267,7 +269,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	}
 	switch said := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:
-		// Its agent will see it end; the exit then says whether the step goes on.
+		// The failure takes effect when the agent reports the exit.
 		o.task.Exit = &weirv1.Exit{Message: said.Failure.GetMessage(), Permanent: said.Failure.GetPermanent() && isVerdict(o, said.Failure)}
 		o.task.Exit.Rejected = said.Failure.GetRejected() && c.Has(RuleNodeHealth)
 		return nil
@@ -287,7 +289,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	return fmt.Errorf("%w: unknown delivery of task %s", ErrInvalid, delivery.TaskId)
 }
 
-// succeed ends a step with its outputs.
+// succeed finishes a step with its outputs, and registers the model of an export step.
 func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	if workflow.TraitsOf(step.Operator).Exports {
 		if err := c.register(run, step, outputs); err != nil {
@@ -301,7 +303,7 @@ func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]s
 
 func describePlace(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Role), id.Index) }
 
-// DescribeExit says in words how a process ended, to follow its name.
+// DescribeExit describes how a process exited, as a phrase that follows the name of the process.
 func DescribeExit(exit *weirv1.Exit) string {
 	var how string
 	switch {

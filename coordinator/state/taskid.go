@@ -8,14 +8,17 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// These stand where the id of a run stands in the ids of tasks that belong to a deployment or a pool.
+// These take the place of the run id in the ids of serving tasks.
 const (
 	deploymentOwner = "deployment"
 	poolOwner       = "pool"
 )
 
-// TaskID names a process by its place: "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", or
-// "deployment/<name>/1/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>".
+// TaskID identifies a process by its slot and incarnation. Its string form is one of:
+//
+//	<run>/<step>/<attempt>/<role>/<index>/<incarnation>
+//	deployment/<name>/1/serve/<index>/<incarnation>
+//	pool/<name>/1/serve/<index>/<incarnation>
 type TaskID struct {
 	Run         string
 	Step        string
@@ -29,10 +32,10 @@ func (id TaskID) String() string {
 	return fmt.Sprintf("%s/%s/%d/%s/%d/%d", id.Run, id.Step, id.Attempt, RoleName(id.Role), id.Index, id.Incarnation)
 }
 
-// Serves reports whether the task belongs to a deployment or a pool, and not to a run.
+// Serves reports whether the task belongs to a deployment or pool rather than a run.
 func (id TaskID) Serves() bool { return id.Run == deploymentOwner || id.Run == poolOwner }
 
-// Deployment returns the name of the deployment that has the process for itself; "" for all other tasks.
+// Deployment returns the name of the deployment that a dedicated serving task belongs to, or "" for other tasks.
 func (id TaskID) Deployment() string {
 	if id.Run == deploymentOwner {
 		return id.Step
@@ -40,7 +43,7 @@ func (id TaskID) Deployment() string {
 	return ""
 }
 
-// RoleName returns the role as it stands in task ids and messages: "worker", "ps", "serve" or "command".
+// RoleName returns the name of a role in task ids and messages: "worker", "ps", "serve" or "command".
 func RoleName(role weirv1.Role) string {
 	return strings.ToLower(strings.TrimPrefix(role.String(), "ROLE_"))
 }

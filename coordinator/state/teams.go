@@ -12,31 +12,32 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Runs, deployments, schedules and names belong to teams. A name is that of the first team that uses it. An entry that is made for a team
-// changes nothing of another one: for it, what others have does not exist, and their names are taken.
+// Runs, deployments, schedules and names belong to teams. A name belongs to the first team that uses it. An entry
+// proposed for one team cannot modify the objects of another: they appear not to exist, except that their names are
+// taken.
 
-// teamName returns the name of a team as people see it: what is older than teams belongs to the first one.
+// teamName returns the effective name of a team. Objects that predate teams belong to the default team.
 func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 
-// Kinds of what belongs to a team, besides those of names.
+// Kinds of team-owned objects, in addition to KindModel, KindData and KindWorkflow.
 const (
 	KindRun        = "run"
 	KindDeployment = "deployment"
 	KindSchedule   = "schedule"
 )
 
-// Thing is something that belongs to a team.
+// Object identifies something that belongs to a team.
 type Thing struct {
 	Kind string
-	// Name is the id of a run.
+	// Name is the object's name, or the id of a run.
 	Name string
-	// Made is set if an entry makes the thing where there is none.
+	// Create is set if the entry creates the object when it does not exist.
 	Made bool
-	// Version is set if the entry names one.
+	// Version is set if the entry refers to a specific version.
 	Version uint64
 }
 
-// Things returns what an entry changes that belongs to teams.
+// Objects returns the team-owned objects that an entry modifies.
 func Things(entry *weirv1.Entry) (things []Thing) {
 	changes := func(kind, name string) { things = append(things, Thing{Kind: kind, Name: name}) }
 	makes := func(kind, name string) { things = append(things, Thing{Kind: kind, Name: name, Made: true}) }
@@ -97,14 +98,14 @@ func Things(entry *weirv1.Entry) (things []Thing) {
 	return things
 }
 
-// Owner is who has something. It has no team if the thing does not exist.
+// Owner identifies the owner of an object. Team is empty if the object does not exist.
 type Owner struct {
 	Team string
-	// User is the person who has begun a run or a schedule.
+	// User is the user who created a run or schedule.
 	User string
 }
 
-// Owner returns who has something that an entry names. A run that comes back with the entry counts as well.
+// Owner returns the owner of an object. It also finds an archived run that entry restores. entry may be nil.
 func (m *Machine) Owner(of Thing, entry *weirv1.Entry) Owner {
 	switch of.Kind {
 	case KindRun:
@@ -137,7 +138,7 @@ func (m *Machine) Owner(of Thing, entry *weirv1.Entry) Owner {
 	return Owner{}
 }
 
-// checkTeam refuses an entry that would change what another team has than the one for which it is made.
+// checkTeam rejects an entry that would modify an object of a team other than the entry's.
 func (c change) checkTeam(entry *weirv1.Entry) error {
 	if entry.GetTeam() == "" || !c.Has(RuleTeams) {
 		return nil
@@ -150,7 +151,7 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 	return nil
 }
 
-// belongs returns an error if something belongs to another team than this one.
+// checkOwner returns an error if an object belongs to a team other than team.
 func (m *Machine) belongs(thing Thing, team string) error {
 	if owner := m.Owner(thing, nil).Team; owner == "" || owner == team {
 		return nil
@@ -158,7 +159,8 @@ func (m *Machine) belongs(thing Thing, team string) error {
 	return Foreign(thing)
 }
 
-// Foreign refuses to change what another team has: in the words for what does not exist, or since its name is taken.
+// CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
+// it reveals nothing, unless the attempt would create the object.
 func Foreign(thing Thing) error {
 	switch {
 	case thing.Made:
@@ -171,12 +173,12 @@ func Foreign(thing Thing) error {
 	return fmt.Errorf("%w: %s %q", ErrNotFound, thing.Kind, thing.Name)
 }
 
-// Taken says that a name is that of another team.
+// NameTaken returns the message for a name that belongs to another team.
 func Taken(thing Thing) string {
 	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", thing.Name, cmp.Or(nouns[thing.Kind], thing.Kind))
 }
 
-// shareName lets another team use a name, or ends that.
+// shareName shares a name with another team, or revokes the share.
 func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	kind, name := request.GetKind(), request.GetName()
 	if nouns[kind] == "" || request.GetTeam() == "" {
@@ -197,8 +199,8 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	return nil
 }
 
-// claim gives a new thing of a run, or of whoever the entry is made for, to their team. It refuses the name of something that another
-// team has.
+// claim returns the team that will own a new object: that of run, or that of the entry if run is nil. It fails if
+// another team owns the name.
 func (c change) claim(kind, name string, run *weirv1.Run) (team string, err error) {
 	if !c.Has(RuleTeams) {
 		return "", nil
@@ -206,7 +208,7 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 	if team = c.team; run != nil {
 		team = teamName(run.Team)
 	}
-	if team == "" { // The coordinators change what there is, whoever has it.
+	if team == "" { // The coordinators' own entries may modify any team's objects.
 		return "", nil
 	}
 	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, rbac.Teams{team}) {
@@ -218,7 +220,8 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 	return team, c.belongs(Thing{Kind: kind, Name: name, Made: true}, team)
 }
 
-// Claims refuses a run with steps that would use names of other teams, before it does any work.
+// CheckClaims returns an error if steps would deploy or export under another team's name, so that the run is rejected
+// before it does any work.
 func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 	for _, step := range steps {
 		thing := Thing{Made: true}
@@ -243,7 +246,7 @@ func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 	return nil
 }
 
-// teamOf returns the team of a new run: that of the run or the schedule that starts it, or else the one for which the entry is made.
+// teamOf returns the team of a new run: that of its parent run or its schedule, or else that of the entry.
 func (c change) teamOf(run *weirv1.Run) string {
 	if !c.Has(RuleTeams) {
 		return ""
@@ -257,7 +260,8 @@ func (c change) teamOf(run *weirv1.Run) string {
 	return c.team
 }
 
-// reaches reports whether a schedule may know of an occurrence. cause is the run that brought it about, or nil.
+// isTriggerVisible reports whether the team of a schedule may see a trigger. cause is the run that produced the
+// trigger, or nil.
 func (c change) reaches(o occurrence, cause *weirv1.Run, s *weirv1.Schedule) bool {
 	team := rbac.Teams{teamName(s.Team)}
 	if o.kind == kindRun {
@@ -266,7 +270,8 @@ func (c change) reaches(o occurrence, cause *weirv1.Run, s *weirv1.Schedule) boo
 	return c.mayUse(o.kind, o.name, team)
 }
 
-// teamOfServer returns the team whose work the reasons of a serving process may name; empty for one that several teams share.
+// teamOfServer returns the team whose work may be named in the wait reasons of a serving process, or "" if several
+// teams share the process.
 func (m *Machine) teamOfServer(d *weirv1.Deployment) string {
 	if isPool(d) && SeveralTeams(m.state.Access) {
 		return ""

@@ -6,8 +6,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Told returns the state of a step that an event tells, and why it has come to it. It is the inverse of describeStep; ok is false for
-// events that tell something else.
+// ParseStepEvent returns the step state and the reason in an event's message. It is the inverse of describeStep. ok is
+// false for other events.
 func Told(event *weirv1.Event) (state weirv1.StepState, reason string, ok bool) {
 	rest, ok := strings.CutPrefix(event.GetMessage(), event.GetStep()+" ")
 	if !ok || event.GetKind() != weirv1.EventKind_EVENT_KIND_STEP {

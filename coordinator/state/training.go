@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// training returns the run and step behind a training id, "<run>/<step>".
+// training returns the run and step of a training job id, "<run>/<step>".
 func (m *Machine) training(id string) (*weirv1.Run, *weirv1.Step, error) {
 	runID, stepName, _ := strings.Cut(id, "/")
 	run := m.run(runID)
@@ -22,8 +22,8 @@ func (m *Machine) training(id string) (*weirv1.Run, *weirv1.Step, error) {
 	return run, step, nil
 }
 
-// Training returns what a checkpoint of a training must have: the number of its partitions, 0 if it has not begun, and the
-// class of its arithmetic.
+// Training returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
+// first assignment, and the numerics class.
 func (m *Machine) Training(id string) (partitions uint32, numerics string) {
 	run, step, err := m.training(id)
 	if err != nil {
@@ -32,8 +32,8 @@ func (m *Machine) Training(id string) (partitions uint32, numerics string) {
 	return step.Assignment.GetPartitions(), run.Numerics
 }
 
-// CheckpointSettled reports whether nothing more is needed for a checkpoint: it, or a newer one, is committed, or all
-// partitions went back to an earlier one, or the training is over.
+// CheckpointSettled reports whether a checkpoint no longer needs to be committed: it or a newer one is committed, the
+// job has rolled back to a new lineage, or the job is no longer active.
 func (m *Machine) CheckpointSettled(training string, lineage uint32, version uint64) bool {
 	_, step, err := m.training(training)
 	if err != nil || !active(step) || step.Assignment.GetLineage() > lineage {
@@ -42,8 +42,9 @@ func (m *Machine) CheckpointSettled(training string, lineage uint32, version uin
 	return step.Checkpoint != nil && step.Checkpoint.Version >= version
 }
 
-// commitCheckpoint records a checkpoint whose manifest is written, and drops the ones that it makes useless. One that is not
-// newer than the newest is ignored: it comes from a leader that was replaced, and what it shares with others may be gone.
+// commitCheckpoint records a checkpoint whose manifest is written, and drops the checkpoints that it makes obsolete. It
+// ignores a checkpoint that is not the newest: that comes from a deposed leader, and the chunks that it shares with
+// others may already be deleted.
 func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	run, step, err := c.training(checkpoint.GetTraining())
 	if err != nil {
@@ -71,15 +72,15 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: checkpoint.Version,
 			Message: fmt.Sprintf("%s has a checkpoint of version %d", step.Name, checkpoint.Version),
 		})
-		if step.Assignment.GetShortSince() != nil { // Others may help out by now.
+		if step.Assignment.GetShortSince() != nil { // The grace period for replacement servers may have expired.
 			return c.assign(run, step)
 		}
 		return nil
 	})
 }
 
-// dropDamaged takes a checkpoint out of use for good. Its training goes back to the one before, and if it was about to go on from the
-// damaged one, it does so at once.
+// dropDamaged permanently discards a corrupt checkpoint in favor of the previous one. A job that was restoring the
+// corrupt checkpoint rolls back immediately.
 func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	run, step, err := c.training(damage.GetTraining())
 	if err != nil {
@@ -88,7 +89,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	damaged := func(c *weirv1.Checkpoint) bool { return c.GetManifest() == damage.Manifest }
 	at := slices.IndexFunc(c.state.Checkpoints, damaged)
 	if damage.Manifest == "" || at < 0 {
-		return nil // Another server has told it before.
+		return nil // Another server has already reported it.
 	}
 	version := c.state.Checkpoints[at].Version
 	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, at, at+1)
@@ -110,7 +111,8 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	})
 }
 
-// dropCheckpoints removes those of a training that nobody wants any more. The leader deletes their files later.
+// dropCheckpoints removes the checkpoints of a training job that are beyond its retention, except the best one and
+// those that deployments need. The leader deletes their files later.
 func (c change) dropCheckpoints(step *weirv1.Step, training string) {
 	var config struct {
 		Keep int `json:"checkpoint_keep"`
@@ -126,8 +128,9 @@ func (c change) dropCheckpoints(step *weirv1.Step, training string) {
 	})
 }
 
-// KeepCheckpoints returns those checkpoints of a training that stay: the newest ones, keep in number, and all from the base of
-// the newest on, with which the next one may share content. They are given by version, at least one.
+// KeepCheckpoints returns the checkpoints of a training job to retain: the newest keep, and all from the base of the
+// newest on, because the next checkpoint may share chunks with them. checkpoints must be sorted by version and not
+// empty.
 func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Checkpoint {
 	base := checkpoints[len(checkpoints)-1].Base
 	first := max(0, len(checkpoints)-keep)
@@ -137,7 +140,7 @@ func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Check
 	return checkpoints[first:]
 }
 
-// failTraining stops a step whose results cannot be trusted.
+// failTraining permanently fails a training job whose results cannot be trusted.
 func (c change) failTraining(failure *weirv1.TrainingFailure) error {
 	run, step, err := c.training(failure.GetTraining())
 	if err != nil {
@@ -146,13 +149,13 @@ func (c change) failTraining(failure *weirv1.TrainingFailure) error {
 	return c.update(run, func() error { return c.failForGood(run, step, failure.Message) })
 }
 
-// failForGood fails a step and leaves it no further try.
+// failPermanently fails a step without further attempts.
 func (c change) failForGood(run *weirv1.Run, step *weirv1.Step, message string) error {
 	step.MaxAttempts = step.Attempt
 	return workflow.FailStep(run, step.Name, &weirv1.Failure{Step: step.Name, Attempt: step.Attempt, Message: message}, c.now)
 }
 
-// RunIDs returns the ids of all runs that are known.
+// RunIDs returns the ids of all runs in the state.
 func (m *Machine) RunIDs() []string {
 	ids := make([]string, len(m.state.Runs))
 	for i, run := range m.state.Runs {

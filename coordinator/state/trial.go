@@ -15,16 +15,17 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A version takes the place of another one, or is tried beside it first. Whichever it is, processes load it before it gets a request, and
-// the version in place goes on until then.
+// A deploy either replaces the current version or starts a rollout of a candidate beside it. In both cases processes
+// load the new version before it gets any request, and the current version keeps serving until then. The API calls a
+// rollout a trial.
 
 const (
-	// keptEarlier is how many versions one can go back, and keptNotes how much of what happened to a deployment is told.
+	// maxPreviousVersions limits how far a deployment can be rolled back, and maxNotes limits its history.
 	keptEarlier = 10
 	keptNotes   = 20
 )
 
-// What notes tell, see weirv1.DeploymentNote.
+// Kinds of history notes; see weirv1.DeploymentNote.
 const (
 	noteDeploying = "deploying"
 	noteServing   = "serving"
@@ -34,23 +35,23 @@ const (
 	noteTakenBack = "taken back"
 )
 
-// wish says what shall answer for a deployment, and who wants it.
+// deployRequest describes a version to deploy, and who requested it.
 type wish struct {
 	config workflow.DeployConfig
-	// resources are those that a step states for each process; nil if it states none.
+	// resources is the per-process reservation that a step specifies, or nil.
 	resources *weirv1.Resources
-	// where has the labels that their nodes must have.
+	// where is the node selector for the processes.
 	where []*weirv1.Where
 	alias string
 	user  string
-	// reason is told with it.
+	// reason is recorded in the deployment's history.
 	reason string
-	// run and step wait for it; nil if a person asks for it without a run.
+	// run and step wait for the deploy. They are nil for a request without a run.
 	run  *weirv1.Run
 	step *weirv1.Step
 	// revised has the step's settings as JSON if the leader has changed which of them are kept; otherwise it is empty.
 	revised string
-	// id and secret are those of a trial, if it becomes one.
+	// id and secret are used if the deploy starts a rollout.
 	id     string
 	secret []byte
 }
@@ -62,19 +63,19 @@ func (w *wish) version() *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point}
 }
 
-// note tells what has happened to a deployment.
+// note returns a history note for this request.
 func (w *wish) note(what, text string) *weirv1.DeploymentNote {
 	return &weirv1.DeploymentNote{What: what, Text: text, Model: w.config.Model.Name, Version: w.config.Model.Version, RunId: w.run.GetId(), Run: w.run.GetNumber(), User: w.user}
 }
 
-// InPlace returns the version that answers for a deployment, or nil.
+// CurrentVersion returns the current version of a deployment, or nil.
 func InPlace(d *weirv1.Deployment) *weirv1.ServedVersion { return answering(d) }
 
 func sameVersion(a, b *weirv1.ServedVersion) bool {
 	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && a.GetDigest() == b.GetDigest()
 }
 
-// deployAs lets a version take the place of another one, or be tried beside it.
+// applyDeploy starts an exchange or a rollout for a request, and creates the deployment if needed.
 func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
 	version := w.version()
 	if version.Version == 0 && w.config.Training == "" {
@@ -101,7 +102,7 @@ func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
 		return nil, fmt.Errorf("%w: %s is in a test of version %d, which another version would spoil: promote it or take it back first ('weir deployment show %s' says how it goes)",
 			ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
-	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !w.config.Tried(); !isDecided { // Else swapped ends it.
+	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !w.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
 		if err := c.dropTrial(d, fmt.Sprintf("version %d is deployed", version.Version), w.run); err != nil {
 			return nil, err
 		}
@@ -115,7 +116,7 @@ func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
 		return nil, err
 	}
 	if version.Version == 0 {
-		return d, nil // The first checkpoint will be deployed.
+		return d, nil // The job's first checkpoint will be deployed.
 	}
 	if replaces {
 		d.Settings.Alias = w.alias
@@ -138,7 +139,7 @@ func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
 	return d, nil
 }
 
-// processes returns what each process keeps from others; nil if that is not stated.
+// processes returns the requested per-process reservation, or nil if none is specified.
 func (w *wish) processes() *weirv1.Resources {
 	if w.config.Memory == 0 {
 		return w.resources
@@ -148,7 +149,7 @@ func (w *wish) processes() *weirv1.Resources {
 	return own
 }
 
-// trial returns what is tried.
+// rollout returns the rollout that the request would start.
 func (w *wish) trial() (*weirv1.Trial, error) {
 	plan, err := json.Marshal(w.config.Plan())
 	if err != nil {
@@ -163,7 +164,8 @@ func (w *wish) trial() (*weirv1.Trial, error) {
 	return trial, nil
 }
 
-// goOn reports whether a deployment tries already what is wished, in the same way: then the trial goes on with what it has learned.
+// continueRollout reports whether the deployment already has the requested rollout. If so, the rollout continues with
+// the statistics collected so far, and the request's step waits for it.
 func (c change) goOn(d *weirv1.Deployment, w *wish) (bool, error) {
 	now := d.Trial
 	if now == nil || now.Waiting != "" || !w.config.Tried() || !sameVersion(now.Version, w.version()) {
@@ -173,7 +175,7 @@ func (c change) goOn(d *weirv1.Deployment, w *wish) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	isPlanned := w.config.Canary != nil || w.config.Test != nil // Its share has changed since.
+	isPlanned := w.config.Canary != nil || w.config.Test != nil // The plan changes the traffic share over time.
 	if now.Plan != wished.Plan || now.Shadow != wished.Shadow || now.By != wished.By || !isPlanned && now.Share != wished.Share {
 		return false, nil
 	}
@@ -189,7 +191,8 @@ func (c change) goOn(d *weirv1.Deployment, w *wish) (bool, error) {
 	return true, nil
 }
 
-// follow remembers the alias that a deployment follows, and with which settings; or that it follows none any more.
+// follow records the alias or training job that a deployment follows, with the settings for later deploys, or clears
+// them.
 func (c change) follow(d *weirv1.Deployment, w *wish) error {
 	d.Settings.Follow, d.Settings.Followed, d.Settings.Config, d.Settings.Training, d.Settings.Point = "", 0, "", "", ""
 	if w.config.Training == "" && (!w.config.Follow || w.alias == "") {
@@ -208,7 +211,7 @@ func (c change) follow(d *weirv1.Deployment, w *wish) error {
 	return nil
 }
 
-// planOf returns what decides about a trial. One that cannot be read decides nothing.
+// planOf returns the plan that decides a rollout. An unparsable plan yields the zero plan, which decides nothing.
 func planOf(trial *weirv1.Trial) traffic.Plan {
 	plan, err := traffic.ParsePlan(trial.GetPlan())
 	if err != nil {
@@ -217,15 +220,15 @@ func planOf(trial *weirv1.Trial) traffic.Plan {
 	return plan
 }
 
-// note adds to the history of a deployment.
+// addNote appends a note to the history of a deployment.
 func (c change) note(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
 	note.Time, note.Change = c.timestamp(), cmp.Or(note.Change, c.index)
 	d.Notes = bounded(append(d.Notes, note), keptNotes)
 	d.UpdatedAt = note.Time
 }
 
-// conclude says what became of a version that was being deployed: one change is one note, as long as nothing more happens to it. Several may
-// have deployed the same version at once.
+// conclude records the outcome of deploying a version. It updates the pending "deploying" notes in place, so that each
+// change has one note. Concurrent deploys of the same version may have left several.
 func (c change) conclude(d *weirv1.Deployment, version *weirv1.ServedVersion, what, text string) {
 	waited := false
 	for _, note := range d.Notes {
@@ -239,7 +242,7 @@ func (c change) conclude(d *weirv1.Deployment, version *weirv1.ServedVersion, wh
 	}
 }
 
-// versionsBeside returns the versions that processes shall have in memory beside the one in place.
+// candidateVersions returns the versions that processes must keep loaded in addition to the current one.
 func versionsBeside(d *weirv1.Deployment) []*weirv1.ServedVersion {
 	if d.Trial == nil {
 		return nil
@@ -247,7 +250,8 @@ func versionsBeside(d *weirv1.Deployment) []*weirv1.ServedVersion {
 	return []*weirv1.ServedVersion{d.Trial.Version}
 }
 
-// trialHeld follows that enough processes have the version on trial in memory, or that it cannot be loaded.
+// candidateLoaded starts the rollout once enough processes have loaded its candidate, or fails it if problem is not
+// empty.
 func (c change) trialHeld(d *weirv1.Deployment, problem string) error {
 	trial := d.Trial
 	if trial == nil || trial.Ready {
@@ -268,8 +272,8 @@ func (c change) trialHeld(d *weirv1.Deployment, problem string) error {
 	return c.endWaiting(d, trial, waiting, problem, nil)
 }
 
-// endWaiting ends the step that waited for a trial to begin, or to be decided. problem says why the version does not answer. within is the run that is being changed already,
-// or nil.
+// finishWaitingStep finishes the step, "<run>/<step>" in waiting, that waited for a rollout to start or be decided. The
+// step fails if problem is not empty. within is the run that the caller is already updating, or nil.
 func (c change) endWaiting(d *weirv1.Deployment, trial *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
 	runID, name, _ := strings.Cut(waiting, "/")
 	run := c.run(runID)
@@ -291,7 +295,7 @@ func (c change) endWaiting(d *weirv1.Deployment, trial *weirv1.Trial, waiting, p
 	return c.update(run, end)
 }
 
-// describeTrial says which requests a trial gets.
+// describeRollout describes the traffic that a candidate receives.
 func describeTrial(trial *weirv1.Trial) string {
 	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'g', -1, 64) + " % of the requests"
 	if trial.Shadow {
@@ -300,7 +304,8 @@ func describeTrial(trial *weirv1.Trial) string {
 	return share
 }
 
-// dropTrial ends a trial, if there is one: the version in place answers alone. within is as in endWaiting.
+// abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. within is as
+// for finishWaitingStep.
 func (c change) dropTrial(d *weirv1.Deployment, reason string, within *weirv1.Run) error {
 	trial := d.Trial
 	if trial == nil {
@@ -315,8 +320,8 @@ func (c change) dropTrial(d *weirv1.Deployment, reason string, within *weirv1.Ru
 	return c.endWaiting(d, trial, trial.Waiting, reason, within)
 }
 
-// swapped follows that a version has taken the place of another one, which is nil for the first. back is set if it answered before that. It
-// returns the trial that has ended so, or nil.
+// afterSwap updates the history after a version has replaced before, which is nil for the first version. back is set
+// for a rollback. It returns the rollout that the swap concludes, or nil.
 func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
 	now := InPlace(d)
 	if d.Trial != nil && sameVersion(d.Trial.Version, now) {
@@ -325,12 +330,12 @@ func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back
 	if last := len(d.Earlier) - 1; back && last >= 0 {
 		d.Earlier = d.Earlier[:last]
 	} else if before != nil && !sameVersion(before, now) {
-		if before.Point != "" { // Only the last checkpoint is kept for it.
+		if before.Point != "" { // Only the most recent checkpoint is kept for rollback.
 			d.Earlier = slices.DeleteFunc(d.Earlier, func(v *weirv1.ServedVersion) bool { return v.Point != "" })
 		}
 		d.Earlier = bounded(append(d.Earlier, before), keptEarlier)
 	}
-	if before.GetPoint() != "" && now.Point != "" { // Its checkpoints would leave no room for anything else.
+	if before.GetPoint() != "" && now.Point != "" { // Otherwise checkpoints would flood the history.
 		d.Notes = slices.DeleteFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
 			return n.What == noteServing && n.Model == before.Model && n.Version == before.Version
 		})
@@ -339,12 +344,12 @@ func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back
 	return decided
 }
 
-// Trials returns the deployments with a version on trial that answers.
+// Rollouts returns the deployments whose candidate is receiving traffic.
 func (m *Machine) Trials() []*weirv1.Deployment {
 	return selected(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.GetTrial().GetReady() })
 }
 
-// TrialIDs returns those of all trials, also of those that do not answer yet.
+// RolloutIDs returns the ids of all rollouts, including those whose candidate is still loading.
 func (m *Machine) TrialIDs() (ids []string) {
 	for _, d := range m.state.Deployments {
 		if d.Trial != nil {
@@ -354,13 +359,13 @@ func (m *Machine) TrialIDs() (ids []string) {
 	return ids
 }
 
-// Elastic is a deployment whose number of replicas follows the load.
+// Autoscaled describes a deployment whose replica count is autoscaled.
 type Elastic struct {
 	Name                  string
 	Least, Most, Replicas uint32
 }
 
-// Elastic returns the deployments whose number of replicas follows the load.
+// Autoscaled returns the deployments that have a range of replicas.
 func (m *Machine) Elastic() (found []Elastic) {
 	for _, d := range m.state.Deployments {
 		if d.MostReplicas > d.LeastReplicas {

@@ -7,7 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// found takes in what holds for a cluster from its beginning. It asks for no rule: earlier releases have never written it.
+// applyFounding applies the settings with which a cluster is founded. It needs no rule, because earlier releases never
+// set these fields.
 func (c change) found(founding *weirv1.Coordinators) {
 	c.recordFounding(founding)
 	if founding.GetTlsOnly() {
@@ -18,19 +19,19 @@ func (c change) found(founding *weirv1.Coordinators) {
 // OnlyTLS reports whether calls from other machines must be encrypted.
 func (m *Machine) OnlyTLS() bool { return m.state.Access.GetTlsOnly() }
 
-// Rotation returns the last change of the cluster's secret, which may go on; nil if there was none.
+// Rotation returns the last rotation of the cluster secret, which may be in progress, or nil if there was none.
 func (m *Machine) Rotation() *weirv1.SecretRotation {
 	return proto.CloneOf(m.state.GetAccess().GetRotation())
 }
 
-// The steps of a change of the secret, see weirv1.SecretRotation. After the last one it is over.
+// The phases of a rotation of the cluster secret; see weirv1.SecretRotation. ForgetSecret completes it.
 const (
 	LearnSecret = 1 + iota
 	ShowSecret
 	ForgetSecret
 )
 
-// changeTrust makes calls in clear end, or takes a change of the secret one step further.
+// changeTrust makes TLS mandatory, or advances the rotation of the cluster secret by one phase.
 func (c change) changeTrust(wanted *weirv1.TrustChange) error {
 	if wanted.GetTlsOnly() {
 		c.access().TlsOnly = true

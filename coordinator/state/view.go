@@ -17,9 +17,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// What these functions return is the caller's own, unless the comment says otherwise.
+// The caller owns the results of the functions in this file, unless they are documented otherwise.
 
-// FindRun returns the run that a person means: by id, by a unique beginning of it, by number, or "last".
+// FindRun returns the run that name refers to: an id, a unique id prefix, a run number or "last".
 func (m *Machine) FindRun(name string) (*weirv1.Run, error) {
 	if name == "" {
 		return nil, fmt.Errorf("%w: run %q", ErrNotFound, name)
@@ -66,7 +66,7 @@ func (m *Machine) Runs(limit int) []*weirv1.Run {
 	return runs
 }
 
-// listed returns a copy of a run without its spec and events, which are long.
+// summaryOf returns a copy of a run without its spec and events, which are large.
 func listed(run *weirv1.Run) *weirv1.Run {
 	short := new(weirv1.Run)
 	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
@@ -78,7 +78,8 @@ func listed(run *weirv1.Run) *weirv1.Run {
 	return proto.CloneOf(short)
 }
 
-// Foremost returns some of the runs with these ids as they are listed: those that are no part of another run first, then the newest.
+// TopRuns returns up to limit of the runs with the given ids, without specs and events: top-level runs first, and
+// newest first.
 func (m *Machine) Foremost(ids map[string]bool, limit int) []*weirv1.Run {
 	var found []*weirv1.Run
 	for id := range ids {
@@ -99,10 +100,10 @@ func (m *Machine) Foremost(ids map[string]bool, limit int) []*weirv1.Run {
 	return found
 }
 
-// RunNumber returns the number of a run, 0 if there is no such run.
+// RunNumber returns the number of a run, or 0 if it does not exist.
 func (m *Machine) RunNumber(id string) uint64 { return m.run(id).GetNumber() }
 
-// Revision returns the index of the entry that changed the run last, 0 if there is no such run.
+// Revision returns the index of the last entry that changed a run, or 0 if it does not exist.
 func (m *Machine) Revision(runID string) uint64 {
 	if m.teams != nil && m.run(runID) == nil {
 		return 0
@@ -110,7 +111,7 @@ func (m *Machine) Revision(runID string) uint64 {
 	return m.revisions[runID]
 }
 
-// Deployments returns the deployment with this name, or all if it is empty.
+// Deployments returns the named deployment, or all deployments if name is empty.
 func (m *Machine) Deployments(name string) []*weirv1.Deployment {
 	if d := m.deployment(name); d != nil {
 		return []*weirv1.Deployment{proto.CloneOf(d)}
@@ -118,10 +119,11 @@ func (m *Machine) Deployments(name string) []*weirv1.Deployment {
 	return selected(m.shownDeployments(), func(d *weirv1.Deployment) bool { return name == "" })
 }
 
-// mostListed is how many deployments fit into a message.
+// maxListed is how many deployments fit into one response.
 const mostListed = 5000
 
-// ListDeployments returns those that a request asks for, by name, and how many there are in all.
+// ListDeployments returns one page of the deployments that match a request, sorted by name, and the total number of
+// matches.
 func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found []*weirv1.Deployment, total uint64) {
 	all := m.shownDeployments()
 	if name := request.GetName(); name != "" {
@@ -147,7 +149,7 @@ func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found
 	return found, total
 }
 
-// Gateways returns addresses under which all deployments can be asked, at most so many.
+// Gateways returns the addresses of up to limit connected gateways. Each of them serves all deployments.
 func (m *Machine) Gateways(most int) (addresses []string) {
 	for _, node := range m.state.Nodes {
 		if node.Gateway != "" && node.Connected && len(addresses) < most {
@@ -157,7 +159,7 @@ func (m *Machine) Gateways(most int) (addresses []string) {
 	return addresses
 }
 
-// FindDeployment returns the deployment with a name. The error says what there is instead.
+// FindDeployment returns the named deployment. If it does not exist, the error suggests alternatives.
 func (m *Machine) FindDeployment(name string) (*weirv1.Deployment, error) {
 	if o := m.deployed(name); o != nil {
 		return proto.CloneOf(o.deployment), nil
@@ -165,7 +167,7 @@ func (m *Machine) FindDeployment(name string) (*weirv1.Deployment, error) {
 	return nil, fmt.Errorf("%w: there is no deployment %q%s", ErrNotFound, name, nearest(name, m.DeploymentNames()))
 }
 
-// Checkpoints returns the checkpoints of a run, or all if the id is empty, in the order of their commitment.
+// Checkpoints returns the checkpoints of a run, or of all runs if runID is empty, in commit order.
 func (m *Machine) Checkpoints(runID string) []*weirv1.Checkpoint {
 	return selected(m.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		run, _, _ := strings.Cut(c.Training, "/")
@@ -183,7 +185,7 @@ func selected[M proto.Message](list []M, wanted func(M) bool) []M {
 	return found
 }
 
-// Desired returns every process that shall live now, with all that its node needs to start it but the token.
+// Desired returns the specs of all processes that should be running. The specs do not include tokens.
 func (m *Machine) Desired() []*weirv1.TaskSpec {
 	var specs []*weirv1.TaskSpec
 	for _, o := range m.fresh().going {
@@ -201,7 +203,7 @@ func (m *Machine) Desired() []*weirv1.TaskSpec {
 	return specs
 }
 
-// desired yields the tasks of a run that shall live.
+// desired yields the tasks of steps that should be running.
 func (o *owner) desired(steps []*weirv1.Step) iter.Seq[owned] {
 	return func(yield func(owned) bool) {
 		for _, step := range steps {
@@ -215,7 +217,7 @@ func (o *owner) desired(steps []*weirv1.Step) iter.Seq[owned] {
 	}
 }
 
-// Orders returns the ids of the tasks that shall live on a node, in a fixed order.
+// DesiredTaskIDs returns the ids of the tasks that should be running on a node, in a deterministic order.
 func (m *Machine) Orders(node string) (ids []string) {
 	runs, deployments := m.fresh().on(node)
 	for _, o := range append(runs, deployments...) {
@@ -256,7 +258,7 @@ func (o owned) spec() *weirv1.TaskSpec {
 	}
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
 		var config workflow.CommandConfig
-		// Settings that are no command give an empty one, which its agent refuses with a message.
+		// Invalid settings yield an empty command, which the agent rejects with a message.
 		if json.Unmarshal([]byte(o.step.Config), &config) == nil {
 			spec.Command, spec.Environment = config.Command, config.Environment
 		}
@@ -267,23 +269,23 @@ func (o owned) spec() *weirv1.TaskSpec {
 	return spec
 }
 
-// Task is what a task has to know now.
+// Task is the current configuration of a task, as the leader sends it.
 type Task struct {
 	Spec *weirv1.TaskSpec
-	// Assignment and Checkpoint are those of its training; nil where there is none.
+	// Assignment and Checkpoint belong to the task's training job. Either may be nil.
 	Assignment *weirv1.Assignment
 	Checkpoint *weirv1.Checkpoint
-	// Yield is set for the workers of a training that is preempted.
+	// Yield is set for the workers of a training job that is being preempted.
 	Yield *weirv1.Yield
-	// Deployment is what a process shall serve that can serve one alone, as those of the first release do. What others hold follows from
-	// the routes: see Served.
+	// Deployment is set for a process that can serve only one deployment, like those of the first release. Other
+	// processes get their models through routes; see Served.
 	Deployment *weirv1.Deployment
-	// Secrets are what the programs of people in it get of those of Team.
+	// Secrets lists the secrets of Team that the task passes to user code.
 	Secrets []*weirv1.SecretUse
 	Team    string
 }
 
-// Task returns what the task with this id has to know, or an error if it is no longer needed.
+// Task returns the configuration of the task with the given id, or an error if the task is no longer needed.
 func (m *Machine) Task(taskID string) (Task, error) {
 	o, err := m.find(taskID)
 	if err != nil {
@@ -301,7 +303,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 			task.Spec.WholeOutputs = m.lookedAt(o.run)
 		}
 	}
-	if o.run != nil && m.Has(RuleTrials) { // Earlier rules do not delete what it writes then.
+	if o.run != nil && m.Has(RuleTrials) { // Earlier formats do not delete the files that a task writes when these are set.
 		task.Spec.RunNumber, task.Spec.Workflow = o.run.Number, o.run.Workflow
 	}
 	if o.deployment != nil {
@@ -316,7 +318,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
 		for _, saved := range slices.Backward(m.saved(o.run.Id + "/" + o.step.Name)) {
 			if o.step.Gang != nil && saved.Version > o.step.Gang.Saved {
-				continue // process 0 has saved it since they began
+				continue // Process 0 saved it after this round started.
 			}
 			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
 		}
@@ -339,14 +341,15 @@ func isMember(assignment *weirv1.Assignment, taskID string) bool {
 	return slices.ContainsFunc(assignment.Workers, named) || slices.ContainsFunc(assignment.Servers, named)
 }
 
-// Joined reports whether the state knows already what a task says of itself.
+// Joined reports whether the state already records the contents of a task's hello.
 func (m *Machine) Joined(hello *weirv1.TaskHello) bool {
 	o, err := m.find(hello.GetTaskId())
 	return err == nil && o.task.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.CpuClass != "" &&
 		o.task.Address == hello.Address && o.task.Pid == hello.Pid && (o.task.Frames == hello.Frames || !m.Has(RulePools))
 }
 
-// Observed reports whether a status would change nothing: the state has it already, or the task was replaced.
+// Observed reports whether applying a status would have no effect, because it is already recorded or the task was
+// replaced.
 func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	o, err := m.find(status.GetTaskId())
 	if err != nil {
@@ -356,7 +359,7 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 		!(savesAnew(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software)
 }
 
-// Running returns the ids of the tasks that have a process on a node, as far as is known.
+// Running returns the ids of the tasks that were last reported as running on a node.
 func (m *Machine) Running(node string) []string {
 	var ids []string
 	runs, deployments := m.fresh().on(node)
@@ -370,23 +373,23 @@ func (m *Machine) Running(node string) []string {
 	return ids
 }
 
-// Busy reports whether a run has tasks whose processes may still live.
+// Busy reports whether a run has tasks whose processes may still be alive.
 func (m *Machine) Busy(runID string) bool {
 	run := m.run(runID)
 	return run != nil && hasLiveTasks(run)
 }
 
-// Speaker is a task that shall be in touch with the coordinators.
+// SessionTask is a task that is expected to keep a session with the leader.
 type Speaker struct {
-	// Step is "<run>/<step>", and empty for a replica.
+	// Step is "<run>/<step>", or empty for a serving replica.
 	Step string
-	// Started is when its process was first seen; Joined whether it has ever spoken for itself.
+	// Started is when the process was first seen. Joined is set if it has ever connected.
 	Started time.Time
 	Joined  bool
 	Node    string
 }
 
-// Speakers returns the running tasks that are more than a command, by id: replicas, and those of steps.
+// SessionTasks returns all running, desired tasks except commands, by id.
 func (m *Machine) Speakers() map[string]Speaker {
 	speakers := make(map[string]Speaker)
 	for _, o := range m.fresh().servers {

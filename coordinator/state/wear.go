@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// maxSameEnds is how many processes may end in one place of a training, at one version and in one way. Another one would too.
+	// maxSameExits is how many processes in one slot of a training job may exit in the same way at the same version
+	// before the attempt fails as a crash loop (RS2).
 	maxSameEnds = 3
-	// maxHarmlessEnds is that number while others do their work. These may be in the middle of a long training step, and the end of the try would
-	// throw away all since the last checkpoint. With the pauses of pauseAfterShortLife they get two minutes.
+	// maxHarmlessExits replaces maxSameExits while other processes do the slot's work. They may be in the middle of a
+	// long training step, and failing the attempt would discard everything since the last checkpoint. With the backoff
+	// of backOffCrashLoop, they get two minutes.
 	maxHarmlessEnds = 10
 )
 
-// bearLoss replaces a lost process of a step, or fails the try. A training of weeks loses many processes and must not end of it; one
-// that cannot get on has to end soon.
+// applyRestartPolicy decides whether a lost process of a step is replaced or fails the attempt (RS1 to RS3). A job that
+// runs for weeks must survive many unrelated losses, while a job that makes no progress must fail quickly.
 func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	step, reached := o.step, c.reachedBy(o)
 	event.Version = reached.GetVersion()
@@ -69,14 +71,15 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	}, c.now)
 }
 
-// mustNotRepeat reports whether a command has ended with its node that may not run again: its step does not say so, and it has saved nothing
-// from which it would go on.
+// mustNotRepeat reports whether a command that was lost with its node is unsafe to rerun: its step allows no restarts,
+// retries or caching, and it has no checkpoint to resume from.
 func (c change) mustNotRepeat(o owned) bool {
 	return c.Has(RuleRestarts) && o.id.Role == weirv1.Role_ROLE_COMMAND && o.task.Exit.GetWithNode() && !c.unborn(o) &&
 		o.step.MaxRestarts == 0 && o.step.MaxAttempts <= 1 && !o.step.Reuse && (o.step.Checkpoint == nil || !c.Has(RuleSaved))
 }
 
-// reachedBy returns how far the training of a task is, at least at its newest checkpoint; nil for other steps.
+// progressOf returns the version that a task's training job has reached, which is at least that of its newest
+// checkpoint. It returns nil for other steps.
 func (c change) reachedBy(o owned) *weirv1.Reached {
 	if !trains(o.step) {
 		return nil
@@ -93,14 +96,15 @@ func (c change) reachedBy(o owned) *weirv1.Reached {
 	return reached
 }
 
-// unborn reports whether a task has ended without a process, and not because one could not be started: its node was lost or left.
+// neverStarted reports whether a task ended without a process because its node was lost or stopped, rather than because
+// the process failed to start.
 func (c change) unborn(o owned) bool {
 	exit := o.task.Exit
 	return c.Has(RuleWear) && o.task.StartedAt == nil && exit.GetCode() == 0 && !exit.GetPermanent()
 }
 
-// diedTogether reports whether the gang, as it was assigned last, has lost another process already. So a node that dies with many
-// processes counts once, and one that dies again before the gang is complete counts again.
+// diedTogether reports whether the current assignment has already lost another process. A node failure that kills many
+// processes thus counts once, while a replacement that dies before the gang is complete counts again.
 func (c change) diedTogether(o owned) bool {
 	step, lost := o.step, o.task
 	if len(step.Assignment.GetCopies()) > 0 {
@@ -115,9 +119,9 @@ func (c change) diedTogether(o owned) bool {
 	return slices.ContainsFunc(step.Assignment.Workers, gone) || slices.ContainsFunc(step.Assignment.Servers, gone)
 }
 
-// sameEnds returns how many processes in the place of a lost task have now ended one after the other in the same way at the same
-// version, this one included; 1 for steps that make no versions, and for a process that its node took with it.
-// onward says that no version is made again after such a loss, so every higher one is progress.
+// countSameExits returns how many consecutive processes in the slot of a lost task, including this one, exited in the
+// same way at the same version. It returns 1 for steps that do not train, and for a process that was lost with its
+// node. monotonic means that such a loss causes no rollback, so any higher version is progress.
 func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
 	same := 1
 	if exit := o.task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
@@ -138,7 +142,8 @@ func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
 	return same
 }
 
-// keepsVersions reports whether the loss of a process takes no version with it, even if the training has to wait for its successor.
+// keepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
+// replacement.
 func keepsVersions(o owned) bool {
 	return len(o.step.Assignment.GetCopies()) > 0 && o.id.Role == weirv1.Role_ROLE_WORKER
 }

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Work on a node is what steps and deployments keep of it, whoever has most first.
+// Work returns the resources that each step and deployment holds on a node, largest first.
 func (m *Machine) Work(node string) (work []*weirv1.WorkShare) {
 	runs, deployments := m.fresh().on(node)
-	var others *weirv1.WorkShare // of all other teams
+	var others *weirv1.WorkShare // the total of all hidden teams
 	for _, o := range append(runs, deployments...) {
 		byName := make(map[string]*weirv1.WorkShare)
 		if !o.seenBy(m) {
@@ -44,7 +44,7 @@ func (m *Machine) Work(node string) (work []*weirv1.WorkShare) {
 	return work
 }
 
-// share names the step or deployment that a task belongs to.
+// share returns an empty WorkShare that identifies the step or deployment of a task.
 func (o *owner) share(task *weirv1.Task) *weirv1.WorkShare {
 	switch {
 	case o.run != nil:
@@ -59,11 +59,12 @@ func (o *owner) share(task *weirv1.Task) *weirv1.WorkShare {
 	return &weirv1.WorkShare{Name: "deployment " + o.deployment.Name, Deployment: o.deployment.Name, Team: teamName(o.deployment.Team)}
 }
 
-// WorkName is how people call a step of a run.
+// WorkName returns the display name of a step of a run.
 func WorkName(run *weirv1.Run, step string) string { return fmt.Sprintf("run %d %s", run.Number, step) }
 
-// Queue returns the work that does not get on, each with its reason: first what lacks processes, in the order of a plan, and then tasks that
-// wait for something else. It has at most so many, and says how many there are. last has the index of the last gang of each in the plan.
+// Queue returns up to limit items of blocked work with their reasons: first the work that needs nodes, in plan order,
+// then tasks that wait for something else. total counts all items. last maps the name of each item to the index of its
+// last gang in the plan.
 func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*weirv1.WaitingWork, total int, last map[string]int) {
 	last = make(map[string]int)
 	known := make(map[string]*weirv1.WaitingWork)
@@ -107,7 +108,8 @@ func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*w
 	return queue, total, last
 }
 
-// QueuedGang describes a gang of a plan, without what only the plan knows; nil if its run or deployment is gone.
+// QueuedGang describes a waiting gang of a plan, without the fields that the caller computes from the plan. It returns
+// nil if the gang's run or deployment no longer exists.
 func (m *Machine) QueuedGang(w *schedule.Waiting) *weirv1.QueuedGang {
 	work := m.waiter(w.Key)
 	if work == nil {
@@ -124,7 +126,7 @@ func (m *Machine) QueuedGang(w *schedule.Waiting) *weirv1.QueuedGang {
 	return gang
 }
 
-// IsPartOf reports whether the gang with this key is of a run, or of one that the run has started.
+// IsPartOf reports whether the gang with the given key belongs to a run or to one of its descendants.
 func (m *Machine) IsPartOf(key, runID string) bool {
 	for key != "" {
 		id, _, _ := strings.Cut(key, "/")
@@ -136,7 +138,7 @@ func (m *Machine) IsPartOf(key, runID string) bool {
 	return false
 }
 
-// waiter names the step or deployment of a gang or task; nil if there is none any more.
+// waitingWork identifies the step or deployment of a gang key or task id. It returns nil if that no longer exists.
 func (m *Machine) waiter(key string) *weirv1.WaitingWork {
 	first, rest, _ := strings.Cut(key, "/")
 	second, _, _ := strings.Cut(rest, "/")
