@@ -19,13 +19,13 @@ import (
 const (
 	// keepFinishedRuns and keepFinishedBytes limit the newest finished runs that stay in the state, because users view
 	// those most often.
-	keptEnded = 100
-	keptBytes = 8 << 20
+	keepFinishedRuns  = 100
+	keepFinishedBytes = 8 << 20
 	// A batch is written once it reaches batchRuns or batchBytes. It is capped at maxBatchRuns and maxBatchBytes.
 	batchRuns, maxBatchRuns   = 100, 1000
 	batchBytes, maxBatchBytes = 4 << 20, 32 << 20
 	// archiveDelay is the minimum time that a finished run stays in the state, so that its watchers see it finish.
-	stayTime = 5 * time.Second
+	archiveDelay = 5 * time.Second
 )
 
 // ArchivableRuns returns the records for the next archive batch, oldest first, or nil if there are too few.
@@ -33,13 +33,13 @@ func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 	stay, stayBytes := 0, 0
 	var leaving []*weirv1.Run
 	for _, run := range slices.Backward(m.state.Runs) {
-		if !m.mayLeave(run) {
+		if !m.canArchive(run) {
 			continue
 		}
 		size := proto.Size(run)
-		if stay++; stay <= keptEnded && stayBytes+size <= keptBytes {
+		if stay++; stay <= keepFinishedRuns && stayBytes+size <= keepFinishedBytes {
 			stayBytes += size
-		} else if now.Sub(run.EndedAt.AsTime()) >= stayTime {
+		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay {
 			leaving = append(leaving, run)
 		}
 	}
@@ -62,25 +62,25 @@ func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 }
 
 // canArchive reports whether nothing in the state still depends on run.
-func (m *Machine) mayLeave(run *weirv1.Run) bool {
+func (m *Machine) canArchive(run *weirv1.Run) bool {
 	if !IsOver(run) {
 		return false
 	}
-	if parent, _, _ := m.placeOfRun(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
+	if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
 		return false
 	}
 	// PossiblyIdle needs the run that created a deployment with the legacy reservation.
 	return !slices.ContainsFunc(m.fresh().servers, func(o *owner) bool {
-		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == releasedReservation
+		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == legacyCPUMillis
 	})
 }
 
 // ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
 // are listed in again. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
 func (m *Machine) ChangedRuns(seen map[string]uint64, again map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, gone []string) {
-	for _, run := range slices.Backward(m.shownRuns()) {
+	for _, run := range slices.Backward(m.visibleRuns()) {
 		if revision := m.Revision(run.Id); (seen[run.Id] != revision || again[run.Id]) && len(changed) < limit {
-			changed, revisions = append(changed, listed(run)), append(revisions, revision)
+			changed, revisions = append(changed, summaryOf(run)), append(revisions, revision)
 		}
 	}
 	for id := range seen {
@@ -107,7 +107,7 @@ func (m *Machine) Named(name, user string) (ids []string, number uint64) {
 	if run := m.run(name); run != nil {
 		return []string{run.Id}, run.Number
 	}
-	for _, run := range slices.Backward(m.shownRuns()) {
+	for _, run := range slices.Backward(m.visibleRuns()) {
 		switch {
 		case name == "last":
 			if run.Parent != "" || user != "" && run.User != "" && run.User != user {
@@ -138,7 +138,7 @@ func (c change) archive() *weirv1.RunArchive {
 
 // archiveRuns records a batch and drops its runs. A run that changed after its record was written stays, because the
 // record is out of date.
-func (c change) depart(departure *weirv1.Departure) error {
+func (c change) archiveRuns(departure *weirv1.Departure) error {
 	archive := c.archive()
 	if departure.GetBatch() != archive.Batches+1 || departure.Digest == "" {
 		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", ErrStale, departure.GetBatch(), archive.Batches)
@@ -146,16 +146,16 @@ func (c change) depart(departure *weirv1.Departure) error {
 	archive.Batches, archive.Digest = departure.Batch, departure.Digest
 	gone := make(map[string]bool)
 	for _, departing := range departure.Runs {
-		if run := c.run(departing.GetRunId()); run != nil && run.ChangedIndex == departing.ChangedIndex && c.mayLeave(run) {
+		if run := c.run(departing.GetRunId()); run != nil && run.ChangedIndex == departing.ChangedIndex && c.canArchive(run) {
 			gone[run.Id] = true
 		}
 	}
-	c.forget(gone)
+	c.dropRuns(gone)
 	return nil
 }
 
 // dropRuns removes runs and their checkpoint records from the state.
-func (c change) forget(gone map[string]bool) {
+func (c change) dropRuns(gone map[string]bool) {
 	if len(gone) == 0 {
 		return
 	}
@@ -171,7 +171,7 @@ func (c change) forget(gone map[string]bool) {
 
 // unarchive restores an archived run to the state. The record is rejected if a batch was committed since it was read,
 // because that batch may hold a newer record.
-func (c change) bringBack(returning *weirv1.ReturningRun) error {
+func (c change) unarchive(returning *weirv1.ReturningRun) error {
 	run := returning.GetRecord().GetRun()
 	if run == nil || c.run(run.Id) != nil {
 		return nil
@@ -179,7 +179,7 @@ func (c change) bringBack(returning *weirv1.ReturningRun) error {
 	if returning.Batch != c.state.Archive.GetBatches() {
 		return fmt.Errorf("%w: the archived record of run %s may have changed", ErrStale, run.Id)
 	}
-	if _, found := c.placeOf(run.Number); found || run.Id == "" || !workflow.RunEnded(run.State) {
+	if _, found := c.runIndex(run.Number); found || run.Id == "" || !workflow.RunEnded(run.State) {
 		return fmt.Errorf("%w: run %q cannot be restored from the archive", ErrInvalid, run.Id)
 	}
 	if c.addRun(run); c.expired(run) {
@@ -194,7 +194,7 @@ func (c change) bringBack(returning *weirv1.ReturningRun) error {
 // touch records that the current entry has modified run.
 func (c change) touch(run *weirv1.Run) {
 	c.revisions[run.Id] = c.index
-	c.unsettle(run)
+	c.markDirty(run)
 	if c.Has(RuleArchive) {
 		run.ChangedIndex = c.index
 	}

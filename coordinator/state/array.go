@@ -19,7 +19,7 @@ import (
 
 // An array queues minLookahead tasks plus one per running task, up to maxLookahead. The queue thus grows exponentially
 // and fills an idle cluster in a few rounds.
-const leastAhead, mostAhead = 8, 256
+const minLookahead, maxLookahead = 8, 256
 
 // ulidDigits is the base32 alphabet of run ids.
 var ulidDigits = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
@@ -51,10 +51,10 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	if task == nil || c.peek(task.Job).GetJob().GetArray() == nil {
 		return nil
 	}
-	over := IsOver(run)
+	done := IsOver(run)
 	queued := !workflow.RunEnded(run.State) && !hasBegun(run)
 	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
-	dropped, well := over && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	dropped, succeeded := done && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peek(task.Job).Id)
 	array, changed := parent.Job.Array, false
 	mark := func(set *[]byte, is bool) {
@@ -66,17 +66,17 @@ func (c change) reportToArray(run *weirv1.Run) error {
 			*set, changed = indices.Without(task.Index), true
 		}
 	}
-	mark(&array.Going, !over)
+	mark(&array.Going, !done)
 	mark(&array.Queued, queued)
 	mark(&array.Parked, parked)
 	mark(&array.Dropped, dropped)
-	mark(&array.Succeeded, over && well)
-	mark(&array.Failed, over && !well && !dropped)
-	if task.Parked = parked; over {
+	mark(&array.Succeeded, done && succeeded)
+	mark(&array.Failed, done && !succeeded && !dropped)
+	if task.Parked = parked; done {
 		array.ExitCode = max(array.ExitCode, batch.ExitCode(jobOf(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
-		c.unsettle(parent) // The array may be able to unpark it.
+		c.markDirty(parent) // The array may be able to unpark it.
 	}
 	if !changed {
 		return nil
@@ -91,7 +91,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 
 // fillArray creates runs for an array's waiting tasks up to its lookahead and throttle, and finishes the array after
 // its last task.
-func (c change) feed(run *weirv1.Run) error {
+func (c change) fillArray(run *weirv1.Run) error {
 	array := run.Job.Array
 	switch {
 	case array == nil:
@@ -107,15 +107,15 @@ func (c change) feed(run *weirv1.Run) error {
 	if len(array.Waiting)+len(array.Going) == 0 {
 		return c.update(run, func() error { return c.endArray(run) })
 	}
-	room := c.throttle(run) // Individually released tasks may run while the array is held.
+	capacity := c.throttle(run) // Individually released tasks may run while the array is held.
 	if workflow.Withheld(run) {
 		return nil
 	}
 	queued := batch.Indices(array.Queued).Len()
-	room = min(room, min(leastAhead+batch.Indices(array.Going).Len()-queued, mostAhead)-(queued-batch.Indices(array.Parked).Len()))
+	capacity = min(capacity, min(minLookahead+batch.Indices(array.Going).Len()-queued, maxLookahead)-(queued-batch.Indices(array.Parked).Len()))
 	var next []uint32
 	for index := range batch.Indices(array.Waiting).All() {
-		if len(next) >= min(room, c.runNumbersLeft()) {
+		if len(next) >= min(capacity, c.runNumbersLeft()) {
 			break
 		}
 		if !slices.ContainsFunc(array.Corresponding, func(d *weirv1.JobDependency) bool { return !batch.Indices(d.Succeeded).Has(index) }) {
@@ -131,34 +131,34 @@ func (c change) feed(run *weirv1.Run) error {
 
 // throttle parks queued tasks above an array's concurrency limit and unparks tasks below it. It returns how many more
 // tasks may be queued.
-func (c change) throttle(run *weirv1.Run) (room int) {
+func (c change) throttle(run *weirv1.Run) (capacity int) {
 	array := run.Job.Array
-	if room = batch.MaxIndex; array.Throttle > 0 {
-		room = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
+	if capacity = batch.MaxIndex; array.Throttle > 0 {
+		capacity = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
 	}
 	park := func(index uint32, parked bool) {
 		task := c.run(ArrayTaskID(run.Id, index))
 		if task.Job.Task.Parked = parked; parked {
-			array.Parked, room = batch.Indices(array.Parked).With(index), room+1
+			array.Parked, capacity = batch.Indices(array.Parked).With(index), capacity+1
 		} else {
-			array.Parked, room = batch.Indices(array.Parked).Without(index), room-1
+			array.Parked, capacity = batch.Indices(array.Parked).Without(index), capacity-1
 		}
 		c.touch(task)
 		c.touch(run)
 	}
-	if room < 0 {
+	if capacity < 0 {
 		for _, index := range slices.Backward(slices.Collect(batch.Indices(array.Queued).All())) {
-			if task := c.taskOf(run, index); room < 0 && task != nil && !task.Job.Task.Parked && !hasLiveTasks(task) {
+			if task := c.taskOf(run, index); capacity < 0 && task != nil && !task.Job.Task.Parked && !hasLiveTasks(task) {
 				park(index, true)
 			}
 		}
 	}
 	for _, index := range slices.Collect(batch.Indices(array.Parked).All()) {
-		if task := c.taskOf(run, index); room > 0 && task != nil && !workflow.Withheld(task) {
+		if task := c.taskOf(run, index); capacity > 0 && task != nil && !workflow.Withheld(task) {
 			park(index, false)
 		}
 	}
-	return room
+	return capacity
 }
 
 // spawn creates the run of a waiting array task.
@@ -184,16 +184,16 @@ func (c change) spawn(parent *weirv1.Run, index uint32) error {
 		return err
 	}
 	task.SubmittedAt = proto.CloneOf(parent.SubmittedAt)
-	c.depend(task, dependenciesOf(parent), parent.Job.AnyDependency) // The array still has dependencies if a user modifies the task early.
+	c.setDependencies(task, dependenciesOf(parent), parent.Job.AnyDependency) // The array still has dependencies if a user modifies the task early.
 	array.Going, array.Queued = batch.Indices(array.Going).With(index), batch.Indices(array.Queued).With(index)
 	return nil
 }
 
 // markTasksDirty marks the queued tasks of an array for reconciliation.
-func (c change) unsettleTasks(run *weirv1.Run) {
+func (c change) markTasksDirty(run *weirv1.Run) {
 	for index := range batch.Indices(run.Job.Array.Queued).All() {
 		if task := c.taskOf(run, index); task != nil {
-			c.unsettle(task)
+			c.markDirty(task)
 		}
 	}
 }

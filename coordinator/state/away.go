@@ -16,17 +16,17 @@ import (
 const (
 	// commandGracePeriod is how long a command on a disconnected node keeps its slot. Two instances of a command may be
 	// unsafe to run concurrently, and unlike other tasks a command has no session that proves it is alive.
-	commandPatience = 2 * time.Minute
+	commandGracePeriod = 2 * time.Minute
 	// servingGracePeriod is how long a live serving process keeps its slot after its agent was stopped. The next agent,
 	// for example after an upgrade, usually adopts it.
-	servingPatience = time.Minute
+	servingGracePeriod = time.Minute
 	// engineGracePeriod is how long the tasks of an engine keep their slots while its agent is disconnected. They keep
 	// running, or stay in the engine's queue, and the next agent adopts them.
-	enginePatience = 10 * time.Minute
+	engineGracePeriod = 10 * time.Minute
 	// recheckInterval is how often tasks with a live session are rechecked while their node is disconnected.
-	touchPause = time.Second
+	recheckInterval = time.Second
 	// nodeExpiry is how long a disconnected node without tasks stays listed.
-	forgetAfter = 24 * time.Hour
+	nodeExpiry = 24 * time.Hour
 	// maxNodeLosses is how many processes a slot may lose to node failures before the losses count against the step.
 	// The command itself may be crashing the nodes.
 	maxNodeLosses = 10
@@ -35,26 +35,26 @@ const (
 )
 
 // disconnectNode marks a node as disconnected. Its tasks that are no longer desired are treated as exited.
-func (c change) leaveNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
+func (c change) disconnectNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 	if node.Connected {
 		node.AwaySince = c.timestamp()
 	}
 	node.Connected, node.Stopped = false, node.Stopped || lost.Stopped
-	for _, o := range c.away() {
+	for _, o := range c.evacuating() {
 		if o.run != nil {
 			for _, step := range c.run(o.run.Id).Steps {
-				c.releaseAway(step)
+				c.releaseDisconnected(step)
 			}
-			c.unsettle(o.run)
+			c.markDirty(o.run)
 		}
 	}
-	c.forgetNodes()
+	c.expireNodes()
 	return nil
 }
 
 // disconnectedAt returns when a node disconnected. It falls back to the connection time for a node that disconnected
 // before that was recorded.
-func awaySince(node *weirv1.Node) time.Time {
+func disconnectedAt(node *weirv1.Node) time.Time {
 	if node.AwaySince != nil {
 		return node.AwaySince.AsTime()
 	}
@@ -63,10 +63,10 @@ func awaySince(node *weirv1.Node) time.Time {
 
 // releaseDisconnected marks the undesired tasks of a step on disconnected nodes as ended, because no agent will report
 // their exit soon. If the node reconnects, its agent stops them.
-func (c change) releaseAway(step *weirv1.Step) {
+func (c change) releaseDisconnected(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err == nil && live(task) && !(owned{id: id, task: task, step: step}).current() && !c.node(task.Node).GetConnected() {
+		if err == nil && live(task) && !(taskRef{id: id, task: task, step: step}).current() && !c.node(task.Node).GetConnected() {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
 		}
@@ -74,7 +74,7 @@ func (c change) releaseAway(step *weirv1.Step) {
 }
 
 // expireNodes removes the nodes that ExpiredNodes returns.
-func (c change) forgetNodes() {
+func (c change) expireNodes() {
 	old := c.Forgettable(c.now)
 	c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(node *weirv1.Node) bool { return slices.Contains(old, node.Name) })
 }
@@ -84,7 +84,7 @@ func (c change) forgetNodes() {
 func (m *Machine) Forgettable(now time.Time) (names []string) {
 	x := m.fresh()
 	for _, node := range m.state.Nodes {
-		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(awaySince(node)) >= forgetAfter {
+		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(disconnectedAt(node)) >= nodeExpiry {
 			names = append(names, node.Name)
 		}
 	}
@@ -97,65 +97,65 @@ func (m *Machine) Forgettable(now time.Time) (names []string) {
 //
 // hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
 // agent was stopped. later is when to call again, or zero if time alone changes nothing.
-func (m *Machine) Deserted(now time.Time, inTouch func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
-	look := func(at time.Time) {
+func (m *Machine) Deserted(now time.Time, hasSession func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
+	recheckAt := func(at time.Time) {
 		if later.IsZero() || at.Before(later) {
 			later = at
 		}
 	}
-	for _, o := range m.away() {
-		gangs = append(gangs, m.desertedOf(o, now, inTouch, look)...)
+	for _, o := range m.evacuating() {
+		gangs = append(gangs, m.evacuationsOf(o, now, hasSession, recheckAt)...)
 	}
 	for _, o := range m.crowded() {
-		gangs = append(gangs, m.spreading(o, now, look)...)
+		gangs = append(gangs, m.spreadGangs(o, now, recheckAt)...)
 	}
 	return gangs, later
 }
 
 // evacuating returns the owners of live tasks on disconnected or drained nodes: deployments by name, then runs by
 // number.
-func (m *Machine) away() []*owner {
+func (m *Machine) evacuating() []*owner {
 	owners := make(map[*owner]bool)
 	x := m.fresh()
 	for _, node := range m.state.Nodes { // A node stays listed while it has tasks.
-		if isLeaving(node) && x.nodes[node.Name] != nil {
+		if isEvacuating(node) && x.nodes[node.Name] != nil {
 			maps.Copy(owners, x.nodes[node.Name].owners)
 		}
 	}
-	runs, deployments := sorted(maps.Keys(owners))
+	runs, deployments := sortOwners(maps.Keys(owners))
 	return append(deployments, runs...)
 }
 
 // evacuationsOf is Evacuations for one run or deployment. It calls recheckAt with each time at which the result may
 // change.
-func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string) bool, look func(at time.Time)) (gangs []schedule.Gang) {
-	place := func(task *weirv1.Task) []schedule.Place {
+func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID string) bool, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
+	slot := func(task *weirv1.Task) []schedule.Place {
 		node := m.node(task.Node)
 		id, err := ParseTaskID(task.Id)
-		if node == nil || !isLeaving(node) || !live(task) || err != nil {
+		if node == nil || !isEvacuating(node) || !live(task) || err != nil {
 			return nil
 		}
 		if node.Connected {
-			until, forever := staysUntil(node, task)
+			until, forever := drainDeadline(node, task)
 			if forever {
 				return nil
 			}
 			if until.After(now) {
-				look(until)
+				recheckAt(until)
 				return nil
 			}
-		} else if until := awaySince(node).Add(enginePatience); m.Has(RuleEngines) && node.Engine != "" && until.After(now) {
-			look(until)
+		} else if until := disconnectedAt(node).Add(engineGracePeriod); m.Has(RuleEngines) && node.Engine != "" && until.After(now) {
+			recheckAt(until)
 			return nil
 		} else if started := !node.Stopped || task.State == weirv1.TaskState_TASK_STATE_RUNNING; started && task.Role == weirv1.Role_ROLE_COMMAND {
-			if until := awaySince(node).Add(commandPatience); until.After(now) {
-				look(until)
+			if until := disconnectedAt(node).Add(commandGracePeriod); until.After(now) {
+				recheckAt(until)
 				return nil
 			}
-		} else if inTouch(task.Id) {
-			back := task.Role == weirv1.Role_ROLE_SERVE && awaySince(node).Add(servingPatience).After(now)
+		} else if hasSession(task.Id) {
+			back := task.Role == weirv1.Role_ROLE_SERVE && disconnectedAt(node).Add(servingGracePeriod).After(now)
 			if !node.Stopped || back {
-				look(now.Add(touchPause))
+				recheckAt(now.Add(recheckInterval))
 				return nil
 			}
 		}
@@ -165,63 +165,63 @@ func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string
 	if o.deployment != nil {
 		taken := seats(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
-			if places := place(task); len(places) > 0 {
+			if slots := slot(task); len(slots) > 0 {
 				if m.Has(RulePools) { // The replacement may have a different size.
-					places[0].Resources = schedule.FromProto(placeResources(o.deployment))
+					slots[0].Resources = schedule.FromProto(processResources(o.deployment))
 				}
-				gangs = append(gangs, m.replicaGang(o.deployment, taken, places[0], task.Index))
+				gangs = append(gangs, m.replicaGang(o.deployment, taken, slots[0], task.Index))
 			}
 		}
 		return gangs
 	}
-	if !o.going {
+	if !o.unfinished {
 		return nil
 	}
 	for _, step := range o.run.Steps {
 		if step.Gang != nil {
 			continue // A command gang restarts as a whole; see Stranded.
 		}
-		var places []schedule.Place
+		var slots []schedule.Place
 		gone := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
-			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holds(step, task, id) {
-				successor := place(task)
-				places, gone[task] = append(places, successor...), len(successor) > 0
+			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holdsSlot(step, task, id) {
+				successor := slot(task)
+				slots, gone[task] = append(slots, successor...), len(successor) > 0
 			}
 		}
-		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.movesOf(step, places, gone))...)
+		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, gone))...)
 	}
 	return gangs
 }
 
 // moveDemands classifies the replacements for a step's evacuated processes by urgency. Processes on a drained node keep
 // working until they are replaced.
-func (m *Machine) movesOf(step *weirv1.Step, places []schedule.Place, gone map[*weirv1.Task]bool) []demand {
-	if len(places) == 0 || step.Yield != nil {
+func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Place, gone map[*weirv1.Task]bool) []demand {
+	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
 	works := func(task *weirv1.Task) bool { return !gone[task] || m.isReachable(task) }
-	if !trains(step) || !goesOnShort(step) {
-		if trains(step) && !hasLeastSize(step, works) {
-			return []demand{{schedule.Stalled, places}}
+	if !trains(step) || !toleratesEmptySlots(step) {
+		if trains(step) && !hasMinSize(step, works) {
+			return []demand{{schedule.Stalled, slots}}
 		}
-		return []demand{{schedule.Repair, places}}
+		return []demand{{schedule.Repair, slots}}
 	}
-	if needed, _ := take(places, leastToGoOn(step, works)); len(needed) > 0 {
+	if needed, _ := splitSlots(slots, minToProgress(step, works)); len(needed) > 0 {
 		return []demand{{schedule.Stalled, needed}}
 	}
-	return oneByOne(step, places, func(task *weirv1.Task) bool { return !gone[task] })
+	return singleDemands(step, slots, func(task *weirv1.Task) bool { return !gone[task] })
 }
 
 // evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained or crowded. The
 // process is either lost immediately, or stays until it has handed over its work.
-func (c change) abandon(successor string) error {
+func (c change) evictPredecessor(successor string) error {
 	id, err := ParseTaskID(successor)
 	if err != nil {
 		return err
 	}
 	id.Incarnation--
-	o, err := c.find(id.String())
+	o, err := c.findTask(id.String())
 	if err != nil {
 		return err
 	}
@@ -229,12 +229,12 @@ func (c change) abandon(successor string) error {
 		o.task.Leaving = true
 		return nil
 	}
-	exit := givenUp(c.node(o.task.Node))
+	exit := evictionExit(c.node(o.task.Node))
 	return c.observeEnd(o, &weirv1.TaskStatus{TaskId: o.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 
 // evictionExit returns the exit status for a process that is evicted from a disconnected or drained node.
-func givenUp(node *weirv1.Node) *weirv1.Exit {
+func evictionExit(node *weirv1.Node) *weirv1.Exit {
 	message := "was given up: its node was silent"
 	switch {
 	case node.GetConnected():
@@ -246,6 +246,6 @@ func givenUp(node *weirv1.Node) *weirv1.Exit {
 }
 
 // isBlameless reports whether a task's exit was caused by its node, so that it counts against no limit.
-func (c change) blameless(o owned) bool {
-	return c.unborn(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+o.task.Preemptions+requeuesOf(o)+maxNodeLosses
+func (c change) isBlameless(o taskRef) bool {
+	return c.neverStarted(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+o.task.Preemptions+requeuesOf(o)+maxNodeLosses
 }

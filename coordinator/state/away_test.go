@@ -15,10 +15,10 @@ func nodeStopped(name string) *weirv1.Entry {
 }
 
 // replace finds other places for what is on nodes that are away, and returns the ids of the new processes.
-func (l *log) replace(t testing.TB, inTouch ...string) (ids []string) {
+func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 	t.Helper()
 	gangs, _ := l.Deserted(l.now, func(id string) bool {
-		for _, part := range inTouch {
+		for _, part := range hasSession {
 			if strings.Contains(id, part) {
 				return true
 			}

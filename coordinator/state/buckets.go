@@ -42,7 +42,7 @@ func (c change) changeBuckets(request *weirv1.ChangeBucketAccessRequest) error {
 	}
 	for _, grant := range request.GetAdd() {
 		if team := grant.GetTeam(); team != "" && (team == rbac.Cluster || !c.HasTeam(team)) {
-			return c.noTeam(team)
+			return c.unknownTeam(team)
 		}
 		if i, found := slices.BinarySearchFunc(next.Grants, grant, compare); !found {
 			next.Grants = slices.Insert(next.Grants, i, grant)

@@ -18,8 +18,8 @@ type Census struct {
 // Census returns the counts for the current state.
 func (m *Machine) Census() Census {
 	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int)}
-	for _, o := range m.fresh().going {
-		if !o.seenBy(m) {
+	for _, o := range m.fresh().unfinished {
+		if !o.visibleTo(m) {
 			continue
 		}
 		census.Runs[o.run.State]++

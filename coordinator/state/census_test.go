@@ -37,9 +37,9 @@ func TestEntryTellsItsNewsOnce(t *testing.T) {
 		t.Errorf("the end of the run is told as %v", end)
 	}
 	lost := taskStatus(replica, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
-	news := l.apply(lost).News
-	if len(news) != 1 || news[0].Run != 0 || news[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
-		t.Errorf("the loss of a replica is told as %v", news)
+	runEvent := l.apply(lost).News
+	if len(runEvent) != 1 || runEvent[0].Run != 0 || runEvent[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
+		t.Errorf("the loss of a replica is told as %v", runEvent)
 	}
 	if again := l.apply(lost).News; len(again) != 0 {
 		t.Errorf("it is told again: %v", again)

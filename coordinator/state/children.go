@@ -34,18 +34,18 @@ type OpenStep struct {
 // OpenSteps returns the steps that are waiting for child runs, with at most limit slots in total.
 func (m *Machine) OpenSteps(limit int) []OpenStep {
 	var open []OpenStep
-	for _, id := range slices.Sorted(maps.Keys(m.hatching)) {
+	for _, id := range slices.Sorted(maps.Keys(m.awaitingChildren)) {
 		run := m.run(id)
 		for _, step := range run.GetSteps() {
-			places := openPlaces(step)
-			if places = places[:min(len(places), limit)]; len(places) == 0 {
+			slots := openSlots(step)
+			if slots = slots[:min(len(slots), limit)]; len(slots) == 0 {
 				continue
 			}
-			limit -= len(places)
-			o := OpenStep{Parent: brief(run), Origin: brief(m.origin(run)), Step: step.Name, Places: places, Earlier: make(map[int]*weirv1.Run)}
-			for _, i := range places {
+			limit -= len(slots)
+			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.origin(run)), Step: step.Name, Places: slots, Earlier: make(map[int]*weirv1.Run)}
+			for _, i := range slots {
 				if earlier := m.run(step.Children.List[i].RunId); earlier != nil {
-					o.Earlier[i] = brief(earlier)
+					o.Earlier[i] = withoutEvents(earlier)
 				}
 			}
 			open = append(open, o)
@@ -55,7 +55,7 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 }
 
 // withoutEvents returns a copy of a run without its events.
-func brief(run *weirv1.Run) *weirv1.Run {
+func withoutEvents(run *weirv1.Run) *weirv1.Run {
 	if run == nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func brief(run *weirv1.Run) *weirv1.Run {
 }
 
 // openSlots returns the slots of a step whose child runs may start now, within its concurrency limit.
-func openPlaces(step *weirv1.Step) []int {
+func openSlots(step *weirv1.Step) []int {
 	if step.Children == nil || !active(step) {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (m *Machine) origin(run *weirv1.Run) *weirv1.Run {
 }
 
 // childSlot resolves a Run.Parent value, "<run>/<step>/<index>". It returns nils if the slot does not exist.
-func (m *Machine) placeOfRun(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.Child) {
+func (m *Machine) childSlot(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.Child) {
 	names := strings.Split(parent, "/")
 	if len(names) != 3 {
 		return nil, nil, nil
@@ -115,25 +115,25 @@ func (m *Machine) placeOfRun(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.
 }
 
 // startChildren starts child runs in open slots and skips stale proposals. It fails only if no run was started.
-func (c change) beginChildren(list []*weirv1.ChildRun) error {
+func (c change) startChildren(list []*weirv1.ChildRun) error {
 	var problems error
-	begun := 0
+	started := 0
 	for _, child := range list {
-		if err := c.beginChild(child); err != nil {
+		if err := c.startChild(child); err != nil {
 			problems = errors.Join(problems, err)
 		} else {
-			begun++
+			started++
 		}
 	}
-	if begun > 0 {
+	if started > 0 {
 		return nil
 	}
 	return problems
 }
 
-func (c change) beginChild(child *weirv1.ChildRun) error {
-	parent, step, place := c.placeOfRun(child.GetParent())
-	if place == nil || place.State != weirv1.RunState_RUN_STATE_PENDING || len(openPlaces(step)) == 0 {
+func (c change) startChild(child *weirv1.ChildRun) error {
+	parent, step, slot := c.childSlot(child.GetParent())
+	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || len(openSlots(step)) == 0 {
 		return fmt.Errorf("%w: %s is not waiting for a child run", ErrStale, child.GetParent())
 	}
 	switch begin := child.Begin.(type) {
@@ -141,24 +141,24 @@ func (c change) beginChild(child *weirv1.ChildRun) error {
 		if begin.Run.GetParent() != child.Parent {
 			return fmt.Errorf("%w: run %s does not belong to %s", ErrInvalid, begin.Run.GetId(), child.Parent)
 		}
-		if begin.Run.Fraction != workflow.Fraction(step.Children, place) {
+		if begin.Run.Fraction != workflow.Fraction(step.Children, slot) {
 			return fmt.Errorf("%w: run %s belongs to a different round of %s", ErrStale, begin.Run.Id, child.Parent)
 		}
-		before := place.RunId
-		place.RunId, place.Number = begin.Run.Id, c.state.LastRunNumber+1
+		before := slot.RunId
+		slot.RunId, slot.Number = begin.Run.Id, c.state.LastRunNumber+1
 		if err := c.submit(begin.Run); err != nil {
-			place.RunId, place.Number = before, 0
+			slot.RunId, slot.Number = before, 0
 			return err
 		}
 	case *weirv1.ChildRun_Retry:
-		if begin.Retry.GetRunId() != place.RunId {
+		if begin.Retry.GetRunId() != slot.RunId {
 			return fmt.Errorf("%w: the child run of %s is not %s", ErrStale, child.Parent, begin.Retry.GetRunId())
 		}
-		if err := c.resume(begin.Retry, workflow.Fraction(step.Children, place)); err != nil {
+		if err := c.resume(begin.Retry, workflow.Fraction(step.Children, slot)); err != nil {
 			return err
 		}
 	case *weirv1.ChildRun_Problem:
-		place.State, place.Reason = weirv1.RunState_RUN_STATE_FAILED, begin.Problem
+		slot.State, slot.Reason = weirv1.RunState_RUN_STATE_FAILED, begin.Problem
 		return c.update(parent, func() error { return nil })
 	default:
 		return fmt.Errorf("%w: no child run specified for %s", ErrInvalid, child.Parent)
@@ -186,14 +186,14 @@ func (c change) reportToParent(run *weirv1.Run) error {
 	if run.Parent == "" {
 		return nil
 	}
-	parent, step, place := c.placeOfRun(run.Parent)
-	if place == nil || place.RunId != run.Id || place.State == run.State || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED {
+	parent, step, slot := c.childSlot(run.Parent)
+	if slot == nil || slot.RunId != run.Id || slot.State == run.State || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return nil // A succeeded step keeps its summaries, because later steps have used its choice.
 	}
-	if run.Fraction != workflow.Fraction(step.Children, place) {
+	if run.Fraction != workflow.Fraction(step.Children, slot) {
 		return nil // A user retried an earlier round, and the slot is waiting for a later one.
 	}
-	workflow.Report(step, place, run)
+	workflow.Report(step, slot, run)
 	if !active(step) {
 		c.touch(parent)
 		return nil
@@ -203,8 +203,8 @@ func (c change) reportToParent(run *weirv1.Run) error {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
 		if workflow.RunEnded(run.State) && len(step.Children.List) > 1 {
-			c.tell(parent, &weirv1.Event{
-				Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " " + describeChild(step, place),
+			c.emit(parent, &weirv1.Event{
+				Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " " + describeChild(step, slot),
 			})
 		}
 		return nil
@@ -244,27 +244,27 @@ func (c change) endChildren(step *weirv1.Step) error {
 
 // trackPending records the work that the leader must initiate for a run: starting child runs, checking deploy steps and
 // enforcing deadlines.
-func (m *Machine) expect(run *weirv1.Run) {
-	delete(m.hatching, run.Id)
-	delete(m.alarms, run.Id)
-	delete(m.asking, run.Id)
+func (m *Machine) trackPending(run *weirv1.Run) {
+	delete(m.awaitingChildren, run.Id)
+	delete(m.deadlines, run.Id)
+	delete(m.awaitingLeader, run.Id)
 	if workflow.RunEnded(run.State) {
 		return
 	}
-	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(openPlaces(s)) > 0 }) {
-		m.hatching[run.Id] = true
+	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(openSlots(s)) > 0 }) {
+		m.awaitingChildren[run.Id] = true
 	}
-	if slices.ContainsFunc(run.Steps, queuedDeploy) || slices.ContainsFunc(run.Steps, switching) {
-		m.asking[run.Id] = true
+	if slices.ContainsFunc(run.Steps, isQueuedDeploy) || slices.ContainsFunc(run.Steps, isSwitching) {
+		m.awaitingLeader[run.Id] = true
 	}
-	if at := alarmOf(run); !at.IsZero() {
-		m.alarms[run.Id] = at
+	if at := deadlineOf(run); !at.IsZero() {
+		m.deadlines[run.Id] = at
 	}
 }
 
 // NextDeadline returns the run with the earliest deadline, and that deadline. runID is empty if no run has one.
 func (m *Machine) Alarm() (runID string, at time.Time) {
-	for id, other := range m.alarms {
+	for id, other := range m.deadlines {
 		if runID == "" || other.Before(at) || other.Equal(at) && id < runID {
 			runID, at = id, other
 		}

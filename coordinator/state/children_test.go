@@ -30,7 +30,7 @@ func (l *log) hatch(t testing.TB) (ids []string) {
 	for _, open := range l.OpenSteps(100) {
 		begin := new(weirv1.ChildRuns)
 		for _, index := range open.Places {
-			place := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
+			slot := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
 			if earlier := open.Earlier[index]; earlier != nil {
 				steps := []*weirv1.Step{commandStep("x")}
 				steps[0].State, steps[0].MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
@@ -38,14 +38,14 @@ func (l *log) hatch(t testing.TB) (ids []string) {
 				if earlier.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 					retry.Step = "x"
 				}
-				begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: place, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
+				begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: slot, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
 				ids = append(ids, earlier.Id)
 				continue
 			}
 			child := submit(fmt.Sprintf("%s-%d", open.Parent.Id, index), commandStep("x")).GetSubmit()
-			child.Parent, child.Results = place, map[string]string{"x": "${steps.x.x}"}
+			child.Parent, child.Results = slot, map[string]string{"x": "${steps.x.x}"}
 			child.Fraction = workflow.Fraction(open.Parent.Steps[0].Children, open.Parent.Steps[0].Children.List[index])
-			begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: place, Begin: &weirv1.ChildRun_Run{Run: child}})
+			begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: slot, Begin: &weirv1.ChildRun_Run{Run: child}})
 			ids = append(ids, child.Id)
 		}
 		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}})
@@ -54,13 +54,13 @@ func (l *log) hatch(t testing.TB) (ids []string) {
 }
 
 // endCommand lets the command of a run end, well or badly.
-func (l *log) endCommand(t testing.TB, runID string, well bool) {
+func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 	t.Helper()
 	for _, spec := range l.Desired() {
 		if !strings.HasPrefix(spec.TaskId, runID+"/") {
 			continue
 		}
-		if well {
+		if succeeded {
 			l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
 		} else {
 			l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
@@ -236,13 +236,13 @@ func TestRunsGoOnInRounds(t *testing.T) {
 	if best := workflow.BestChild(run.Steps[0].Children); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || best != 0 {
 		t.Errorf("the best one is %d: %v", best, run)
 	}
-	var told []string
+	var progress []string
 	for _, event := range run.Events {
 		if strings.Contains(event.Message, "go on") {
-			told = append(told, event.Message)
+			progress = append(progress, event.Message)
 		}
 	}
-	if got := strings.Join(told, "; "); got != "sweep lets the best 2 of 6 runs go on to a third; sweep lets the best 1 of 6 runs go on to the end" {
+	if got := strings.Join(progress, "; "); got != "sweep lets the best 2 of 6 runs go on to a third; sweep lets the best 1 of 6 runs go on to the end" {
 		t.Errorf("it tells: %s", got)
 	}
 }

@@ -26,31 +26,31 @@ func roundOf(step *weirv1.Step) uint32 {
 
 // waitingGangSlots returns all slots of a command gang, or none while the current round is placed or a process of an
 // earlier round or attempt is alive.
-func waitingGangPlaces(run *weirv1.Run, step *weirv1.Step) (places []schedule.Place) {
+func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Place) {
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err == nil && (live(task) || seated(step, id)) {
+		if id, err := ParseTaskID(task.Id); err == nil && (live(task) || isCurrentSlot(step, id)) {
 			return nil
 		}
 	}
 	for _, group := range step.Groups {
 		for index := range group.Count {
 			id := TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: roundOf(step)}
-			places = append(places, schedule.Place{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
+			slots = append(slots, schedule.Place{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
 		}
 	}
-	return places
+	return slots
 }
 
 // startRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
 // processes resume from the same one.
-func gather(step *weirv1.Step, id TaskID) {
+func startRound(step *weirv1.Step, id TaskID) {
 	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
 		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
 	}
 }
 
 // abortRound stops the remaining processes of a command gang that has lost one, so that all restart together.
-func (c change) disperse(step *weirv1.Step, lost TaskID) {
+func (c change) abortRound(step *weirv1.Step, lost TaskID) {
 	if step.Gang == nil || !active(step) || lost.Attempt != step.Attempt {
 		return
 	}
@@ -59,7 +59,7 @@ func (c change) disperse(step *weirv1.Step, lost TaskID) {
 }
 
 // finishCommand handles the successful exit of a command's process. The step succeeds when the last one exits.
-func (c change) finish(o owned, outputs map[string]string) error {
+func (c change) finishCommand(o taskRef, outputs map[string]string) error {
 	if o.step.Gang == nil || o.step.Job != nil && o.id.Index == 0 { // A batch job finishes with its script.
 		return c.succeed(o.run, o.step, outputs)
 	}
@@ -81,15 +81,15 @@ func (c change) finish(o owned, outputs map[string]string) error {
 }
 
 // gangPosition returns the rank of a process within its command gang and node, or nil for other steps.
-func (m *Machine) gangPlace(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
+func (m *Machine) gangPosition(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 	if step.Gang == nil {
 		return nil
 	}
-	place := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
+	slot := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
 	own := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
 	if m.node(own).GetEngine() != "" { // The engine decides later which processes share a machine.
-		place.LocalSize, place.NodeRank, place.Nodes = 1, place.Rank, place.Size
-		return place
+		slot.LocalSize, slot.NodeRank, slot.Nodes = 1, slot.Rank, slot.Size
+		return slot
 	}
 	var nodes []string // in rank order
 	for _, task := range step.Tasks {
@@ -97,36 +97,36 @@ func (m *Machine) gangPlace(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 			nodes = append(nodes, task.Node)
 		}
 		if task.Node == own {
-			if place.LocalSize++; task.Index < id.Index {
-				place.LocalRank++
+			if slot.LocalSize++; task.Index < id.Index {
+				slot.LocalRank++
 			}
 		}
 	}
-	place.NodeRank, place.Nodes = uint32(slices.Index(nodes, own)), uint32(len(nodes))
-	return place
+	slot.NodeRank, slot.Nodes = uint32(slices.Index(nodes, own)), uint32(len(nodes))
+	return slot
 }
 
 // Stranded returns the loss reports to propose for processes on disconnected or drained nodes that get no individual
 // replacement: members of command gangs, and workers on drained nodes whose training job has enough others. later is
 // when to call again, or zero if time alone changes nothing.
 func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, later time.Time) {
-	pause := pausing(now, &later)
-	for _, o := range m.away() {
+	inBackoff := backoffChecker(now, &later)
+	for _, o := range m.evacuating() {
 		if o.run == nil || workflow.RunEnded(o.run.State) {
 			continue
 		}
 		lost = append(lost, m.drainedSpares(o.run)...)
 		for t := range o.desired(o.run.Steps) {
 			node := m.node(t.task.Node)
-			if t.step.Gang == nil || !isLeaving(node) {
+			if t.step.Gang == nil || !isEvacuating(node) {
 				continue
 			}
-			until, forever := staysUntil(node, t.task)
+			until, forever := drainDeadline(node, t.task)
 			if !node.Connected && t.task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				until, forever = awaySince(node).Add(commandPatience), false
+				until, forever = disconnectedAt(node).Add(commandGracePeriod), false
 			}
-			if !forever && !pause(until) {
-				lost = append(lost, &weirv1.TaskStatus{TaskId: t.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: givenUp(node)})
+			if !forever && !inBackoff(until) {
+				lost = append(lost, &weirv1.TaskStatus{TaskId: t.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: evictionExit(node)})
 			}
 		}
 	}

@@ -193,8 +193,8 @@ func TestNoDeviceIsPromisedTwice(t *testing.T) {
 				apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
 			}
 			gangs, _ := l.Waiting(l.now)
-			deserted, _ := l.Deserted(l.now, func(string) bool { return random.IntN(2) == 0 })
-			if plan := schedule.Make(l.Room(), append(deserted, gangs...)); len(plan.Placements) > 0 {
+			occupied, _ := l.Deserted(l.now, func(string) bool { return random.IntN(2) == 0 })
+			if plan := schedule.Make(l.Room(), append(occupied, gangs...)); len(plan.Placements) > 0 {
 				apply(placements(plan.Placements...))
 			}
 			for _, id := range wanted(l) {

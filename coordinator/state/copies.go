@@ -18,12 +18,12 @@ import (
 
 // successorGracePeriod is how long the remaining servers wait before they rebuild the copies of a lost server. Its
 // replacement has usually joined by then, and the data is transferred only once.
-const successorPatience = 10 * time.Second
+const successorGracePeriod = 10 * time.Second
 
 // isReplicated reports whether a job's partitions are replicated, or will be from the next assignment on. All joined
 // processes must support replication. A job that started without it switches only when a lost server forces a rollback
 // anyway.
-func (c change) follows(step *weirv1.Step) bool {
+func (c change) isReplicated(step *weirv1.Step) bool {
 	if !c.Has(RuleCopies) {
 		return false
 	}
@@ -43,8 +43,8 @@ func (c change) follows(step *weirv1.Step) bool {
 }
 
 // holdsSlot reports whether a task occupies a slot of its step and is neither being replaced nor preempted.
-func holds(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
-	return seated(step, id) && !task.Leaving && !task.Preempted
+func holdsSlot(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
+	return isCurrentSlot(step, id) && !task.Leaving && !task.Preempted
 }
 
 // isNeeded reports whether a task without a slot must keep running because the assignment still lists it: its copies
@@ -55,87 +55,87 @@ func isNeeded(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
 
 // handsOver reports whether a process that is being moved off a drained or crowded node keeps working until its
 // replacement has taken over.
-func (c change) handsOver(o owned) bool {
+func (c change) handsOver(o taskRef) bool {
 	return c.node(o.task.Node).GetConnected() && o.step != nil && isNeeded(o.step, o.task, o.id) && !isLate(o.task)
 }
 
 // removeReplaced removes a task that has handed its slot over to a replacement.
-func dismiss(o owned) {
+func removeReplaced(o taskRef) {
 	if o.step != nil && o.task.Leaving {
 		o.step.Tasks = slices.DeleteFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t == o.task })
 	}
 }
 
 // roster lists the processes of a training job that can be assigned work now.
-type crew struct {
+type roster struct {
 	workers, servers []*weirv1.Task
 	// complete is set if every slot except the spares has a joined, responsive process. Processes without a slot can
 	// then leave.
-	whole bool
+	complete bool
 	// serverPending is set if a server is placed but has not joined yet.
-	awaited bool
+	serverPending bool
 }
 
-func crewOf(step *weirv1.Step) crew {
-	now, elastic := crew{whole: complete(step)}, isElastic(step)
+func rosterOf(step *weirv1.Step) roster {
+	now, elastic := roster{complete: isComplete(step)}, isElastic(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !holds(step, task, id) && !isNeeded(step, task, id) {
+		if err != nil || !live(task) || !holdsSlot(step, task, id) && !isNeeded(step, task, id) {
 			continue
 		}
 		switch {
 		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || isLate(task)): // The working ones are counted below.
 		case task.CpuClass == "":
-			now.whole = false
-			now.awaited = now.awaited || task.Role == weirv1.Role_ROLE_PS
+			now.complete = false
+			now.serverPending = now.serverPending || task.Role == weirv1.Role_ROLE_PS
 		case isLate(task):
-			now.whole = false
+			now.complete = false
 		case task.Role == weirv1.Role_ROLE_PS:
 			now.servers = append(now.servers, task)
 		default:
 			now.workers = append(now.workers, task)
 		}
 	}
-	placed := slices.DeleteFunc(slices.Clone(now.workers), func(t *weirv1.Task) bool { return isGoing(step, t) })
-	if now.whole = now.whole && len(placed) >= int(groupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); now.whole {
+	placed := slices.DeleteFunc(slices.Clone(now.workers), func(t *weirv1.Task) bool { return isDeparting(step, t) })
+	if now.complete = now.complete && len(placed) >= int(groupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); now.complete {
 		now.workers = placed
 	}
 	return now
 }
 
 // isDeparting reports whether a live process no longer holds a slot.
-func isGoing(step *weirv1.Step, task *weirv1.Task) bool {
+func isDeparting(step *weirv1.Step, task *weirv1.Task) bool {
 	id, err := ParseTaskID(task.Id)
-	return err != nil || !holds(step, task, id)
+	return err != nil || !holdsSlot(step, task, id)
 }
 
 // arrange computes the next assignment of a job with replicated partitions. now holds the copies as modified by the
 // current entry, or nil if it modified none.
 func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copies) error {
-	config, err := parts(step)
+	config, err := topologyOf(step)
 	if err != nil {
 		return err
 	}
-	crew, old := crewOf(step), step.Assignment
-	begun := isBegun(step)
-	if len(crew.workers) == 0 || len(crew.servers) == 0 || !begun && !crew.whole && (!step.StartsShort || len(crew.servers) < leastServers(step)) {
+	procs, old := rosterOf(step), step.Assignment
+	started := isAssigned(step)
+	if len(procs.workers) == 0 || len(procs.servers) == 0 || !started && !procs.complete && (!step.StartsShort || len(procs.servers) < minServers(step)) {
 		return nil // The job cannot progress until replacements join.
 	}
 	before := make([]training.Copies, config.Partitions)
-	if begun && len(old.Copies) == len(before) {
+	if started && len(old.Copies) == len(before) {
 		before = training.GangOf(old).Partitions
 	}
 	if now == nil {
 		now = before
 	}
-	servers := serversOf(step, crew)
+	servers := serversOf(step, procs)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
 	wanted := training.CopiesWanted(int(config.Copies), staying)
 	if !planted.Is(planted.OnlyListed) {
 		now = training.Inherit(now, servers)
 	}
-	anew := isLost(now, servers)
-	if anew && !crew.whole && !c.canTakeAll(step, crew) {
+	rollback := hasLostPartition(now, servers)
+	if rollback && !procs.complete && !c.canRestoreAll(step, procs) {
 		return nil
 	}
 	next := &weirv1.Assignment{
@@ -145,41 +145,41 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		Replicas: config.Replicas, Partitions: config.Partitions,
 		CopiesWanted: uint32(wanted),
 	}
-	if !crew.whole {
+	if !procs.complete {
 		next.CopiesWanted = max(next.CopiesWanted, old.GetCopiesWanted())
 		if next.ShortSince = old.GetShortSince(); next.ShortSince == nil {
 			next.ShortSince = c.timestamp()
 		}
 	}
-	if anew {
+	if rollback {
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 	}
 	copies := training.Arrange(now, servers, wanted)
-	if !anew && !crew.whole && c.now.Sub(next.ShortSince.AsTime()) < successorPatience {
+	if !rollback && !procs.complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
 		leaveToSuccessors(copies, now)
 	}
-	if planted.Restless() && !anew && crew.whole && len(staying) == len(servers) {
+	if planted.Restless() && !rollback && procs.complete && len(staying) == len(servers) {
 		swapSome(copies, now, c.index)
 	}
 	for i := range copies {
 		// A copy that was lost and rejoins in the same entry starts from scratch. It needs a new fence even though the
 		// list is unchanged.
-		if anew || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
+		if rollback || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
 			copies[i].Fence = training.FenceOf(next.Fence)
 		}
-		if anew {
+		if rollback {
 			copies[i].Inherited = wire.Fence{}
 		}
-		if copies[i].Promoted = before[i].Promoted; anew || copies[i].Primary() != before[i].Primary() {
+		if copies[i].Promoted = before[i].Promoted; rollback || copies[i].Primary() != before[i].Primary() {
 			copies[i].Promoted = copies[i].Fence
 		}
 	}
-	next.Workers = shareOut(config.leaves(), old.GetWorkers(), crew)
-	list(next, crew.servers, copies, func(task string) bool {
+	next.Workers = assignReplicas(config.leaves(), old.GetWorkers(), procs)
+	writeServers(next, procs.servers, copies, func(task string) bool {
 		return slices.ContainsFunc(staying, func(s training.Server) bool { return s.Task == task })
 	})
-	for _, task := range slices.Concat(crew.workers, crew.servers) {
+	for _, task := range slices.Concat(procs.workers, procs.servers) {
 		next.Preemptions += task.Preemptions
 	}
 	if old != nil {
@@ -189,10 +189,10 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		}
 	}
 	step.Assignment = next
-	c.releaseAway(step)
-	going := slices.ContainsFunc(servers, func(s training.Server) bool { return s.Leaving && isMember(next, s.Task) })
-	if message := config.news(old, next, anew); message != "" && (anew || !going) {
-		c.tell(run, &weirv1.Event{
+	c.releaseDisconnected(step)
+	unfinished := slices.ContainsFunc(servers, func(s training.Server) bool { return s.Leaving && isMember(next, s.Task) })
+	if message := config.describeChange(old, next, rollback); message != "" && (rollback || !unfinished) {
+		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Step: step.Name, Fence: proto.CloneOf(next.Fence),
 			Version: next.Restore.GetVersion(), Message: message,
 		})
@@ -211,7 +211,7 @@ func swapSome(next, now []training.Copies, entry uint64) {
 }
 
 // isAssigned reports whether the step has an assignment for its current attempt.
-func isBegun(step *weirv1.Step) bool {
+func isAssigned(step *weirv1.Step) bool {
 	if len(step.Assignment.GetServers()) == 0 {
 		return false
 	}
@@ -219,16 +219,16 @@ func isBegun(step *weirv1.Step) bool {
 	return err == nil && id.Attempt == step.Attempt
 }
 
-func serversOf(step *weirv1.Step, crew crew) []training.Server {
-	servers := make([]training.Server, len(crew.servers))
-	for i, task := range crew.servers {
-		servers[i] = training.Server{Task: task.Id, Node: task.Node, Leaving: crew.whole && isGoing(step, task), Full: task.Full}
+func serversOf(step *weirv1.Step, procs roster) []training.Server {
+	servers := make([]training.Server, len(procs.servers))
+	for i, task := range procs.servers {
+		servers[i] = training.Server{Task: task.Id, Node: task.Node, Leaving: procs.complete && isDeparting(step, task), Full: task.Full}
 	}
 	return servers
 }
 
 // hasLostPartition reports whether some partition has no copy on any of servers.
-func isLost(now []training.Copies, servers []training.Server) bool {
+func hasLostPartition(now []training.Copies, servers []training.Server) bool {
 	return slices.ContainsFunc(now, func(copies training.Copies) bool {
 		return !slices.ContainsFunc(copies.Listed, func(task string) bool {
 			return slices.ContainsFunc(servers, func(s training.Server) bool { return s.Task == task })
@@ -239,14 +239,14 @@ func isLost(now []training.Copies, servers []training.Server) bool {
 // canRestoreAll reports whether the remaining servers should restore the checkpoint without waiting for replacements.
 // They wait if none of them is in the current assignment and another server is about to join, or if the checkpoint
 // would fill half of their memory.
-func (c change) canTakeAll(step *weirv1.Step, crew crew) bool {
+func (c change) canRestoreAll(step *weirv1.Step, procs roster) bool {
 	known := func(task *weirv1.Task) bool { return isMember(step.Assignment, task.Id) }
-	if crew.awaited && !slices.ContainsFunc(crew.servers, known) {
+	if procs.serverPending && !slices.ContainsFunc(procs.servers, known) {
 		return false
 	}
-	share := step.Checkpoint.GetRawBytes() / uint64(len(crew.servers))
-	memory := crew.servers[0].Resources.GetMemoryBytes()
-	return memory == 0 || share < memory/2 || len(crew.servers) >= int(groupOf(step, weirv1.Role_ROLE_PS).GetCount())
+	share := step.Checkpoint.GetRawBytes() / uint64(len(procs.servers))
+	memory := procs.servers[0].Resources.GetMemoryBytes()
+	return memory == 0 || share < memory/2 || len(procs.servers) >= int(groupOf(step, weirv1.Role_ROLE_PS).GetCount())
 }
 
 // leaveToSuccessors cancels the new copies in next that would go to servers that already hold partitions, which leaves
@@ -266,7 +266,7 @@ func leaveToSuccessors(next, now []training.Copies) {
 }
 
 // writeServers adds servers and copies to an assignment. A departing server is listed only while it holds copies.
-func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, stays func(task string) bool) {
+func writeServers(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, stays func(task string) bool) {
 	for _, task := range servers {
 		if stays(task.Id) || slices.ContainsFunc(copies, func(c training.Copies) bool { return c.Has(task.Id) }) {
 			next.Servers = append(next.Servers, memberOf(task))
@@ -278,18 +278,18 @@ func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Cop
 // writeCopies sets the copies of an assignment whose servers are already listed, and the partitions of which each
 // server is the primary.
 func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
-	place := make(map[string]uint32)
+	slot := make(map[string]uint32)
 	for i, server := range next.Servers {
-		place[server.TaskId], server.Indices = uint32(i), nil
+		slot[server.TaskId], server.Indices = uint32(i), nil
 	}
 	next.Copies = nil
 	for p, c := range copies {
 		listed := &weirv1.Copies{Fence: fenceOf(c.Fence), Inherited: fenceOf(c.Inherited), Promoted: fenceOf(c.Promoted)}
 		for _, task := range c.Listed {
-			listed.Listed = append(listed.Listed, place[task])
+			listed.Listed = append(listed.Listed, slot[task])
 		}
 		if c.Joining != "" {
-			listed.Joining = proto.Uint32(place[c.Joining])
+			listed.Joining = proto.Uint32(slot[c.Joining])
 		}
 		next.Copies = append(next.Copies, listed)
 		primary := next.Servers[listed.Listed[0]]
@@ -312,15 +312,15 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 // assignReplicas distributes replicas over the workers. While a worker is missing, the others keep their replicas,
 // because an assignment interrupts only what it changes (B7), and the least loaded ones take the orphaned replicas. A
 // new worker gets an equal share even if others are still missing.
-func shareOut(leaves uint32, before []*weirv1.Member, crew crew) []*weirv1.Member {
-	workers := make([]*weirv1.Member, len(crew.workers))
-	for i, task := range crew.workers {
+func assignReplicas(leaves uint32, before []*weirv1.Member, procs roster) []*weirv1.Member {
+	workers := make([]*weirv1.Member, len(procs.workers))
+	for i, task := range procs.workers {
 		workers[i] = memberOf(task)
 	}
 	known := func(t *weirv1.Task) bool { return hasMember(before, t.Id) }
-	grows := slices.ContainsFunc(crew.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
-		!slices.ContainsFunc(crew.workers, func(t *weirv1.Task) bool { return t.Leaving })
-	if crew.whole || grows || !slices.ContainsFunc(crew.workers, known) {
+	grows := slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
+		!slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return t.Leaving })
+	if procs.complete || grows || !slices.ContainsFunc(procs.workers, known) {
 		divide(leaves, workers)
 		return workers
 	}

@@ -100,14 +100,14 @@ func TestLostServerTakesNothingWithIt(t *testing.T) {
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 {
 		t.Errorf("a loss that cost nothing counts as %d restarts", step.Restarts)
 	}
-	told := 0
+	progress := 0
 	for _, event := range l.run(t, "A").Events {
 		if event.Kind == weirv1.EventKind_EVENT_KIND_ASSIGNED {
-			told++
+			progress++
 		}
 	}
-	if told != 2 {
-		t.Errorf("%d assignments are told, want the first one and that with the successor", told)
+	if progress != 2 {
+		t.Errorf("%d assignments are told, want the first one and that with the successor", progress)
 	}
 }
 
@@ -149,9 +149,9 @@ func TestLostWorkerLeavesItsReplicasToOthers(t *testing.T) {
 	before := l.assignment(t)
 	l.must(t, kill(before.Workers[1].TaskId))
 	now := l.assignment(t)
-	carried := 0
+	topo := 0
 	for _, w := range now.Workers {
-		carried += len(w.Indices)
+		topo += len(w.Indices)
 		i := slices.IndexFunc(before.Workers, func(m *weirv1.Member) bool { return m.TaskId == w.TaskId })
 		for _, r := range before.Workers[i].Indices {
 			if !slices.Contains(w.Indices, r) {
@@ -159,7 +159,7 @@ func TestLostWorkerLeavesItsReplicasToOthers(t *testing.T) {
 			}
 		}
 	}
-	if len(now.Workers) != 3 || carried != 4 || !reflect.DeepEqual(now.Partitions, before.Partitions) {
+	if len(now.Workers) != 3 || topo != 4 || !reflect.DeepEqual(now.Partitions, before.Partitions) {
 		t.Fatalf("after the loss of a worker: %v", now.Assignment)
 	}
 	l.start(t)
@@ -462,7 +462,7 @@ func TestHarmlessLossesEndATryLate(t *testing.T) {
 
 // No version is made again after the loss of a worker, so each higher one is progress, however little the leader knows of the very newest.
 func TestOnlyWorkerThatDiesAtRisingVersionsEndsNoTry(t *testing.T) {
-	for rise, goesOn := range map[uint64]bool{1: true, 0: false} {
+	for rise, continued := range map[uint64]bool{1: true, 0: false} {
 		step := trainStep(5)
 		groups := step.Groups
 		groups[slices.IndexFunc(groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_WORKER })].Count = 1
@@ -471,7 +471,7 @@ func TestOnlyWorkerThatDiesAtRisingVersionsEndsNoTry(t *testing.T) {
 			l.start(t)
 			step = l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100+rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 		}
-		if (step.State == weirv1.StepState_STEP_STATE_RUNNING) != goesOn {
+		if (step.State == weirv1.StepState_STEP_STATE_RUNNING) != continued {
 			t.Errorf("%d versions between the losses: try %d is %v", rise, step.Attempt, step.State)
 		}
 	}

@@ -18,18 +18,18 @@ import (
 )
 
 // simultaneousWindow is the time within which the losses of a replicated job count as one, as after a node failure.
-const togetherWithin = time.Second
+const simultaneousWindow = time.Second
 
 // applyCopyReport lists a copy that has caught up, or removes a lost one (B4). A report counts only under the
 // partition's current fence: the primary's promise to publish nothing that the new copy lacks holds only for that set
 // of copies. A primary reports itself as lost if it was promoted without a state from which it may continue.
-func (c change) takeCopy(report *weirv1.CopyReport) error {
+func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 	run, step, err := c.training(report.GetTraining())
 	if err != nil {
 		return err
 	}
 	a := step.Assignment
-	if !active(step) || !isBegun(step) || a.Lineage != report.Lineage || int(report.Partition) >= len(a.Copies) {
+	if !active(step) || !isAssigned(step) || a.Lineage != report.Lineage || int(report.Partition) >= len(a.Copies) {
 		return fmt.Errorf("%w: partition %d of %s has no copies in lineage %d", ErrStale, report.Partition, report.Training, report.Lineage)
 	}
 	now := training.GangOf(a).Partitions
@@ -37,25 +37,25 @@ func (c change) takeCopy(report *weirv1.CopyReport) error {
 	if copies.Fence != training.FenceOf(report.Fence) || !copies.Has(report.TaskId) || report.Lost == "" && copies.Joining != report.TaskId {
 		return fmt.Errorf("%w: the copies of partition %d of %s have changed", ErrStale, report.Partition, report.Training)
 	}
-	led := copies.Primary()
+	inChain := copies.Primary()
 	if copies.Joining == report.TaskId {
 		copies.Joining = ""
 	}
 	copies.Listed = slices.DeleteFunc(slices.Clone(copies.Listed), func(task string) bool { return task == report.TaskId })
 	if report.Lost == "" {
 		copies.Listed, copies.Inherited = append(copies.Listed, report.TaskId), wire.Fence{} // The report proves that the primary was able to continue.
-	} else if o, err := c.find(report.TaskId); err == nil {
+	} else if o, err := c.findTask(report.TaskId); err == nil {
 		o.task.Full = o.task.Full || report.Full
 	}
 	if len(copies.Listed) == 0 {
-		return c.update(run, func() error { return c.goBack(run, step) })
+		return c.update(run, func() error { return c.rollBack(run, step) })
 	}
 	return c.update(run, func() error {
 		if err := c.arrange(run, step, now); err != nil || step.Assignment != a {
 			return err
 		}
 		copies.Fence = wire.Fence{Incarnation: c.state.Incarnation, Index: c.index}
-		if copies.Primary() != led {
+		if copies.Primary() != inChain {
 			copies.Promoted = copies.Fence
 		}
 		step.Assignment = amend(a, now, copies.Fence)
@@ -75,14 +75,14 @@ func amend(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *we
 
 // describeChange returns the event message for a new assignment, or "" if it needs no event. Intermediate assignments
 // get none: the loss of a process has its own event, and copies move one at a time.
-func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
+func (c topology) describeChange(old, next *weirv1.Assignment, rollback bool) string {
 	message := fmt.Sprintf("%s on %s, %s on %s", humanize.Amount(int(next.Replicas), "replica"), humanize.Amount(len(next.Workers), "worker"),
 		humanize.Amount(int(next.Partitions), "partition"), humanize.Amount(len(next.Servers), "server"))
 	if c.Parallel.Shards > 1 {
 		message = fmt.Sprintf("%d shards of %s", c.Parallel.Shards, message)
 	}
-	switch isWhole := func(a *weirv1.Assignment) bool { return a.GetShortSince() == nil && lackingCopies(a) == 0 }; {
-	case anew && old != nil:
+	switch isWhole := func(a *weirv1.Assignment) bool { return a.GetShortSince() == nil && underReplicated(a) == 0 }; {
+	case rollback && old != nil:
 		return message + fmt.Sprintf(", from version %d", next.Restore.GetVersion())
 	case !isWhole(next), isWhole(old) && old != nil && sameMembers(old.Workers, next.Workers) && sameMembers(old.Servers, next.Servers):
 		return ""
@@ -93,7 +93,7 @@ func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
 }
 
 // underReplicated returns the number of partitions with fewer copies than desired.
-func lackingCopies(a *weirv1.Assignment) (n int) {
+func underReplicated(a *weirv1.Assignment) (n int) {
 	for _, copies := range a.GetCopies() {
 		if len(copies.Listed) < int(a.CopiesWanted) {
 			n++
@@ -104,13 +104,13 @@ func lackingCopies(a *weirv1.Assignment) (n int) {
 
 // isHarmless reports whether a training job continues without the lost process, because other servers have copies of
 // all its partitions or other workers take its replicas.
-func isHarmless(o owned) bool {
+func isHarmless(o taskRef) bool {
 	a := o.step.Assignment
 	if len(a.GetCopies()) == 0 {
 		return false
 	}
 	if !isMember(a, o.task.Id) { // It had not joined yet, or was late.
-		return goesOn(o.step)
+		return allMembersLive(o.step)
 	}
 	works := func(taskID string) bool {
 		return taskID != o.task.Id && slices.ContainsFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t.Id == taskID && live(t) && !isLate(t) })
@@ -123,24 +123,24 @@ func isHarmless(o owned) bool {
 
 // allMembersLive reports whether every process of the current assignment is alive, so the job needs no replacement to
 // progress.
-func goesOn(step *weirv1.Step) bool {
+func allMembersLive(step *weirv1.Step) bool {
 	lost := func(member *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && live(t) })
 	}
-	return isBegun(step) && !slices.ContainsFunc(step.Assignment.Workers, lost) && !slices.ContainsFunc(step.Assignment.Servers, lost)
+	return isAssigned(step) && !slices.ContainsFunc(step.Assignment.Workers, lost) && !slices.ContainsFunc(step.Assignment.Servers, lost)
 }
 
 // A job keeps progressing without a process that is in a crash loop, so its restart limit never ends the loop.
 // Replacements therefore back off after more than maxShortLives processes in a slot lived less than shortLife (RS3).
 const (
-	shortLife    = 5 * time.Second
-	mayDieAtOnce = 2
+	shortLife     = 5 * time.Second
+	maxShortLives = 2
 )
 
 // backOffCrashLoop delays the replacements of a step if a slot is in a crash loop. Each loss recomputes the delay, so
 // no replacement inherits the backoff of another slot. A stalled job gets no backoff, because its restart limit already
 // ends the loop.
-func (c change) pauseAfterShortLife(o owned) {
+func (c change) backOffCrashLoop(o taskRef) {
 	if !active(o.step) || o.id.Attempt != o.step.Attempt {
 		return // The attempt has failed, and the next one has its own backoff.
 	}
@@ -149,15 +149,15 @@ func (c change) pauseAfterShortLife(o owned) {
 		o.task.FailedStarts = 0
 		return
 	}
-	if o.task.FailedStarts++; o.task.FailedStarts > mayDieAtOnce && goesOn(o.step) {
-		o.step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.task.FailedStarts - mayDieAtOnce)))
+	if o.task.FailedStarts++; o.task.FailedStarts > maxShortLives && allMembersLive(o.step) {
+		o.step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.task.FailedStarts - maxShortLives)))
 	}
 }
 
 // hasRecentLoss reports whether the job lost a process in another slot within simultaneousWindow.
-func (c change) diedJustNow(o owned) bool {
+func (c change) hasRecentLoss(o taskRef) bool {
 	for _, event := range slices.Backward(o.run.Events) {
-		if c.now.Sub(event.Time.AsTime()) > togetherWithin {
+		if c.now.Sub(event.Time.AsTime()) > simultaneousWindow {
 			return false
 		}
 		id, err := ParseTaskID(event.TaskId)
@@ -172,7 +172,7 @@ func (c change) diedJustNow(o owned) bool {
 // mayFailPermanently reports whether a process is entitled to declare a permanent failure of its job. With replicated
 // partitions, a server is entitled only as the partition's primary under the current fence, because a deposed primary
 // may have used gradients that have since been replaced.
-func isVerdict(o owned, failure *weirv1.TaskFailure) bool {
+func mayFailPermanently(o taskRef, failure *weirv1.TaskFailure) bool {
 	if o.id.Role != weirv1.Role_ROLE_PS || len(o.step.GetAssignment().GetCopies()) == 0 || planted.Is(planted.AnyVerdict) {
 		return true
 	}

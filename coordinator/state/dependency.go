@@ -23,12 +23,12 @@ type jobIndex struct {
 	// dependents maps a run number to the numbers of the jobs that wait for that run.
 	dependents map[uint64]map[uint64]bool
 	// byName lists the numbers of the unfinished jobs of each name in ascending order. names is its inverse.
-	namesakes map[jobName][]uint64
-	names     map[uint64]jobName
+	byName map[jobName][]uint64
+	names  map[uint64]jobName
 
 	// dirty lists, in order, the ids of the runs that the current entry has changed and that still need reconciliation.
-	unsettled   []string
-	isUnsettled map[string]bool
+	dirty   []string
+	isDirty map[string]bool
 }
 
 // jobName is the key of the singleton dependency.
@@ -36,8 +36,8 @@ type jobName struct{ team, user, name string }
 
 func newJobIndex() *jobIndex {
 	return &jobIndex{
-		dependents: make(map[uint64]map[uint64]bool), namesakes: make(map[jobName][]uint64), names: make(map[uint64]jobName),
-		isUnsettled: make(map[string]bool),
+		dependents: make(map[uint64]map[uint64]bool), byName: make(map[jobName][]uint64), names: make(map[uint64]jobName),
+		isDirty: make(map[string]bool),
 	}
 }
 
@@ -53,21 +53,21 @@ func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
 }
 
 // hasSingletonDependency reports whether a job waits for earlier jobs with the same name.
-func waitsForNamesakes(run *weirv1.Run) bool {
+func hasSingletonDependency(run *weirv1.Run) bool {
 	return slices.ContainsFunc(dependenciesOf(run), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton })
 }
 
 // add indexes a run that is already reconciled.
-func (x *jobIndex) note(run *weirv1.Run) {
+func (x *jobIndex) add(run *weirv1.Run) {
 	if run.Job != nil {
-		x.noteName(run)
-		x.noteDependencies(run)
+		x.indexName(run)
+		x.indexDependencies(run)
 	}
 }
 
 // indexDependencies indexes the unmet dependencies of a job. They must have been reevaluated first, because an index
 // entry for a finished run would never be removed.
-func (x *jobIndex) noteDependencies(run *weirv1.Run) {
+func (x *jobIndex) indexDependencies(run *weirv1.Run) {
 	for _, d := range dependenciesOf(run) {
 		if d.Kind == batch.Singleton || d.Failed {
 			continue
@@ -81,36 +81,36 @@ func (x *jobIndex) noteDependencies(run *weirv1.Run) {
 
 // indexName keeps a job listed under its name until it is done. If the update makes another job the first of that name,
 // it returns that job's number, and otherwise 0.
-func (x *jobIndex) noteName(run *weirv1.Run) (first uint64) {
+func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
 	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsOver(run)
 	before, counted := x.names[run.Number]
 	if counted && (!counts || before != name) {
-		at, _ := slices.BinarySearch(x.namesakes[before], run.Number)
-		others := slices.Delete(x.namesakes[before], at, at+1)
-		if x.namesakes[before] = others; len(others) == 0 {
-			delete(x.namesakes, before)
+		at, _ := slices.BinarySearch(x.byName[before], run.Number)
+		others := slices.Delete(x.byName[before], at, at+1)
+		if x.byName[before] = others; len(others) == 0 {
+			delete(x.byName, before)
 		} else if at == 0 {
 			first = others[0]
 		}
 		delete(x.names, run.Number)
 	}
 	if counts && (!counted || before != name) {
-		at, _ := slices.BinarySearch(x.namesakes[name], run.Number)
-		x.namesakes[name], x.names[run.Number] = slices.Insert(x.namesakes[name], at, run.Number), name
+		at, _ := slices.BinarySearch(x.byName[name], run.Number)
+		x.byName[name], x.names[run.Number] = slices.Insert(x.byName[name], at, run.Number), name
 	}
 	return first
 }
 
 // wakeNextSingleton updates the name index, and marks the next job with the same name dirty if it waits for its turn.
-func (c change) tellNamesakes(run *weirv1.Run) {
-	if next := c.peek(c.jobs.noteName(run)); waitsForNamesakes(next) {
-		c.unsettle(next)
+func (c change) wakeNextSingleton(run *weirv1.Run) {
+	if next := c.peek(c.jobs.indexName(run)); hasSingletonDependency(next) {
+		c.markDirty(next)
 	}
 }
 
 // peek returns the run with the given number, read-only, or nil.
 func (m *Machine) peek(number uint64) *weirv1.Run {
-	if i, found := m.placeOf(number); found && m.seesRun(m.state.Runs[i]) {
+	if i, found := m.runIndex(number); found && m.isRunVisible(m.state.Runs[i]) {
 		return m.state.Runs[i]
 	}
 	return nil
@@ -149,14 +149,14 @@ func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
 }
 
 // setDependencies replaces the dependencies of a job. For an array, aftercorr applies to each task separately.
-func (c change) depend(run *weirv1.Run, list []*weirv1.JobDependency, oneIsEnough bool) {
+func (c change) setDependencies(run *weirv1.Run, list []*weirv1.JobDependency, anyOf bool) {
 	job := run.Job
-	job.Dependencies, job.AnyDependency = nil, oneIsEnough
+	job.Dependencies, job.AnyDependency = nil, anyOf
 	if job.Array != nil {
 		job.Array.Corresponding = nil
 	}
 	for _, d := range list {
-		switch corresponds := d.Kind == batch.AfterCorr && !oneIsEnough; {
+		switch corresponds := d.Kind == batch.AfterCorr && !anyOf; {
 		case corresponds && job.Array != nil:
 			job.Array.Corresponding = append(job.Array.Corresponding, proto.CloneOf(d))
 		case !corresponds || job.Task == nil:
@@ -182,34 +182,34 @@ func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
 	if target == nil || d.Met || d.Failed {
 		return
 	}
-	d.Met, d.Failed = verdict(d, target)
+	d.Met, d.Failed = dependencyResult(d, target)
 	if d.Kind == batch.AfterCorr {
 		d.Succeeded = slices.Clone(target.Job.GetArray().GetSucceeded())
 	}
 }
 
-func verdict(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
-	over, well := IsOver(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
-	begun := hasBegun(target) || workflow.RunEnded(target.State)
+func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
+	done, succeeded := IsOver(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	started := hasBegun(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		has := func(set batch.Indices) bool { return set.Has(*d.Index) }
-		over, well, begun = !has(array.Waiting) && !has(array.Going), has(array.Succeeded), !has(array.Waiting) && !has(array.Queued)
+		done, succeeded, started = !has(array.Waiting) && !has(array.Going), has(array.Succeeded), !has(array.Waiting) && !has(array.Queued)
 	} else if array != nil {
-		begun = len(array.Waiting)+len(array.Queued) == 0
+		started = len(array.Waiting)+len(array.Queued) == 0
 	}
 	switch d.Kind {
 	case batch.After:
-		return begun, false
+		return started, false
 	case batch.AfterOK, batch.AfterCorr:
-		return over && well, over && !well
+		return done && succeeded, done && !succeeded
 	case batch.AfterNotOK:
-		return over && !well, over && well
+		return done && !succeeded, done && succeeded
 	}
-	return over, false
+	return done, false
 }
 
 // wakeDependents marks the jobs dirty whose dependencies on run have a new result.
-func (c change) tellDependents(run *weirv1.Run) {
+func (c change) wakeDependents(run *weirv1.Run) {
 	waiting := c.jobs.dependents[run.Number]
 	for _, number := range slices.Sorted(maps.Keys(waiting)) {
 		dependent := c.peek(number)
@@ -217,10 +217,10 @@ func (c change) tellDependents(run *weirv1.Run) {
 			if d.Job != run.Number || d.Failed {
 				return false
 			}
-			met, failed := verdict(d, run)
+			met, failed := dependencyResult(d, run)
 			return met || failed || d.Kind == batch.AfterCorr && !bytes.Equal(d.Succeeded, run.Job.GetArray().GetSucceeded())
 		}) {
-			c.unsettle(dependent)
+			c.markDirty(dependent)
 		}
 	}
 	if IsOver(run) {
@@ -230,16 +230,16 @@ func (c change) tellDependents(run *weirv1.Run) {
 
 // reevaluateDependencies removes the met dependencies of a job, and releases it after the last one. It cancels a job
 // that can never start if KillOnInvalidDependency is set.
-func (c change) reconsider(run *weirv1.Run) error {
+func (c change) reevaluateDependencies(run *weirv1.Run) error {
 	job := run.Job
 	if len(dependenciesOf(run)) == 0 {
 		return nil
 	}
-	changed, anyMet, waited := false, false, waitsForNamesakes(run)
+	changed, anyMet, waited := false, false, hasSingletonDependency(run)
 	isMet := func(d *weirv1.JobDependency) bool {
 		failed, succeeded := d.Failed, d.Succeeded
 		if d.Kind == batch.Singleton {
-			d.Met = c.hasItsTurn(run)
+			d.Met = c.isSingletonMet(run)
 		} else {
 			Judge(d, c.peek(d.Job))
 		}
@@ -254,13 +254,13 @@ func (c change) reconsider(run *weirv1.Run) error {
 	}
 	if job.Array != nil {
 		job.Array.Corresponding = slices.DeleteFunc(job.Array.Corresponding, isMet)
-		if waited && !waitsForNamesakes(run) {
-			c.unsettleTasks(run)
+		if waited && !hasSingletonDependency(run) {
+			c.markTasksDirty(run)
 		}
 	}
 	if neverSatisfied(job) && job.KillOnInvalidDependency {
 		return c.update(run, func() error {
-			c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "its dependency can never be met"})
+			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "its dependency can never be met"})
 			return workflow.Cancel(run, c.now)
 		})
 	}
@@ -271,11 +271,11 @@ func (c change) reconsider(run *weirv1.Run) error {
 }
 
 // isSingletonMet reports whether a job is the oldest unfinished one with its name. An array task follows its array.
-func (m *Machine) hasItsTurn(run *weirv1.Run) bool {
+func (m *Machine) isSingletonMet(run *weirv1.Run) bool {
 	if task := run.Job.Task; task != nil {
-		return !waitsForNamesakes(m.peek(task.Job))
+		return !hasSingletonDependency(m.peek(task.Job))
 	}
-	return m.jobs.namesakes[m.jobs.names[run.Number]][0] == run.Number
+	return m.jobs.byName[m.jobs.names[run.Number]][0] == run.Number
 }
 
 // startOf returns the start time of the job that d refers to, or the entry's time if that is unknown.
@@ -290,6 +290,6 @@ func (c change) startOf(d *weirv1.JobDependency) time.Time {
 
 // neverSatisfied reports whether the dependencies of a job can never be met.
 func neverSatisfied(job *weirv1.JobControl) bool {
-	failed := howMany(job.GetDependencies(), (*weirv1.JobDependency).GetFailed)
+	failed := countFunc(job.GetDependencies(), (*weirv1.JobDependency).GetFailed)
 	return failed > 0 && (!job.AnyDependency || failed == len(job.Dependencies))
 }

@@ -31,13 +31,13 @@ type Question struct {
 	Alias string
 }
 
-func queuedDeploy(step *weirv1.Step) bool {
+func isQueuedDeploy(step *weirv1.Step) bool {
 	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
 }
 
 // needsCheck reports whether a queued deploy step must wait for the leader to compare versions, validate the columns of
 // metrics, or generate the secret of a rollout.
-func (m *Machine) asks(run *weirv1.Run, step *weirv1.Step) bool {
+func (m *Machine) needsCheck(run *weirv1.Run, step *weirv1.Step) bool {
 	config, err := m.stepSettings(run, step)
 	return err == nil && (config.Tried() || config.Measures() != nil || !config.ChangeInputs && m.Replaces(&config) != nil)
 }
@@ -45,8 +45,8 @@ func (m *Machine) asks(run *weirv1.Run, step *weirv1.Step) bool {
 // ReplacedVersion returns the current version of the deployment that config targets. It returns nil if there is none,
 // or if config deploys the same version without an A/B test.
 func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion {
-	w := wish{config: *config}
-	o := m.deployed(w.name())
+	req := deployRequest{config: *config}
+	o := m.deploymentRecord(req.name())
 	if o == nil {
 		return nil
 	}
@@ -59,27 +59,27 @@ func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion 
 
 // DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
 // start immediately.
-func (m *Machine) Questions() (questions []Question) {
-	for _, id := range slices.Sorted(maps.Keys(m.asking)) {
+func (m *Machine) Questions() (checks []Question) {
+	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
-			if !queuedDeploy(step) {
+			if !isQueuedDeploy(step) {
 				continue
 			}
 			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
-			questions = append(questions, Question{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Before: m.Replaces(&config)})
+			checks = append(checks, Question{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Before: m.Replaces(&config)})
 		}
 	}
-	return questions
+	return checks
 }
 
 // FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
 // has a new checkpoint. Deployments in an A/B test are skipped until it ends; later reports whether any were.
-func (m *Machine) Followers() (questions []Question, later bool) {
-	for _, d := range m.shownDeployments() {
+func (m *Machine) Followers() (checks []Question, later bool) {
+	for _, d := range m.visibleDeployments() {
 		if d.Settings.GetTraining() != "" {
-			if q := m.fresher(d); q != nil {
+			if q := m.checkpointUpdate(d); q != nil {
 				m.followerSettings(&q.Config)
-				questions = append(questions, *q)
+				checks = append(checks, *q)
 			}
 			continue
 		}
@@ -100,9 +100,9 @@ func (m *Machine) Followers() (questions []Question, later bool) {
 		}
 		m.followerSettings(&q.Config)
 		q.Before = m.Replaces(&q.Config)
-		questions = append(questions, q)
+		checks = append(checks, q)
 	}
-	return questions, later
+	return checks, later
 }
 
 // deployAll applies the deploys that the leader has checked.
@@ -117,26 +117,26 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 			problems = append(problems, c.deployStep(d, id))
 			continue
 		}
-		w := wish{alias: d.GetAlias(), user: deploys.User, id: id, secret: d.GetSecret()}
+		req := deployRequest{alias: d.GetAlias(), user: deploys.User, id: id, secret: d.GetSecret()}
 		if deploys.User == "" && d.GetAlias() != "" {
-			w.reason = d.Alias + " names it now"
+			req.reason = d.Alias + " names it now"
 		}
-		err := json.Unmarshal([]byte(d.GetConfig()), &w.config)
-		if w.config.Model.Point != "" {
-			w.reason = "checkpoint " + w.config.Model.Point
+		err := json.Unmarshal([]byte(d.GetConfig()), &req.config)
+		if req.config.Model.Point != "" {
+			req.reason = "checkpoint " + req.config.Model.Point
 		}
 		if err == nil {
-			err = c.upToDate(&w.config, d)
+			err = c.checkCompared(&req.config, d)
 		}
 		if err == nil && d.GetProblem() != "" { // A follower has no caller to receive the error.
-			c.passOver(w, d.Problem)
+			c.skipVersion(req, d.Problem)
 			continue
 		}
 		if err == nil {
-			_, err = c.deployAs(w)
+			_, err = c.applyDeploy(req)
 		}
 		if err != nil && len(deploys.Deployments) > 1 {
-			err = fmt.Errorf("%s: %w", w.name(), err)
+			err = fmt.Errorf("%s: %w", req.name(), err)
 		}
 		problems = append(problems, err)
 	}
@@ -144,18 +144,18 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 }
 
 // skipVersion records that a following deployment rejected a version, so that it is not proposed again.
-func (c change) passOver(w wish, problem string) {
-	d := c.deployment(w.name())
+func (c change) skipVersion(req deployRequest, problem string) {
+	d := c.deployment(req.name())
 	if d == nil || d.Settings.GetFollow()+d.Settings.GetTraining() == "" {
 		return
 	}
-	d.Settings.Point = w.config.Model.Point
-	d.Settings.Followed = w.config.Model.Version
-	c.note(d, w.note(noteFailed, problem))
+	d.Settings.Point = req.config.Model.Point
+	d.Settings.Followed = req.config.Model.Version
+	c.addNote(d, req.note(noteFailed, problem))
 }
 
 // checkCompared returns ErrStale if the current version is no longer the one that the leader compared with.
-func (c change) upToDate(config *workflow.DeployConfig, d *weirv1.Deploying) error {
+func (c change) checkCompared(config *workflow.DeployConfig, d *weirv1.Deploying) error {
 	if before := c.Replaces(config); before != nil && d.GetCompared() != before.Digest {
 		return fmt.Errorf("%w: version %d was deployed concurrently", ErrStale, before.Version)
 	}
@@ -167,35 +167,35 @@ func (c change) upToDate(config *workflow.DeployConfig, d *weirv1.Deploying) err
 func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	run := c.run(d.RunId)
 	step := findStep(run, d.Step)
-	if step != nil && step.Attempt == d.Attempt && c.Has(RuleGatewayWait) && switching(step) {
-		return c.switched(run, step, d.Problem)
+	if step != nil && step.Attempt == d.Attempt && c.Has(RuleGatewayWait) && isSwitching(step) {
+		return c.finishSwitch(run, step, d.Problem)
 	}
-	if step == nil || step.Attempt != d.Attempt || !queuedDeploy(step) {
+	if step == nil || step.Attempt != d.Attempt || !isQueuedDeploy(step) {
 		return nil // The step has finished in the meantime.
 	}
-	w := stepWish(run, step)
-	if c.upToDate(&w.config, d) != nil {
+	req := stepRequest(run, step)
+	if c.checkCompared(&req.config, d) != nil {
 		return nil // The leader will check again.
 	}
-	w.id, w.secret, w.revised = id, d.Secret, d.Config
+	req.id, req.secret, req.revised = id, d.Secret, d.Config
 	return c.update(run, func() error {
 		if d.Problem != "" {
 			c.failDeploy(run, step, d.Problem)
 			return nil
 		}
-		c.startDeploy(run, step, w)
+		c.startDeploy(run, step, req)
 		return nil
 	})
 }
 
 // startDeploy starts a deploy step, and fails it if the deploy is rejected.
-func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, w wish) {
+func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, req deployRequest) {
 	if c.Has(RuleGatewayWait) {
 		step.Outputs = nil // Drop the outputs of an earlier attempt.
 	}
 	err := workflow.StartStep(run, step.Name, c.now)
 	if err == nil {
-		_, err = c.deployAs(w)
+		_, err = c.applyDeploy(req)
 	}
 	if err != nil {
 		c.failDeploy(run, step, strings.TrimPrefix(err.Error(), ErrInvalid.Error()+": "))
@@ -203,7 +203,7 @@ func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, w wish) {
 }
 
 // settleRollout aborts the rollout that a deploy step was waiting for when the step ended.
-func (c change) settleTrial(run *weirv1.Run, step *weirv1.Step) {
+func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 	config, err := deployConfig(step)
 	if err != nil {
 		return
@@ -212,7 +212,7 @@ func (c change) settleTrial(run *weirv1.Run, step *weirv1.Step) {
 		trial := d.Trial
 		d.Trial = nil
 		if trial.Ready {
-			c.note(d, &weirv1.DeploymentNote{What: noteTakenBack, Text: describeStep(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+			c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: describeStep(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
 			return
 		}
 		c.conclude(d, trial.Version, noteFailed, describeStep(step))
@@ -220,19 +220,19 @@ func (c change) settleTrial(run *weirv1.Run, step *weirv1.Step) {
 }
 
 // stepRequest returns the request of a deploy step, whose settings must be valid.
-func stepWish(run *weirv1.Run, step *weirv1.Step) wish {
-	w := wish{run: run, step: step, user: run.User, where: step.Where}
-	w.config, _ = deployConfig(step) // The caller has parsed the settings.
+func stepRequest(run *weirv1.Run, step *weirv1.Step) deployRequest {
+	req := deployRequest{run: run, step: step, user: run.User, where: step.Where}
+	req.config, _ = deployConfig(step) // The caller has parsed the settings.
 	if len(step.Groups) > 0 && !proto.Equal(step.Groups[0].Resources, unstatedResources) {
-		w.resources = step.Groups[0].Resources
+		req.resources = step.Groups[0].Resources
 	}
 	for _, use := range run.Names {
 		name, _ := workflow.ParseName(use.Written)
-		if use.Kind == KindModel && use.Name == w.config.Model.Name && use.Version == w.config.Model.Version && name.Number() == 0 {
-			w.alias = name.Version
+		if use.Kind == KindModel && use.Name == req.config.Model.Name && use.Version == req.config.Model.Version && name.Number() == 0 {
+			req.alias = name.Version
 		}
 	}
-	return w
+	return req
 }
 
 // changeDeployments applies traffic changes, promotions and rollbacks from users or the leader. A stale change fails
@@ -265,31 +265,31 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", ErrInvalid, request.Share)
 		}
 		trial.Share, trial.ShareAt = share, c.timestamp()
-		note.What, note.Text = noteShare, cmp.Or(request.Reason, describeTrial(trial))
-		c.note(d, note)
+		note.What, note.Text = noteShare, cmp.Or(request.Reason, describeRollout(trial))
+		c.addNote(d, note)
 		return nil
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE:
 		if !trial.Ready {
 			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", ErrInvalid, trial.Version.Version)
 		}
-		note.What, note.Text, note.Change = noteDeploying, "promoted"+because(request.Reason), 0
-		c.note(d, note)
-		return c.put(d, trial.Version, false)
+		note.What, note.Text, note.Change = noteDeploying, "promoted"+reasonSuffix(request.Reason), 0
+		c.addNote(d, note)
+		return c.switchVersion(d, trial.Version, false)
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
 		if trial != nil {
-			return c.dropTrial(d, request.Reason, nil)
+			return c.abortRollout(d, request.Reason, nil)
 		}
 		if len(d.Earlier) == 0 {
 			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", ErrInvalid, d.Name)
 		}
 		before := d.Earlier[len(d.Earlier)-1]
-		c.note(d, &weirv1.DeploymentNote{What: noteDeploying, Text: "taken back version " + strconv.FormatUint(d.Version, 10) + because(request.Reason), Model: before.Model, Version: before.Version, User: user})
-		return c.put(d, before, true)
+		c.addNote(d, &weirv1.DeploymentNote{What: noteDeploying, Text: "taken back version " + strconv.FormatUint(d.Version, 10) + reasonSuffix(request.Reason), Model: before.Model, Version: before.Version, User: user})
+		return c.switchVersion(d, before, true)
 	}
 	return fmt.Errorf("%w: unknown deployment action %v", ErrInvalid, request.Action)
 }
 
-func because(reason string) string {
+func reasonSuffix(reason string) string {
 	if reason == "" {
 		return ""
 	}
@@ -298,7 +298,7 @@ func because(reason string) string {
 
 // switchVersion makes a deployment serve another version with its existing replicas. If the current version was
 // deployed through an alias, the alias moves too.
-func (c change) put(d *weirv1.Deployment, version *weirv1.ServedVersion, back bool) error {
+func (c change) switchVersion(d *weirv1.Deployment, version *weirv1.ServedVersion, back bool) error {
 	if alias := d.Settings.GetAlias(); alias != "" && d.Model == version.Model && c.hasVersion(KindModel, version.Model, version.Version) &&
 		c.base(KindModel, d.Model).GetAliases()[alias] == d.Version {
 		c.moveAlias(KindModel, d.Model, alias, version.Version, nil)

@@ -35,7 +35,7 @@ func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]
 		return c.aliasVersion(run, step, version, outputs)
 	}
 	if c.Has(RuleNames) {
-		if exported.Version, err = c.number(KindModel, exported.Name, team, exported.Version-1); err != nil {
+		if exported.Version, err = c.allocateVersion(KindModel, exported.Name, team, exported.Version-1); err != nil {
 			return err
 		}
 	}
@@ -50,7 +50,7 @@ func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]
 	}
 	c.addModel(version)
 	if c.Has(RuleNames) {
-		c.nameModel(run, step, version)
+		c.publishModel(run, step, version)
 	}
 	return nil
 }
@@ -101,12 +101,12 @@ func (c change) startDeployments(run *weirv1.Run) {
 	for started := true; started; {
 		started = false
 		for _, step := range run.Steps {
-			if !queuedDeploy(step) || c.Has(RuleTrials) && c.asks(run, step) {
+			if !isQueuedDeploy(step) || c.Has(RuleTrials) && c.needsCheck(run, step) {
 				continue
 			}
 			started = true
 			if c.Has(RuleTrials) {
-				c.startDeploy(run, step, stepWish(run, step))
+				c.startDeploy(run, step, stepRequest(run, step))
 				continue
 			}
 			deployment, err := c.deploy(run, step)
@@ -144,7 +144,7 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 	if deployment.Model != config.Model.Name {
 		clear(deployment.ReadyVersions) // The version numbers refer to another model.
 	}
-	overtaken, overtakenStep := c.run(deployment.RunId), c.deployingStep(deployment)
+	superseded, supersededStep := c.run(deployment.RunId), c.deployingStep(deployment)
 	deployment.Model, deployment.Version, deployment.Prefix = config.Model.Name, config.Model.Version, config.Model.Prefix
 	if c.Has(RuleServedDigest) {
 		deployment.Digest = config.Model.Digest
@@ -157,21 +157,21 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 	}
 	deployment.UpdatedAt = c.timestamp()
 	setReplicas(deployment, deployment.Tasks)
-	if overtakenStep == nil {
+	if supersededStep == nil {
 		return deployment, nil
 	}
 	message := fmt.Sprintf("step %s of run %d deploys to %s too", step.Name, run.Number, deployment.Name)
-	if overtaken == run {
-		c.failDeploy(run, overtakenStep, message)
+	if superseded == run {
+		c.failDeploy(run, supersededStep, message)
 		return deployment, nil
 	}
-	return deployment, c.update(overtaken, func() error { c.failDeploy(overtaken, overtakenStep, message); return nil })
+	return deployment, c.update(superseded, func() error { c.failDeploy(superseded, supersededStep, message); return nil })
 }
 
 // failDeploy fails a deploy step permanently and advances its run. A retry would meet the same model and the same
 // nodes.
 func (c change) failDeploy(run *weirv1.Run, step *weirv1.Step, message string) {
-	if c.failForGood(run, step, message) == nil {
+	if c.failPermanently(run, step, message) == nil {
 		workflow.Proceed(run, c.now)
 	}
 }

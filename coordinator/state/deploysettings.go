@@ -26,7 +26,7 @@ const noteSettings = "settings"
 // KeepSettings replaces the settings that config.Keep lists with the deployment's current ones. A new deployment has
 // none, so the defaults in config remain.
 func (m *Machine) KeepSettings(config *workflow.DeployConfig) {
-	o := m.deployed(cmp.Or(config.Name, config.Model.Name))
+	o := m.deploymentRecord(cmp.Or(config.Name, config.Model.Name))
 	if o == nil {
 		return
 	}
@@ -54,7 +54,7 @@ func (m *Machine) stepSettings(run *weirv1.Run, step *weirv1.Step) (workflow.Dep
 		return config, err
 	}
 	// The step fails later if another team owns the deployment. Its error must not quote that team's metrics.
-	if o := m.deployed(config.Name); o != nil && teamName(o.deployment.Team) == teamName(run.Team) {
+	if o := m.deploymentRecord(config.Name); o != nil && teamName(o.deployment.Team) == teamName(run.Team) {
 		config.Keep = workflow.UnnamedSettings(step.Config)
 		m.KeepSettings(&config)
 	}
@@ -70,33 +70,33 @@ func (m *Machine) followerSettings(config *workflow.DeployConfig) {
 }
 
 // keepSettings fills in the settings that a deploy does not specify.
-func (c change) keepSettings(d *weirv1.Deployment, w *wish) {
+func (c change) keepSettings(d *weirv1.Deployment, req *deployRequest) {
 	if !c.Has(RuleKeptSettings) {
 		return
 	}
-	if revised := new(workflow.DeployConfig); json.Unmarshal([]byte(w.revised), revised) == nil {
-		w.config.Keep = revised.Keep
-	} else if w.step != nil {
-		w.config.Keep = workflow.UnnamedSettings(w.step.Config)
+	if revised := new(workflow.DeployConfig); json.Unmarshal([]byte(req.revised), revised) == nil {
+		req.config.Keep = revised.Keep
+	} else if req.step != nil {
+		req.config.Keep = workflow.UnnamedSettings(req.step.Config)
 	}
-	c.KeepSettings(&w.config)
-	if w.config.Memory > 0 && w.resources == nil && d.Pool == "" {
-		w.resources = proto.CloneOf(d.Resources) // Changing the memory keeps CPU and devices.
+	c.KeepSettings(&req.config)
+	if req.config.Memory > 0 && req.resources == nil && d.Pool == "" {
+		req.resources = proto.CloneOf(d.Resources) // Changing the memory keeps CPU and devices.
 	}
 }
 
 // configure applies the settings that take effect before the new version is loaded. If the version does not replace the
 // current one now, as in a rollout, that includes the replicas.
-func (c change) configure(d *weirv1.Deployment, w *wish, replaces bool) error {
+func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces bool) error {
 	before := settingsOf(d)
-	if err := c.follow(d, w); err != nil {
+	if err := c.follow(d, req); err != nil {
 		return err
 	}
-	d.Settings.Log, d.Settings.Measures = w.config.Log, w.config.Measures()
+	d.Settings.Log, d.Settings.Measures = req.config.Log, req.config.Measures()
 	if !c.Has(RuleKeptSettings) || d.Version == 0 {
 		return nil
 	}
-	if r := w.config.Replicas; !replaces && !slices.Contains(w.config.Keep, "replicas") {
+	if r := req.config.Replicas; !replaces && !slices.Contains(req.config.Keep, "replicas") {
 		limits := &weirv1.ReplicaRange{Least: uint32(r.Least), Most: uint32(r.Most)}
 		scale := &weirv1.DeploymentScale{Deployment: d.Name, Replicas: min(d.Replicas, limits.Most), Range: limits}
 		if err := c.scaleDeployments([]*weirv1.DeploymentScale{scale}); err != nil {
@@ -104,20 +104,20 @@ func (c change) configure(d *weirv1.Deployment, w *wish, replaces bool) error {
 		}
 	}
 	changes := changedSettings(before, settingsOf(d))
-	if !replaces && w.config.Tried() && w.changesProcesses(d) {
+	if !replaces && req.config.Tried() && req.changesProcesses(d) {
 		changes = append(changes, "isolated, memory, resources and where are not applied, because a rollout uses the current processes")
 	}
-	c.recordSettings(d, w.note(noteSettings, ""), changes)
+	c.recordSettings(d, req.note(noteSettings, ""), changes)
 	return nil
 }
 
 // changesProcesses reports whether a deploy requests isolation, resources or nodes that differ from the deployment's.
-func (w *wish) changesProcesses(d *weirv1.Deployment) bool {
-	resources := w.processes()
+func (req *deployRequest) changesProcesses(d *weirv1.Deployment) bool {
+	resources := req.processes()
 	if d.Pool != "" {
-		return w.config.Isolated || resources != nil || len(w.where) > 0
+		return req.config.Isolated || resources != nil || len(req.where) > 0
 	}
-	return resources != nil && !proto.Equal(resources, d.Resources) || len(w.where) > 0 && schedule.DescribeWhere(w.where) != schedule.DescribeWhere(d.Where)
+	return resources != nil && !proto.Equal(resources, d.Resources) || len(req.where) > 0 && schedule.DescribeWhere(req.where) != schedule.DescribeWhere(d.Where)
 }
 
 // recordSwap records the settings that changed when the current version started serving.
@@ -137,7 +137,7 @@ func (c change) recordSettings(d *weirv1.Deployment, note *weirv1.DeploymentNote
 		return
 	}
 	note.Text = strings.Join(changes, "; ")
-	c.note(d, note)
+	c.addNote(d, note)
 }
 
 // reportSettings adds the settings that a deploy step has changed to its outputs, as notes.

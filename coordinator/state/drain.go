@@ -13,35 +13,35 @@ import (
 // commands, which may finish first.
 
 // changeNode drains, undrains, labels or removes a node, or records its health.
-func (c change) changeNode(wanted *weirv1.NodeChange) error {
-	node := c.node(wanted.GetNode())
-	if c.Has(RuleAccess) && (wanted.Expelled || wanted.Removed && node == nil) && c.removeMember(RoleNode, wanted.GetNode()) {
+func (c change) changeNode(request *weirv1.NodeChange) error {
+	node := c.node(request.GetNode())
+	if c.Has(RuleAccess) && (request.Expelled || request.Removed && node == nil) && c.removeMember(RoleNode, request.GetNode()) {
 		return nil
 	}
 	if node == nil {
-		return fmt.Errorf("%w: node %q", ErrNotFound, wanted.GetNode())
+		return fmt.Errorf("%w: node %q", ErrNotFound, request.GetNode())
 	}
 	switch {
-	case wanted.Health != nil && c.Has(RuleNodeHealth):
-		c.setFault(node, wanted.Health.Fault, node.Fault)
-	case len(wanted.Labels) > 0 && c.Has(RulePlacing):
-		c.labelNode(node, wanted.Labels)
-	case wanted.Removed && (node.Connected || c.fresh().nodes[node.Name] != nil):
+	case request.Health != nil && c.Has(RuleNodeHealth):
+		c.setFault(node, request.Health.Fault, node.Fault)
+	case len(request.Labels) > 0 && c.Has(RulePlacing):
+		c.labelNode(node, request.Labels)
+	case request.Removed && (node.Connected || c.fresh().nodes[node.Name] != nil):
 		return fmt.Errorf("%w: node %s is connected or has tasks; drain it and stop its agent first", ErrInvalid, node.Name)
-	case wanted.Expelled:
+	case request.Expelled:
 		return fmt.Errorf("%w: node %s joined with the cluster secret, so it would rejoin; stop its agent first", ErrInvalid, node.Name)
-	case wanted.Removed:
+	case request.Removed:
 		c.removeMember(RoleNode, node.Name)
 		c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(other *weirv1.Node) bool { return other == node })
-	case !wanted.Drained:
+	case !request.Drained:
 		node.DrainedAt, node.DrainedUntil, node.DrainReason, node.DrainedBy = nil, nil, "", ""
 	default:
 		if node.DrainedAt == nil {
 			node.DrainedAt = c.timestamp()
 		}
-		node.DrainedUntil = wanted.Until
-		if c.Has(RuleDrainReasons) && (wanted.Reason != "" || node.DrainReason == "") {
-			node.DrainReason, node.DrainedBy = wanted.Reason, wanted.User
+		node.DrainedUntil = request.Until
+		if c.Has(RuleDrainReasons) && (request.Reason != "" || node.DrainReason == "") {
+			node.DrainReason, node.DrainedBy = request.Reason, request.User
 		}
 	}
 	return nil
@@ -63,11 +63,11 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 }
 
 // isEvacuating reports whether a node is disconnected or drained, so its tasks should move.
-func isLeaving(node *weirv1.Node) bool { return !node.GetConnected() || node.DrainedAt != nil }
+func isEvacuating(node *weirv1.Node) bool { return !node.GetConnected() || node.DrainedAt != nil }
 
 // drainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. forever is
 // set for a running command if the drain has no deadline.
-func staysUntil(node *weirv1.Node, task *weirv1.Task) (until time.Time, forever bool) {
+func drainDeadline(node *weirv1.Node, task *weirv1.Task) (until time.Time, forever bool) {
 	if task.Role != weirv1.Role_ROLE_COMMAND || task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 		return time.Time{}, false
 	}

@@ -42,17 +42,17 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	next.StartedAt = c.timestamp()
 	c.choosePool(d, next)
 	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
-		if version == next.Version.Version && !proto.Equal(answering(d), next.Version) {
+		if version == next.Version.Version && !proto.Equal(servingVersion(d), next.Version) {
 			d.ReadyVersions[i] = 0
 		}
 	}
-	overtaken := d.Next
-	if overtaken != nil && !sameVersion(overtaken.Version, next.Version) {
-		c.conclude(d, overtaken.Version, noteFailed, fmt.Sprintf("version %d was deployed meanwhile", next.Version.Version))
+	superseded := d.Next
+	if superseded != nil && !sameVersion(superseded.Version, next.Version) {
+		c.conclude(d, superseded.Version, noteFailed, fmt.Sprintf("version %d was deployed meanwhile", next.Version.Version))
 	}
 	d.Next, d.Problem, d.UpdatedAt = next, "", c.timestamp()
 	setReplicas(d, d.Tasks)
-	if err := c.overtake(d, overtaken); err != nil {
+	if err := c.failSuperseded(d, superseded); err != nil {
 		return err
 	}
 	if !isReady(d) {
@@ -63,12 +63,12 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	if step != nil {
 		c.succeedDeploy(run, step, d, next.Version)
 	}
-	return c.endWaiting(d, decided, decided.GetWaiting(), "", run)
+	return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", run)
 }
 
 // failSuperseded fails the step that waits for a superseded exchange.
-func (c change) overtake(d *weirv1.Deployment, overtaken *weirv1.Exchange) error {
-	run, step := c.waitingStep(overtaken)
+func (c change) failSuperseded(d *weirv1.Deployment, superseded *weirv1.Exchange) error {
+	run, step := c.waitingStep(superseded)
 	if step == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (c change) overtake(d *weirv1.Deployment, overtaken *weirv1.Exchange) error
 // requiredLoads returns how many processes must load a version before it is served. A deployment with zero replicas
 // needs none for its first version, but one for a replacement, so that a working version is never replaced by one that
 // fails to load.
-func neededFor(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
+func requiredLoads(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
 	if next == nil {
 		return 0
 	}
@@ -110,7 +110,7 @@ func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step)
 
 // swap makes the pending version current. It returns the rollout that this concludes, or nil.
 func (c change) swap(d *weirv1.Deployment) *weirv1.Trial {
-	next, before, settings := d.Next, answering(d), settingsOf(d)
+	next, before, settings := d.Next, servingVersion(d), settingsOf(d)
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
@@ -122,22 +122,22 @@ func (c change) swap(d *weirv1.Deployment) *weirv1.Trial {
 	if before != nil && c.Has(RuleKeptSettings) {
 		c.recordSwap(d, settings)
 	}
-	return c.swapped(d, before, next.Back)
+	return c.afterSwap(d, before, next.Back)
 }
 
 // applyLoadResults applies the leader's reports on versions that processes were loading. It ignores versions that are
 // no longer pending.
-func (c change) takeServed(outcomes []*weirv1.Serving) error {
+func (c change) applyLoadResults(outcomes []*weirv1.Serving) error {
 	for _, outcome := range outcomes {
 		d := c.deployment(outcome.GetDeployment())
 		switch {
 		case d == nil:
-		case isServed(d.Next.GetVersion(), outcome):
+		case matchesOutcome(d.Next.GetVersion(), outcome):
 			if err := c.endExchange(d, outcome.Error); err != nil {
 				return err
 			}
-		case isServed(d.Trial.GetVersion(), outcome):
-			if err := c.trialHeld(d, outcome.Error); err != nil {
+		case matchesOutcome(d.Trial.GetVersion(), outcome):
+			if err := c.candidateLoaded(d, outcome.Error); err != nil {
 				return err
 			}
 		}
@@ -145,7 +145,7 @@ func (c change) takeServed(outcomes []*weirv1.Serving) error {
 	return nil
 }
 
-func isServed(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool {
+func matchesOutcome(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool {
 	return version != nil && version.Version == outcome.Version && version.Digest == outcome.Digest
 }
 
@@ -154,11 +154,11 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 	run, step := c.waitingStep(d.Next)
 	if step == nil {
 		if problem != "" {
-			c.giveUp(d, problem)
+			c.abortExchange(d, problem)
 			return nil
 		}
 		decided := c.swap(d)
-		return c.endWaiting(d, decided, decided.GetWaiting(), "", nil)
+		return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", nil)
 	}
 	return c.update(run, func() error {
 		if problem != "" {
@@ -168,13 +168,13 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 		version := d.Next.Version
 		decided := c.swap(d)
 		c.succeedDeploy(run, step, d, version)
-		return c.endWaiting(d, decided, decided.GetWaiting(), "", run)
+		return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", run)
 	})
 }
 
 // abortExchange drops the pending version and records the problem. A deployment that a step created and that has never
 // served is removed.
-func (c change) giveUp(d *weirv1.Deployment, problem string) {
+func (c change) abortExchange(d *weirv1.Deployment, problem string) {
 	byStep := d.Next.GetStep() != ""
 	c.conclude(d, d.Next.GetVersion(), noteFailed, problem)
 	d.Next, d.Problem, d.UpdatedAt = nil, problem, c.timestamp()
@@ -191,7 +191,7 @@ func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	if d := c.deployment(config.Name); d.GetNext() != nil && d.Next.RunId == run.Id && d.Next.Step == step.Name {
-		c.giveUp(d, cmp.Or(step.Reason, describeStep(step)))
+		c.abortExchange(d, cmp.Or(step.Reason, describeStep(step)))
 	}
 }
 
@@ -246,7 +246,7 @@ func (m *Machine) schemeOf(address string) string {
 }
 
 // servingVersion returns the current version of a deployment, or nil.
-func answering(d *weirv1.Deployment) *weirv1.ServedVersion {
+func servingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if d.GetVersion() == 0 {
 		return nil
 	}
@@ -263,7 +263,7 @@ func (c change) adoptExchanges() {
 		}
 		d := c.deployment(deployment.Name)
 		next := &weirv1.Exchange{
-			Version: answering(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
+			Version: servingVersion(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
 		}
 		tasks, ready := d.Tasks, d.ReadyVersions
 		before := c.previous(d.Name)

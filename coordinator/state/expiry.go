@@ -30,7 +30,7 @@ func (m *Machine) expired(run *weirv1.Run) bool {
 
 // EndedBetween returns the ids of the runs in the state that finished at or after from and before until.
 func (m *Machine) EndedBetween(from, until time.Time) (ids []string) {
-	for _, run := range m.shownRuns() {
+	for _, run := range m.visibleRuns() {
 		if run.EndedAt != nil && !run.EndedAt.AsTime().Before(from) && run.EndedAt.AsTime().Before(until) {
 			ids = append(ids, run.Id)
 		}
@@ -46,7 +46,7 @@ func (m *Machine) NeedsFiles(id string) bool {
 		if !workflow.RunEnded(run.State) {
 			return true
 		}
-		if parent, _, _ := m.placeOfRun(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
+		if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
 			return true
 		}
 	}
@@ -60,10 +60,10 @@ func (m *Machine) NeedsFiles(id string) bool {
 			return true
 		}
 	}
-	folder := "checkpoints/" + id + "/"
+	dir := "checkpoints/" + id + "/"
 	for _, run := range m.state.Runs {
 		if !workflow.RunEnded(run.State) && slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool {
-			return strings.Contains(step.Config, folder) || slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, folder) })
+			return strings.Contains(step.Config, dir) || slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, dir) })
 		}) {
 			return true
 		}
@@ -99,13 +99,13 @@ func (c change) expire(expiry *weirv1.Expiry) error {
 
 // dropCheckpointsOf clears the checkpoints from which the steps of a run would resume, and reports whether there were
 // any.
-func (c change) dropCheckpointsOf(run *weirv1.Run) (any bool) {
+func (c change) dropCheckpointsOf(run *weirv1.Run) (dropped bool) {
 	for _, step := range run.Steps {
-		any = any || step.Checkpoint != nil
+		dropped = dropped || step.Checkpoint != nil
 		step.Checkpoint = nil
 	}
-	if any {
+	if dropped {
 		c.touch(run)
 	}
-	return any
+	return dropped
 }

@@ -14,18 +14,18 @@ func (m *Machine) CheckIndex() error {
 		return fmt.Errorf("%d runs and %d deployments, want %d and %d", len(x.runs), len(x.deployments), len(want.runs), len(want.deployments))
 	}
 	for id, o := range want.runs {
-		if got := x.runs[id]; got == nil || got.run != o.run || got.gone || !reflect.DeepEqual(got.view, o.view) {
+		if got := x.runs[id]; got == nil || got.run != o.run || got.removed || !reflect.DeepEqual(got.view, o.view) {
 			return fmt.Errorf("run %s is %+v, want %+v", id, got, o)
 		}
 	}
 	for name, o := range want.deployments {
-		if got := x.deployments[name]; got == nil || got.deployment != o.deployment || got.gone || !reflect.DeepEqual(got.view, o.view) {
+		if got := x.deployments[name]; got == nil || got.deployment != o.deployment || got.removed || !reflect.DeepEqual(got.view, o.view) {
 			return fmt.Errorf("deployment %s is %+v, want %+v", name, got, o)
 		}
 	}
-	for i, o := range want.going {
-		if len(x.going) != len(want.going) || x.going[i].run != o.run {
-			return fmt.Errorf("%d runs go on, want %d, in the order of their numbers", len(x.going), len(want.going))
+	for i, o := range want.unfinished {
+		if len(x.unfinished) != len(want.unfinished) || x.unfinished[i].run != o.run {
+			return fmt.Errorf("%d runs go on, want %d, in the order of their numbers", len(x.unfinished), len(want.unfinished))
 		}
 	}
 	if !reflect.DeepEqual(x.needs, want.needs) || !reflect.DeepEqual(x.uses, want.uses) || len(x.loading) != len(want.loading) || len(x.added) > 0 {

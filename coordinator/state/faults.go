@@ -26,7 +26,7 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 		return planned, fmt.Errorf("%w: the fault duration is too long: got %d ms, the limit is one hour", ErrInvalid, f.GetForMs())
 	}
 	role := fault.Role(RoleName(f.GetRole()))
-	if place, known := fault.Find(planned.Point); !known || !place.In(role) {
+	if slot, known := fault.Find(planned.Point); !known || !slot.In(role) {
 		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", ErrInvalid, role, planned.Point)
 	}
 	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
@@ -37,14 +37,14 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 
 // faults returns the encoded faults to inject into a task's process. Except for fault.Tell, they apply only to the
 // first attempt, so that a retry succeeds.
-func (o owned) faults() string {
-	var texts []string
+func (o taskRef) faults() string {
+	var values []string
 	for _, f := range o.step.Faults {
 		planned, err := PlannedFault(f)
 		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Tell && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)) {
 			continue
 		}
-		texts = append(texts, planned.String())
+		values = append(values, planned.String())
 	}
-	return strings.Join(texts, ",")
+	return strings.Join(values, ",")
 }

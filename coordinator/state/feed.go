@@ -17,7 +17,7 @@ import (
 // scheduling pass does not grow with the number of waiting runs (QU1). The first Read of a zero Feed returns
 // everything.
 type Feed struct {
-	begun                bool
+	initialized          bool
 	all, nodes, settings bool
 	// runs, deployments and pools have changed since the last Read. A run stays in the set while one of its steps waits
 	// for processes to exit, because they may belong to another run.
@@ -29,7 +29,7 @@ type Feed struct {
 
 // Note records the changes of an entry for the next Read.
 func (f *Feed) Note(c Changes) {
-	if f == nil || !f.begun {
+	if f == nil || !f.initialized {
 		return
 	}
 	f.all = f.all || c.Rules
@@ -79,16 +79,16 @@ func (d *Demand) Tell(q *schedule.Queue) {
 }
 
 // Read returns the changes since the last call. hasSession is as for Evacuations.
-func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool) (d Demand) {
+func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (d Demand) {
 	x := m.fresh()
-	if !f.begun {
-		*f = Feed{begun: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
+	if !f.initialized {
+		*f = Feed{initialized: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
 		f.rejected = make(map[string]bool)
 		d.usage, d.heads = m.state.Usage, m.state.Heads
 	}
 	if f.all {
 		for _, run := range m.state.Runs {
-			if o := x.runs[run.Id]; o.going || len(o.held) > 0 {
+			if o := x.runs[run.Id]; o.unfinished || len(o.held) > 0 {
 				f.runs[run.Id] = true
 			}
 		}
@@ -100,9 +100,9 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 			}
 		}
 	}
-	room := sync.OnceValue(m.Room)
+	schedulable := sync.OnceValue(m.Room)
 	if d.NewNodes = f.nodes; f.nodes {
-		d.Nodes, d.quarantined = room(), m.quarantined()
+		d.Nodes, d.quarantined = schedulable(), m.quarantined()
 		maps.Copy(f.runs, f.rejected)
 	}
 	d.settings, d.newSettings = m.state.QueueSettings, f.settings
@@ -115,10 +115,10 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 			for _, g := range o.gangs {
 				switch {
 				case len(g.gang.Places) == 0:
-				case m.gone(o.run, g.behind):
+				case m.allExited(o.run, g.predecessors):
 					g.gang.NotBefore = g.notBefore
-					gang := m.described(o.run, g.gang)
-					if m.avoidRejections(&gang, room) {
+					gang := m.withQueueInfo(o.run, g.gang)
+					if m.avoidRejections(&gang, schedulable) {
 						f.rejected[id] = true
 					}
 					s.Gangs = append(s.Gangs, gang)
@@ -135,31 +135,31 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 	for name := range f.pools {
 		d.Sources = append(d.Sources, Source{Name: poolOwner + "/" + name, Holders: holdersOfServer(x.pools[name])})
 	}
-	*f = Feed{begun: true, runs: withheld, rejected: f.rejected, deployments: make(map[string]bool), pools: make(map[string]bool)}
+	*f = Feed{initialized: true, runs: withheld, rejected: f.rejected, deployments: make(map[string]bool), pools: make(map[string]bool)}
 
 	// Replicas and replacements are few and depend on the time, so they are recomputed on every call.
-	urgent, later := m.Deserted(now, inTouch)
+	urgent, later := m.Deserted(now, hasSession)
 	for i := range urgent {
 		urgent[i].Moves = true
 	}
-	pause := pausing(now, &later)
+	inBackoff := backoffChecker(now, &later)
 	for _, o := range x.servers {
-		urgent = append(urgent, m.waitingReplicas(o.deployment, pause)...)
+		urgent = append(urgent, m.waitingReplicas(o.deployment, inBackoff)...)
 	}
 	for i, gang := range urgent {
 		if o := m.ownerOf(gang.Places[0].TaskID); o.run != nil {
-			urgent[i] = m.described(o.run, gang)
+			urgent[i] = m.withQueueInfo(o.run, gang)
 		} else {
 			urgent[i].Name, urgent[i].Arrival.Step = o.share(nil).Name, i
 		}
-		m.avoidRejections(&urgent[i], room)
+		m.avoidRejections(&urgent[i], schedulable)
 	}
 	d.Sources, d.Later = append(d.Sources, Source{Name: "urgent/", Gangs: urgent}), later
 	return d
 }
 
 // withQueueInfo returns the gang of a step with the attributes that determine its position in the queue.
-func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
+func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	name := gang.Work()[len(run.Id)+1:]
 	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
 	step := run.Steps[index]
@@ -169,9 +169,9 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	if workflow.LimitsDisk(step) {
 		gang.Where = append(slices.Clip(gang.Where), schedule.EnforcesDiskLimits)
 	}
-	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.dissolvable(step)
+	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
 	if gang.Kind == schedule.Start {
-		gang.Takes, gang.Grace = longest(run, step), milliseconds(step.GraceMs)
+		gang.Takes, gang.Grace = maxRuntime(run, step), milliseconds(step.GraceMs)
 	}
 	if gang.Places[0].Role == weirv1.Role_ROLE_WORKER {
 		gang.Near = nearData(run, step)
@@ -196,7 +196,7 @@ func arrivalOf(run *weirv1.Run, index int) schedule.Arrival {
 }
 
 // maxRuntime returns how long a step can hold resources after it starts, or 0 if it has no time limit.
-func longest(run *weirv1.Run, step *weirv1.Step) time.Duration {
+func maxRuntime(run *weirv1.Run, step *weirv1.Step) time.Duration {
 	var limit time.Duration
 	if step.TimeoutMs > 0 {
 		limit = max(milliseconds(step.TimeoutMs)-milliseconds(step.WorkedMs), time.Millisecond)
@@ -243,9 +243,9 @@ func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Holder) {
 			}
 			h := holderOf(key, tenure, tasks)
 			h.Name, h.Team, h.Person, h.Priority = WorkName(run, step.Name), teamName(run.Team), run.User, run.Priority
-			if takes := longest(run, step); takes > 0 {
-				if h.Ends = h.Started.Add(takes); step.StartedAt != nil {
-					h.Ends = step.StartedAt.AsTime().Add(takes)
+			if limit := maxRuntime(run, step); limit > 0 {
+				if h.Ends = h.Started.Add(limit); step.StartedAt != nil {
+					h.Ends = step.StartedAt.AsTime().Add(limit)
 				}
 			}
 			h.Saved, h.Worked = savedAt(step), milliseconds(step.WorkedMs)
@@ -308,7 +308,7 @@ func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
 		one.Stalled = p.Why == schedule.WhyStalled
 		if p.Holder.Tenure == schedule.UntilNeeded {
-			one.TaskId, one.Reason = p.Holder.TaskID, "spare "+describePlace(id)+" is preempted "+p.Reason()
+			one.TaskId, one.Reason = p.Holder.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
 		}
 		all.Preemptions = append(all.Preemptions, one)
 	}

@@ -30,7 +30,7 @@ func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 
 // A feed that follows the entries knows at any time what a new one reads from the whole state, and that is what the state says itself.
 func TestAFeedMissesNoChange(t *testing.T) {
-	inTouch := func(string) bool { return false }
+	hasSession := func(string) bool { return false }
 	describe := func(nodes []schedule.Node, sources map[string]state.Source) (lines []string) {
 		for _, node := range nodes {
 			lines = append(lines, fmt.Sprint(node.Name, node.Capacity))
@@ -53,14 +53,14 @@ func TestAFeedMissesNoChange(t *testing.T) {
 			if following.Note(l.Changes()); i%3 != 0 {
 				continue
 			}
-			demand := following.Read(l.Machine, l.now, inTouch)
+			demand := following.Read(l.Machine, l.now, hasSession)
 			for _, s := range demand.Sources {
 				known[s.Name] = s
 			}
 			if demand.NewNodes {
 				nodes = demand.Nodes
 			}
-			whole, all, free := new(state.Feed).Read(l.Machine, l.now, inTouch), make(map[string]state.Source), make(map[string]schedule.Resources)
+			whole, all, free := new(state.Feed).Read(l.Machine, l.now, hasSession), make(map[string]state.Source), make(map[string]schedule.Resources)
 			for _, s := range whole.Sources {
 				all[s.Name] = s
 				for _, h := range s.Holders {

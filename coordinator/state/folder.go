@@ -12,7 +12,7 @@ import (
 // workDirOf returns the work directory of a command, or nil if it runs in its agent's directory. code names the code
 // bundle to unpack there; see workflow.CodeFolder. A registered workflow includes its code regardless of who submits
 // the run.
-func folderOf(run *weirv1.Run, code string) *weirv1.TaskFolder {
+func workDirOf(run *weirv1.Run, code string) *weirv1.TaskFolder {
 	i := slices.IndexFunc(run.Code, func(c *weirv1.CodeFolder) bool { return c.Name == code })
 	if i < 0 && !run.OwnFolders {
 		return nil

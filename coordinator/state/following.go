@@ -27,7 +27,7 @@ func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool
 			newest = c
 		}
 	}
-	if given := handedOn(step); given != "" {
+	if given := outputManifest(step); given != "" {
 		for _, c := range m.state.Checkpoints {
 			if c.Manifest == given {
 				newest = c
@@ -49,7 +49,7 @@ func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool
 }
 
 // outputManifest returns the manifest of the model that a succeeded training job outputs, or "".
-func handedOn(step *weirv1.Step) string {
+func outputManifest(step *weirv1.Step) string {
 	var trained model.Trained
 	if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || json.Unmarshal([]byte(step.Outputs["model"]), &trained) != nil {
 		return ""
@@ -59,7 +59,7 @@ func handedOn(step *weirv1.Step) string {
 
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
-func (m *Machine) fresher(d *weirv1.Deployment) *Question {
+func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *Question {
 	var q Question
 	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
 		return nil
@@ -88,7 +88,7 @@ func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
 
 // checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
 func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
-	versions := []*weirv1.ServedVersion{answering(d), d.Next.GetVersion(), d.Trial.GetVersion()}
+	versions := []*weirv1.ServedVersion{servingVersion(d), d.Next.GetVersion(), d.Trial.GetVersion()}
 	for _, v := range append(versions, d.Earlier...) {
 		if v.GetPoint() != "" {
 			found = append(found, v)
@@ -98,7 +98,7 @@ func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
 }
 
 // servedCheckpoints returns the versions of a training job whose checkpoints are needed by deployments.
-func (m *Machine) answeringCheckpoints(training string) map[uint64]bool {
+func (m *Machine) servedCheckpoints(training string) map[uint64]bool {
 	found := make(map[uint64]bool)
 	for o := range m.fresh().followers {
 		for _, v := range checkpointsOf(o.deployment) {

@@ -12,8 +12,8 @@ import (
 // follow does what a leader does for deployments that follow something, and returns the checkpoints that come next.
 func (l *log) follow(t *testing.T) (points []string) {
 	t.Helper()
-	questions, _ := l.Followers()
-	for _, q := range questions {
+	checks, _ := l.Followers()
+	for _, q := range checks {
 		config, err := json.Marshal(q.Config)
 		if err != nil {
 			t.Fatal(err)
@@ -42,10 +42,10 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 		t.Helper()
 		l.must(t, loaded("live", version, fmt.Sprintf("c%d", version), ""))
 	}
-	want := func(answering string, next []string, kept ...uint64) {
+	want := func(responsive string, next []string, kept ...uint64) {
 		t.Helper()
-		if got := l.routeOf("live").GetVersion().GetPoint(); got != answering {
-			t.Errorf("checkpoint %q answers, want %q", got, answering)
+		if got := l.routeOf("live").GetVersion().GetPoint(); got != responsive {
+			t.Errorf("checkpoint %q answers, want %q", got, responsive)
 		}
 		if got := l.follow(t); !slices.Equal(got, next) {
 			t.Errorf("next comes %v, want %v", got, next)

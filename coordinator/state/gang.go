@@ -21,15 +21,15 @@ func deploys(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).D
 // assign maps replicas to workers and partitions to servers, once all processes of a training job have joined and
 // whenever they change. The fence is the index of the current entry, so it increases with every assignment.
 func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
-	if trains(step) && c.follows(step) {
+	if trains(step) && c.isReplicated(step) {
 		return c.arrange(run, step, nil)
 	}
-	if !trains(step) || !complete(step) {
+	if !trains(step) || !isComplete(step) {
 		return nil
 	}
 	var workers, servers []*weirv1.Member
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err != nil || !seated(step, id) || task.Preempted || !live(task) {
+		if id, err := ParseTaskID(task.Id); err != nil || !isCurrentSlot(step, id) || task.Preempted || !live(task) {
 			continue
 		}
 		if task.CpuClass == "" {
@@ -42,7 +42,7 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 			workers = append(workers, member)
 		}
 	}
-	config, err := parts(step)
+	config, err := topologyOf(step)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 		}
 	}
 	step.Assignment = next
-	c.tell(run, &weirv1.Event{
+	c.emit(run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Step: step.Name, Fence: proto.CloneOf(next.Fence),
 		Version: next.Restore.GetVersion(), Message: message,
 	})
@@ -79,7 +79,7 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 }
 
 // rollBack starts a new lineage with the same processes, in which all partitions restore the step's checkpoint.
-func (c change) goBack(run *weirv1.Run, step *weirv1.Step) error {
+func (c change) rollBack(run *weirv1.Run, step *weirv1.Step) error {
 	if len(step.Assignment.Copies) > 0 {
 		step.Assignment = proto.CloneOf(step.Assignment)
 		for _, copies := range step.Assignment.Copies {
@@ -92,7 +92,7 @@ func (c change) goBack(run *weirv1.Run, step *weirv1.Step) error {
 	next.Lineage++
 	next.Restore = proto.CloneOf(step.Checkpoint)
 	step.Assignment = next
-	c.tell(run, &weirv1.Event{
+	c.emit(run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Step: step.Name, Fence: proto.CloneOf(next.Fence),
 		Version: next.Restore.GetVersion(), Message: fmt.Sprintf("all partitions again, from version %d", next.Restore.GetVersion()),
 	})
@@ -101,7 +101,7 @@ func (c change) goBack(run *weirv1.Run, step *weirv1.Step) error {
 
 // topology holds the settings of a training job that determine how its work is divided. They are part of the experiment
 // and independent of the number of processes.
-type carried struct {
+type topology struct {
 	Replicas, Partitions uint32
 	Parallel             struct{ Shards uint32 } `json:"model_parallel"`
 	// Copies is the replication factor. If it is 0, training.DesiredCopies chooses one.
@@ -112,10 +112,10 @@ type carried struct {
 // leaves returns the number of units that are assigned to workers: replicas, or replica shards under model parallelism.
 // Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one shard of the
 // model.
-func (c carried) leaves() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
+func (c topology) leaves() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
 
 // describe formats an assignment for an event message.
-func (c carried) describe(a *weirv1.Assignment) string {
+func (c topology) describe(a *weirv1.Assignment) string {
 	shards := ""
 	if c.Parallel.Shards > 1 {
 		shards = fmt.Sprintf(" of %d shards", c.Parallel.Shards)
@@ -124,13 +124,13 @@ func (c carried) describe(a *weirv1.Assignment) string {
 		a.Replicas, shards, len(a.Workers), a.Partitions, len(a.Servers))
 }
 
-func parts(step *weirv1.Step) (carried, error) {
-	var c carried
+func topologyOf(step *weirv1.Step) (topology, error) {
+	var c topology
 	if err := json.Unmarshal([]byte(step.Config), &c); err != nil {
-		return carried{}, fmt.Errorf("%w: settings of step %s: %w", ErrInvalid, step.Name, err)
+		return topology{}, fmt.Errorf("%w: settings of step %s: %w", ErrInvalid, step.Name, err)
 	}
 	if c.Replicas > maxGang || c.Partitions > maxGang || c.Parallel.Shards > maxGang || uint64(c.Replicas)*uint64(c.Parallel.Shards) > maxGang {
-		return carried{}, fmt.Errorf("%w: step %s has %d replicas and %d partitions", ErrInvalid, step.Name, c.Replicas, c.Partitions)
+		return topology{}, fmt.Errorf("%w: step %s has %d replicas and %d partitions", ErrInvalid, step.Name, c.Replicas, c.Partitions)
 	}
 	return c, nil
 }

@@ -13,25 +13,25 @@ import (
 // maxTokens limits the unexpired tokens of one user.
 const maxTokens = 200
 
-func (c change) changeAccess(wanted *weirv1.AccessChange) error {
-	switch wanted := wanted.GetChange().(type) {
+func (c change) changeAccess(request *weirv1.AccessChange) error {
+	switch request := request.GetChange().(type) {
 	case *weirv1.AccessChange_Grant:
-		return c.grant(wanted.Grant)
+		return c.grant(request.Grant)
 	case *weirv1.AccessChange_RemoveToken:
-		return c.removeToken(wanted.RemoveToken)
+		return c.removeToken(request.RemoveToken)
 	case *weirv1.AccessChange_Team:
-		return c.changeTeam(wanted.Team)
+		return c.changeTeam(request.Team)
 	case *weirv1.AccessChange_RemovePerson:
-		return c.removePerson(wanted.RemovePerson)
+		return c.removeUser(request.RemovePerson)
 	case *weirv1.AccessChange_Buckets:
 		if c.Has(RuleScopes) {
-			return c.changeBuckets(wanted.Buckets)
+			return c.changeBuckets(request.Buckets)
 		}
 	case *weirv1.AccessChange_Audited:
-		if wanted.Audited.GetBatch() <= c.state.GetAccess().GetAudit().GetBatch() {
+		if request.Audited.GetBatch() <= c.state.GetAccess().GetAudit().GetBatch() {
 			return fmt.Errorf("%w: the audit log has already advanced past this point", ErrStale)
 		}
-		c.access().Audit = wanted.Audited
+		c.access().Audit = request.Audited
 		c.lookup.access = false // The audit mark affects no permissions.
 		return nil
 	}
@@ -40,7 +40,7 @@ func (c change) changeAccess(wanted *weirv1.AccessChange) error {
 
 // grant adds a token, and creates its user if the grant includes one.
 func (c change) grant(grant *weirv1.TokenGrant) error {
-	token, person := grant.GetToken(), grant.GetPerson()
+	token, user := grant.GetToken(), grant.GetPerson()
 	if token.GetId() == "" || c.Token(token.GetId(), c.now) != nil {
 		return fmt.Errorf("%w: a token needs a unique id", ErrInvalid)
 	}
@@ -48,21 +48,21 @@ func (c change) grant(grant *weirv1.TokenGrant) error {
 		return fmt.Errorf("%w: the note exceeds the limit of %d bytes", ErrInvalid, maxNote)
 	}
 	if token.Team != "" && !c.HasTeam(token.Team) {
-		return c.noTeam(token.Team)
+		return c.unknownTeam(token.Team)
 	}
-	if person == nil && !c.KnowsPerson(token.Person) || person != nil && person.Name != token.Person {
+	if user == nil && !c.KnowsPerson(token.Person) || user != nil && user.Name != token.Person {
 		return fmt.Errorf("%w: user %q", ErrNotFound, token.Person)
 	}
-	if own := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isOver(t, c.now) }; howMany(c.state.GetAccess().GetTokens(), own) >= maxTokens {
+	if own := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.now) }; countFunc(c.state.GetAccess().GetTokens(), own) >= maxTokens {
 		return fmt.Errorf("%w: user %s has reached the limit of %d tokens; revoke unused ones", ErrInvalid, token.Person, maxTokens)
 	}
-	if person != nil {
-		if err := c.meet(person, grant.GetTeam(), grant.GetRight()); err != nil {
+	if user != nil {
+		if err := c.upsertUser(user, grant.GetTeam(), grant.GetRight()); err != nil {
 			return err
 		}
 	}
 	list := c.access()
-	list.Tokens = slices.DeleteFunc(list.Tokens, func(t *weirv1.PersonToken) bool { return isOver(t, c.now) })
+	list.Tokens = slices.DeleteFunc(list.Tokens, func(t *weirv1.PersonToken) bool { return isExpired(t, c.now) })
 	token.CreatedAt = c.timestamp()
 	i, _ := findToken(list.Tokens, token.Id)
 	list.Tokens = slices.Insert(list.Tokens, i, token)
@@ -71,33 +71,33 @@ func (c change) grant(grant *weirv1.TokenGrant) error {
 
 // upsertUser creates a user, and gives it a role in team if that is not empty. An existing user who signs in again
 // keeps their roles, and their claims are refreshed.
-func (c change) meet(person *weirv1.Person, team string, right weirv1.Right) error {
-	if person.Name == "" || len(person.Name) > maxPersonName || IsClaim(person.Name) {
-		return fmt.Errorf("%w: %q is not a valid user name", ErrInvalid, person.Name)
+func (c change) upsertUser(user *weirv1.Person, team string, role weirv1.Right) error {
+	if user.Name == "" || len(user.Name) > maxUserName || IsClaim(user.Name) {
+		return fmt.Errorf("%w: %q is not a valid user name", ErrInvalid, user.Name)
 	}
 	if team != "" && team != rbac.Cluster && !c.HasTeam(team) {
-		return c.noTeam(team)
+		return c.unknownTeam(team)
 	}
-	if right < 0 || right > weirv1.Right_RIGHT_ADMIN {
-		return fmt.Errorf("%w: unknown role %d", ErrInvalid, right)
+	if role < 0 || role > weirv1.Right_RIGHT_ADMIN {
+		return fmt.Errorf("%w: unknown role %d", ErrInvalid, role)
 	}
 	people := c.access().People
-	i, found := findPerson(people, person.Name)
+	i, found := findUser(people, user.Name)
 	switch {
 	case !found:
-		person.CreatedAt = c.timestamp()
-		c.access().People = slices.Insert(people, i, person)
-	case person.Subject == "": // Two admins added the same user concurrently.
-		return fmt.Errorf("%w: user %s already exists", ErrStale, person.Name)
-	case people[i].Subject != "" && (people[i].Subject != person.Subject || people[i].Issuer != person.Issuer):
-		return fmt.Errorf("%w: user %s previously signed in with a different identity; ask an admin to remove the user", ErrInvalid, person.Name)
+		user.CreatedAt = c.timestamp()
+		c.access().People = slices.Insert(people, i, user)
+	case user.Subject == "": // Two admins added the same user concurrently.
+		return fmt.Errorf("%w: user %s already exists", ErrStale, user.Name)
+	case people[i].Subject != "" && (people[i].Subject != user.Subject || people[i].Issuer != user.Issuer):
+		return fmt.Errorf("%w: user %s previously signed in with a different identity; ask an admin to remove the user", ErrInvalid, user.Name)
 	default:
-		people[i].Issuer, people[i].Subject, people[i].Email, people[i].Claims = person.Issuer, person.Subject, person.Email, person.Claims
+		people[i].Issuer, people[i].Subject, people[i].Email, people[i].Claims = user.Issuer, user.Subject, user.Email, user.Claims
 	}
 	if team == "" {
 		return nil
 	}
-	return c.changeTeam(&weirv1.ChangeTeamRequest{Team: team, Member: person.Name, Right: right})
+	return c.changeTeam(&weirv1.ChangeTeamRequest{Team: team, Member: user.Name, Right: role})
 }
 
 func (c change) removeToken(id string) error {
@@ -110,13 +110,13 @@ func (c change) removeToken(id string) error {
 	return nil
 }
 
-func (c change) noTeam(name string) error {
+func (c change) unknownTeam(name string) error {
 	return &UnknownTeamError{Name: name}
 }
 
 // changeTeam creates or removes a team, or changes the role of a member.
-func (c change) changeTeam(wanted *weirv1.ChangeTeamRequest) error {
-	name, member := wanted.GetTeam(), wanted.GetMember()
+func (c change) changeTeam(request *weirv1.ChangeTeamRequest) error {
+	name, member := request.GetTeam(), request.GetMember()
 	if problem := workflow.CheckBase(name); problem != "" {
 		return fmt.Errorf("%w: team %q: %s", ErrInvalid, name, problem)
 	}
@@ -124,12 +124,12 @@ func (c change) changeTeam(wanted *weirv1.ChangeTeamRequest) error {
 	i, found := findTeam(teams, name)
 	switch {
 	case member != "":
-		return c.changeMember(wanted)
+		return c.changeMember(request)
 	case name == rbac.Cluster || name == rbac.DefaultTeam:
 		return fmt.Errorf("%w: team %s is built in and cannot be removed", ErrInvalid, name)
-	case wanted.Removed && !found:
+	case request.Removed && !found:
 		return fmt.Errorf("%w: team %s", ErrNotFound, name)
-	case wanted.Removed:
+	case request.Removed:
 		c.access().Teams = slices.Delete(teams, i, i+1)
 		c.dropBucketGrants(name)
 		c.access().Tokens = slices.DeleteFunc(c.access().Tokens, func(t *weirv1.PersonToken) bool { return t.Team == name })
@@ -139,34 +139,34 @@ func (c change) changeTeam(wanted *weirv1.ChangeTeamRequest) error {
 	return nil
 }
 
-func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
-	name, member, right := wanted.Team, wanted.Member, cmp.Or(wanted.Right, weirv1.Right_RIGHT_SUBMITTER)
-	if right < 0 || right > weirv1.Right_RIGHT_ADMIN {
-		return fmt.Errorf("%w: unknown role %d", ErrInvalid, right)
+func (c change) changeMember(request *weirv1.ChangeTeamRequest) error {
+	name, member, role := request.Team, request.Member, cmp.Or(request.Right, weirv1.Right_RIGHT_SUBMITTER)
+	if role < 0 || role > weirv1.Right_RIGHT_ADMIN {
+		return fmt.Errorf("%w: unknown role %d", ErrInvalid, role)
 	}
-	if wanted.Removed {
-		right = weirv1.Right_RIGHT_UNSPECIFIED
+	if request.Removed {
+		role = weirv1.Right_RIGHT_UNSPECIFIED
 	}
-	person, known := findPerson(c.access().People, member)
-	if !known && !IsClaim(member) && !wanted.Removed {
+	user, known := findUser(c.access().People, member)
+	if !known && !IsClaim(member) && !request.Removed {
 		return fmt.Errorf("%w: user %q does not exist; add the user with 'weir token create --user %s --team %s'", ErrNotFound, member, member, name)
 	}
 	if name == rbac.Cluster && known && !IsClaim(member) {
-		if right < weirv1.Right_RIGHT_ADMIN && c.isLastAdmin(member) {
-			return c.lastAdmin(member)
+		if role < weirv1.Right_RIGHT_ADMIN && c.isLastAdmin(member) {
+			return c.lastAdminError(member)
 		}
-		c.access().People[person].Everywhere = right
+		c.access().People[user].Everywhere = role
 		return nil
 	}
 	i, found := findTeam(c.access().Teams, name)
 	if !found {
 		if name != rbac.DefaultTeam && name != rbac.Cluster {
-			return c.noTeam(name)
+			return c.unknownTeam(name)
 		}
 		c.access().Teams = slices.Insert(c.access().Teams, i, &weirv1.Team{Name: name, CreatedAt: c.timestamp()})
 	}
 	team := c.access().Teams[i]
-	if right == 0 {
+	if role == 0 {
 		if team.Members[member] == 0 {
 			return fmt.Errorf("%w: %s is not in team %s", ErrNotFound, member, name)
 		}
@@ -176,7 +176,7 @@ func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
 	if team.Members == nil {
 		team.Members = make(map[string]weirv1.Right)
 	}
-	team.Members[member] = right
+	team.Members[member] = role
 	return nil
 }
 
@@ -184,22 +184,22 @@ func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
 func (c change) isLastAdmin(name string) bool {
 	admin := func(p *weirv1.Person) bool { return p.Everywhere == weirv1.Right_RIGHT_ADMIN }
 	others := func(p *weirv1.Person) bool { return admin(p) && p.Name != name }
-	i, found := findPerson(c.access().People, name)
+	i, found := findUser(c.access().People, name)
 	return found && admin(c.access().People[i]) && !slices.ContainsFunc(c.access().People, others)
 }
 
-func (c change) lastAdmin(name string) error {
+func (c change) lastAdminError(name string) error {
 	return fmt.Errorf("%w: %s is the last admin; first add another one with 'weir team set %s NAME admin'", ErrInvalid, name, rbac.Cluster)
 }
 
 // removeUser removes a user with their tokens and memberships. The objects that they created stay with their teams.
-func (c change) removePerson(name string) error {
-	i, found := findPerson(c.access().People, name)
+func (c change) removeUser(name string) error {
+	i, found := findUser(c.access().People, name)
 	if !found {
 		return fmt.Errorf("%w: user %q", ErrNotFound, name)
 	}
 	if c.isLastAdmin(name) {
-		return c.lastAdmin(name)
+		return c.lastAdminError(name)
 	}
 	list := c.access()
 	list.People = slices.Delete(list.People, i, i+1)

@@ -95,8 +95,8 @@ func recordHistory(t *testing.T, name string) {
 	var history []recorded
 	for len(history) < 1000 {
 		entry := life.next()
-		if questions := life.Questions(); len(questions) > 0 {
-			entry = answers(questions)
+		if checks := life.Questions(); len(checks) > 0 {
+			entry = answers(checks)
 		}
 		_ = life.apply(entry) // This also sets its time. Rejected entries are part of the history.
 		history = append(history, recorded{proto.CloneOf(entry), digestOf(t, life.Machine)})

@@ -33,10 +33,10 @@ type index struct {
 	needs  map[uint32]int
 	models map[string][]*weirv1.ModelVersion // by name, in the order of registration
 	// uses counts, per model version, the deployments in which it is current, pending or the candidate.
-	uses     map[modelNumber]int
-	going    []*owner         // unfinished runs, by number
-	nodes    map[string]*load // by name; only nodes with live tasks
-	receipts map[string]*weirv1.Receipt
+	uses       map[modelNumber]int
+	unfinished []*owner         // unfinished runs, by number
+	nodes      map[string]*load // by name; only nodes with live tasks
+	receipts   map[string]*weirv1.Receipt
 
 	// touched maps the owners that the current entry has accessed to their views before the entry. It is nil between
 	// entries.
@@ -46,7 +46,7 @@ type index struct {
 	// fired is set if a schedule has fired in the current entry.
 	fired bool
 	// changedModels lists the models whose versions or aliases the current entry has changed.
-	named []string
+	changedModels []string
 	// access is set if the current entry has changed access control.
 	access bool
 	// epoch counts snapshots. An owner with a lower epoch is shared with a snapshot, and is copied before it is
@@ -60,16 +60,16 @@ type owner struct {
 	// deployment is also set for a pool; see isPool.
 	deployment *weirv1.Deployment
 	epoch      uint64 // when the record was created or last copied
-	gone       bool   // it has been removed from the state
+	removed    bool   // it has been removed from the state
 	view
 }
 
 // view is the data that the index derives from an owner. It is immutable, so an old view can be compared with a new
 // one.
 type view struct {
-	going bool // the owner is an unfinished run
-	held  map[string]share
-	gangs []waitingGang // runs only
+	unfinished bool // the owner is an unfinished run
+	held       map[string]share
+	gangs      []waitingGang // runs only
 	// crowdings is set only for runs.
 	crowdings []crowding
 
@@ -111,15 +111,15 @@ func newIndex(state *weirv1.ClusterState) *index {
 	}
 	for _, run := range state.Runs {
 		x.runs[run.Id] = &owner{run: run}
-		x.look(x.runs[run.Id])
+		x.reindex(x.runs[run.Id])
 	}
 	for _, deployment := range state.Deployments {
 		x.deployments[deployment.Name] = &owner{deployment: deployment}
-		x.look(x.deployments[deployment.Name])
+		x.reindex(x.deployments[deployment.Name])
 	}
 	for _, pool := range state.Pools {
 		x.pools[pool.Pool] = &owner{deployment: pool}
-		x.look(x.pools[pool.Pool])
+		x.reindex(x.pools[pool.Pool])
 	}
 	for _, version := range state.Models {
 		x.models[version.Model] = append(x.models[version.Model], version)
@@ -135,7 +135,7 @@ func (x *index) touch(o *owner) {
 }
 
 // reindex recomputes the view of o and updates the index by the difference.
-func (x *index) look(o *owner) {
+func (x *index) reindex(o *owner) {
 	now := viewOf(o)
 	for node, share := range o.held {
 		l := x.nodes[node]
@@ -155,8 +155,8 @@ func (x *index) look(o *owner) {
 		l.used = l.used.Plus(share.used)
 		l.owners[o] = true
 	}
-	x.going = kept(x.going, o, o.going, now.going, byNumber)
-	x.servers = kept(x.servers, o, o.serves, now.serves, byPlace)
+	x.unfinished = updateSorted(x.unfinished, o, o.unfinished, now.unfinished, byNumber)
+	x.servers = updateSorted(x.servers, o, o.serves, now.serves, bySchedulingOrder)
 	if now.loading {
 		x.loading[o] = true
 	} else if o.loading {
@@ -173,30 +173,30 @@ func (x *index) look(o *owner) {
 		delete(x.crowded, o)
 	}
 	if now.needs != o.needs {
-		count(x.needs, o.needs, -1)
-		count(x.needs, now.needs, 1)
+		addCount(x.needs, o.needs, -1)
+		addCount(x.needs, now.needs, 1)
 		delete(x.needs, 0)
 	}
 	if !slices.Equal(now.uses, o.uses) {
 		for _, version := range o.uses {
-			count(x.uses, version, -1)
+			addCount(x.uses, version, -1)
 		}
 		for _, version := range now.uses {
-			count(x.uses, version, 1)
+			addCount(x.uses, version, 1)
 		}
 	}
 	o.view = now
 }
 
 // addCount adds to a counter, and deletes it when it reaches zero.
-func count[K comparable](counts map[K]int, of K, by int) {
+func addCount[K comparable](counts map[K]int, of K, by int) {
 	if counts[of] += by; counts[of] == 0 {
 		delete(counts, of)
 	}
 }
 
 // updateSorted inserts o into a sorted list, or removes it, if its membership has changed.
-func kept(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []*owner {
+func updateSorted(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []*owner {
 	if was == is {
 		return list
 	}
@@ -210,13 +210,13 @@ func kept(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []
 func byNumber(a, b *owner) int { return cmp.Compare(a.run.Number, b.run.Number) }
 
 // bySchedulingOrder sorts pools before deployments, and each group by name.
-func byPlace(a, b *owner) int {
+func bySchedulingOrder(a, b *owner) int {
 	return cmp.Or(cmp.Compare(a.deployment.Name, b.deployment.Name), cmp.Compare(a.deployment.Pool, b.deployment.Pool))
 }
 
 func viewOf(o *owner) view {
 	var v view
-	if o.gone {
+	if o.removed {
 		return v
 	}
 	hold := func(tasks []*weirv1.Task) {
@@ -236,11 +236,11 @@ func viewOf(o *owner) view {
 	}
 	if o.deployment != nil {
 		hold(o.deployment.Tasks)
-		v.serves, v.loading, v.needs = ownProcesses(o.deployment), loads(o.deployment), neededOfPool(o.deployment)
+		v.serves, v.loading, v.needs = hasOwnProcesses(o.deployment), isLoading(o.deployment), neededOfPool(o.deployment)
 		v.uses, v.follows = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(checkpointsOf(o.deployment)) > 0
 	}
 	if o.run != nil && !workflow.RunEnded(o.run.State) {
-		v.going, v.gangs, v.crowdings = true, gangsOf(o.run), crowdingsOf(o.run)
+		v.unfinished, v.gangs, v.crowdings = true, gangsOf(o.run), crowdingsOf(o.run)
 	}
 	return v
 }
@@ -248,7 +248,7 @@ func viewOf(o *owner) view {
 // fresh returns the index, after reindexing the owners that the current entry has touched so far.
 func (m *Machine) fresh() *index {
 	for o := range m.lookup.touched {
-		m.lookup.look(o)
+		m.lookup.reindex(o)
 	}
 	return m.lookup
 }
@@ -257,14 +257,14 @@ func (m *Machine) fresh() *index {
 // reindexing, and copied first if a snapshot shares it.
 func (m *Machine) run(id string) *weirv1.Run {
 	o := m.lookup.runs[id]
-	if o == nil || !m.seesRun(o.run) {
+	if o == nil || !m.isRunVisible(o.run) {
 		return nil
 	}
 	if m.lookup.touched != nil {
 		m.lookup.touch(o)
 		if o.epoch < m.lookup.epoch { // copy on write
 			o.epoch, o.run = m.lookup.epoch, proto.CloneOf(o.run)
-			i, _ := m.placeOf(o.run.Number)
+			i, _ := m.runIndex(o.run.Number)
 			m.state.Runs[i] = o.run
 		}
 	}
@@ -272,13 +272,13 @@ func (m *Machine) run(id string) *weirv1.Run {
 }
 
 // runIndex returns the position at which the run with the given number is, or would be inserted, in the state's list.
-func (m *Machine) placeOf(number uint64) (i int, found bool) {
+func (m *Machine) runIndex(number uint64) (i int, found bool) {
 	return slices.BinarySearchFunc(m.state.Runs, number, func(run *weirv1.Run, n uint64) int { return cmp.Compare(run.Number, n) })
 }
 
 // addRun adds a run to the state. Its id and number must be unused.
 func (c change) addRun(run *weirv1.Run) {
-	i, _ := c.placeOf(run.Number)
+	i, _ := c.runIndex(run.Number)
 	c.state.Runs = slices.Insert(c.state.Runs, i, run)
 	o := &owner{run: run, epoch: c.lookup.epoch}
 	c.lookup.runs[run.Id] = o
@@ -291,22 +291,22 @@ func (c change) removeRuns(gone map[string]bool) {
 	for id := range gone {
 		if o := c.lookup.runs[id]; o != nil {
 			c.lookup.touch(o)
-			o.gone = true
+			o.removed = true
 			delete(c.lookup.runs, id)
 		}
 	}
 }
 
 // ownersOn returns the owners of the live tasks on a node: runs by number, and pools and deployments by name.
-func (x *index) on(node string) (runs, deployments []*owner) {
+func (x *index) ownersOn(node string) (runs, deployments []*owner) {
 	l := x.nodes[node]
 	if l == nil {
 		return nil, nil
 	}
-	return sorted(maps.Keys(l.owners))
+	return sortOwners(maps.Keys(l.owners))
 }
 
-func sorted(owners func(yield func(*owner) bool)) (runs, deployments []*owner) {
+func sortOwners(owners func(yield func(*owner) bool)) (runs, deployments []*owner) {
 	for o := range owners {
 		if o.run != nil {
 			runs = append(runs, o)
@@ -315,7 +315,7 @@ func sorted(owners func(yield func(*owner) bool)) (runs, deployments []*owner) {
 		}
 	}
 	slices.SortFunc(runs, byNumber)
-	slices.SortFunc(deployments, byPlace)
+	slices.SortFunc(deployments, bySchedulingOrder)
 	return runs, deployments
 }
 
@@ -343,15 +343,15 @@ type Changes struct {
 }
 
 // finishEntry reindexes the owners that entry has touched, and returns its changes.
-func (x *index) changes(entry *weirv1.Entry) Changes {
+func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 	c := Changes{Runs: make(map[string]bool), Deployments: make(map[string]bool), Pools: make(map[string]bool), Nodes: make(map[string]bool)}
-	c.Models, x.named = x.named, nil
+	c.Models, x.changedModels = x.changedModels, nil
 	c.Access, x.access = x.access, false
 	for o, before := range x.touched {
-		x.look(o)
+		x.reindex(o)
 		if o.run != nil {
 			c.Runs[o.run.Id] = true
-			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.going && (before.going || len(before.held) > len(o.held))
+			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.unfinished && (before.unfinished || len(before.held) > len(o.held))
 		} else {
 			if isPool(o.deployment) {
 				c.Pools[o.deployment.Pool] = true
@@ -365,7 +365,7 @@ func (x *index) changes(entry *weirv1.Entry) Changes {
 				c.Nodes[node] = true
 			}
 		}
-		c.Room = c.Room || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.going && !o.going ||
+		c.Room = c.Room || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.unfinished && !o.unfinished ||
 			!maps.EqualFunc(before.held, o.held, func(a, b share) bool { return a.used == b.used })
 	}
 	x.touched = nil

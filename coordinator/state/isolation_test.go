@@ -64,8 +64,8 @@ func TestEndingAShareHidesTheName(t *testing.T) {
 		entry := forTeam("vision", shareName("data", "clicks", "speech"))
 		entry.GetShareName().Ended = ended
 		l.must(t, entry)
-		if sees := l.For(rbac.Teams{"speech"}).Sees("data", "clicks"); sees == ended {
-			t.Errorf("share ended: %v, visible: %v", ended, sees)
+		if visible := l.For(rbac.Teams{"speech"}).Sees("data", "clicks"); visible == ended {
+			t.Errorf("share ended: %v, visible: %v", ended, visible)
 		}
 	}
 }

@@ -56,45 +56,45 @@ func (c change) admitJob(run *weirv1.Run) error {
 	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {
 		return err
 	}
-	c.depend(run, job.Dependencies, job.AnyDependency)
+	c.setDependencies(run, job.Dependencies, job.AnyDependency)
 	return nil
 }
 
 // markDirty schedules a run for reconciliation at the end of the entry.
-func (c change) unsettle(run *weirv1.Run) {
-	if x := c.jobs; c.Has(RuleJobs) && !x.isUnsettled[run.Id] {
-		x.isUnsettled[run.Id] = true
-		x.unsettled = append(x.unsettled, run.Id)
+func (c change) markDirty(run *weirv1.Run) {
+	if x := c.jobs; c.Has(RuleJobs) && !x.isDirty[run.Id] {
+		x.isDirty[run.Id] = true
+		x.dirty = append(x.dirty, run.Id)
 	}
 }
 
 // reconcileJobs reconciles the dirty runs until none is left. It terminates because reconciling a run is idempotent.
-func (c change) settleJobs() (err error) {
+func (c change) reconcileJobs() (err error) {
 	x := c.jobs
-	for i := 0; i < len(x.unsettled); i++ {
-		delete(x.isUnsettled, x.unsettled[i])
-		if run := c.run(x.unsettled[i]); run != nil {
-			err = errors.Join(err, c.settle(run))
+	for i := 0; i < len(x.dirty); i++ {
+		delete(x.isDirty, x.dirty[i])
+		if run := c.run(x.dirty[i]); run != nil {
+			err = errors.Join(err, c.reconcileJob(run))
 		}
 	}
-	x.unsettled = x.unsettled[:0]
+	x.dirty = x.dirty[:0]
 	return err
 }
 
-func (c change) settle(run *weirv1.Run) (err error) {
+func (c change) reconcileJob(run *weirv1.Run) (err error) {
 	if run.Job != nil {
-		c.tellNamesakes(run)
-		err = errors.Join(c.reconsider(run), c.reportToArray(run), c.feed(run))
-		c.tidy(run)
-		c.jobs.noteDependencies(run)
+		c.wakeNextSingleton(run)
+		err = errors.Join(c.reevaluateDependencies(run), c.reportToArray(run), c.fillArray(run))
+		c.syncJobStep(run)
+		c.jobs.indexDependencies(run)
 	}
-	c.tellDependents(run)
+	c.wakeDependents(run)
 	return err
 }
 
 // syncJobStep derives the start time and timeout of a job's step from the job, and resets the per-start fields of a
 // requeued job.
-func (c change) tidy(run *weirv1.Run) {
+func (c change) syncJobStep(run *weirv1.Run) {
 	job := run.Job
 	if workflow.RunEnded(run.State) {
 		job.Held, job.Dependencies = false, nil // A retry starts without a hold or dependencies.
@@ -109,7 +109,7 @@ func (c change) tidy(run *weirv1.Run) {
 		return
 	}
 	step := run.Steps[0]
-	if step.State != weirv1.StepState_STEP_STATE_RUNNING && !holdsRoom(step) {
+	if step.State != weirv1.StepState_STEP_STATE_RUNNING && !holdsResources(step) {
 		job.Signals, job.SuspendedAt, job.SuspendedMs, step.WorkedMs = nil, nil, 0, 0
 		if step.NotBefore = nil; job.Begin != nil && job.Begin.AsTime().After(c.now) {
 			step.NotBefore = proto.CloneOf(job.Begin)
@@ -118,7 +118,7 @@ func (c change) tidy(run *weirv1.Run) {
 	if step.TimeoutMs = 0; step.Job.TimeLimitMs > 0 && job.SuspendedAt == nil && job.Array == nil {
 		step.TimeoutMs = step.Job.TimeLimitMs + job.SuspendedMs
 	}
-	c.expect(run)
+	c.trackPending(run)
 }
 
 // mayRequeue reports whether a job may be requeued.
@@ -127,9 +127,9 @@ func mayRequeue(run *weirv1.Run) bool {
 }
 
 // loseJobNode requeues or fails a job that has lost a node.
-func (c change) loseJobNode(o owned, event *weirv1.Event) error {
-	c.tell(o.run, event)
-	if mayRequeue(o.run) && c.blameless(o) {
+func (c change) loseJobNode(o taskRef, event *weirv1.Event) error {
+	c.emit(o.run, event)
+	if mayRequeue(o.run) && c.isBlameless(o) {
 		return c.vacate(o.run, o.step, "it has lost node "+o.task.Node)
 	}
 	return workflow.FailStep(o.run, o.step.Name, &weirv1.Failure{
@@ -146,13 +146,13 @@ func reportOf(run *weirv1.Run) *weirv1.JobReport {
 }
 
 // isNewReport reports whether a task's job report is newer than the one in the state.
-func reportsAnew(o owned, report *weirv1.JobReport) bool {
+func isNewReport(o taskRef, report *weirv1.JobReport) bool {
 	return report != nil && workflow.IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
 }
 
 // applyJobReport stores a report from the first node of a job, and merges its job steps with the known ones.
-func (c change) takeJobReport(o owned, report *weirv1.JobReport) {
-	if !reportsAnew(o, report) {
+func (c change) applyJobReport(o taskRef, report *weirv1.JobReport) {
+	if !isNewReport(o, report) {
 		return
 	}
 	steps := reportOf(o.run).GetSteps()
@@ -189,7 +189,7 @@ func (c change) sortJobNodes(plan []*weirv1.Placement) {
 }
 
 // jobInfo returns the description of a job for one of its processes, or nil for other steps. The leader adds the keys.
-func jobPlace(o owned) *weirv1.JobPlace {
+func jobInfo(o taskRef) *weirv1.JobPlace {
 	if o.step.Job == nil {
 		return nil
 	}
@@ -201,11 +201,11 @@ func jobPlace(o owned) *weirv1.JobPlace {
 
 // layoutOf returns the resources that a job has, or had, on each node.
 func layoutOf(step *weirv1.Step) *weirv1.JobLayout {
-	nodes, had := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
+	nodes, resources := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
 	for i, task := range step.Tasks {
-		nodes[i], had[i] = task.Node, task.Resources
+		nodes[i], resources[i] = task.Node, task.Resources
 	}
-	return batch.Lay(step.Job, nodes, had)
+	return batch.Lay(step.Job, nodes, resources)
 }
 
 // JobOrder is the desired state of a job's process. Order omits the time remaining until Deadline, which is zero if the
@@ -217,19 +217,19 @@ type JobOrder struct {
 
 // JobOrders returns the nonempty orders for the job processes on a node. They are read-only.
 func (m *Machine) JobOrders(node string) (orders []JobOrder) {
-	runs, _ := m.fresh().on(node)
+	runs, _ := m.fresh().ownersOn(node)
 	for _, owner := range runs {
 		if !slices.ContainsFunc(owner.run.Steps, func(s *weirv1.Step) bool { return s.Job != nil }) {
 			continue
 		}
 		for _, task := range owner.held[node].tasks {
-			o, err := m.find(task.Id)
+			o, err := m.findTask(task.Id)
 			if err != nil || o.step.Job == nil {
 				continue
 			}
 			order := JobOrder{Order: &weirv1.JobOrder{TaskId: task.Id, Suspended: o.run.Job.GetSuspendedAt() != nil, Signals: slices.Clone(o.run.Job.GetSignals())}}
 			if !o.current() {
-				order.Order.Ending = endingOf(o)
+				order.Order.Ending = stopReason(o)
 				order.Order.Preempted = o.task.Preempted && o.step.Reason == reasonPreempted
 			} else if o.step.Job.Warning != nil && o.step.TimeoutMs > 0 && o.step.StartedAt != nil {
 				order.Deadline = o.step.StartedAt.AsTime().Add(time.Duration(o.step.TimeoutMs-min(o.step.WorkedMs, o.step.TimeoutMs)) * time.Millisecond)
@@ -243,7 +243,7 @@ func (m *Machine) JobOrders(node string) (orders []JobOrder) {
 }
 
 // stopReason returns why the process of a job must stop.
-func endingOf(o owned) weirv1.JobState {
+func stopReason(o taskRef) weirv1.JobState {
 	switch {
 	case !workflow.StepEnded(o.step.State):
 		return weirv1.JobState_JOB_STATE_PENDING
@@ -258,7 +258,7 @@ func endingOf(o owned) weirv1.JobState {
 // JobCaller returns the identity of a job's live process for API calls: the job's owner, limited to the submitter role
 // in the job's team.
 func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool) {
-	o, err := m.find(taskID)
+	o, err := m.findTask(taskID)
 	if err != nil || o.step.GetJob() == nil || !live(o.task) {
 		return caller, false, false
 	}

@@ -251,8 +251,8 @@ func TestJobThatLosesANodeBeginsAgainUnlessItMustNot(t *testing.T) {
 	c.exit("1", 143)
 	c.want("1 RUNNING, 2 NODE_FAIL")
 	task, err := c.Task(c.named("1").Steps[0].Tasks[0].Id)
-	if place := task.Spec.GetJob(); err != nil || place.Restarts != 1 || !slices.Equal(place.Layout.Nodes, []string{"n1", "n2"}) {
-		t.Errorf("it is told %v, %v", place, err)
+	if slot := task.Spec.GetJob(); err != nil || slot.Restarts != 1 || !slices.Equal(slot.Layout.Nodes, []string{"n1", "n2"}) {
+		t.Errorf("it is told %v, %v", slot, err)
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 )
 
 // maxSignals is how many recent signals a job retains for nodes that have not received them yet.
-const keptSignals = 16
+const maxSignals = 16
 
 // HasStarted reports whether a run has started or has been placed on nodes.
 func HasStarted(run *weirv1.Run) bool {
-	return hasBegun(run) || slices.ContainsFunc(run.Steps, holdsRoom)
+	return hasBegun(run) || slices.ContainsFunc(run.Steps, holdsResources)
 }
 
 // CheckJobChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
@@ -27,7 +27,7 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 	verb, job := change.GetVerb(), run.Job
 	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
-	begun, limits := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
+	started, limits := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
 	switch {
 	case requeues && !mayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
@@ -41,9 +41,9 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
 	case job.GetArray() != nil:
 		return 0
-	case !begun && (needsProcess || requeues):
+	case !started && (needsProcess || requeues):
 		return weirv1.JobRefusal_CAUSE_PENDING
-	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
+	case started && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
 		return weirv1.JobRefusal_CAUSE_NOT_PENDING
 	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
 		return weirv1.JobRefusal_CAUSE_SUSPENDED
@@ -80,7 +80,7 @@ func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 		case run.Job.GetArray() == nil:
 			err = errors.Join(err, c.changeJob(run, entry, true))
 		case len(target.Indices) > 0:
-			err = errors.Join(err, c.changeRunless(run, target.Indices, entry))
+			err = errors.Join(err, c.changeArrayTasks(run, target.Indices, entry))
 		default:
 			err = errors.Join(err, c.changeArray(run, entry))
 		}
@@ -107,7 +107,7 @@ func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err erro
 }
 
 // changeArrayTasks changes array tasks that had no run when the leader proposed the entry.
-func (c change) changeRunless(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
+func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
 	array, verb := run.Job.Array, entry.Change.Verb
 	for _, index := range indices {
 		switch waits, task := batch.Indices(array.Waiting).Has(index), c.taskOf(run, index); {
@@ -170,16 +170,16 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		if signal.Number = 1; len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
-		job.Signals, what = bounded(append(job.Signals, signal), keptSignals), "sent "+signal.Name
+		job.Signals, what = bounded(append(job.Signals, signal), maxSignals), "sent "+signal.Name
 	case weirv1.JobChange_VERB_UPDATE:
 		c.updateJob(run, entry)
 		what = "updated"
 	default:
 		return fmt.Errorf("%w: unknown job action %v", ErrInvalid, change.Verb)
 	}
-	c.tidy(run) // Update the timeout before update enforces it.
+	c.syncJobStep(run) // Update the timeout before update enforces it.
 	return c.update(run, func() error {
-		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+what, entry.User)})
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+what, entry.User)})
 		return nil
 	})
 }
@@ -265,7 +265,7 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 		job.Array.Throttle = *change.ArrayThrottle
 	}
 	if change.Dependency != nil {
-		c.depend(run, entry.Dependencies, entry.AnyDependency)
+		c.setDependencies(run, entry.Dependencies, entry.AnyDependency)
 	}
 	if change.Begin != nil {
 		job.Begin = proto.CloneOf(change.Begin)

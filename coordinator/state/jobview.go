@@ -33,9 +33,9 @@ func (m *Machine) KnownNodes() []*weirv1.Node { return m.state.Nodes }
 // EachRun calls f for each run with a number greater than after, in order, until f returns false. f must not modify or
 // retain the run.
 func (m *Machine) EachRun(after uint64, f func(*weirv1.Run) bool) {
-	first, _ := m.placeOf(after + 1)
+	first, _ := m.runIndex(after + 1)
 	for _, run := range m.state.Runs[first:] {
-		if m.seesRun(run) && !f(run) {
+		if m.isRunVisible(run) && !f(run) {
 			return
 		}
 	}
@@ -117,7 +117,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 	job.Spec.Name, job.Spec.EnvironmentDigest, job.Spec.EnvironmentSalt = JobName(run), "", nil
 	group := step.Groups[0]
 	job.NodeCount, job.Tasks = group.Count, batch.Tasks(step.Job, group.Count)
-	measure(job, step.Job, slices.Repeat([]*weirv1.Resources{group.Resources}, int(group.Count)))
+	sumResources(job, step.Job, slices.Repeat([]*weirv1.Resources{group.Resources}, int(group.Count)))
 	names := batch.Names{Job: run.Number, Name: step.Job.Name, User: run.User, Array: control.Task}
 	if control.Array != nil {
 		names.Array = &weirv1.JobArrayTask{Job: run.Number, Index: batch.NoIndex}
@@ -135,10 +135,10 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 }
 
 // sumResources sets the resource totals of job from its per-node resources.
-func measure(job *weirv1.Job, spec *weirv1.JobSpec, had []*weirv1.Resources) {
+func sumResources(job *weirv1.Job, spec *weirv1.JobSpec, resources []*weirv1.Resources) {
 	job.Cpus, job.MemoryBytes, job.Gpus = 0, 0, 0
-	for i, cpus := range batch.Lay(spec, make([]string, len(had)), had).Cpus {
-		job.Cpus, job.MemoryBytes, job.Gpus = job.Cpus+cpus, job.MemoryBytes+had[i].GetMemoryBytes(), job.Gpus+had[i].GetGpus()
+	for i, cpus := range batch.Lay(spec, make([]string, len(resources)), resources).Cpus {
+		job.Cpus, job.MemoryBytes, job.Gpus = job.Cpus+cpus, job.MemoryBytes+resources[i].GetMemoryBytes(), job.Gpus+resources[i].GetGpus()
 	}
 }
 
@@ -146,7 +146,7 @@ func measure(job *weirv1.Job, spec *weirv1.JobSpec, had []*weirv1.Resources) {
 func startedAt(run *weirv1.Run) (first *timestamppb.Timestamp) {
 	for _, step := range run.Steps {
 		at := step.StartedAt
-		if at == nil && len(step.Tasks) > 0 && (holdsRoom(step) && active(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
+		if at == nil && len(step.Tasks) > 0 && (holdsResources(step) && active(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
 			at = step.Tasks[0].PlacedAt
 		}
 		if at != nil && (first == nil || at.AsTime().Before(first.AsTime())) {
@@ -205,7 +205,7 @@ func outcomeOf(run *weirv1.Run) weirv1.JobState {
 	case run.Job.GetSuspendedAt() != nil:
 		return weirv1.JobState_JOB_STATE_SUSPENDED
 	case slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
-		return s.State == weirv1.StepState_STEP_STATE_RUNNING || active(s) && holdsRoom(s)
+		return s.State == weirv1.StepState_STEP_STATE_RUNNING || active(s) && holdsResources(s)
 	}):
 		return weirv1.JobState_JOB_STATE_RUNNING
 	}
@@ -281,14 +281,14 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	if len(step.Tasks) == 0 {
 		return
 	}
-	had := make([]*weirv1.Resources, len(step.Tasks))
+	resources := make([]*weirv1.Resources, len(step.Tasks))
 	for i, task := range step.Tasks {
-		job.Nodes, had[i] = append(job.Nodes, task.Node), task.Resources
+		job.Nodes, resources[i] = append(job.Nodes, task.Node), task.Resources
 	}
-	measure(job, step.Job, had)
+	sumResources(job, step.Job, resources)
 	first, report := step.Tasks[0], reportOf(run)
 	job.Note = report.GetNote()
-	all := copies(report.GetSteps())
+	all := cloneAll(report.GetSteps())
 	if run.Job.Kind == weirv1.JobKind_JOB_KIND_BATCH {
 		script := &weirv1.JobStep{
 			Batch: true, Name: "batch", State: job.Outcome, Nodes: []string{first.Node}, Tasks: 1, Cpus: layoutOf(step).Cpus[0], StartedAt: proto.CloneOf(job.StartedAt),
@@ -345,7 +345,7 @@ func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		} else if ended && shown.Cpus > job.Cpus {
 			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = shown.Tasks, shown.Cpus, memory, gpus
 		}
-		if ended || active(step) && holdsRoom(step) {
+		if ended || active(step) && holdsResources(step) {
 			job.Nodes = append(job.Nodes, shown.Nodes...)
 		}
 		if steps && step.StartedAt != nil {

@@ -95,11 +95,11 @@ func (c change) joinMachine(machine *weirv1.JoinedMachine) error {
 		token.Uses--
 	}
 	machine.JoinedAt = c.timestamp()
-	place, found := findMember(access.Members, machine.Role, machine.Name)
+	slot, found := findMember(access.Members, machine.Role, machine.Name)
 	if found {
-		access.Members[place] = machine
+		access.Members[slot] = machine
 	} else {
-		access.Members = slices.Insert(access.Members, place, machine)
+		access.Members = slices.Insert(access.Members, slot, machine)
 	}
 	return nil
 }

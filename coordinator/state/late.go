@@ -15,15 +15,15 @@ import (
 
 // maxShortPause is the longest pause after which a process gets a longer timeout. After a much longer pause, a longer
 // timeout would only stall the other processes. The limit doubles with the timeout.
-const bridgedPause = time.Second
+const maxShortPause = time.Second
 
 // isLate reports whether a process is marked as unresponsive.
 func isLate(task *weirv1.Task) bool { return task.GetLateSince() != nil }
 
 // setLate marks a process of a training job as late, or as responsive if the entry has no reason, and reassigns the
 // work.
-func (c change) takeLate(late *weirv1.TaskLate) error {
-	o, err := c.find(late.GetTaskId())
+func (c change) setLate(late *weirv1.TaskLate) error {
+	o, err := c.findTask(late.GetTaskId())
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (c change) takeLate(late *weirv1.TaskLate) error {
 	if isLate(o.task) == (late.Reason != "") {
 		return nil
 	}
-	message := describePlace(o.id) + " on " + o.task.Node + " "
+	message := describeSlot(o.id) + " on " + o.task.Node + " "
 	if late.Reason != "" {
 		if err := c.maySetAside(o, late); err != nil {
 			return err
@@ -42,14 +42,14 @@ func (c change) takeLate(late *weirv1.TaskLate) error {
 		message += late.Reason + ": others do its work"
 	} else {
 		pause := c.now.Sub(o.task.LateSince.AsTime())
-		if o.task.Lapses == 0 || pause < bridgedPause<<o.task.Lapses {
+		if o.task.Lapses == 0 || pause < maxShortPause<<o.task.Lapses {
 			o.task.Lapses++
 		}
 		message += fmt.Sprintf("answers again after %v", pause.Round(100*time.Millisecond))
 		o.task.LateSince = nil
 	}
 	return c.update(o.run, func() error {
-		c.tell(o.run, &weirv1.Event{
+		c.emit(o.run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, Step: o.step.Name, TaskId: o.task.Id, Pid: o.task.Pid, Message: message,
 		})
 		return c.assign(o.run, o.step)
@@ -88,7 +88,7 @@ type WatchedTask struct {
 // Trainings maps the id of each running, assigned training job to whether it has late processes.
 func (m *Machine) Trainings() map[string]bool {
 	ids := make(map[string]bool)
-	for _, o := range m.fresh().going {
+	for _, o := range m.fresh().unfinished {
 		for _, step := range o.run.Steps {
 			if trains(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil {
 				ids[o.run.Id+"/"+step.Name] = slices.ContainsFunc(step.Tasks, isLate)
@@ -105,18 +105,18 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 		return w, false
 	}
 	w = Watched{Training: training, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
-	if config, err := parts(step); err == nil {
+	if config, err := topologyOf(step); err == nil {
 		w.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
 	}
 	if step.Checkpoint != nil {
 		w.Saved = step.Checkpoint.CommittedAt.AsTime()
 	}
 	only := lastCopies(step)
-	answering := make(map[weirv1.Role]int)
-	waits := len(step.Assignment.Copies) > 0 && !goesOn(step)
+	responsive := make(map[weirv1.Role]int)
+	waits := len(step.Assignment.Copies) > 0 && !allMembersLive(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !seated(step, id) || task.Preempted {
+		if err != nil || !live(task) || !isCurrentSlot(step, id) || task.Preempted {
 			continue
 		}
 		if task.CpuClass == "" {
@@ -129,13 +129,13 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 		if isLate(task) {
 			t.LateSince = task.LateSince.AsTime()
 		} else {
-			answering[task.Role]++
+			responsive[task.Role]++
 		}
 		w.Tasks = append(w.Tasks, t)
 	}
 	for i := range w.Tasks {
 		t := &w.Tasks[i]
-		t.Spared = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && answering[t.Role] > 1
+		t.Spared = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
 	}
 	return w, true
 }

@@ -74,8 +74,8 @@ func (l *life) draw() *weirv1.Entry {
 	}
 	gangs, _ := l.Waiting(l.now)
 	if l.Has(state.RuleNodesReturn) {
-		deserted, _ := l.Deserted(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
-		gangs = append(deserted, gangs...)
+		occupied, _ := l.Deserted(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
+		gangs = append(occupied, gangs...)
 	}
 	if plan := schedule.Make(l.Room(), gangs); len(plan.Placements) > 0 {
 		return placements(plan.Placements...)

@@ -15,7 +15,7 @@ import (
 // no order of proposals can drop the last copy of a healthy server (rule L7).
 
 // maySetAside returns an error if an entry that sets a process aside is stale.
-func (c change) maySetAside(o owned, late *weirv1.TaskLate) error {
+func (c change) maySetAside(o taskRef, late *weirv1.TaskLate) error {
 	if !c.Has(RuleLinks) {
 		return nil
 	}
@@ -25,8 +25,8 @@ func (c change) maySetAside(o owned, late *weirv1.TaskLate) error {
 	if late.Peer == "" {
 		return nil
 	}
-	crew := crewOf(o.step)
-	others := slices.DeleteFunc(slices.Concat(crew.workers, crew.servers), func(t *weirv1.Task) bool { return t == o.task })
+	procs := rosterOf(o.step)
+	others := slices.DeleteFunc(slices.Concat(procs.workers, procs.servers), func(t *weirv1.Task) bool { return t == o.task })
 	if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) && !planted.Is(planted.BothEnds) {
 		return fmt.Errorf("%w: task %s, at the other end of the link, is not working", ErrStale, late.Peer)
 	}
@@ -61,7 +61,7 @@ func lastCopies(step *weirv1.Step) map[string]bool {
 }
 
 // lostToLink reports whether a healthy process was replaced to route around a failed link.
-func (c change) lostToLink(o owned) bool {
+func (c change) lostToLink(o taskRef) bool {
 	return c.Has(RuleLinks) && len(o.task.Exit.GetFailedLink()) > 0
 }
 
@@ -92,5 +92,5 @@ func (w Watched) Processes(responsive func(task string) bool) []linkfail.Process
 // DescribeProcess names a process as events do, such as "ps 1 on n2".
 func DescribeProcess(p linkfail.Process) string {
 	id, _ := ParseTaskID(p.ID) // Watch returns only valid ids.
-	return describePlace(id) + " on " + p.Node
+	return describeSlot(id) + " on " + p.Node
 }

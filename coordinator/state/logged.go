@@ -34,8 +34,8 @@ func checkLogged(run *weirv1.Run) error {
 }
 
 func checkLog(settings, tags map[string]string, logged *weirv1.Logged) error {
-	for _, texts := range []map[string]string{settings, tags} {
-		for name, value := range texts {
+	for _, values := range []map[string]string{settings, tags} {
+		for name, value := range values {
 			if name == "" || len(name) > maxLoggedText || len(value) > maxLoggedText || !utf8.ValidString(name) || !utf8.ValidString(value) {
 				return fmt.Errorf("%w: %.50q: the name must not be empty, and the limit is %d bytes", ErrInvalid, name, maxLoggedText)
 			}
@@ -48,7 +48,7 @@ func checkLog(settings, tags map[string]string, logged *weirv1.Logged) error {
 }
 
 // logRun atomically applies an update that a program has logged for a run.
-func (c change) log(log *weirv1.RunLog) error {
+func (c change) logRun(log *weirv1.RunLog) error {
 	run := c.run(log.GetRunId())
 	if run == nil {
 		return fmt.Errorf("%w: run %s", ErrNotFound, log.GetRunId())
@@ -160,7 +160,7 @@ func (m *Machine) LoggedRuns() (ids []string) {
 
 // ActiveLoggedRuns returns the ids of the unfinished runs that only their logging program can finish.
 func (m *Machine) GoingLoggedRuns() (ids []string) {
-	for _, o := range m.fresh().going {
+	for _, o := range m.fresh().unfinished {
 		if o.run.Logged.GetAlone() {
 			ids = append(ids, o.run.Id)
 		}

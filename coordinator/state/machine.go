@@ -82,17 +82,17 @@ type Machine struct {
 	revisions map[string]uint64
 	// awaitingChildren holds the runs with open slots for child runs, and deadlines holds the next deadline of each
 	// run. Restore rebuilds both.
-	hatching map[string]bool
-	alarms   map[string]time.Time
+	awaitingChildren map[string]bool
+	deadlines        map[string]time.Time
 	// awaitingLeader holds the runs with deploy steps that wait for the leader; see DeployChecks and Switching. Restore
 	// rebuilds it.
-	asking map[string]bool
-	jobs   *jobIndex
-	lookup *index
+	awaitingLeader map[string]bool
+	jobs           *jobIndex
+	lookup         *index
 	// changes describes the last applied entry.
 	changes Changes
 	// events collects the events of the entry that is being applied.
-	news []News
+	events []News
 	// teams limits what is visible; see For. It is nil, meaning all teams, in the Machine that applies entries.
 	teams rbac.Teams
 }
@@ -102,7 +102,7 @@ func New() *Machine {
 	state := &weirv1.ClusterState{Format: 1, Incarnation: 1}
 	return &Machine{
 		state: state, revisions: make(map[string]uint64), lookup: newIndex(state), jobs: newJobIndex(),
-		hatching: make(map[string]bool), alarms: make(map[string]time.Time), asking: make(map[string]bool),
+		awaitingChildren: make(map[string]bool), deadlines: make(map[string]time.Time), awaitingLeader: make(map[string]bool),
 	}
 }
 
@@ -128,21 +128,21 @@ type change struct {
 // Apply applies the entry at the given log index. It takes ownership of entry, which the caller must not modify
 // afterward. After ErrNewer the state is unchanged, and no further entry may be applied.
 func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
-	if err := known(fmt.Sprintf("entry %d of the log", index), entry.GetFormat()); err != nil {
+	if err := checkFormat(fmt.Sprintf("entry %d of the log", index), entry.GetFormat()); err != nil {
 		return Result{Err: err}
 	}
-	m.state.Index, m.news = index, nil
+	m.state.Index, m.events = index, nil
 	m.lookup.touched = make(map[*owner]view)
 	raises := entry.GetFormat() > m.state.Format
 	defer func() {
-		m.listAdded()
-		m.changes = m.lookup.changes(entry)
+		m.flushAdded()
+		m.changes = m.lookup.finishEntry(entry)
 		m.changes.Rules, m.changes.Room = raises, m.changes.Room || raises
 		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raises, m.changes.QueueSettings || raises
 		for id := range m.changes.Runs {
-			m.changes.Children = m.changes.Children || m.hatching[id]
-			m.changes.Times = m.changes.Times || !m.alarms[id].IsZero()
-			m.changes.Questions = m.changes.Questions || m.asking[id]
+			m.changes.Children = m.changes.Children || m.awaitingChildren[id]
+			m.changes.Times = m.changes.Times || !m.deadlines[id].IsZero()
+			m.changes.Questions = m.changes.Questions || m.awaitingLeader[id]
 		}
 		m.changes.Questions = m.changes.Questions || m.concernsFollowers(m.changes)
 	}()
@@ -152,7 +152,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), reached: entry.GetReached(), team: entry.GetTeam()}
 	if before := m.state.Format; entry.Format > before {
 		m.state.Format = entry.Format
-		c.raised(before)
+		c.migrate(before)
 	}
 	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
 	if id := entry.GetRequestId(); id != "" {
@@ -161,20 +161,20 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 		}
 	}
 	runID, err := c.execute(entry)
-	err = errors.Join(err, c.settleJobs())
+	err = errors.Join(err, c.reconcileJobs())
 	if m.lookup.access {
 		c.checkScheduleOwners()
 	}
 	if id := entry.GetRequestId(); id != "" && err == nil {
 		c.keepReceipt(&weirv1.Receipt{RequestId: id, RunId: runID})
 	}
-	return Result{RunID: runID, Err: err, News: m.news}
+	return Result{RunID: runID, Err: err, News: m.events}
 }
 
 func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	if c.Has(RuleArchive) {
 		for _, returning := range entry.GetReturning() {
-			if err := c.bringBack(returning); err != nil {
+			if err := c.unarchive(returning); err != nil {
 				return "", err
 			}
 		}
@@ -221,7 +221,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	case *weirv1.Entry_Departure:
 		if c.Has(RuleArchive) {
-			return "", c.depart(command.Departure)
+			return "", c.archiveRuns(command.Departure)
 		}
 	case *weirv1.Entry_Expiry:
 		if c.Has(RuleArchive) {
@@ -233,7 +233,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	case *weirv1.Entry_LogRun:
 		if c.Has(RuleLogged) {
-			return command.LogRun.GetRunId(), c.log(command.LogRun)
+			return command.LogRun.GetRunId(), c.logRun(command.LogRun)
 		}
 	case *weirv1.Entry_ChangeNode:
 		if c.Has(RuleDrain) {
@@ -266,7 +266,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	case *weirv1.Entry_ChildRuns:
 		if c.Has(RuleChildren) {
-			return "", c.beginChildren(command.ChildRuns.GetRuns())
+			return "", c.startChildren(command.ChildRuns.GetRuns())
 		}
 	case *weirv1.Entry_Tick:
 		if c.Has(RuleChildren) {
@@ -274,11 +274,11 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	case *weirv1.Entry_Copy:
 		if c.Has(RuleCopies) {
-			return "", c.takeCopy(command.Copy)
+			return "", c.applyCopyReport(command.Copy)
 		}
 	case *weirv1.Entry_Late:
 		if c.Has(RuleLate) {
-			return "", c.takeLate(command.Late)
+			return "", c.setLate(command.Late)
 		}
 	case *weirv1.Entry_Preempt:
 		if c.Has(RulePreempt) {
@@ -295,8 +295,8 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	case *weirv1.Entry_TrainingFailure:
 		return "", c.failTraining(command.TrainingFailure)
 	case *weirv1.Entry_Coordinators:
-		c.found(command.Coordinators)
-		return "", c.keepCoordinators(command.Coordinators.GetCoordinators())
+		c.applyFounding(command.Coordinators)
+		return "", c.putCoordinators(command.Coordinators.GetCoordinators())
 	case *weirv1.Entry_Trust:
 		if c.Has(RuleTLS) {
 			return "", c.changeTrust(command.Trust)
@@ -313,7 +313,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		case *weirv1.Entry_ScaleDeployments:
 			return "", c.scaleDeployments(command.ScaleDeployments.GetScales())
 		case *weirv1.Entry_Served:
-			return "", c.takeServed(command.Served.GetOutcomes())
+			return "", c.applyLoadResults(command.Served.GetOutcomes())
 		case *weirv1.Entry_PoolSize:
 			return "", c.resize(command.PoolSize)
 		}
@@ -342,7 +342,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 }
 
 // migrate converts the state after the format has been raised from before.
-func (c change) raised(before uint32) {
+func (c change) migrate(before uint32) {
 	if before < uint32(RulePools) && c.Has(RulePools) {
 		c.adoptExchanges()
 	}

@@ -50,8 +50,8 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 		l.follower.Apply(l.index, proto.CloneOf(entry))
 	}
 	result := l.Apply(l.index, proto.CloneOf(entry))
-	if questions := l.Questions(); len(questions) > 0 && !l.silent {
-		result.News = append(result.News, l.apply(answers(questions)).News...)
+	if checks := l.Questions(); len(checks) > 0 && !l.silent {
+		result.News = append(result.News, l.apply(answers(checks)).News...)
 	}
 	if steps := l.Switching(); len(steps) > 0 && !l.lagging {
 		result.News = append(result.News, l.apply(deploys("", steps...)).News...)
@@ -60,9 +60,9 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 }
 
 // answers is what a leader says who finds that new versions take the same inputs as those in place.
-func answers(questions []state.Question) *weirv1.Entry {
+func answers(checks []state.Question) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
-	for _, q := range questions {
+	for _, q := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{
 			RunId: q.RunID, Step: q.Step, Attempt: q.Attempt, Compared: q.Before.GetDigest(), Secret: []byte("secret"),
 		})

@@ -12,7 +12,7 @@ import (
 // Coordinators returns the members of the control plane, sorted by id. It is empty until the first leader has recorded
 // them.
 func (m *Machine) Coordinators() []*weirv1.Coordinator {
-	return selected(m.state.Coordinators, func(*weirv1.Coordinator) bool { return true })
+	return cloneMatching(m.state.Coordinators, func(*weirv1.Coordinator) bool { return true })
 }
 
 // Coordinator returns the member with this id, or nil.
@@ -28,7 +28,7 @@ func findCoordinator(list []*weirv1.Coordinator, id string) (int, bool) {
 }
 
 // putCoordinators atomically adds or updates members.
-func (c change) keepCoordinators(members []*weirv1.Coordinator) error {
+func (c change) putCoordinators(members []*weirv1.Coordinator) error {
 	for _, member := range members {
 		if member.GetId() == "" || member.Address == "" || member.RaftAddress == "" {
 			return fmt.Errorf("%w: coordinator %q needs an id and two addresses", ErrInvalid, member.GetId())

@@ -16,7 +16,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 	if limit == 0 {
 		limit = 100
 	}
-	answer := m.answering()
+	deployments := m.deploymentsByVersion()
 	for _, name := range m.ModelNames() {
 		if !strings.Contains(strings.ToLower(name), strings.ToLower(request.GetSearch())) || request.GetModel() != "" && name != request.Model {
 			continue
@@ -35,7 +35,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 			for _, alias := range m.aliases(KindModel, name, v.Version) {
 				s.Aliases = append(s.Aliases, fmt.Sprintf("%s %d", alias, v.Version))
 			}
-			s.Deployments = append(s.Deployments, answer[modelNumber{name, v.Version}]...)
+			s.Deployments = append(s.Deployments, deployments[modelNumber{name, v.Version}]...)
 		}
 		slices.Sort(s.Deployments)
 		s.Deployments, s.Newest = slices.Compact(s.Deployments), proto.CloneOf(s.Newest)
@@ -47,12 +47,12 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 }
 
 // deploymentsByVersion maps each model version to the deployments in which it is current, pending or the candidate.
-func (m *Machine) answering() map[modelNumber][]string {
-	answer := make(map[modelNumber][]string)
-	for _, d := range m.shownDeployments() {
+func (m *Machine) deploymentsByVersion() map[modelNumber][]string {
+	deployments := make(map[modelNumber][]string)
+	for _, d := range m.visibleDeployments() {
 		for _, version := range versionsOf(d) {
-			answer[version] = append(answer[version], d.Name)
+			deployments[version] = append(deployments[version], d.Name)
 		}
 	}
-	return answer
+	return deployments
 }

@@ -43,7 +43,7 @@ func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 	case *weirv1.Entry_ChangeSchedule:
 		return true, c.changeSchedule(command.ChangeSchedule)
 	case *weirv1.Entry_ScheduleInstant:
-		return true, c.reachInstant(command.ScheduleInstant)
+		return true, c.fireAtInstant(command.ScheduleInstant)
 	case *weirv1.Entry_ScheduleFailure:
 		return true, c.failFiring(command.ScheduleFailure)
 	}
@@ -52,7 +52,7 @@ func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 
 // base returns the record of a name, or nil if it does not exist or is not visible.
 func (m *Machine) base(kind, name string) *weirv1.Base {
-	if i, found := m.baseIndex(kind, name); found && m.seesName(kind, name) {
+	if i, found := m.baseIndex(kind, name); found && m.isNameVisible(kind, name) {
 		return m.state.Bases[i]
 	}
 	return nil
@@ -65,7 +65,7 @@ func (m *Machine) baseIndex(kind, name string) (int, bool) {
 }
 
 // ensureBase returns the record of a name for modification, and creates it if needed.
-func (c change) needBase(kind, name string) *weirv1.Base {
+func (c change) ensureBase(kind, name string) *weirv1.Base {
 	i, found := c.baseIndex(kind, name)
 	if !found {
 		c.state.Bases = slices.Insert(c.state.Bases, i, &weirv1.Base{Kind: kind, Name: name})
@@ -75,7 +75,7 @@ func (c change) needBase(kind, name string) *weirv1.Base {
 
 // allocateVersion returns the next version number of a name, and assigns the name to team if it has no owner yet.
 // newest is the highest version that still exists.
-func (c change) number(kind, name, team string, newest uint64) (uint64, error) {
+func (c change) allocateVersion(kind, name, team string, newest uint64) (uint64, error) {
 	if i, found := c.baseIndex(kind, name); found {
 		newest = max(newest, c.state.Bases[i].LastVersion)
 	}
@@ -83,7 +83,7 @@ func (c change) number(kind, name, team string, newest uint64) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	base := c.needBase(kind, name)
+	base := c.ensureBase(kind, name)
 	if base.Team == "" {
 		base.Team = team
 	}
@@ -93,7 +93,7 @@ func (c change) number(kind, name, team string, newest uint64) (uint64, error) {
 
 func (c change) addVersion(version *weirv1.NamedVersion) error {
 	if version.GetKind() == KindModel {
-		return c.addForeign(version)
+		return c.addImported(version)
 	}
 	if version.GetKind() != KindData && version.GetKind() != KindWorkflow || version.GetValue() == "" {
 		return fmt.Errorf("%w: the new %q version has no value", ErrInvalid, version.GetKind())
@@ -108,18 +108,18 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 	if err != nil {
 		return err
 	}
-	if version.Version, err = c.number(version.Kind, version.Name, team, 0); err != nil {
+	if version.Version, err = c.allocateVersion(version.Kind, version.Name, team, 0); err != nil {
 		return err
 	}
 	version.CreatedAt = c.timestamp()
 	version.Lineage, version.Aliases = nil, nil
 	c.state.Versions = append(c.state.Versions, version)
-	c.fire(occurrence{kind: version.Kind, name: version.Name, version: version.Version}, nil)
+	c.fire(trigger{kind: version.Kind, name: version.Name, version: version.Version}, nil)
 	return nil
 }
 
 // addImported registers a version of an imported model. version.Value is an encoded model.Exported.
-func (c change) addForeign(version *weirv1.NamedVersion) error {
+func (c change) addImported(version *weirv1.NamedVersion) error {
 	var added model.Exported
 	if json.Unmarshal([]byte(version.Value), &added) != nil || added.Prefix == "" || added.Digest == "" || added.Runtime == "" {
 		return fmt.Errorf("%w: a model version needs files, a digest and a runtime", ErrInvalid)
@@ -135,21 +135,21 @@ func (c change) addForeign(version *weirv1.NamedVersion) error {
 	if err != nil {
 		return err
 	}
-	number, err := c.number(KindModel, version.Name, team, newest)
+	number, err := c.allocateVersion(KindModel, version.Name, team, newest)
 	if err != nil {
 		return err
 	}
 	c.addModel(&weirv1.ModelVersion{
 		Model: version.Name, Version: number, Prefix: added.Prefix, Digest: added.Digest, Runtime: added.Runtime, CreatedAt: c.timestamp(),
 	})
-	c.fire(occurrence{kind: KindModel, name: version.Name, version: number}, nil)
+	c.fire(trigger{kind: KindModel, name: version.Name, version: number}, nil)
 	return nil
 }
 
 // publishModel sets the lineage and the alias of a new model version, and fires the schedules that wait for it.
-func (c change) nameModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.ModelVersion) {
+func (c change) publishModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.ModelVersion) {
 	version.Lineage = ancestry(run)
-	c.fire(occurrence{kind: KindModel, name: version.Model, version: version.Version}, run)
+	c.fire(trigger{kind: KindModel, name: version.Model, version: version.Version}, run)
 	var config workflow.ExportConfig
 	if json.Unmarshal([]byte(step.Config), &config) == nil && workflow.CheckAlias(config.Alias) == "" {
 		c.moveAlias(KindModel, version.Model, config.Alias, version.Version, run)
@@ -158,7 +158,7 @@ func (c change) nameModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.Mo
 
 // newest returns the newest version of a dataset or workflow, or nil.
 func (m *Machine) newest(kind, name string) *weirv1.NamedVersion {
-	for _, version := range slices.Backward(m.shownVersions()) {
+	for _, version := range slices.Backward(m.visibleVersions()) {
 		if version.Kind == kind && version.Name == name {
 			return version
 		}
@@ -168,7 +168,7 @@ func (m *Machine) newest(kind, name string) *weirv1.NamedVersion {
 
 // version returns a version of a dataset or workflow, or nil.
 func (m *Machine) version(kind, name string, number uint64) *weirv1.NamedVersion {
-	if !m.seesName(kind, name) {
+	if !m.isNameVisible(kind, name) {
 		return nil
 	}
 	for _, version := range m.state.Versions {
@@ -204,7 +204,7 @@ func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 	if version == 0 {
 		if base := c.base(kind, name); base != nil {
 			delete(base.Aliases, alias)
-			c.lookup.rename(kind, name)
+			c.lookup.markNameChanged(kind, name)
 		}
 		return nil
 	}
@@ -218,7 +218,7 @@ func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 // moveAlias points an alias at a version, and fires the schedules that wait for it. run is the run that moves it, or
 // nil.
 func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.Run) {
-	base := c.needBase(kind, name)
+	base := c.ensureBase(kind, name)
 	if base.Aliases[alias] == version {
 		return
 	}
@@ -226,8 +226,8 @@ func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.
 		base.Aliases = make(map[string]uint64)
 	}
 	base.Aliases[alias] = version
-	c.lookup.rename(kind, name)
-	c.fire(occurrence{kind: kind, name: name, alias: alias, version: version}, run)
+	c.lookup.markNameChanged(kind, name)
+	c.fire(trigger{kind: kind, name: name, alias: alias, version: version}, run)
 }
 
 func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
@@ -239,7 +239,7 @@ func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 		return fmt.Errorf("%w: %s", ErrInvalid, reason)
 	}
 	if kind == KindModel {
-		base := c.needBase(kind, name)
+		base := c.ensureBase(kind, name)
 		base.LastVersion = max(base.LastVersion, c.newestModel(name)) // Never reuse a number.
 		c.removeModel(name, number)
 		return nil
@@ -269,25 +269,25 @@ func (m *Machine) InUse(kind, name string, number uint64) string {
 
 // NeededBy is like InUse but ignores aliases, for callers that remove the aliases too.
 func (m *Machine) NeededBy(kind, name string, number uint64) string {
-	if !m.seesName(kind, name) {
+	if !m.isNameVisible(kind, name) {
 		return ""
 	}
 	written := fmt.Sprintf("%s@%d", name, number)
 	if kind == KindModel && (m.fresh().uses[modelNumber{name, number}] > 0 || len(m.state.PreviousDeployments) > 0) {
 		for _, deployment := range slices.Concat(m.state.Deployments, m.state.PreviousDeployments) {
 			if slices.Contains(versionsOf(deployment), modelNumber{name, number}) {
-				if !m.seesDeployment(deployment) {
+				if !m.isDeploymentVisible(deployment) {
 					return written + " is served by another team"
 				}
 				return fmt.Sprintf("%s is served by the deployment %s", written, deployment.Name)
 			}
 		}
 	}
-	for _, o := range m.fresh().going {
+	for _, o := range m.fresh().unfinished {
 		run := o.run
 		made := kind == KindModel && m.modelVersion(name, number).GetRunId() == run.Id
 		if made || slices.ContainsFunc(run.Names, func(u *weirv1.NameUse) bool { return u.Kind == kind && u.Name == name && u.Version == number }) {
-			if !m.seesRun(run) {
+			if !m.isRunVisible(run) {
 				return written + " is used by another team"
 			}
 			return fmt.Sprintf("%s is used by run %d, which is still active", written, run.Number)
@@ -319,7 +319,7 @@ func (c change) checkNames(run *weirv1.Run) error {
 
 // recordUses adds a run to the lineage of the versions that it uses. Child runs are skipped, because their top-level
 // ancestor has the same uses.
-func (c change) noteUses(run *weirv1.Run) {
+func (c change) recordUses(run *weirv1.Run) {
 	if run.Parent != "" {
 		return
 	}
@@ -337,18 +337,18 @@ func (c change) noteUses(run *weirv1.Run) {
 
 // lineage returns the lineage of a version for modification, or nil if the version does not exist.
 func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
-	var place **weirv1.Lineage
+	var slot **weirv1.Lineage
 	if version := c.modelVersion(name, number); kind == KindModel && version != nil {
-		place = &version.Lineage
+		slot = &version.Lineage
 	} else if version := c.version(kind, name, number); version != nil {
-		place = &version.Lineage
+		slot = &version.Lineage
 	} else {
 		return nil
 	}
-	if *place == nil {
-		*place = new(weirv1.Lineage)
+	if *slot == nil {
+		*slot = new(weirv1.Lineage)
 	}
-	return *place
+	return *slot
 }
 
 // ancestry returns the lineage for a version that run produces: the named versions that it used.

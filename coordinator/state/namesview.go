@@ -27,7 +27,7 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 		if name.OrNone {
 			return use, nil
 		}
-		return nil, m.missing(kind, name, numbers)
+		return nil, m.notFoundError(kind, name, numbers)
 	}
 	use.Version = version
 	if kind != KindModel {
@@ -48,7 +48,7 @@ func (m *Machine) numbers(kind, name string) (numbers []uint64) {
 		}
 		return numbers
 	}
-	for _, version := range m.shownVersions() {
+	for _, version := range m.visibleVersions() {
 		if version.Kind == kind && version.Name == name {
 			numbers = append(numbers, version.Version)
 		}
@@ -57,9 +57,9 @@ func (m *Machine) numbers(kind, name string) (numbers []uint64) {
 }
 
 // notFoundError returns the error for a name that does not resolve, with suggestions.
-func (m *Machine) missing(kind string, name workflow.Name, numbers []uint64) error {
+func (m *Machine) notFoundError(kind string, name workflow.Name, numbers []uint64) error {
 	if len(numbers) == 0 {
-		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, nouns[kind], name.Base, nearest(name.Base, m.names(kind)))
+		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, nouns[kind], name.Base, suggest(name.Base, m.names(kind)))
 	}
 	if name.Number() > 0 {
 		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", ErrNotFound, nouns[kind], name.Base, name.Version, slices.Max(numbers))
@@ -68,11 +68,11 @@ func (m *Machine) missing(kind string, name workflow.Name, numbers []uint64) err
 	for alias := range m.base(kind, name.Base).GetAliases() {
 		aliases = append(aliases, alias)
 	}
-	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, nouns[kind], name.Base, name.Version, nearest(name.Version, aliases))
+	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, nouns[kind], name.Base, name.Version, suggest(name.Version, aliases))
 }
 
 // suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
-func nearest(name string, known []string) string {
+func suggest(name string, known []string) string {
 	const most = 12
 	slices.Sort(known)
 	known = slices.Compact(known)
@@ -91,13 +91,13 @@ func nearest(name string, known []string) string {
 func (m *Machine) names(kind string) (names []string) {
 	if kind == KindModel {
 		for name := range m.lookup.models {
-			if m.seesName(kind, name) {
+			if m.isNameVisible(kind, name) {
 				names = append(names, name)
 			}
 		}
 		return names
 	}
-	for _, version := range m.shownVersions() {
+	for _, version := range m.visibleVersions() {
 		if version.Kind == kind {
 			names = append(names, version.Name)
 		}
@@ -109,13 +109,13 @@ func (m *Machine) names(kind string) (names []string) {
 func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 	registered := m.modelVersions(name)
 	if name == "" {
-		registered = shown(m, m.state.Models, func(v *weirv1.ModelVersion) bool { return m.seesName(KindModel, v.Model) })
+		registered = filterVisible(m, m.state.Models, func(v *weirv1.ModelVersion) bool { return m.isNameVisible(KindModel, v.Model) })
 	}
-	versions := selected(registered, func(*weirv1.ModelVersion) bool { return true })
-	answer := m.answering()
+	versions := cloneMatching(registered, func(*weirv1.ModelVersion) bool { return true })
+	deployments := m.deploymentsByVersion()
 	for _, version := range versions {
 		version.Aliases = m.aliases(KindModel, version.Model, version.Version)
-		version.Deployments = answer[modelNumber{version.Model, version.Version}]
+		version.Deployments = deployments[modelNumber{version.Model, version.Version}]
 		version.Team = teamName(m.base(KindModel, version.Model).GetTeam())
 		m.hideOrigin(version)
 	}
@@ -124,7 +124,7 @@ func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 
 // Versions returns the versions of a dataset or workflow. An empty kind or name matches all.
 func (m *Machine) Versions(kind, name string) []*weirv1.NamedVersion {
-	versions := selected(m.shownVersions(), func(v *weirv1.NamedVersion) bool {
+	versions := cloneMatching(m.visibleVersions(), func(v *weirv1.NamedVersion) bool {
 		return (kind == "" || v.Kind == kind) && (name == "" || v.Name == name)
 	})
 	for _, version := range versions {

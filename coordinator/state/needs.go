@@ -14,117 +14,117 @@ import (
 
 // demand is a set of slots that are filled together or not at all.
 type demand struct {
-	kind   schedule.Kind
-	places []schedule.Place
+	kind  schedule.Kind
+	slots []schedule.Place
 }
 
 // demandsOf classifies the empty slots of a step. A stalled training job requests only the minimum that would unblock
 // it, because it would hold any further resources idle while it waits (QU5).
-func demandsOf(step *weirv1.Step, places []schedule.Place) []demand {
-	if len(places) == 0 || step.Yield != nil {
+func demandsOf(step *weirv1.Step, slots []schedule.Place) []demand {
+	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
 	if !trains(step) {
-		return []demand{{schedule.Start, places}}
+		return []demand{{schedule.Start, slots}}
 	}
 	kind := schedule.Start
-	if holdsRoom(step) {
+	if holdsResources(step) {
 		kind = schedule.Stalled
 	}
-	if !goesOnShort(step) {
-		if needed, _ := take(places, shortfall(step, live)); len(needed) > 0 {
+	if !toleratesEmptySlots(step) {
+		if needed, _ := splitSlots(slots, shortfall(step, live)); len(needed) > 0 {
 			return []demand{{kind, needed}}
 		}
 		return nil // A job gets no spares before it has started.
 	}
-	if needed, _ := take(places, leastToGoOn(step, live)); len(needed) > 0 {
+	if needed, _ := splitSlots(slots, minToProgress(step, live)); len(needed) > 0 {
 		return []demand{{kind, needed}}
 	}
-	return oneByOne(step, places, live)
+	return singleDemands(step, slots, live)
 }
 
 // singleDemands returns one demand per slot for a training job that is progressing. stays reports which processes it
 // can rely on. Spares are requested only once no repair is needed.
-func oneByOne(step *weirv1.Step, places []schedule.Place, stays func(*weirv1.Task) bool) (demands []demand) {
-	repairs, rest := take(places, shortfall(step, stays))
-	for _, place := range repairs {
-		demands = append(demands, demand{schedule.Repair, []schedule.Place{place}})
+func singleDemands(step *weirv1.Step, slots []schedule.Place, stays func(*weirv1.Task) bool) (demands []demand) {
+	repairs, rest := splitSlots(slots, shortfall(step, stays))
+	for _, slot := range repairs {
+		demands = append(demands, demand{schedule.Repair, []schedule.Place{slot}})
 	}
-	for _, place := range rest {
-		if len(repairs) == 0 && isBegun(step) {
-			demands = append(demands, demand{schedule.Spare, []schedule.Place{place}})
+	for _, slot := range rest {
+		if len(repairs) == 0 && isAssigned(step) {
+			demands = append(demands, demand{schedule.Spare, []schedule.Place{slot}})
 		}
 	}
 	return demands
 }
 
 // toleratesEmptySlots reports whether a training job can progress while some of its slots are empty.
-func goesOnShort(step *weirv1.Step) bool {
-	if isBegun(step) {
-		return len(step.Assignment.Copies) > 0 && knowsCopies(step)
+func toleratesEmptySlots(step *weirv1.Step) bool {
+	if isAssigned(step) {
+		return len(step.Assignment.Copies) > 0 && supportsCopies(step)
 	}
-	return step.StartsShort && knowsCopies(step)
+	return step.StartsShort && supportsCopies(step)
 }
 
 // canStartShort reports whether a training job that may start below its minimum size has enough running processes.
-func runsShort(step *weirv1.Step) bool {
+func canStartShort(step *weirv1.Step) bool {
 	if !step.StartsShort {
 		return false
 	}
-	lacking := leastToGoOn(step, func(task *weirv1.Task) bool { return task.State == weirv1.TaskState_TASK_STATE_RUNNING })
+	lacking := minToProgress(step, func(task *weirv1.Task) bool { return task.State == weirv1.TaskState_TASK_STATE_RUNNING })
 	return lacking[weirv1.Role_ROLE_WORKER] <= 0 && lacking[weirv1.Role_ROLE_PS] <= 0
 }
 
 // splitSlots returns the first wanted[role] slots of each role, and the rest.
-func take(places []schedule.Place, wanted map[weirv1.Role]int) (taken, rest []schedule.Place) {
+func splitSlots(slots []schedule.Place, wanted map[weirv1.Role]int) (taken, rest []schedule.Place) {
 	counted := make(map[weirv1.Role]int)
-	for _, place := range places {
-		if counted[place.Role]++; counted[place.Role] <= wanted[place.Role] {
-			taken = append(taken, place)
+	for _, slot := range slots {
+		if counted[slot.Role]++; counted[slot.Role] <= wanted[slot.Role] {
+			taken = append(taken, slot)
 		} else {
-			rest = append(rest, place)
+			rest = append(rest, slot)
 		}
 	}
 	return taken, rest
 }
 
-func staying(step *weirv1.Step, role weirv1.Role, stays func(*weirv1.Task) bool) []*weirv1.Task {
-	return slices.DeleteFunc(holders(step, role), func(task *weirv1.Task) bool { return !stays(task) })
+func remainingTasks(step *weirv1.Step, role weirv1.Role, stays func(*weirv1.Task) bool) []*weirv1.Task {
+	return slices.DeleteFunc(slotHolders(step, role), func(task *weirv1.Task) bool { return !stays(task) })
 }
 
 // shortfall returns, by role, how many processes a step lacks to reach its minimum size.
 func shortfall(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
 	lacking := make(map[weirv1.Role]int)
 	for _, group := range step.Groups {
-		if n := int(group.Count) - len(staying(step, group.Role, stays)); n > 0 {
+		if n := int(group.Count) - len(remainingTasks(step, group.Role, stays)); n > 0 {
 			lacking[group.Role] = n
 		}
 	}
 	return lacking
 }
 
-func hasLeastSize(step *weirv1.Step, stays func(*weirv1.Task) bool) bool {
+func hasMinSize(step *weirv1.Step, stays func(*weirv1.Task) bool) bool {
 	return len(shortfall(step, stays)) == 0
 }
 
 // minToProgress returns, by role, how many more processes a training job needs to make progress.
-func leastToGoOn(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
-	workers, servers := staying(step, weirv1.Role_ROLE_WORKER, stays), staying(step, weirv1.Role_ROLE_PS, stays)
+func minToProgress(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
+	workers, servers := remainingTasks(step, weirv1.Role_ROLE_WORKER, stays), remainingTasks(step, weirv1.Role_ROLE_PS, stays)
 	lacking := map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: 1 - len(workers)}
-	if !isBegun(step) || !hasAllPartitions(step, servers) {
-		lacking[weirv1.Role_ROLE_PS] = leastServers(step) - len(servers)
+	if !isAssigned(step) || !hasAllPartitions(step, servers) {
+		lacking[weirv1.Role_ROLE_PS] = minServers(step) - len(servers)
 	}
 	return lacking
 }
 
 // hasAllPartitions reports whether servers together hold a copy of every partition.
 func hasAllPartitions(step *weirv1.Step, servers []*weirv1.Task) bool {
-	return !isLost(training.GangOf(step.Assignment).Partitions, serversOf(step, crew{servers: servers}))
+	return !hasLostPartition(training.GangOf(step.Assignment).Partitions, serversOf(step, roster{servers: servers}))
 }
 
 // minServers returns the fewest servers that can hold a job's checkpoint in half their memory. Without a checkpoint the
 // size of the state is unknown, so all servers are needed (PR8).
-func leastServers(step *weirv1.Step) int {
+func minServers(step *weirv1.Step) int {
 	group := groupOf(step, weirv1.Role_ROLE_PS)
 	all, half := uint64(group.GetCount()), group.GetResources().GetMemoryBytes()/2
 	switch {
@@ -147,9 +147,9 @@ func gangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []demand) 
 		gang.Kin = run.Id + "/" + step.Name
 	}
 	for i, d := range demands {
-		gang.Key, gang.Kind, gang.Places = key, d.kind, d.places
+		gang.Key, gang.Kind, gang.Places = key, d.kind, d.slots
 		if i > 0 || d.kind == schedule.Spare {
-			id, _ := ParseTaskID(d.places[0].TaskID) // The id was formatted from a TaskID.
+			id, _ := ParseTaskID(d.slots[0].TaskID) // The id was formatted from a TaskID.
 			gang.Key = fmt.Sprintf("%s/%s-%d", key, RoleName(id.Role), id.Index)
 		}
 		gangs = append(gangs, gang)

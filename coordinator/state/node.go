@@ -58,21 +58,21 @@ func (c change) loseNode(lost *weirv1.NodeLost) error {
 		return fmt.Errorf("%w: node %q", ErrNotFound, lost.GetName())
 	}
 	if c.Has(RuleNodesReturn) {
-		return c.leaveNode(node, lost)
+		return c.disconnectNode(node, lost)
 	}
 	if !node.Connected {
 		return nil
 	}
 	node.Connected = false
 	var ids []string
-	runs, deployments := c.fresh().on(node.Name)
+	runs, deployments := c.fresh().ownersOn(node.Name)
 	for _, o := range append(runs, deployments...) {
 		for _, task := range o.held[node.Name].tasks {
 			ids = append(ids, task.Id)
 		}
 	}
 	for _, id := range ids {
-		o, err := c.find(id)
+		o, err := c.findTask(id)
 		if err != nil {
 			continue // The loss of an earlier task has removed this one.
 		}
@@ -111,24 +111,24 @@ func (m *Machine) Connected() (names []string) {
 
 // SchedulableNodes returns the nodes that accept new processes, in the scheduler's representation. The result shares no
 // mutable memory with the state.
-func (m *Machine) Room() []schedule.Node { return m.room(false) }
+func (m *Machine) Room() []schedule.Node { return m.schedulerNodes(false) }
 
 // AllNodes is like SchedulableNodes, but includes drained, quarantined and disconnected nodes.
-func (m *Machine) AllNodes() []schedule.Node { return m.room(true) }
+func (m *Machine) AllNodes() []schedule.Node { return m.schedulerNodes(true) }
 
-func (m *Machine) room(all bool) []schedule.Node {
-	room := make([]schedule.Node, 0, len(m.state.Nodes))
+func (m *Machine) schedulerNodes(all bool) []schedule.Node {
+	nodes := make([]schedule.Node, 0, len(m.state.Nodes))
 	isQuarantined := m.quarantine()
 	for _, node := range m.state.Nodes {
-		if all || !isLeaving(node) && !isQuarantined(node) {
-			room = append(room, m.schedulable(node))
+		if all || !isEvacuating(node) && !isQuarantined(node) {
+			nodes = append(nodes, m.schedulerNode(node))
 		}
 	}
-	return room
+	return nodes
 }
 
 // schedulerNode converts a node to the scheduler's representation.
-func (m *Machine) schedulable(node *weirv1.Node) schedule.Node {
+func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 	return schedule.Node{
 		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeOf(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
 		Record: &weirv1.Node{ // Label maps and faults are immutable, so they can be shared.
@@ -151,7 +151,7 @@ func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
 func (m *Machine) Edition() edition.Edition {
 	e := edition.Newest
 	for _, node := range m.state.Nodes {
-		if !isLeaving(node) {
+		if !isEvacuating(node) {
 			e = min(e, max(edition.Edition(node.Edition), edition.First))
 		}
 	}

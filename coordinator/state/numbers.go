@@ -64,7 +64,7 @@ func (c change) reserveNumbers(r *weirv1.ReserveNumbers) error {
 	if exhausted { // Job arrays have been waiting for numbers for their tasks.
 		for _, run := range c.state.Runs {
 			if len(run.GetJob().GetArray().GetWaiting()) > 0 {
-				c.unsettle(run)
+				c.markDirty(run)
 			}
 		}
 	}

@@ -18,13 +18,13 @@ import (
 // Users have roles in teams, and authenticate with tokens. A team member can also be a claim such as "groups=ml", which
 // matches every user to whom the identity provider gives that claim.
 
-const maxPersonName = 100
+const maxUserName = 100
 
 func findToken(list []*weirv1.PersonToken, id string) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(t *weirv1.PersonToken, id string) int { return cmp.Compare(t.Id, id) })
 }
 
-func findPerson(list []*weirv1.Person, name string) (int, bool) {
+func findUser(list []*weirv1.Person, name string) (int, bool) {
 	return slices.BinarySearchFunc(list, name, func(p *weirv1.Person, name string) int { return cmp.Compare(p.Name, name) })
 }
 
@@ -47,13 +47,13 @@ func (m *Machine) Caller(id string, hash []byte, now time.Time) (caller rbac.Cal
 // Token returns the unexpired token with the given id, or nil. The caller must not modify it.
 func (m *Machine) Token(id string, now time.Time) *weirv1.PersonToken {
 	tokens := m.state.GetAccess().GetTokens()
-	if i, found := findToken(tokens, id); found && !isOver(tokens[i], now) {
+	if i, found := findToken(tokens, id); found && !isExpired(tokens[i], now) {
 		return tokens[i]
 	}
 	return nil
 }
 
-func isOver(token *weirv1.PersonToken, now time.Time) bool {
+func isExpired(token *weirv1.PersonToken, now time.Time) bool {
 	return token.ExpiresAt != nil && !now.Before(token.ExpiresAt.AsTime())
 }
 
@@ -66,19 +66,19 @@ func (m *Machine) Bearer(token *weirv1.PersonToken) rbac.Caller {
 func (m *Machine) Person(name string) rbac.Caller {
 	caller := rbac.Caller{Name: name, Rights: make(map[string]rbac.Right)}
 	var claims []string
-	if i, found := findPerson(m.state.GetAccess().GetPeople(), name); found {
-		person := m.state.Access.People[i]
-		caller.Everywhere, claims = rbac.Right(person.Everywhere), person.Claims
+	if i, found := findUser(m.state.GetAccess().GetPeople(), name); found {
+		user := m.state.Access.People[i]
+		caller.Everywhere, claims = rbac.Right(user.Everywhere), user.Claims
 	}
 	for _, team := range m.state.GetAccess().GetTeams() {
-		right := team.Members[name]
+		role := team.Members[name]
 		for _, claim := range claims {
-			right = max(right, team.Members[claim])
+			role = max(role, team.Members[claim])
 		}
 		if team.Name == rbac.Cluster {
-			caller.Everywhere = max(caller.Everywhere, rbac.Right(right))
-		} else if right > 0 {
-			caller.Rights[team.Name] = rbac.Right(right)
+			caller.Everywhere = max(caller.Everywhere, rbac.Right(role))
+		} else if role > 0 {
+			caller.Rights[team.Name] = rbac.Right(role)
 		}
 	}
 	return caller
@@ -89,18 +89,18 @@ func (m *Machine) Person(name string) rbac.Caller {
 func (m *Machine) AdminCanEnter(now time.Time) bool {
 	known := m.state.GetAccess()
 	if i, found := findTeam(known.GetTeams(), rbac.Cluster); found {
-		for member, right := range known.Teams[i].Members {
-			if IsClaim(member) && right == weirv1.Right_RIGHT_ADMIN {
+		for member, role := range known.Teams[i].Members {
+			if IsClaim(member) && role == weirv1.Right_RIGHT_ADMIN {
 				return true
 			}
 		}
 	}
-	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isOver(t, now) && m.Bearer(t).Governs(rbac.Admin) })
+	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isExpired(t, now) && m.Bearer(t).Governs(rbac.Admin) })
 }
 
 // HasUser reports whether a user exists.
 func (m *Machine) KnowsPerson(name string) bool {
-	_, found := findPerson(m.state.GetAccess().GetPeople(), name)
+	_, found := findUser(m.state.GetAccess().GetPeople(), name)
 	return found
 }
 
@@ -117,11 +117,11 @@ func SeveralTeams(known *weirv1.Access) bool {
 }
 
 // People returns all users, sorted by name.
-func (m *Machine) People() []*weirv1.Person { return copies(m.state.GetAccess().GetPeople()) }
+func (m *Machine) People() []*weirv1.Person { return cloneAll(m.state.GetAccess().GetPeople()) }
 
 // Tokens returns the unexpired tokens without their hashes, sorted by id.
 func (m *Machine) Tokens(now time.Time) []*weirv1.PersonToken {
-	tokens := slices.DeleteFunc(copies(m.state.GetAccess().GetTokens()), func(t *weirv1.PersonToken) bool { return isOver(t, now) })
+	tokens := slices.DeleteFunc(cloneAll(m.state.GetAccess().GetTokens()), func(t *weirv1.PersonToken) bool { return isExpired(t, now) })
 	for _, token := range tokens {
 		token.Hash = nil
 	}
@@ -130,7 +130,7 @@ func (m *Machine) Tokens(now time.Time) []*weirv1.PersonToken {
 
 // Teams returns all teams, sorted by name. It includes rbac.Cluster if any user has a cluster-wide role.
 func (m *Machine) Teams() []*weirv1.Team {
-	teams := copies(m.state.GetAccess().GetTeams())
+	teams := cloneAll(m.state.GetAccess().GetTeams())
 	put := func(name string) *weirv1.Team {
 		i, found := findTeam(teams, name)
 		if !found {
@@ -142,24 +142,24 @@ func (m *Machine) Teams() []*weirv1.Team {
 		return teams[i]
 	}
 	put(rbac.DefaultTeam)
-	for _, person := range m.state.GetAccess().GetPeople() {
-		if person.Everywhere > 0 {
-			put(rbac.Cluster).Members[person.Name] = person.Everywhere
+	for _, user := range m.state.GetAccess().GetPeople() {
+		if user.Everywhere > 0 {
+			put(rbac.Cluster).Members[user.Name] = user.Everywhere
 		}
 	}
 	return teams
 }
 
-func howMany[T any](list []T, fits func(T) bool) (n int) {
+func countFunc[T any](list []T, match func(T) bool) (n int) {
 	for _, element := range list {
-		if fits(element) {
+		if match(element) {
 			n++
 		}
 	}
 	return n
 }
 
-func copies[T proto.Message](list []T) []T {
+func cloneAll[T proto.Message](list []T) []T {
 	copied := make([]T, len(list))
 	for i := range list {
 		copied[i] = proto.CloneOf(list[i])
@@ -188,11 +188,11 @@ func (m *Machine) KnownClaims(claims []string) []string {
 // state machine must not, because the Unicode tables depend on the Go version.
 func PersonProblem(name string) string {
 	// The punctuation is what Google and Entra ID allow in addresses, and "+" for subaddresses.
-	odd := func(r rune) bool {
+	invalid := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-+@'!#^~", r)
 	}
-	if name == "" || len(name) > maxPersonName || strings.ContainsFunc(name, odd) || strings.HasPrefix(name, "-") {
-		return fmt.Sprintf("%q is not a valid user name; use up to %d letters, digits and . _ - + @ ' ! # ^ ~", name, maxPersonName)
+	if name == "" || len(name) > maxUserName || strings.ContainsFunc(name, invalid) || strings.HasPrefix(name, "-") {
+		return fmt.Sprintf("%q is not a valid user name; use up to %d letters, digits and . _ - + @ ' ! # ^ ~", name, maxUserName)
 	}
 	return ""
 }

@@ -18,10 +18,10 @@ func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
 }
 
 // welcome lets somebody new in, with a right in a team and a token whose secret is its id.
-func welcome(name, team string, right rbac.Right) *weirv1.Entry {
+func welcome(name, team string, role rbac.Right) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 		Token:  &weirv1.PersonToken{Id: name + "1", Hash: []byte(name + "1"), Person: name},
-		Person: &weirv1.Person{Name: name}, Team: team, Right: weirv1.Right(right),
+		Person: &weirv1.Person{Name: name}, Team: team, Right: weirv1.Right(role),
 	}}})
 }
 
@@ -29,8 +29,8 @@ func tokenFor(token *weirv1.PersonToken) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{Token: token}}})
 }
 
-func teamChanged(team, member string, right rbac.Right) *weirv1.Entry {
-	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(right)}}})
+func teamChanged(team, member string, role rbac.Right) *weirv1.Entry {
+	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(role)}}})
 }
 
 func memberRemoved(team, member string) *weirv1.Entry {

@@ -14,19 +14,19 @@ import (
 // the next backoff expires, or zero if there is none.
 func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, later time.Time) {
 	x := m.fresh()
-	pause := pausing(now, &later)
+	inBackoff := backoffChecker(now, &later)
 	for _, o := range x.servers {
-		gangs = append(gangs, m.waitingReplicas(o.deployment, pause)...)
+		gangs = append(gangs, m.waitingReplicas(o.deployment, inBackoff)...)
 	}
-	for _, o := range x.going {
-		gangs = append(gangs, m.waitingSteps(o, pause)...)
+	for _, o := range x.unfinished {
+		gangs = append(gangs, m.waitingSteps(o, inBackoff)...)
 	}
 	return gangs, later
 }
 
 // backoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
 // in later.
-func pausing(now time.Time, later *time.Time) func(until time.Time) bool {
+func backoffChecker(now time.Time, later *time.Time) func(until time.Time) bool {
 	return func(until time.Time) bool {
 		if !until.After(now) {
 			return false
@@ -43,7 +43,7 @@ type waitingGang struct {
 	notBefore time.Time // zero without a backoff
 	gang      schedule.Gang
 	// predecessors are the steps whose processes must exit first.
-	behind []string
+	predecessors []string
 }
 
 // gangsOf returns the waiting gangs of a run's steps.
@@ -56,11 +56,11 @@ func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 		if deploys(step) || !active(step) {
 			continue
 		}
-		g := waitingGang{behind: behind(step)}
+		g := waitingGang{predecessors: predecessors(step)}
 		if step.NotBefore != nil {
 			g.notBefore = step.NotBefore.AsTime()
 		}
-		wanted := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingPlaces(run, step)))
+		wanted := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingSlots(run, step)))
 		if len(wanted) == 0 && !g.notBefore.IsZero() {
 			gangs = append(gangs, g)
 		}
@@ -72,9 +72,9 @@ func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 }
 
 // waitingSteps returns the gangs of a run that wait only for nodes, not for a backoff or for other processes to exit.
-func (m *Machine) waitingSteps(o *owner, pause func(until time.Time) bool) (gangs []schedule.Gang) {
+func (m *Machine) waitingSteps(o *owner, inBackoff func(until time.Time) bool) (gangs []schedule.Gang) {
 	for _, g := range o.gangs {
-		if (g.notBefore.IsZero() || !pause(g.notBefore)) && len(g.gang.Places) > 0 && m.gone(o.run, g.behind) {
+		if (g.notBefore.IsZero() || !inBackoff(g.notBefore)) && len(g.gang.Places) > 0 && m.allExited(o.run, g.predecessors) {
 			gangs = append(gangs, g.gang)
 		}
 	}
@@ -82,9 +82,9 @@ func (m *Machine) waitingSteps(o *owner, pause func(until time.Time) bool) (gang
 }
 
 // gangOf returns a scheduler gang for the given slots of a step.
-func gangOf(run *weirv1.Run, step *weirv1.Step, places []schedule.Place) schedule.Gang {
+func gangOf(run *weirv1.Run, step *weirv1.Step, slots []schedule.Place) schedule.Gang {
 	return schedule.Gang{
-		Key: run.Id + "/" + step.Name, Places: places, Seated: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
+		Key: run.Id + "/" + step.Name, Places: slots, Seated: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
 		Where: schedule.WhereOf(step), Team: teamName(run.Team), Avoid: avoidedNodes(step),
 	}
 }
@@ -102,9 +102,9 @@ func seats(tasks []*weirv1.Task) []schedule.Seat {
 
 // waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
 // processes have exited.
-func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
+func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 	if step.Gang != nil {
-		return waitingGangPlaces(run, step)
+		return waitingGangSlots(run, step)
 	}
 	type seat struct {
 		role  weirv1.Role
@@ -126,73 +126,73 @@ func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 		if task.Preempted && live(task) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return nil
 		}
-		place := seat{task.Role, task.Index}
-		last[place] = max(last[place], id.Incarnation)
-		occupied[place] = occupied[place] || live(task) && !task.Leaving
+		slot := seat{task.Role, task.Index}
+		last[slot] = max(last[slot], id.Incarnation)
+		occupied[slot] = occupied[slot] || live(task) && !task.Leaving
 	}
-	var places []schedule.Place
+	var slots []schedule.Place
 	for _, group := range step.Groups {
-		for index := range numPlaces(group) {
-			place := seat{group.Role, index}
-			if occupied[place] {
+		for index := range numSlots(group) {
+			slot := seat{group.Role, index}
+			if occupied[slot] {
 				continue
 			}
 			id := TaskID{
 				Run: run.Id, Step: step.Name, Attempt: step.Attempt,
-				Role: group.Role, Index: index, Incarnation: max(last[place], step.SkippedIncarnations) + 1,
+				Role: group.Role, Index: index, Incarnation: max(last[slot], step.SkippedIncarnations) + 1,
 			}
-			places = append(places, schedule.Place{
+			slots = append(slots, schedule.Place{
 				TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources),
 			})
 		}
 	}
-	return places
+	return slots
 }
 
 // place assigns processes to nodes. The plan was computed from an older state, so it is validated again (QU8). If any
 // placement is stale, none is applied.
 func (c change) place(placements []*weirv1.Placement) error {
-	waiting, deserted := c.places(placements)
+	waiting, occupied := c.placeableSlots(placements)
 	free, planned := make(map[string]schedule.Resources), make(map[string]schedule.Resources)
 	isQuarantined := c.quarantine()
 	for _, p := range placements {
-		if node := c.node(p.GetNode()); !isLeaving(node) && !isQuarantined(node) {
+		if node := c.node(p.GetNode()); !isEvacuating(node) && !isQuarantined(node) {
 			free[node.Name] = c.freeOf(node)
 		}
 	}
-	if err := c.whole(placements); err != nil {
+	if err := c.checkWholeGangs(placements); err != nil {
 		return err
 	}
 	for _, p := range placements {
-		place, ok := waiting[p.GetTaskId()]
+		slot, ok := waiting[p.GetTaskId()]
 		if !ok {
 			return fmt.Errorf("%w: %s is not waiting for a node", ErrStale, p.GetTaskId())
 		}
 		delete(waiting, p.TaskId)
-		planned[p.TaskId] = place.Resources
-		if !schedule.Meets(c.node(p.Node), place.where) {
+		planned[p.TaskId] = slot.Resources
+		if !schedule.Meets(c.node(p.Node), slot.where) {
 			return fmt.Errorf("%w: node %q lacks the labels that %s requires", ErrStale, p.Node, p.TaskId)
 		}
 		if c.Has(RuleQueue) {
-			place.Resources = place.Resources.Plus(schedule.FromProto(p.Rest))
+			slot.Resources = slot.Resources.Plus(schedule.FromProto(p.Rest))
 		}
 		left, connected := free[p.Node]
-		if !connected || !left.Hold(place.Resources) {
+		if !connected || !left.Hold(slot.Resources) {
 			return fmt.Errorf("%w: %s does not fit node %q", ErrStale, p.TaskId, p.Node)
 		}
-		free[p.Node] = left.Minus(place.Resources)
+		free[p.Node] = left.Minus(slot.Resources)
 	}
 	for _, p := range placements {
-		if deserted[p.TaskId] && c.waits(p.TaskId) { // An earlier eviction may have ended the step or deployment.
-			if err := c.abandon(p.TaskId); err != nil {
+		if occupied[p.TaskId] && c.hasSlotFor(p.TaskId) { // An earlier eviction may have ended the step or deployment.
+			if err := c.evictPredecessor(p.TaskId); err != nil {
 				return err
 			}
 		}
 	}
 	c.sortJobNodes(placements)
 	for _, p := range placements {
-		if (len(deserted) == 0 || c.waits(p.TaskId)) && c.stillTakes(p.TaskId, planned[p.TaskId]) {
-			c.seat(p)
+		if (len(occupied) == 0 || c.hasSlotFor(p.TaskId)) && c.matchesPlan(p.TaskId, planned[p.TaskId]) {
+			c.addTask(p)
 		}
 	}
 	return nil
@@ -200,23 +200,23 @@ func (c change) place(placements []*weirv1.Placement) error {
 
 // matchesPlan reports whether a serving process is still desired with the planned resources. The loss of its
 // predecessor may have aborted an exchange and changed them. It is true for all other processes.
-func (c change) stillTakes(taskID string, planned schedule.Resources) bool {
+func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 	id, err := ParseTaskID(taskID)
 	if err != nil || !id.Serves() || !c.Has(RulePools) {
 		return true
 	}
-	d := c.served(id)
-	return id.Index < places(d) && schedule.FromProto(placeResources(d)) == planned
+	d := c.deploymentOf(id)
+	return id.Index < desiredProcesses(d) && schedule.FromProto(processResources(d)) == planned
 }
 
 // openSlot is a slot that waits for a process, with its node selector.
-type openPlace struct {
+type openSlot struct {
 	schedule.Place
 	where []*weirv1.Where
 }
 
 // checkWholeGangs returns an error if a plan places only part of a command gang.
-func (c change) whole(plan []*weirv1.Placement) error {
+func (c change) checkWholeGangs(plan []*weirv1.Placement) error {
 	planned := make(map[*weirv1.Step]uint32)
 	var gangs []*weirv1.Step // in plan order, so that the error is deterministic
 	for _, p := range plan {
@@ -238,8 +238,8 @@ func (c change) whole(plan []*weirv1.Placement) error {
 
 // placeableSlots returns the slots that the owners in a plan can fill, keyed by the id of the new task. occupied marks
 // the slots whose current process must be evicted first.
-func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, deserted map[string]bool) {
-	waiting, deserted = make(map[string]openPlace), make(map[string]bool)
+func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]openSlot, occupied map[string]bool) {
+	waiting, occupied = make(map[string]openSlot), make(map[string]bool)
 	known := make(map[*owner]bool)
 	var later time.Time
 	for _, p := range plan {
@@ -248,27 +248,27 @@ func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, 
 			continue
 		}
 		known[o] = true
-		pause := pausing(c.now, &later)
-		gangs := c.waitingSteps(o, pause)
+		inBackoff := backoffChecker(c.now, &later)
+		gangs := c.waitingSteps(o, inBackoff)
 		if o.deployment != nil {
-			gangs = c.waitingReplicas(o.deployment, pause)
+			gangs = c.waitingReplicas(o.deployment, inBackoff)
 		}
 		for _, gang := range gangs {
-			for _, place := range gang.Places {
-				waiting[place.TaskID] = openPlace{place, gang.Where}
+			for _, slot := range gang.Places {
+				waiting[slot.TaskID] = openSlot{slot, gang.Where}
 			}
 		}
 		if !c.Has(RuleNodesReturn) {
 			continue
 		}
-		moving := c.desertedOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // Only the leader knows which tasks have sessions.
-		for _, gang := range append(moving, c.spreading(o, c.now, func(time.Time) {})...) {
-			for _, place := range gang.Places {
-				waiting[place.TaskID], deserted[place.TaskID] = openPlace{place, gang.Where}, true
+		moving := c.evacuationsOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // Only the leader knows which tasks have sessions.
+		for _, gang := range append(moving, c.spreadGangs(o, c.now, func(time.Time) {})...) {
+			for _, slot := range gang.Places {
+				waiting[slot.TaskID], occupied[slot.TaskID] = openSlot{slot, gang.Where}, true
 			}
 		}
 	}
-	return waiting, deserted
+	return waiting, occupied
 }
 
 // ownerOf returns the run, deployment or pool that owns a task, or nil.
@@ -288,20 +288,20 @@ func (m *Machine) ownerOf(taskID string) *owner {
 }
 
 // hasSlotFor reports whether the step or deployment of a task id still has a slot for it.
-func (m *Machine) waits(taskID string) bool {
+func (m *Machine) hasSlotFor(taskID string) bool {
 	id, err := ParseTaskID(taskID)
 	if err != nil {
 		return false
 	}
 	if id.Serves() {
-		return m.served(id) != nil
+		return m.deploymentOf(id) != nil
 	}
 	step := findStep(m.run(id.Run), id.Step)
-	return step != nil && active(step) && seated(step, id)
+	return step != nil && active(step) && isCurrentSlot(step, id)
 }
 
 // addTask creates the task for a placement, and carries over the counters of the slot's previous task.
-func (c change) seat(p *weirv1.Placement) {
+func (c change) addTask(p *weirv1.Placement) {
 	id, err := ParseTaskID(p.TaskId)
 	if err != nil {
 		panic(fmt.Sprintf("state: place %q, which waited: %v", p.TaskId, err))
@@ -311,7 +311,7 @@ func (c change) seat(p *weirv1.Placement) {
 		State: weirv1.TaskState_TASK_STATE_PLACED, PlacedAt: c.timestamp(),
 	}
 	if id.Serves() {
-		c.seatReplica(c.served(id), task)
+		c.addReplica(c.deploymentOf(id), task)
 		return
 	}
 	run := c.run(id.Run)
@@ -344,7 +344,7 @@ func (c change) seat(p *weirv1.Placement) {
 	}
 	step.Tasks = append(kept, task)
 	sortTasks(step.Tasks)
-	gather(step, id)
+	startRound(step, id)
 	if workflow.IsJob(run) {
 		run.Job.Report = nil // The new first node numbers its reports from 1.
 	}

@@ -18,7 +18,7 @@ import (
 
 // minServingMemory is the minimum memory reserved for a serving process. The leader measures actual usage and resizes
 // the reservation.
-const leastMemory = 256 << 20
+const minServingMemory = 256 << 20
 
 // runtimeMemory is the default memory reservation of a process that serves imported models, by runtime.
 var runtimeMemory = map[string]uint64{"torch": 1 << 30}
@@ -26,7 +26,7 @@ var runtimeMemory = map[string]uint64{"torch": 1 << 30}
 func isPool(d *weirv1.Deployment) bool { return d.Name == "" }
 
 // hasOwnProcesses reports whether a pool or deployment has, or may get, processes of its own.
-func ownProcesses(d *weirv1.Deployment) bool {
+func hasOwnProcesses(d *weirv1.Deployment) bool {
 	return isPool(d) || d.Pool == "" || d.Next.GetIsolated() || len(d.Tasks) > 0
 }
 
@@ -35,23 +35,23 @@ func neededOfPool(d *weirv1.Deployment) uint32 {
 	if isPool(d) || d.Pool == "" {
 		return 0
 	}
-	return max(d.Replicas, neededFor(d, d.Next), 1)
+	return max(d.Replicas, requiredLoads(d, d.Next), 1)
 }
 
 // desiredProcesses returns how many processes of its own a pool or deployment should have.
-func places(d *weirv1.Deployment) uint32 {
+func desiredProcesses(d *weirv1.Deployment) uint32 {
 	wanted := uint32(0)
 	if isPool(d) || d.Pool == "" {
 		wanted = d.Replicas
 	}
 	if d.Next.GetIsolated() {
-		wanted = max(wanted, neededFor(d, d.Next))
+		wanted = max(wanted, requiredLoads(d, d.Next))
 	}
 	return wanted
 }
 
 // processResources returns the resources to reserve for a new process of a pool or deployment.
-func placeResources(d *weirv1.Deployment) *weirv1.Resources {
+func processResources(d *weirv1.Deployment) *weirv1.Resources {
 	if d.Next.GetIsolated() {
 		return ownResources(d, d.Next)
 	}
@@ -66,9 +66,9 @@ func ownResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources
 	if d.Pool == "" && d.Resources != nil {
 		return d.Resources
 	}
-	memory := uint64(leastMemory)
+	memory := uint64(minServingMemory)
 	if next.Version.GetRuntime() != "" {
-		memory = cmp.Or(runtimeMemory[next.Version.Runtime], 2*leastMemory)
+		memory = cmp.Or(runtimeMemory[next.Version.Runtime], 2*minServingMemory)
 	}
 	return &weirv1.Resources{MemoryBytes: memory}
 }
@@ -102,7 +102,7 @@ func (m *Machine) hasGateway() bool {
 func (c change) resize(size *weirv1.PoolSize) error {
 	d := c.poolNamed(size.GetPool())
 	if d == nil && size.GetPool() == route.Shared {
-		d = &weirv1.Deployment{Pool: route.Shared, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: leastMemory}}
+		d = &weirv1.Deployment{Pool: route.Shared, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: minServingMemory}}
 		c.addPool(d)
 	}
 	if d == nil {
@@ -119,7 +119,7 @@ func (c change) resize(size *weirv1.PoolSize) error {
 		return nil
 	}
 	if size.Resources != nil {
-		if err := c.roomToGrow(d, size.Resources); err != nil {
+		if err := c.checkResize(d, size.Resources); err != nil {
 			return err
 		}
 		d.Resources = proto.CloneOf(size.Resources)
@@ -136,7 +136,7 @@ func (c change) resize(size *weirv1.PoolSize) error {
 }
 
 // checkResize returns an error if a node lacks the capacity to grow the pool's processes to size.
-func (c change) roomToGrow(d *weirv1.Deployment, size *weirv1.Resources) error {
+func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error {
 	free := make(map[string]schedule.Resources)
 	for _, node := range append(c.Room(), c.quarantined()...) {
 		free[node.Name] = node.Free

@@ -148,10 +148,10 @@ func TestDeploymentWithoutReplicasAnswersAtOnce(t *testing.T) {
 			Scales: []*weirv1.DeploymentScale{{Deployment: "a", Replicas: replicas}},
 		}}}
 	}
-	for wished, want := range map[uint32]uint32{3: 3, 20: 8, 0: 0} {
-		l.must(t, scale(wished))
+	for desired, want := range map[uint32]uint32{3: 3, 20: 8, 0: 0} {
+		l.must(t, scale(desired))
 		if got := l.deployment(t, "a").Replicas; got != want {
-			t.Errorf("%d replicas are wished, got %d, want %d", wished, got, want)
+			t.Errorf("%d replicas are wished, got %d, want %d", desired, got, want)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 // A training job without a grace setting gets baseYieldTimeout for its last checkpoint, plus the time that a slow blob
 // store needs to write it (PR4).
 const (
-	yieldPatience           = 30 * time.Second
+	baseYieldTimeout        = 30 * time.Second
 	slowStoreBytesPerSecond = 50 << 20
 )
 
@@ -27,7 +27,7 @@ const reasonPreempted = "it was preempted"
 
 // preemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
 func (m *Machine) preemptible(step *weirv1.Step) bool {
-	if !m.Has(RulePreempt) || deploys(step) || step.Children != nil || trains(step) && !knowsCopies(step) {
+	if !m.Has(RulePreempt) || deploys(step) || step.Children != nil || trains(step) && !supportsCopies(step) {
 		return false
 	}
 	if step.Preemptible != nil {
@@ -37,13 +37,13 @@ func (m *Machine) preemptible(step *weirv1.Step) bool {
 }
 
 // preemptibleIfStalled reports whether a step may be requeued when it is stalled, even if it is not preemptible (QU5).
-func (m *Machine) dissolvable(step *weirv1.Step) bool {
-	return m.Has(RulePreempt) && trains(step) && knowsCopies(step)
+func (m *Machine) preemptibleIfStalled(step *weirv1.Step) bool {
+	return m.Has(RulePreempt) && trains(step) && supportsCopies(step)
 }
 
 // supportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
 // not, cannot yield either.
-func knowsCopies(step *weirv1.Step) bool {
+func supportsCopies(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && t.CpuClass != "" && !t.Copies })
 }
 
@@ -54,7 +54,7 @@ func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
 		return false
 	}
 	id, err := ParseTaskID(task.Id)
-	return err != nil || step.Yield != nil || !active(step) || !holds(step, task, id)
+	return err != nil || step.Yield != nil || !active(step) || !holdsSlot(step, task, id)
 }
 
 // savedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
@@ -83,7 +83,7 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		case step == nil || !active(step) || step.Attempt != p.Attempt || step.Yield != nil:
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
-		case (c.preemptible(step) || p.Stalled && c.dissolvable(step)) && holdsRoom(step):
+		case (c.preemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
 			problems = errors.Join(problems, c.preemptStep(run, step, orElse(p.Reason, step.Name+" is preempted")))
 		}
 	}
@@ -93,11 +93,11 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 // requeue stops the processes of a step and requeues it at a user's request. The step need not be preemptible, and gets
 // its full timeout again. reason is the message of the event.
 func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	if !active(step) || !holdsRoom(step) {
+	if !active(step) || !holdsResources(step) {
 		return fmt.Errorf("%w: step %s of run %d has no process", ErrInvalid, step.Name, run.Number)
 	}
 	return c.update(run, func() error {
-		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
 		err := c.vacate(run, step, "it was requeued")
 		step.WorkedMs = 0
 		return err
@@ -105,48 +105,48 @@ func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error
 }
 
 // holdsResources reports whether a step has a live process that holds a slot.
-func holdsRoom(step *weirv1.Step) bool {
+func holdsResources(step *weirv1.Step) bool {
 	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool {
 		id, err := ParseTaskID(task.Id)
-		return err == nil && live(task) && holds(step, task, id)
+		return err == nil && live(task) && holdsSlot(step, task, id)
 	})
 }
 
 func (c change) preemptStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	return c.update(run, func() error {
-		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
-		if !c.makesVersions(step) {
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
+		if !c.canProgress(step) {
 			return c.vacate(run, step, reasonPreempted)
 		}
-		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(yieldTime(step)))}
+		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(yieldTimeout(step)))}
 		return nil
 	})
 }
 
 // yieldTimeout returns how long a preempted training job may take for its last checkpoint.
-func yieldTime(step *weirv1.Step) time.Duration {
+func yieldTimeout(step *weirv1.Step) time.Duration {
 	if step.GraceMs > 0 {
 		return time.Duration(step.GraceMs) * time.Millisecond
 	}
-	return yieldPatience + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
+	return baseYieldTimeout + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
 }
 
 // canProgress reports whether a step is a training job with a responsive worker and a responsive copy of every
 // partition.
-func (m *Machine) makesVersions(step *weirv1.Step) bool {
-	if !trains(step) || !isBegun(step) {
+func (m *Machine) canProgress(step *weirv1.Step) bool {
+	if !trains(step) || !isAssigned(step) {
 		return false
 	}
-	crew := crewOf(step)
-	if len(step.Assignment.Copies) == 0 && !crew.whole {
+	procs := rosterOf(step)
+	if len(step.Assignment.Copies) == 0 && !procs.complete {
 		return false
 	}
 	away := func(task *weirv1.Task) bool { return !m.isReachable(task) }
-	return slices.ContainsFunc(crew.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(crew.servers, away))
+	return slices.ContainsFunc(procs.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(procs.servers, away))
 }
 
 // completeYield requeues a yielding training job that has paused at a committed checkpoint.
-func (c change) takeYielded(o owned, version uint64) error {
+func (c change) completeYield(o taskRef, version uint64) error {
 	if o.step.GetYield() == nil || o.step.Checkpoint.GetVersion() < version {
 		return fmt.Errorf("%w: no checkpoint was requested from task %s, or there is none at step %d", ErrStale, o.task.Id, version)
 	}
@@ -157,7 +157,7 @@ func (c change) takeYielded(o owned, version uint64) error {
 // deadline.
 func (c change) settleYields(run *weirv1.Run) (err error) {
 	for _, step := range run.Steps {
-		if step.Yield == nil || c.makesVersions(step) && c.now.Before(step.Yield.Until.AsTime()) {
+		if step.Yield == nil || c.canProgress(step) && c.now.Before(step.Yield.Until.AsTime()) {
 			continue
 		}
 		reason := fmt.Sprintf("it was preempted, could not commit another checkpoint, and goes back to version %d", step.Checkpoint.GetVersion())
@@ -167,7 +167,7 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 }
 
 // deadlineOf returns the earliest timeout or yield deadline of a run, or zero if it has none.
-func alarmOf(run *weirv1.Run) time.Time {
+func deadlineOf(run *weirv1.Run) time.Time {
 	first := workflow.Deadline(run)
 	for _, step := range run.Steps {
 		if until := step.Yield.GetUntil(); until != nil && (first.IsZero() || until.AsTime().Before(first)) {
@@ -179,14 +179,14 @@ func alarmOf(run *weirv1.Run) time.Time {
 
 // vacate marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacate(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	step.StartsShort = trains(step) && (step.StartsShort && !isBegun(step) || !hasLeastSize(step, c.isReachable))
+	step.StartsShort = trains(step) && (step.StartsShort && !isAssigned(step) || !hasMinSize(step, c.isReachable))
 	for _, task := range step.Tasks {
 		task.Preempted = task.Preempted || live(task)
 	}
 	if step.Gang != nil {
 		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}
 	}
-	if a := step.Assignment; isBegun(step) { // The next assignment starts a new lineage from the newest checkpoint.
+	if a := step.Assignment; isAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{
 			Training: a.Training, Fence: &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
 			Lineage: a.Lineage, Replicas: a.Replicas, Partitions: a.Partitions,

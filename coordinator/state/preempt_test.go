@@ -55,8 +55,8 @@ func (l *log) wantWaiting(t testing.TB, want ...string) {
 	var got []string
 	for _, gang := range gangs {
 		text := []string{"Start", "Repair", "Stalled", "Spare"}[gang.Kind]
-		for _, place := range gang.Places {
-			text += " " + strings.SplitN(place.TaskID, "/", 4)[3]
+		for _, slot := range gang.Places {
+			text += " " + strings.SplitN(slot.TaskID, "/", 4)[3]
 		}
 		got = append(got, text)
 	}

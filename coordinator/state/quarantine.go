@@ -35,7 +35,7 @@ func (m *Machine) HasFault(node string, fault *weirv1.NodeFault) bool {
 func (m *Machine) quarantine() func(*weirv1.Node) bool {
 	anyHealthy := sync.OnceValue(func() bool {
 		return slices.ContainsFunc(m.state.Nodes, func(node *weirv1.Node) bool {
-			return node.Fault == nil && !isLeaving(node) && schedule.RunsSteps(node)
+			return node.Fault == nil && !isEvacuating(node) && schedule.RunsSteps(node)
 		})
 	})
 	return func(node *weirv1.Node) bool {
@@ -54,8 +54,8 @@ func (m *Machine) requiresHealth(name string) bool {
 func (m *Machine) quarantined() (nodes []schedule.Node) {
 	isQuarantined := m.quarantine()
 	for _, node := range m.state.Nodes {
-		if !isLeaving(node) && isQuarantined(node) {
-			nodes = append(nodes, m.schedulable(node))
+		if !isEvacuating(node) && isQuarantined(node) {
+			nodes = append(nodes, m.schedulerNode(node))
 		}
 	}
 	return nodes

@@ -38,7 +38,7 @@ func (c change) setPriority(request *weirv1.SetPriorityRequest) error {
 	case workflow.RunEnded(run.State):
 		return fmt.Errorf("%w: run %d has already finished", ErrInvalid, run.Number)
 	}
-	c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "run has the priority " + workflow.PriorityName(request.Priority)})
+	c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "run has the priority " + workflow.PriorityName(request.Priority)})
 	c.prioritize(run, request.Priority)
 	return nil
 }

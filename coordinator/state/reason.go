@@ -34,14 +34,14 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 			continue
 		}
 		if step.Children != nil {
-			step.Reason = cmp.Or(m.childrenWait(step.Children, o), step.Reason)
+			step.Reason = cmp.Or(m.childrenReason(step.Children, o), step.Reason)
 			continue
 		}
 		gang := run.Id + "/" + step.Name
 		if config, err := deployConfig(step); deploys(step) && err == nil {
 			gang = servingGang(config.Name, m.deployment(config.Name))
 		}
-		step.Reason = cmp.Or(o.room(gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
+		step.Reason = cmp.Or(o.capacityReason(gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
 		if step.Yield != nil {
 			step.Reason = cmp.Or(o.Store, "committing a checkpoint before preemption")
 		}
@@ -62,14 +62,14 @@ func servingGang(name string, d *weirv1.Deployment) string {
 // ExplainDeployment returns why a deployment's pending version is not loaded yet, or "" if none is pending or the
 // reason is unknown.
 func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o Obstacles) string {
-	if !loads(d) {
+	if !isLoading(d) {
 		return ""
 	}
 	gang := servingGang(d.Name, d)
-	return cmp.Or(o.room(gang), firstReason(o.Tasks, gang))
+	return cmp.Or(o.capacityReason(gang), firstReason(o.Tasks, gang))
 }
 
-func (o Obstacles) room(work string) string {
+func (o Obstacles) capacityReason(work string) string {
 	if o.Room == nil {
 		return ""
 	}
@@ -77,7 +77,7 @@ func (o Obstacles) room(work string) string {
 }
 
 // childrenReason returns why none of a step's child runs is progressing, or "" if one is.
-func (m *Machine) childrenWait(children *weirv1.Children, o Obstacles) string {
+func (m *Machine) childrenReason(children *weirv1.Children, o Obstacles) string {
 	reason := ""
 	for _, child := range children.List {
 		if child.State != weirv1.RunState_RUN_STATE_RUNNING {
@@ -90,7 +90,7 @@ func (m *Machine) childrenWait(children *weirv1.Children, o Obstacles) string {
 			if reason != "" {
 				continue
 			}
-			if why := o.room(child.RunId + "/" + step.Name); why != "" {
+			if why := o.capacityReason(child.RunId + "/" + step.Name); why != "" {
 				reason = fmt.Sprintf("run %d: %s", child.Number, why)
 			}
 		}

@@ -45,13 +45,13 @@ func (c change) recover(r *weirv1.Recovery) error {
 		}
 	}
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(known *weirv1.Checkpoint) bool { return slices.Contains(r.Gone, known.Manifest) })
-	var going []string
+	var unfinished []string
 	for _, run := range c.state.Runs {
 		if !workflow.RunEnded(run.State) {
-			going = append(going, run.Id)
+			unfinished = append(unfinished, run.Id)
 		}
 	}
-	for _, id := range going {
+	for _, id := range unfinished {
 		if err := c.recoverRun(c.run(id), r, restores*recoveryGap); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (c change) startTimeline(r *weirv1.Recovery) error {
 		}
 	}
 	for _, s := range c.state.Schedules {
-		c.drop(s, len(s.Waiting))
+		c.dropFirings(s, len(s.Waiting))
 		if c.now.After(s.Decided.AsTime()) {
 			s.Decided = c.timestamp()
 		}
@@ -88,8 +88,8 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 		training := run.Id + "/" + step.Name
 		if slices.Contains(r.Gone, step.Checkpoint.GetManifest()) {
 			step.Checkpoint = nil
-			if whole := c.saved(training); len(whole) > 0 {
-				step.Checkpoint = proto.CloneOf(whole[len(whole)-1])
+			if intact := c.checkpointsFor(training); len(intact) > 0 {
+				step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
 			}
 		}
 		for _, found := range r.Checkpoints {
@@ -112,7 +112,7 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 	}
 	c.touch(run)
 	for _, id := range lost {
-		o, err := c.find(id)
+		o, err := c.findTask(id)
 		if err != nil {
 			continue // The loss of an earlier task has removed this one.
 		}

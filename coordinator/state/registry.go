@@ -13,7 +13,7 @@ import (
 
 // deployment returns the named deployment, or nil. During an entry the result may be modified, as with Machine.run.
 func (m *Machine) deployment(name string) *weirv1.Deployment {
-	o := m.deployed(name)
+	o := m.deploymentRecord(name)
 	if o == nil {
 		return nil
 	}
@@ -21,14 +21,14 @@ func (m *Machine) deployment(name string) *weirv1.Deployment {
 		m.lookup.touch(o)
 		if o.epoch < m.lookup.epoch { // copy on write
 			o.epoch, o.deployment = m.lookup.epoch, proto.CloneOf(o.deployment)
-			i, _ := placeOfDeployment(m.state.Deployments, name)
+			i, _ := deploymentIndex(m.state.Deployments, name)
 			m.state.Deployments[i] = o.deployment
 		}
 	}
 	return o.deployment
 }
 
-func placeOfDeployment(list []*weirv1.Deployment, name string) (i int, found bool) {
+func deploymentIndex(list []*weirv1.Deployment, name string) (i int, found bool) {
 	return slices.BinarySearchFunc(list, name, func(d *weirv1.Deployment, name string) int { return cmp.Compare(d.Name, name) })
 }
 
@@ -42,7 +42,7 @@ func (c change) addDeployment(deployment *weirv1.Deployment) {
 
 // flushAdded merges the deployments that an entry added into the state's sorted list. An entry can add thousands, so
 // inserting them one by one would be quadratic.
-func (m *Machine) listAdded() {
+func (m *Machine) flushAdded() {
 	added := m.lookup.added
 	m.lookup.added = nil
 	if len(added) == 0 {
@@ -64,14 +64,14 @@ func (m *Machine) listAdded() {
 // removeDeployment removes a deployment, which also removes its processes from the desired state.
 func (c change) removeDeployment(name string) {
 	named := func(d *weirv1.Deployment) bool { return d.Name == name }
-	if i, found := placeOfDeployment(c.state.Deployments, name); found {
+	if i, found := deploymentIndex(c.state.Deployments, name); found {
 		c.state.Deployments = slices.Delete(c.state.Deployments, i, i+1)
 	}
 	c.lookup.added = slices.DeleteFunc(c.lookup.added, named)
 	c.state.PreviousDeployments = slices.DeleteFunc(c.state.PreviousDeployments, named)
 	if o := c.lookup.deployments[name]; o != nil {
 		c.lookup.touch(o)
-		o.gone = true
+		o.removed = true
 		delete(c.lookup.deployments, name)
 	}
 }
@@ -98,7 +98,7 @@ func (c change) addPool(pool *weirv1.Deployment) {
 }
 
 // deploymentOf returns the deployment or pool that owns a serving task, or nil.
-func (m *Machine) served(id TaskID) *weirv1.Deployment {
+func (m *Machine) deploymentOf(id TaskID) *weirv1.Deployment {
 	if id.Run == poolOwner {
 		return m.pool(id.Step)
 	}
@@ -109,7 +109,7 @@ func (m *Machine) served(id TaskID) *weirv1.Deployment {
 func (c change) addModel(version *weirv1.ModelVersion) {
 	c.state.Models = append(c.state.Models, version)
 	c.lookup.models[version.Model] = append(c.lookup.models[version.Model], version)
-	c.lookup.rename(KindModel, version.Model)
+	c.lookup.markNameChanged(KindModel, version.Model)
 }
 
 // removeModel removes a version of a model.
@@ -119,12 +119,12 @@ func (c change) removeModel(name string, number uint64) {
 	if c.lookup.models[name] = slices.DeleteFunc(c.lookup.models[name], removed); len(c.lookup.models[name]) == 0 {
 		delete(c.lookup.models, name)
 	}
-	c.lookup.rename(KindModel, name)
+	c.lookup.markNameChanged(KindModel, name)
 }
 
 // markNameChanged records that the versions or aliases of a name have changed. Only models are tracked.
-func (x *index) rename(kind, name string) {
+func (x *index) markNameChanged(kind, name string) {
 	if kind == KindModel {
-		x.named = append(x.named, name)
+		x.changedModels = append(x.changedModels, name)
 	}
 }

@@ -13,10 +13,10 @@ const (
 	// maxDeployLosses is how many replicas may be lost before a deploy fails.
 	maxDeployLosses = 3
 	// A replica that is lost before it serves is replaced with exponential backoff between these limits.
-	firstReplicaPause = time.Second
-	lastReplicaPause  = time.Minute
+	minReplicaBackoff = time.Second
+	maxReplicaBackoff = time.Minute
 	// maxPoolBackoff is the maximum backoff for a process that had joined and can serve many models.
-	lastPoolPause = 2 * time.Second
+	maxPoolBackoff = 2 * time.Second
 	// steadyTime is how long a pool's process must live to count as a successful start. The state cannot use loaded
 	// models as the criterion, because only the leader knows them.
 	steadyTime = 10 * time.Second
@@ -29,7 +29,7 @@ func setReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	for i, task := range deployment.Tasks {
 		ready[task.Id] = deployment.ReadyVersions[i]
 	}
-	deployment.Tasks = slices.DeleteFunc(slices.Clone(tasks), func(t *weirv1.Task) bool { return t.Index >= places(deployment) })
+	deployment.Tasks = slices.DeleteFunc(slices.Clone(tasks), func(t *weirv1.Task) bool { return t.Index >= desiredProcesses(deployment) })
 	sortTasks(deployment.Tasks)
 	deployment.ReadyVersions = make([]uint64, len(deployment.Tasks))
 	for i, task := range deployment.Tasks {
@@ -39,22 +39,22 @@ func setReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 
 // waitingReplicas returns the empty slots of a deployment or pool. Each is a separate gang, because one replica is
 // useful without the others.
-func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, pause func(until time.Time) bool) []schedule.Gang {
+func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, inBackoff func(until time.Time) bool) []schedule.Gang {
 	byIndex := make(map[uint32]*weirv1.Task)
 	for _, task := range deployment.Tasks {
 		byIndex[task.Index] = task
 	}
 	var gangs []schedule.Gang
 	taken := seats(deployment.Tasks)
-	for index := range places(deployment) {
+	for index := range desiredProcesses(deployment) {
 		last := byIndex[index]
-		if last != nil && (live(last) || pause(replacementTime(last))) {
+		if last != nil && (live(last) || inBackoff(replacementTime(last))) {
 			continue
 		}
 		id := firstReplica(deployment)
 		id.Index, id.Incarnation = index, last.GetIncarnation()+1
 		gangs = append(gangs, m.replicaGang(deployment, taken, schedule.Place{
-			TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(placeResources(deployment)),
+			TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(processResources(deployment)),
 		}, index))
 	}
 	return gangs
@@ -71,11 +71,11 @@ func firstReplica(deployment *weirv1.Deployment) TaskID {
 
 // replicaGang returns the scheduler gang for one replica. taken lists where the deployment's other replicas run. Only
 // nodes that support the model's edition qualify.
-func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Seat, place schedule.Place, index uint32) schedule.Gang {
+func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Seat, slot schedule.Place, index uint32) schedule.Gang {
 	id := firstReplica(deployment)
 	kin := id.Run + "/" + id.Step
 	return schedule.Gang{
-		Key: fmt.Sprintf("%s/%d", kin, index), Kin: kin, Places: []schedule.Place{place}, Seated: taken, Edition: m.editionOf(deployment),
+		Key: fmt.Sprintf("%s/%d", kin, index), Kin: kin, Places: []schedule.Place{slot}, Seated: taken, Edition: m.editionOf(deployment),
 		Where: ownWhere(deployment, deployment.Next), Team: m.teamOfServer(deployment),
 	}
 }
@@ -87,14 +87,14 @@ func replacementTime(lost *weirv1.Task) time.Time {
 	if lost.FailedStarts == 0 {
 		return ended
 	}
-	failed, longest := lost.FailedStarts, lastReplicaPause
+	failed, longest := lost.FailedStarts, maxReplicaBackoff
 	if lost.Frames { // Many models wait for the process, and at most one of them is at fault.
-		failed, longest = failed-1, lastPoolPause
+		failed, longest = failed-1, maxPoolBackoff
 	}
 	if failed == 0 {
 		return ended
 	}
-	pause := firstReplicaPause
+	pause := minReplicaBackoff
 	for n := failed; n > 1 && pause < longest; n-- {
 		pause *= 2
 	}
@@ -102,8 +102,8 @@ func replacementTime(lost *weirv1.Task) time.Time {
 }
 
 // addReplica puts a new task into its slot, and carries over the counters of the slot's previous task.
-func (c change) seatReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
-	task.Resources = placeResources(deployment)
+func (c change) addReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
+	task.Resources = processResources(deployment)
 	others := slices.DeleteFunc(slices.Clone(deployment.Tasks), func(t *weirv1.Task) bool {
 		if t.Index != task.Index {
 			return false
@@ -119,12 +119,12 @@ func (c change) seatReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
 
 // recordServing records which version a replica serves, and finishes the deploy step that waits for it. Under
 // RulePools, only replicas without the frame protocol report this way; see applyLoadResults for the others.
-func (c change) recordServing(o owned, status *weirv1.ServingStatus) error {
+func (c change) recordServing(o taskRef, status *weirv1.ServingStatus) error {
 	deployment, version := o.deployment, status.GetVersion()
 	if c.Has(RulePools) {
-		return c.recordAnswer(o, status)
+		return c.recordReadyVersion(o, status)
 	}
-	if version == deployment.Version && !answersWith(deployment, status) {
+	if version == deployment.Version && !digestMatches(deployment, status) {
 		version = 0
 	}
 	deployment.ReadyVersions[slices.Index(deployment.Tasks, o.task)] = version
@@ -138,7 +138,7 @@ func (c change) recordServing(o owned, status *weirv1.ServingStatus) error {
 	run := c.run(deployment.RunId)
 	return c.update(run, func() error {
 		if status.GetError() != "" {
-			c.failDeploy(run, step, fmt.Sprintf("%s on %s: %s", describePlace(o.id), o.task.Node, status.Error))
+			c.failDeploy(run, step, fmt.Sprintf("%s on %s: %s", describeSlot(o.id), o.task.Node, status.Error))
 			return nil
 		}
 		c.finishDeploy(run, step, deployment)
@@ -147,10 +147,10 @@ func (c change) recordServing(o owned, status *weirv1.ServingStatus) error {
 }
 
 // recordReadyVersion implements recordServing under RulePools.
-func (c change) recordAnswer(o owned, status *weirv1.ServingStatus) error {
-	d, wished := o.deployment, Wished(o.deployment)
+func (c change) recordReadyVersion(o taskRef, status *weirv1.ServingStatus) error {
+	d, desired := o.deployment, Wished(o.deployment)
 	version := status.GetVersion()
-	if version == wished.GetVersion() && wished.GetDigest() != "" && status.GetDigest() != "" && status.Digest != wished.Digest {
+	if version == desired.GetVersion() && desired.GetDigest() != "" && status.GetDigest() != "" && status.Digest != desired.Digest {
 		version = 0 // The number refers to another model.
 	}
 	d.ReadyVersions[slices.Index(d.Tasks, o.task)] = version
@@ -161,7 +161,7 @@ func (c change) recordAnswer(o owned, status *weirv1.ServingStatus) error {
 		return nil
 	}
 	if status.GetError() != "" {
-		return c.endExchange(d, fmt.Sprintf("%s on %s: %s", describePlace(o.id), o.task.Node, status.Error))
+		return c.endExchange(d, fmt.Sprintf("%s on %s: %s", describeSlot(o.id), o.task.Node, status.Error))
 	}
 	if !isReady(d) {
 		return nil
@@ -177,42 +177,42 @@ func isReady(d *weirv1.Deployment) bool {
 			ready++
 		}
 	}
-	return ready >= neededFor(d, d.Next)
+	return ready >= requiredLoads(d, d.Next)
 }
 
 // digestMatches reports whether a replica that reports the desired version number also has the desired model, rather
 // than a previous model with the same number. Deployments and replicas of format 1 have no digest, and always match.
-func answersWith(deployment *weirv1.Deployment, status *weirv1.ServingStatus) bool {
+func digestMatches(deployment *weirv1.Deployment, status *weirv1.ServingStatus) bool {
 	return deployment.Digest == "" || status.GetDigest() == "" || status.Digest == deployment.Digest
 }
 
 // loseReplica marks a replica as lost, which empties its slot. A deploy step fails after too many losses.
-func (c change) loseReplica(o owned) error {
+func (c change) loseReplica(o taskRef) error {
 	deployment := o.deployment
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
-	place := slices.Index(deployment.Tasks, o.task)
+	slot := slices.Index(deployment.Tasks, o.task)
 	event := lostEvent(o)
-	blameless := c.requeueTask(o, event) || c.blameless(o)
+	blameless := c.requeueTask(o, event) || c.isBlameless(o)
 	switch steady := o.task.Frames && o.task.StartedAt != nil && c.now.Sub(o.task.StartedAt.AsTime()) >= steadyTime; {
 	case steady:
 		o.task.FailedStarts = 0
-	case deployment.ReadyVersions[place] == 0 && !blameless:
+	case deployment.ReadyVersions[slot] == 0 && !blameless:
 		o.task.FailedStarts++
 	}
-	deployment.ReadyVersions[place] = 0
+	deployment.ReadyVersions[slot] = 0
 	if c.Has(RulePools) {
-		return c.bearReplicaLoss(o, event, blameless)
+		return c.recordReplicaLoss(o, event, blameless)
 	}
 	step := c.deployingStep(deployment)
 	if step == nil {
 		event.Index, event.Time = c.index, c.timestamp()
-		c.news = append(c.news, News{Event: event})
+		c.events = append(c.events, News{Event: event})
 		return nil
 	}
 	run := c.run(deployment.RunId)
 	return c.update(run, func() error {
 		event.Step = step.Name
-		c.tell(run, event)
+		c.emit(run, event)
 		if blameless {
 			return nil
 		}
@@ -224,15 +224,15 @@ func (c change) loseReplica(o owned) error {
 }
 
 // recordReplicaLoss emits the event for a lost serving process, and aborts the pending exchange after too many losses.
-func (c change) bearReplicaLoss(o owned, event *weirv1.Event, blameless bool) error {
+func (c change) recordReplicaLoss(o taskRef, event *weirv1.Event, blameless bool) error {
 	next := o.deployment.Next
 	run, step := c.waitingStep(next)
 	if step == nil {
 		event.Index, event.Time = c.index, c.timestamp()
-		c.news = append(c.news, News{Event: event})
+		c.events = append(c.events, News{Event: event})
 	} else {
 		event.Step = step.Name
-		if err := c.update(run, func() error { c.tell(run, event); return nil }); err != nil {
+		if err := c.update(run, func() error { c.emit(run, event); return nil }); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ const (
 )
 
 // requeueTask reports whether a lost task is requeued. If so, it records that in the task and in the message of event.
-func (c change) requeueTask(o owned, event *weirv1.Event) bool {
+func (c change) requeueTask(o taskRef, event *weirv1.Event) bool {
 	task, exit := o.task, o.task.Exit
 	if !c.Has(RuleNodeHealth) || !exit.GetNodeFault() && !exit.GetRejected() || task.Requeues >= maxRequeues || repeatsScript(o) {
 		return false
@@ -45,19 +45,19 @@ func (c change) requeueTask(o owned, event *weirv1.Event) bool {
 		task.RejectedBy = append(slices.Clip(task.RejectedBy), task.Node)
 	}
 	task.Requeues++
-	event.Message = fmt.Sprintf("%s cannot run on %s: %s; it is requeued, which costs no attempt", describePlace(o.id), task.Node, exit.Message)
+	event.Message = fmt.Sprintf("%s cannot run on %s: %s; it is requeued, which costs no attempt", describeSlot(o.id), task.Node, exit.Message)
 	return true
 }
 
 // repeatsScript reports whether a requeue would rerun the script of a job that was submitted with --no-requeue.
-func repeatsScript(o owned) bool {
+func repeatsScript(o taskRef) bool {
 	job := o.step.GetJob()
 	return job != nil && job.Requeue != nil && !*job.Requeue &&
 		slices.ContainsFunc(o.peers(), func(t *weirv1.Task) bool { return t.Index == 0 && t.StartedAt != nil })
 }
 
 // peers returns the tasks of the same deployment, or of the same attempt of the step, including this one.
-func (o owned) peers() []*weirv1.Task {
+func (o taskRef) peers() []*weirv1.Task {
 	if o.deployment != nil {
 		return o.deployment.Tasks
 	}
@@ -86,10 +86,10 @@ func rejections(tasks []*weirv1.Task) (nodes []string, message string) {
 
 // hasOtherNode reports whether a schedulable node outside avoided matches the task's node selector. The scheduler
 // decides whether the task fits there. If it does not, it returns to a node that rejected it, and fails there.
-func (c change) hasOtherNode(o owned, avoided []string) bool {
+func (c change) hasOtherNode(o taskRef, avoided []string) bool {
 	isQuarantined := c.quarantine()
 	return slices.ContainsFunc(c.state.Nodes, func(node *weirv1.Node) bool {
-		if isLeaving(node) || isQuarantined(node) || slices.Contains(avoided, node.Name) {
+		if isEvacuating(node) || isQuarantined(node) || slices.Contains(avoided, node.Name) {
 			return false
 		}
 		if o.deployment != nil {
@@ -100,7 +100,7 @@ func (c change) hasOtherNode(o owned, avoided []string) bool {
 }
 
 // requeuesOf returns how many incarnations of a task's slot were spent on requeues. A gang restarts as a whole.
-func requeuesOf(o owned) (n uint32) {
+func requeuesOf(o taskRef) (n uint32) {
 	if o.step.GetGang() == nil {
 		return o.task.Requeues
 	}
@@ -112,14 +112,14 @@ func requeuesOf(o owned) (n uint32) {
 
 // avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports
 // whether there are such nodes, in which case the result depends on the node list that schedulable returns.
-func (m *Machine) avoidRejections(gang *schedule.Gang, room func() []schedule.Node) (rejected bool) {
+func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []schedule.Node) (rejected bool) {
 	id, err := ParseTaskID(gang.Places[0].TaskID)
 	if err != nil {
 		return false
 	}
 	var tasks []*weirv1.Task
 	if id.Serves() {
-		tasks = m.served(id).GetTasks()
+		tasks = m.deploymentOf(id).GetTasks()
 	} else if step := findStep(m.run(id.Run), id.Step); step != nil {
 		tasks = currentTasks(step)
 	}
@@ -130,7 +130,7 @@ func (m *Machine) avoidRejections(gang *schedule.Gang, room func() []schedule.No
 	elsewhere := *gang
 	elsewhere.Where = append(slices.Clip(gang.Where), schedule.NotOn(nodes))
 	elsewhere.Note = strings.TrimSuffix(fmt.Sprintf("%s could not start it: %s", strings.Join(nodes, ", "), message), ": ")
-	if schedule.Possible(room(), elsewhere) == nil {
+	if schedule.Possible(schedulable(), elsewhere) == nil {
 		*gang = elsewhere
 	}
 	return true

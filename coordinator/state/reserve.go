@@ -8,7 +8,7 @@ import (
 )
 
 // legacyCPUMillis is the CPU that the first release reserved for a replica by default, in millicores.
-const releasedReservation = 250
+const legacyCPUMillis = 250
 
 // Deployer identifies the step that last configured a deployment.
 type Deployer struct {
@@ -25,7 +25,7 @@ func (m *Machine) PossiblyIdle(stated func(runID, deployment string) bool) []Dep
 	var found []Deployer
 	for _, o := range m.fresh().servers {
 		deployment := o.deployment
-		if deployment.Resources.GetCpuMillis() != releasedReservation || stated(deployment.RunId, deployment.Name) {
+		if deployment.Resources.GetCpuMillis() != legacyCPUMillis || stated(deployment.RunId, deployment.Name) {
 			continue
 		}
 		run := m.run(deployment.RunId)
@@ -53,7 +53,7 @@ func (c change) reserve(r *weirv1.Reservation) error {
 		return fmt.Errorf("%w: no resources for deployment %s", ErrInvalid, deployment.Name)
 	}
 	if c.Has(RulePools) {
-		if err := c.roomToGrow(deployment, r.Resources); err != nil {
+		if err := c.checkResize(deployment, r.Resources); err != nil {
 			return err
 		}
 	}

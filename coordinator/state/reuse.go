@@ -43,7 +43,7 @@ func (m *Machine) Unbegun(gangs []schedule.Gang, known map[string]bool) (ids map
 		}
 		if r := m.result(run, step); r != nil {
 			if workflow.TraitsOf(step.Operator).RunsCommand {
-				r.Inline = m.lookedAt(m.lookup.runs[run].run)
+				r.Inline = m.inlineOutputs(m.lookup.runs[run].run)
 			}
 			results = append(results, *r)
 		}

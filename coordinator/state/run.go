@@ -34,7 +34,7 @@ func (c change) submit(run *weirv1.Run) error {
 			return err
 		}
 		if run.Schedule != "" {
-			if err := c.takeFiring(run, c.state.LastRunNumber+1); err != nil {
+			if err := c.consumeFiring(run, c.state.LastRunNumber+1); err != nil {
 				return err
 			}
 		}
@@ -45,10 +45,10 @@ func (c change) submit(run *weirv1.Run) error {
 	run.Team = c.teamOf(run)
 	c.state.LastRunNumber++
 	run.Number = c.state.LastRunNumber
-	c.noteUses(run)
+	c.recordUses(run)
 	run.SubmittedAt = c.timestamp()
 	c.addRun(run)
-	c.forgetOldRuns()
+	c.dropOldRuns()
 	return c.update(run, func() error { return nil })
 }
 
@@ -93,7 +93,7 @@ func checkGang(step *weirv1.Step) error {
 const maxGang = 65536
 
 // dropOldRuns drops the oldest finished runs beyond maxEndedRuns. Under RuleArchive, archiveRuns replaces it.
-func (c change) forgetOldRuns() {
+func (c change) dropOldRuns() {
 	if c.Has(RuleArchive) {
 		return
 	}
@@ -103,14 +103,14 @@ func (c change) forgetOldRuns() {
 			ended++
 		}
 	}
-	forgotten := make(map[string]bool)
+	dropped := make(map[string]bool)
 	for _, run := range c.state.Runs {
 		if ended > maxEndedRuns && workflow.RunEnded(run.State) && !hasLiveTasks(run) {
 			ended--
-			forgotten[run.Id] = true
+			dropped[run.Id] = true
 		}
 	}
-	c.forget(forgotten)
+	c.dropRuns(dropped)
 }
 
 func (c change) cancel(id string) error {
@@ -154,7 +154,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		}
 		if renamed {
 			run.Names = retry.Names
-			c.noteUses(added)
+			c.recordUses(added)
 		}
 		run.Fresh = run.Fresh || retry.Fresh && c.Has(RuleFlow)
 		if retry.Spec != "" {
@@ -184,17 +184,17 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	workflow.Proceed(run, c.now)
 	c.startDeployments(run)
 	c.compareSettings(run)
-	tellRun := func() {
+	emitRunEvent := func() {
 		if run.State != runBefore {
-			c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: describeRun(run)})
+			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: describeRun(run)})
 		}
 	}
 	if !workflow.RunEnded(run.State) {
-		tellRun() // A run's start precedes the events of its steps, and its end follows them.
+		emitRunEvent() // A run's start precedes the events of its steps, and its end follows them.
 	}
 	for i, step := range run.Steps {
 		if workflow.Round(step.Children) > roundsBefore[i] {
-			c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " lets " + workflow.DescribeRound(step.Children)})
+			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " lets " + workflow.DescribeRound(step.Children)})
 		}
 		if step.State == stepsBefore[i] && step.Attempt == attemptsBefore[i] {
 			continue
@@ -202,16 +202,16 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		c.releasePlaced(step)
 		if deploys(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
-			c.settleTrial(run, step)
+			c.settleRollout(run, step)
 			c.settleDeployment(run, step)
 		}
-		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: describeStep(step)})
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: describeStep(step)})
 	}
 	if workflow.RunEnded(run.State) {
-		tellRun()
+		emitRunEvent()
 	}
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
-		c.fire(occurrence{kind: kindRun, name: run.Workflow, version: run.Number}, run)
+		c.fire(trigger{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}
 	c.touch(run)
 	for i, step := range run.Steps {
@@ -219,19 +219,19 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			err = errors.Join(err, c.endChildren(step))
 		}
 	}
-	c.expect(run)
+	c.trackPending(run)
 	return errors.Join(err, c.reportToParent(run))
 }
 
 // emit appends an event to a run and to the entry's result.
-func (c change) tell(run *weirv1.Run, event *weirv1.Event) {
+func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	event.Index, event.Time = c.index, c.timestamp()
 	run.Events = bounded(append(run.Events, event), maxEvents)
-	news := News{Run: run.Number, Event: event}
+	runEvent := News{Run: run.Number, Event: event}
 	if event.Kind == weirv1.EventKind_EVENT_KIND_RUN && workflow.RunEnded(run.State) {
-		news.Ended = run.State
+		runEvent.Ended = run.State
 	}
-	c.news = append(c.news, news)
+	c.events = append(c.events, runEvent)
 }
 
 // verbs holds the phrase for each run or step state in event messages.

@@ -10,18 +10,18 @@ import (
 
 // maxCommandCheckpoints is how many checkpoints of a command are retained: the newest, and a fallback in case it is
 // unreadable.
-const keptSaved = 2
+const maxCommandCheckpoints = 2
 
 // recordCommandCheckpoint records the newest checkpoint of a command. It is idempotent.
-func (c change) save(o owned, saved *weirv1.Checkpoint) {
-	if !savesAnew(o, saved) || !c.Has(RuleSaved) {
+func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
+	if !isNewCheckpoint(o, saved) || !c.Has(RuleSaved) {
 		return
 	}
 	saved = proto.CloneOf(saved)
 	saved.Training, saved.CommittedAt = o.run.Id+"/"+o.step.Name, c.timestamp()
 	c.state.Checkpoints = append(c.state.Checkpoints, saved)
-	if known := c.saved(saved.Training); len(known) > keptSaved {
-		oldest := known[len(known)-keptSaved].Version
+	if known := c.checkpointsFor(saved.Training); len(known) > maxCommandCheckpoints {
+		oldest := known[len(known)-maxCommandCheckpoints].Version
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(other *weirv1.Checkpoint) bool {
 			return other.Training == saved.Training && other.Version < oldest
 		})
@@ -29,7 +29,7 @@ func (c change) save(o owned, saved *weirv1.Checkpoint) {
 	c.state.Checkpoints = bounded(c.state.Checkpoints, maxCheckpoints)
 	o.step.Checkpoint = proto.CloneOf(saved)
 	c.touch(o.run)
-	c.tell(o.run, &weirv1.Event{
+	c.emit(o.run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: o.step.Name, Version: saved.Version,
 		Message: fmt.Sprintf("%s has saved its state, checkpoint %d", o.step.Name, saved.Version),
 	})
@@ -37,12 +37,12 @@ func (c change) save(o owned, saved *weirv1.Checkpoint) {
 
 // isNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
 // shutdown counts even if the step has already ended, because the next process starts only after this one has exited.
-func savesAnew(o owned, saved *weirv1.Checkpoint) bool {
+func isNewCheckpoint(o taskRef, saved *weirv1.Checkpoint) bool {
 	return saved.GetFile() != "" && o.id.Role == weirv1.Role_ROLE_COMMAND && live(o.task) && saved.Version > o.step.Checkpoint.GetVersion()
 }
 
 // checkpointsFor returns the checkpoints of a step, oldest first. They are shared with the state.
-func (m *Machine) saved(training string) (found []*weirv1.Checkpoint) {
+func (m *Machine) checkpointsFor(training string) (found []*weirv1.Checkpoint) {
 	for _, checkpoint := range m.state.Checkpoints {
 		if checkpoint.Training == training {
 			found = append(found, checkpoint)
@@ -53,7 +53,7 @@ func (m *Machine) saved(training string) (found []*weirv1.Checkpoint) {
 
 // resetRestarts resets the restart count of a command that has saved a newer checkpoint than ever before. Otherwise a
 // command that runs for weeks would fail from occasional losses.
-func (c change) forgive(step *weirv1.Step) {
+func (c change) resetRestarts(step *weirv1.Step) {
 	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !trains(step) && version > step.Furthest {
 		step.Furthest, step.Restarts = version, 0
 	}

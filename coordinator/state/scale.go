@@ -19,16 +19,16 @@ func (c change) scale(scale *weirv1.RunScale) error {
 	if err != nil {
 		return err
 	}
-	carried, err := parts(step)
+	topo, err := topologyOf(step)
 	if err != nil {
 		return err
 	}
 	if scale.MostWorkers > 0 && (scale.Workers == 0 || scale.MostWorkers < scale.Workers) {
 		return fmt.Errorf("%w: worker range %d..%d: the minimum must be at least 1 and must not exceed the maximum", ErrInvalid, scale.Workers, scale.MostWorkers)
 	}
-	if max(scale.Workers, scale.MostWorkers) > carried.leaves() || scale.Servers > carried.Partitions {
+	if max(scale.Workers, scale.MostWorkers) > topo.leaves() || scale.Servers > topo.Partitions {
 		return fmt.Errorf("%w: step %s can have at most %d workers (one per replica or replica shard) and at most %d parameter servers (one per partition)",
-			ErrInvalid, step.Name, carried.leaves(), carried.Partitions)
+			ErrInvalid, step.Name, topo.leaves(), topo.Partitions)
 	}
 	return c.update(run, func() error {
 		for _, group := range step.Groups {
@@ -44,7 +44,7 @@ func (c change) scale(scale *weirv1.RunScale) error {
 			}
 		}
 		c.releasePlaced(step)
-		if err := c.begin(run, step); err != nil {
+		if err := c.startIfReady(run, step); err != nil {
 			return err
 		}
 		return c.assign(run, step)
@@ -75,18 +75,18 @@ func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 }
 
 // startIfReady starts a queued step once its gang is complete, or large enough for a training job that may start short.
-func (c change) begin(run *weirv1.Run, step *weirv1.Step) error {
-	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !complete(step) && !runsShort(step) {
+func (c change) startIfReady(run *weirv1.Run, step *weirv1.Step) error {
+	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !isComplete(step) && !canStartShort(step) {
 		return nil
 	}
 	return workflow.StartStep(run, step.Name, c.now)
 }
 
 // isCurrentSlot reports whether id refers to a slot of the step's current attempt, round and size.
-func seated(step *weirv1.Step, id TaskID) bool {
+func isCurrentSlot(step *weirv1.Step, id TaskID) bool {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
-			return id.Attempt == step.Attempt && id.Index < numPlaces(group) && id.Incarnation >= roundOf(step)
+			return id.Attempt == step.Attempt && id.Index < numSlots(group) && id.Incarnation >= roundOf(step)
 		}
 	}
 	return false

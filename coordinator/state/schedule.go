@@ -19,7 +19,7 @@ import (
 const maxWaiting = 1000
 
 func (m *Machine) schedule(name string) *weirv1.Schedule {
-	if i, found := m.scheduleIndex(name); found && m.seesSchedule(m.state.Schedules[i]) {
+	if i, found := m.scheduleIndex(name); found && m.isScheduleVisible(m.state.Schedules[i]) {
 		return m.state.Schedules[i]
 	}
 	return nil
@@ -59,7 +59,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	switch request.GetAction() {
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE:
 		s.Paused = true
-		c.drop(s, len(s.Waiting))
+		c.dropFirings(s, len(s.Waiting))
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME:
 		if s.Paused {
 			s.Paused, s.Decided = false, c.timestamp() // Times that passed during the pause are skipped.
@@ -78,7 +78,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 }
 
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
-func (c change) reachInstant(reached *weirv1.ScheduleInstant) error {
+func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
 	if s == nil || stopped(s) || !instant.After(s.Decided.AsTime()) {
 		return fmt.Errorf("%w: schedule %q at %v", ErrStale, reached.GetSchedule(), instant)
@@ -91,7 +91,7 @@ func (c change) reachInstant(reached *weirv1.ScheduleInstant) error {
 }
 
 // trigger is an event that can fire schedules: a new version, a moved alias or a succeeded run.
-type occurrence struct {
+type trigger struct {
 	kind, name string // kind is KindModel, KindData, KindWorkflow or kindRun
 	version    uint64
 	alias      string // empty for a new version
@@ -99,7 +99,7 @@ type occurrence struct {
 
 const kindRun = "run"
 
-func (o occurrence) String() string {
+func (o trigger) String() string {
 	switch {
 	case o.kind == kindRun:
 		return fmt.Sprintf("run %d of %s", o.version, o.name)
@@ -110,7 +110,7 @@ func (o occurrence) String() string {
 }
 
 // matches reports whether a start condition of a schedule matches the trigger.
-func (o occurrence) starts(start *weirv1.Start) bool {
+func (o trigger) matches(start *weirv1.Start) bool {
 	wanted := map[string]string{KindData: start.GetData(), KindModel: start.GetModel(), kindRun: start.GetRun()}[o.kind]
 	name, alias, _ := strings.Cut(wanted, "@")
 	if alias == workflow.Latest {
@@ -121,10 +121,10 @@ func (o occurrence) starts(start *weirv1.Start) bool {
 
 // fire fires the schedules that match a trigger. cause is the run that produced it, or nil. A schedule in the chain
 // that led to cause is skipped, so two workflows cannot trigger each other forever (V7).
-func (c change) fire(o occurrence, cause *weirv1.Run) {
+func (c change) fire(o trigger, cause *weirv1.Run) {
 	for _, s := range c.state.Schedules {
-		led := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
-		if !stopped(s) && !led && slices.ContainsFunc(s.Starts, o.starts) && c.reaches(o, cause, s) {
+		inChain := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
+		if !stopped(s) && !inChain && slices.ContainsFunc(s.Starts, o.matches) && c.isTriggerVisible(o, cause, s) {
 			firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name)}
 			if o.kind != kindRun {
 				written := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
@@ -145,33 +145,33 @@ func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 		return
 	}
 	if s.Overlap == workflow.OverlapReplace {
-		c.drop(s, len(s.Waiting))
+		c.dropFirings(s, len(s.Waiting))
 	}
 	s.Waiting = append(s.Waiting, firing)
-	c.drop(s, max(len(s.Waiting)-maxWaiting, 0))
+	c.dropFirings(s, max(len(s.Waiting)-maxWaiting, 0))
 }
 
 // busy reports whether a schedule has an active run or a pending firing.
-func (m *Machine) busy(s *weirv1.Schedule) bool { return len(s.Waiting) > 0 || m.goesOn(s) }
+func (m *Machine) busy(s *weirv1.Schedule) bool { return len(s.Waiting) > 0 || m.hasActiveRun(s) }
 
 // dropFirings drops the oldest count pending firings.
-func (c change) drop(s *weirv1.Schedule, count int) {
+func (c change) dropFirings(s *weirv1.Schedule, count int) {
 	s.Waiting = slices.Delete(s.Waiting, 0, count)
 	s.Dropped += uint64(count)
 }
 
 // hasActiveRun reports whether the last run of a schedule is unfinished or still has processes.
-func (m *Machine) goesOn(s *weirv1.Schedule) bool {
-	return m.lives(m.run(s.RunId))
+func (m *Machine) hasActiveRun(s *weirv1.Schedule) bool {
+	return m.isRunAlive(m.run(s.RunId))
 }
 
 // consumeFiring removes the pending firing for which run is submitted. number is the run's number.
-func (c change) takeFiring(run *weirv1.Run, number uint64) error {
+func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
 	s, err := c.firing(run.Schedule, run.Firing)
 	if err != nil {
 		return err
 	}
-	if c.goesOn(s) {
+	if c.hasActiveRun(s) {
 		return fmt.Errorf("%w: run %d of schedule %s is still active", ErrStale, s.RunNumber, s.Name)
 	}
 	run.FiredAt, run.Cause = s.Waiting[0].Time, s.Waiting[0].Cause
@@ -195,7 +195,7 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	if err != nil {
 		return err
 	}
-	c.drop(s, 1)
+	c.dropFirings(s, 1)
 	s.Problem = failure.Problem
 	return nil
 }
@@ -204,7 +204,7 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 // are set. The caller must not modify them.
 func (m *Machine) Clocks() (clocks []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
-		if !stopped(s) && m.seesSchedule(s) {
+		if !stopped(s) && m.isScheduleVisible(s) {
 			clocks = append(clocks, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, Decided: s.Decided, CreatedAt: s.CreatedAt})
 		}
 	}
@@ -229,16 +229,16 @@ type Due struct {
 // Due returns, for each schedule with pending firings, the oldest one if it can start, or the run that it must replace.
 func (m *Machine) Due() (due []Due) {
 	for _, s := range m.state.Schedules {
-		if !m.seesSchedule(s) {
+		if !m.isScheduleVisible(s) {
 			continue
 		}
 		run := m.run(s.RunId)
 		switch {
 		case len(s.Waiting) == 0:
-		case !m.goesOn(s):
+		case !m.hasActiveRun(s):
 			due = append(due, Due{
 				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: m.unmigrated(s), Names: copies(s.Names),
+				Unmigrated: m.unmigrated(s), Names: cloneAll(s.Names),
 			})
 		case s.Overlap == workflow.OverlapReplace && !workflow.RunEnded(run.State) && !run.Cancelling:
 			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.unmigrated(s)})
@@ -251,7 +251,7 @@ func (m *Machine) Due() (due []Due) {
 func (m *Machine) Schedules(name string) []*weirv1.Schedule {
 	var found []*weirv1.Schedule
 	for _, s := range m.state.Schedules {
-		if name != "" && s.Name != name || !m.seesSchedule(s) {
+		if name != "" && s.Name != name || !m.isScheduleVisible(s) {
 			continue
 		}
 		brief := &weirv1.Schedule{

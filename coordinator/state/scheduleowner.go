@@ -52,7 +52,7 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 		return
 	}
 	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)); s.Suspended != "" {
-		c.drop(s, len(s.Waiting))
+		c.dropFirings(s, len(s.Waiting))
 		c.lookup.fired = true
 	}
 }
@@ -82,17 +82,17 @@ func (m *Machine) Schedule(name string) *weirv1.Schedule { return proto.CloneOf(
 
 // UnmigratedSchedules returns copies of the schedules that have no authority yet, once the format supports one.
 func (m *Machine) UnmigratedSchedules() []*weirv1.Schedule {
-	return selected(m.state.Schedules, m.unmigrated)
+	return cloneMatching(m.state.Schedules, m.unmigrated)
 }
 
 func (m *Machine) unmigrated(s *weirv1.Schedule) bool {
-	return m.Has(RuleScheduleOwners) && s.Authority == nil && m.seesSchedule(s)
+	return m.Has(RuleScheduleOwners) && s.Authority == nil && m.isScheduleVisible(s)
 }
 
 // SuspendedSchedules returns the names of the suspended schedules, sorted.
 func (m *Machine) SuspendedSchedules() (names []string) {
 	for _, s := range m.state.Schedules {
-		if s.Suspended != "" && m.seesSchedule(s) {
+		if s.Suspended != "" && m.isScheduleVisible(s) {
 			names = append(names, s.Name)
 		}
 	}

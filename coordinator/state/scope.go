@@ -89,7 +89,7 @@ func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig
 		return nil // The leader has looked up the training job among the caller's runs.
 	}
 	name := config.Model.Name
-	usable := m.RunMayUseModel(runID, name) || runID == "" && m.seesName(KindModel, name)
+	usable := m.RunMayUseModel(runID, name) || runID == "" && m.isNameVisible(KindModel, name)
 	if usable && ModelOfPrefix(config.Model.Prefix) == name && config.Model.Point == "" && config.Training == "" {
 		return nil
 	}

@@ -40,37 +40,37 @@ func (m *Machine) Secret(team, name string) *weirv1.Secret {
 
 // Secrets returns the encrypted secrets of a team, sorted by name, or those of all teams if team is empty.
 func (m *Machine) Secrets(team string) []*weirv1.Secret {
-	return selected(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && s.Name != JobsKey })
+	return cloneMatching(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && s.Name != JobsKey })
 }
 
 // changeSecrets atomically sets and removes secrets. When it reencrypts, Resealed holds the expected old ciphertexts,
 // so that a concurrent update is not overwritten.
-func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
-	again := len(wanted.Resealed) > 0
-	if again && len(wanted.Resealed) != len(wanted.Set) {
-		return fmt.Errorf("%w: %d secrets cannot replace %d", ErrInvalid, len(wanted.Set), len(wanted.Resealed))
+func (c change) changeSecrets(request *weirv1.SecretsChange) error {
+	resealing := len(request.Resealed) > 0
+	if resealing && len(request.Resealed) != len(request.Set) {
+		return fmt.Errorf("%w: %d secrets cannot replace %d", ErrInvalid, len(request.Set), len(request.Resealed))
 	}
-	for _, s := range wanted.Set {
+	for _, s := range request.Set {
 		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !(s.GetName() == JobsKey && c.Has(RuleJobs)) || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes", ErrInvalid, maxSealed)
 		}
 	}
-	for _, s := range wanted.Removed {
+	for _, s := range request.Removed {
 		if _, found := c.secretIndex(s.GetTeam(), s.GetName()); !found || s.Name == JobsKey {
 			return fmt.Errorf("%w: there is no secret %s", ErrNotFound, s.GetName())
 		}
 	}
-	if len(c.state.GetAccess().GetSecrets())+len(wanted.Set) > maxSecrets {
+	if len(c.state.GetAccess().GetSecrets())+len(request.Set) > maxSecrets {
 		return fmt.Errorf("%w: the cluster has reached the limit of %d secrets", ErrInvalid, maxSecrets)
 	}
 	if c.state.Access == nil {
 		c.state.Access = new(weirv1.Access)
 	}
-	for i, s := range wanted.Set {
+	for i, s := range request.Set {
 		at, found := c.secretIndex(s.Team, s.Name)
 		switch {
-		case again && (!found || !bytes.Equal(c.state.Access.Secrets[at].Sealed, wanted.Resealed[i])): // The secret was changed concurrently.
-		case again:
+		case resealing && (!found || !bytes.Equal(c.state.Access.Secrets[at].Sealed, request.Resealed[i])): // The secret was changed concurrently.
+		case resealing:
 			c.state.Access.Secrets[at].Sealed, c.state.Access.Secrets[at].Lost = s.Sealed, s.Lost
 		case found:
 			s.ChangedAt = c.timestamp()
@@ -80,7 +80,7 @@ func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
 			c.state.Access.Secrets = slices.Insert(c.state.Access.Secrets, at, s)
 		}
 	}
-	for _, s := range wanted.Removed {
+	for _, s := range request.Removed {
 		if at, found := c.secretIndex(s.Team, s.Name); found {
 			c.state.Access.Secrets = slices.Delete(c.state.Access.Secrets, at, at+1)
 		}

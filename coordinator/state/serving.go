@@ -40,7 +40,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 	pool := poolOf(d)
 	var s Served
 	now := Hold{Pool: pool, Processes: int(d.Replicas)}
-	if version := answering(d); version != nil {
+	if version := servingVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		if d.MostReplicas > d.LeastReplicas {
 			s.Route.MostReplicas = d.MostReplicas
@@ -55,13 +55,13 @@ func (m *Machine) Served(name string) (Served, bool) {
 			now.Versions = append(now.Versions, version)
 		}
 	}
-	for _, version := range versionsBeside(d) {
+	for _, version := range candidateVersions(d) {
 		now.Versions, now.Processes = append(now.Versions, proto.CloneOf(version)), max(now.Processes, 1)
 	}
 	if !d.Trial.GetReady() && d.Trial != nil {
 		now.Awaited = append(now.Awaited, proto.CloneOf(d.Trial.Version))
 	}
-	if needed := neededFor(d, d.Next); needed > 0 {
+	if needed := requiredLoads(d, d.Next); needed > 0 {
 		next := Hold{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions
 		if d.Next.Isolated && d.Pool != "" {
@@ -103,15 +103,15 @@ func versionsOf(d *weirv1.Deployment) (versions []modelNumber) {
 }
 
 // isLoading reports whether an exchange or rollout of a deployment is waiting for processes to load a version.
-func loads(d *weirv1.Deployment) bool {
-	return neededFor(d, d.Next) > 0 || d.Trial != nil && !d.Trial.Ready
+func isLoading(d *weirv1.Deployment) bool {
+	return requiredLoads(d, d.Next) > 0 || d.Trial != nil && !d.Trial.Ready
 }
 
 // Loading returns the sorted names of the deployments that are waiting for processes to load a version.
 func (m *Machine) Loading() []string {
 	var names []string
 	for o := range m.fresh().loading {
-		if o.seenBy(m) {
+		if o.visibleTo(m) {
 			names = append(names, o.deployment.Name)
 		}
 	}
@@ -121,7 +121,7 @@ func (m *Machine) Loading() []string {
 
 // DeploymentNames returns the sorted names of all deployments.
 func (m *Machine) DeploymentNames() []string {
-	all := m.shownDeployments()
+	all := m.visibleDeployments()
 	names := make([]string, len(all))
 	for i, d := range all {
 		names[i] = d.Name
@@ -175,10 +175,10 @@ type ServingPool struct {
 // Pool returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
 func (m *Machine) Pool(name string) *ServingPool {
 	d := m.poolNamed(name)
-	if d == nil || !ownProcesses(d) {
+	if d == nil || !hasOwnProcesses(d) {
 		return nil
 	}
-	pool := &ServingPool{Pool: &weirv1.Pool{Name: name}, Wished: int(places(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, placeResources(d))), Answers: make(map[string]uint64)}
+	pool := &ServingPool{Pool: &weirv1.Pool{Name: name}, Wished: int(desiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, processResources(d))), Answers: make(map[string]uint64)}
 	for i, task := range d.Tasks {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue
@@ -236,12 +236,12 @@ func Wished(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if next := d.Next.GetVersion(); next != nil {
 		return next
 	}
-	return answering(d)
+	return servingVersion(d)
 }
 
 // legacyDeployment returns a copy of a deployment for processes of the first release, which expect the desired version
 // in its top-level fields.
-func whole(d *weirv1.Deployment) *weirv1.Deployment {
+func legacyDeployment(d *weirv1.Deployment) *weirv1.Deployment {
 	d = proto.CloneOf(d)
 	if next := d.Next.GetVersion(); next != nil {
 		d.Model, d.Version, d.Prefix, d.Digest = next.Model, next.Version, next.Prefix, next.Digest
@@ -282,7 +282,7 @@ func (c change) scaleDeployments(scales []*weirv1.DeploymentScale) error {
 
 // ServingTask returns the serving task with the given id, or nil.
 func (m *Machine) ServingTask(id string) *weirv1.Task {
-	if o, err := m.find(id); err == nil && o.deployment != nil {
+	if o, err := m.findTask(id); err == nil && o.deployment != nil {
 		return proto.CloneOf(o.task)
 	}
 	return nil
@@ -291,7 +291,7 @@ func (m *Machine) ServingTask(id string) *weirv1.Task {
 // ServingSizes returns the resources of the serving tasks on a node, by task id.
 func (m *Machine) ServingSizes(node string) map[string]*weirv1.Resources {
 	sizes := make(map[string]*weirv1.Resources)
-	_, deployments := m.fresh().on(node)
+	_, deployments := m.fresh().ownersOn(node)
 	for _, o := range deployments {
 		for _, task := range o.held[node].tasks {
 			sizes[task.Id] = task.Resources

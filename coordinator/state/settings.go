@@ -48,7 +48,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		step.Checkpoint, step.Furthest = nil, 0
 		training := run.Id + "/" + step.Name
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == training })
-		c.tell(run, &weirv1.Event{
+		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
 			Message: step.Name + " begins anew, since other settings were given: " + strings.Join(changed, ", "),
 		})
@@ -58,13 +58,13 @@ func (c change) compareSettings(run *weirv1.Run) {
 // changedSettings returns the names of the changed settings that affect the trained model. A setting that only one side
 // has is ignored: a run keeps its spec, so another release must have added it.
 func (c change) changedSettings(before, now string) []string {
-	var old, young map[string]json.RawMessage
-	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &young) != nil {
+	var old, current map[string]json.RawMessage
+	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
 		return []string{"all"}
 	}
 	var changed []string
-	for name, value := range young {
-		if other, known := old[name]; known && !c.aboutProcesses(name) && !bytes.Equal(other, value) {
+	for name, value := range current {
+		if other, known := old[name]; known && !c.isExecutionSetting(name) && !bytes.Equal(other, value) {
 			changed = append(changed, name)
 		}
 	}
@@ -74,6 +74,6 @@ func (c change) changedSettings(before, now string) []string {
 
 // isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
 // list needs a new Rule.
-func (c change) aboutProcesses(setting string) bool {
+func (c change) isExecutionSetting(setting string) bool {
 	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(RuleCopies) || setting == "double_after" || strings.HasPrefix(setting, "checkpoint_")
 }

@@ -58,12 +58,12 @@ func TestCheckpointBelongsToItsSettings(t *testing.T) {
 			if kept := len(l.Checkpoints("A")) == 1; kept == test.anew || got.CheckpointConfig != "" {
 				t.Errorf("left over: %v, %q", l.Checkpoints("A"), got.CheckpointConfig)
 			}
-			told := false
+			progress := false
 			for _, event := range run.Events {
-				told = told || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
+				progress = progress || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
 			}
-			if told != test.anew {
-				t.Errorf("told that it begins anew: %v", told)
+			if progress != test.anew {
+				t.Errorf("told that it begins anew: %v", progress)
 			}
 		})
 	}

@@ -15,7 +15,7 @@ func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
 	}
 	version.RunId, version.Step = "", ""
 	if lineage := version.Lineage; lineage != nil {
-		lineage.MadeFrom = slices.DeleteFunc(lineage.MadeFrom, func(use *weirv1.NameUse) bool { return !m.seesName(use.Kind, use.Name) })
+		lineage.MadeFrom = slices.DeleteFunc(lineage.MadeFrom, func(use *weirv1.NameUse) bool { return !m.isNameVisible(use.Kind, use.Name) })
 	}
 }
 
@@ -24,7 +24,7 @@ func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
 func (m *Machine) Shadowed(written string) bool {
 	name, _, _ := strings.Cut(written, "@")
 	o := m.lookup.deployments[name]
-	if o == nil || m.seesDeployment(o.deployment) {
+	if o == nil || m.isDeploymentVisible(o.deployment) {
 		return false
 	}
 	d := o.deployment

@@ -18,15 +18,17 @@ func (m *Machine) For(teams rbac.Teams) *Machine {
 	return &seen
 }
 
-func (m *Machine) seesRun(run *weirv1.Run) bool { return m.teams == nil || m.teams.Has(run.Team) }
+func (m *Machine) isRunVisible(run *weirv1.Run) bool { return m.teams == nil || m.teams.Has(run.Team) }
 
-func (m *Machine) seesDeployment(d *weirv1.Deployment) bool {
+func (m *Machine) isDeploymentVisible(d *weirv1.Deployment) bool {
 	return m.teams == nil || m.teams.Has(d.Team)
 }
 
-func (m *Machine) seesSchedule(s *weirv1.Schedule) bool { return m.teams == nil || m.teams.Has(s.Team) }
+func (m *Machine) isScheduleVisible(s *weirv1.Schedule) bool {
+	return m.teams == nil || m.teams.Has(s.Team)
+}
 
-func (m *Machine) seesName(kind, name string) bool {
+func (m *Machine) isNameVisible(kind, name string) bool {
 	return m.teams == nil || m.mayUse(kind, name, m.teams)
 }
 
@@ -37,11 +39,11 @@ func (m *Machine) Sees(kind, name string) bool {
 	case KindRun:
 		return m.run(name) != nil
 	case KindDeployment:
-		return m.deployed(name) != nil
+		return m.deploymentRecord(name) != nil
 	case KindSchedule:
 		return m.schedule(name) != nil
 	}
-	return m.seesName(kind, name)
+	return m.isNameVisible(kind, name)
 }
 
 // mayUse reports whether one of teams owns a name or has it shared with it.
@@ -55,53 +57,53 @@ func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 }
 
 // visibleTo reports whether the owner is visible to m.
-func (o *owner) seenBy(m *Machine) bool {
+func (o *owner) visibleTo(m *Machine) bool {
 	switch {
 	case o.run != nil:
-		return m.seesRun(o.run)
+		return m.isRunVisible(o.run)
 	case isPool(o.deployment):
 		return true // All teams use the shared pool.
 	}
-	return m.seesDeployment(o.deployment)
+	return m.isDeploymentVisible(o.deployment)
 }
 
 // deploymentRecord returns the index record of a visible deployment, or nil. Unlike deployment, it does not mark it as
 // touched.
-func (m *Machine) deployed(name string) *owner {
-	if o := m.lookup.deployments[name]; o != nil && m.seesDeployment(o.deployment) {
+func (m *Machine) deploymentRecord(name string) *owner {
+	if o := m.lookup.deployments[name]; o != nil && m.isDeploymentVisible(o.deployment) {
 		return o
 	}
 	return nil
 }
 
 // visibleDeployments returns the visible deployments, sorted by name. They are read-only.
-func (m *Machine) shownDeployments() []*weirv1.Deployment {
-	return shown(m, m.state.Deployments, m.seesDeployment)
+func (m *Machine) visibleDeployments() []*weirv1.Deployment {
+	return filterVisible(m, m.state.Deployments, m.isDeploymentVisible)
 }
 
 // visibleRuns returns the visible runs, sorted by number. They are read-only.
-func (m *Machine) shownRuns() []*weirv1.Run { return shown(m, m.state.Runs, m.seesRun) }
+func (m *Machine) visibleRuns() []*weirv1.Run { return filterVisible(m, m.state.Runs, m.isRunVisible) }
 
 // visibleVersions returns the visible versions of datasets and workflows. They are read-only.
-func (m *Machine) shownVersions() []*weirv1.NamedVersion {
-	return shown(m, m.state.Versions, func(v *weirv1.NamedVersion) bool { return m.seesName(v.Kind, v.Name) })
+func (m *Machine) visibleVersions() []*weirv1.NamedVersion {
+	return filterVisible(m, m.state.Versions, func(v *weirv1.NamedVersion) bool { return m.isNameVisible(v.Kind, v.Name) })
 }
 
 // modelVersions returns the versions of a visible model. They are read-only.
 func (m *Machine) modelVersions(name string) []*weirv1.ModelVersion {
-	if !m.seesName(KindModel, name) {
+	if !m.isNameVisible(KindModel, name) {
 		return nil
 	}
 	return m.lookup.models[name]
 }
 
-func shown[T any](m *Machine, list []T, sees func(T) bool) []T {
+func filterVisible[T any](m *Machine, list []T, visible func(T) bool) []T {
 	if m.teams == nil {
 		return list
 	}
 	var seen []T
 	for _, one := range list {
-		if sees(one) {
+		if visible(one) {
 			seen = append(seen, one)
 		}
 	}

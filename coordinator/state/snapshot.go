@@ -80,7 +80,7 @@ func (m *Machine) Restore(snapshot io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("state: snapshot: %w", err)
 	}
-	if err := known("snapshot", state.Format); err != nil {
+	if err := checkFormat("snapshot", state.Format); err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
 	if state.Format == 0 {
@@ -88,10 +88,10 @@ func (m *Machine) Restore(snapshot io.Reader) error {
 	}
 	m.state, m.lookup, m.jobs = state, newIndex(state), newJobIndex()
 	m.revisions = make(map[string]uint64)
-	m.hatching, m.alarms, m.asking = make(map[string]bool), make(map[string]time.Time), make(map[string]bool)
+	m.awaitingChildren, m.deadlines, m.awaitingLeader = make(map[string]bool), make(map[string]time.Time), make(map[string]bool)
 	for _, run := range state.Runs {
-		m.expect(run)
-		m.jobs.note(run)
+		m.trackPending(run)
+		m.jobs.add(run)
 		m.revisions[run.Id] = state.Index
 	}
 	return nil
@@ -114,7 +114,7 @@ func readState(r *bufio.Reader) (*weirv1.ClusterState, error) {
 		if kind == protowire.VarintType || kind == protowire.BytesType {
 			value, err := readVarint(r)
 			if err != nil {
-				return nil, unexpected(err)
+				return nil, noEOF(err)
 			}
 			content = protowire.AppendVarint(content, value)
 			if kind == protowire.BytesType {
@@ -127,7 +127,7 @@ func readState(r *bufio.Reader) (*weirv1.ClusterState, error) {
 		head := len(content)
 		content = slices.Grow(content, int(length))[:head+int(length)]
 		if _, err := io.ReadFull(r, content[head:]); err != nil {
-			return nil, unexpected(err)
+			return nil, noEOF(err)
 		}
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(content, state); err != nil {
 			return nil, err
@@ -142,7 +142,7 @@ func readVarint(r *bufio.Reader) (uint64, error) {
 		b, err := r.ReadByte()
 		if err != nil {
 			if len(encoded) > 0 {
-				err = unexpected(err)
+				err = noEOF(err)
 			}
 			return 0, err
 		}
@@ -154,7 +154,7 @@ func readVarint(r *bufio.Reader) (uint64, error) {
 	}
 }
 
-func unexpected(err error) error {
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

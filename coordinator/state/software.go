@@ -14,7 +14,7 @@ import (
 // The agent of the first process compares them with the node's software, and reports a cache hit instead of starting.
 
 // softwareCheck returns what the agent of a task has to inspect, or nil.
-func (o owned) softwareCheck() *weirv1.SoftwareCheck {
+func (o taskRef) softwareCheck() *weirv1.SoftwareCheck {
 	if o.step == nil || o.id.Role == weirv1.Role_ROLE_PS || !workflow.RecordsSoftware(o.run, o.step) {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse)
 }
 
 // reportsNewSoftware reports whether the software of a task changes what its step has recorded.
-func (m *Machine) reportsNewSoftware(o owned, reported *weirv1.Software) bool {
+func (m *Machine) reportsNewSoftware(o taskRef, reported *weirv1.Software) bool {
 	if reported == nil || o.step == nil || !m.Has(RuleFlow) || !o.current() {
 		return false
 	}
@@ -49,7 +49,7 @@ func (m *Machine) reportsNewSoftware(o owned, reported *weirv1.Software) bool {
 
 // recordSoftware records the software of a task. A single command without a checkpoint starts from scratch, so only its
 // last process counts.
-func (c change) recordSoftware(o owned, reported *weirv1.Software) {
+func (c change) recordSoftware(o taskRef, reported *weirv1.Software) {
 	if !c.reportsNewSoftware(o, reported) {
 		return
 	}
@@ -62,7 +62,7 @@ func (c change) recordSoftware(o owned, reported *weirv1.Software) {
 }
 
 // cacheHit returns the cached result that the status of a task selects, or nil.
-func (c change) cacheHit(o owned, status *weirv1.TaskStatus) *weirv1.CachedResult {
+func (c change) cacheHit(o taskRef, status *weirv1.TaskStatus) *weirv1.CachedResult {
 	for _, cached := range o.step.Cached {
 		if status.CacheHit && cached.Software == status.Software.GetDigest() && c.Has(RuleFlow) {
 			return cached
@@ -73,11 +73,11 @@ func (c change) cacheHit(o owned, status *weirv1.TaskStatus) *weirv1.CachedResul
 
 // inlineOutputs returns the outputs of a run that must be stored inline in the state, because loops or conditions of
 // the run or its ancestors read them.
-func (m *Machine) lookedAt(run *weirv1.Run) []string {
+func (m *Machine) inlineOutputs(run *weirv1.Run) []string {
 	names := workflow.LookedAt(run)
 	id, _, _ := strings.Cut(run.Parent, "/")
 	if parent := m.lookup.runs[id]; parent != nil {
-		names = append(names, workflow.LookedAtThrough(run, m.lookedAt(parent.run))...)
+		names = append(names, workflow.LookedAtThrough(run, m.inlineOutputs(parent.run))...)
 		slices.Sort(names)
 	}
 	return slices.Compact(names)

@@ -13,7 +13,7 @@ import (
 // can have gaps and a spare can stand in for a lost worker (PR6).
 
 // numSlots returns the number of slots of a group, including spares.
-func numPlaces(group *weirv1.TaskGroup) uint32 { return max(group.Count, group.Most) }
+func numSlots(group *weirv1.TaskGroup) uint32 { return max(group.Count, group.Most) }
 
 // groupOf returns the task group of a step with the given role, or nil.
 func groupOf(step *weirv1.Step, role weirv1.Role) *weirv1.TaskGroup {
@@ -32,9 +32,9 @@ func isElastic(step *weirv1.Step) bool {
 }
 
 // slotHolders returns the live tasks that hold the slots of a role.
-func holders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
+func slotHolders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 	for _, task := range step.Tasks {
-		if task.Role == role && live(task) && !isGoing(step, task) {
+		if task.Role == role && live(task) && !isDeparting(step, task) {
 			tasks = append(tasks, task)
 		}
 	}
@@ -46,7 +46,7 @@ func spares(step *weirv1.Step) []*weirv1.Task {
 	if !isElastic(step) || !active(step) {
 		return nil
 	}
-	workers := holders(step, weirv1.Role_ROLE_WORKER)
+	workers := slotHolders(step, weirv1.Role_ROLE_WORKER)
 	lateness := func(task *weirv1.Task) int {
 		if isLate(task) {
 			return 1
@@ -64,15 +64,15 @@ func isSpare(step *weirv1.Step, task *weirv1.Task) bool { return slices.Contains
 
 // preemptSpare stops a spare worker, and reassigns its replicas in the same entry.
 func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preemption) error {
-	o, err := c.find(p.TaskId)
+	o, err := c.findTask(p.TaskId)
 	if err != nil || o.step != step || !isSpare(step, o.task) {
 		return nil
 	}
 	return c.update(run, func() error {
 		o.task.Preempted = true
-		c.tell(run, &weirv1.Event{
+		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, TaskId: o.task.Id, Pid: o.task.Pid,
-			Message: orElse(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describePlace(o.id), o.task.Node)),
+			Message: orElse(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describeSlot(o.id), o.task.Node)),
 		})
 		c.releasePlaced(step)
 		return c.assign(run, step)
@@ -88,9 +88,9 @@ func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
 		}
 		var drained []*weirv1.TaskStatus
 		others := uint32(0)
-		for _, task := range holders(step, weirv1.Role_ROLE_WORKER) {
+		for _, task := range slotHolders(step, weirv1.Role_ROLE_WORKER) {
 			if node := m.node(task.Node); node.GetConnected() && node.DrainedAt != nil {
-				drained = append(drained, &weirv1.TaskStatus{TaskId: task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: givenUp(node)})
+				drained = append(drained, &weirv1.TaskStatus{TaskId: task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: evictionExit(node)})
 			} else if node.GetConnected() && task.CpuClass != "" && !isLate(task) {
 				others++
 			}

@@ -43,11 +43,11 @@ func crowdingsOf(run *weirv1.Run) (all []crowding) {
 // below that share, so the moves terminate.
 func crowdingOf(step *weirv1.Step) crowding {
 	c := crowding{step: step.Name}
-	if len(step.Assignment.GetCopies()) == 0 || !isSettled(step) {
+	if len(step.Assignment.GetCopies()) == 0 || !isSteady(step) {
 		return c
 	}
-	servers := holders(step, weirv1.Role_ROLE_PS)
-	config, err := parts(step)
+	servers := slotHolders(step, weirv1.Role_ROLE_PS)
+	config, err := topologyOf(step)
 	if err != nil || config.Copies == 1 {
 		return c
 	}
@@ -68,24 +68,24 @@ func crowdingOf(step *weirv1.Step) crowding {
 
 // isSteady reports whether a training job is running with all its processes, and no process or copy is joining or
 // leaving.
-func isSettled(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && goesOn(step) && crewOf(step).whole &&
-		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Role == weirv1.Role_ROLE_PS && live(t) && isGoing(step, t) }) &&
+func isSteady(step *weirv1.Step) bool {
+	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && allMembersLive(step) && rosterOf(step).complete &&
+		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Role == weirv1.Role_ROLE_PS && live(t) && isDeparting(step, t) }) &&
 		!slices.ContainsFunc(step.Assignment.Copies, func(c *weirv1.Copies) bool { return c.Joining != nil })
 }
 
 // crowded returns the runs with crowded servers, by number.
 func (m *Machine) crowded() []*owner {
-	runs, _ := sorted(maps.Keys(m.fresh().crowded))
+	runs, _ := sortOwners(maps.Keys(m.fresh().crowded))
 	return runs
 }
 
 // spreadGangs returns a gang for each server of a run that should move. The gangs are spares, so they use only idle
 // capacity and get no reservation. It calls recheckAt with each time at which the result may change.
-func (m *Machine) spreading(o *owner, now time.Time, look func(at time.Time)) (gangs []schedule.Gang) {
+func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
 	for _, c := range o.crowdings {
 		step := findStep(o.run, c.step)
-		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && isLeaving(m.node(t.Node)) }) {
+		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && isEvacuating(m.node(t.Node)) }) {
 			continue // Evacuations come first.
 		}
 		if slices.ContainsFunc(c.full, func(node string) bool { return m.node(node).GetEngine() != "" }) {
@@ -93,7 +93,7 @@ func (m *Machine) spreading(o *owner, now time.Time, look func(at time.Time)) (g
 		}
 		barred, open := slices.Clone(c.full), false
 		for _, node := range m.state.Nodes {
-			if isLeaving(node) || slices.Contains(c.full, node.Name) {
+			if isEvacuating(node) || slices.Contains(c.full, node.Name) {
 				continue
 			}
 			switch settled := node.ConnectedAt.AsTime().Add(settleTime); {
@@ -101,7 +101,7 @@ func (m *Machine) spreading(o *owner, now time.Time, look func(at time.Time)) (g
 				barred = append(barred, node.Name)
 			case settled.After(now):
 				barred = append(barred, node.Name)
-				look(settled)
+				recheckAt(settled)
 			default:
 				open = true
 			}

@@ -63,7 +63,7 @@ func (c change) setStoreQuota(team string, limit uint64) error {
 func (m *Machine) StoreQuotas() map[string]uint64 { return maps.Clone(m.state.Store.GetQuotas()) }
 
 // RemovedRuns returns the removed runs whose files have not been deleted yet, oldest first.
-func (m *Machine) RemovedRuns() []*weirv1.RemovedRun { return copies(m.state.Store.GetRemoved()) }
+func (m *Machine) RemovedRuns() []*weirv1.RemovedRun { return cloneAll(m.state.Store.GetRemoved()) }
 
 // IsRemoved reports whether RemovedRuns includes the run with the given number.
 func (m *Machine) IsRemoved(number uint64) bool {
@@ -79,7 +79,7 @@ func OwnerOfRun(run *weirv1.Run) Owner { return Owner{Team: teamName(run.Team), 
 // ChildRuns returns the ids of the runs in the state that other runs have started, by the id of the parent.
 func (m *Machine) ChildRuns() map[string][]string {
 	children := make(map[string][]string)
-	for _, run := range m.shownRuns() {
+	for _, run := range m.visibleRuns() {
 		if parent, _, _ := strings.Cut(run.Parent, "/"); parent != "" {
 			children[parent] = append(children[parent], run.Id)
 		}
@@ -113,7 +113,7 @@ func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
 	for _, run := range removal.Runs {
 		store.Removed = append(store.Removed, &weirv1.RemovedRun{Id: run.Id, Number: run.Number, RemovedAt: c.timestamp()})
 	}
-	c.forget(gone)
+	c.dropRuns(gone)
 	return nil
 }
 
@@ -137,16 +137,16 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 	}
 	for _, run := range m.state.Runs {
 		if !IsOver(run) {
-			block(run.Id, m.seesRun(run), "it has not finished; wait for it, or cancel it with 'weir run cancel %d'", run.Number)
+			block(run.Id, m.isRunVisible(run), "it has not finished; wait for it, or cancel it with 'weir run cancel %d'", run.Number)
 		}
 	}
 	for _, d := range slices.Concat(m.state.Deployments, m.state.PreviousDeployments) {
 		const reason = "deployment %s uses its checkpoints; remove the deployment with 'weir deployment rm %[1]s'"
 		followed, _, _ := strings.Cut(d.Settings.GetTraining(), "/")
-		block(followed, m.seesDeployment(d), reason, d.Name)
+		block(followed, m.isDeploymentVisible(d), reason, d.Name)
 		for _, version := range checkpointsOf(d) {
 			if point, ok := model.ParsePoint(version.Point); ok {
-				block(ids[point.Run], m.seesDeployment(d), reason, d.Name)
+				block(ids[point.Run], m.isDeploymentVisible(d), reason, d.Name)
 			}
 		}
 	}
@@ -158,21 +158,21 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		if use != "" {
 			use = " (" + use + ")"
 		}
-		block(v.RunId, m.seesName(KindModel, v.Model), "it produced the model %s%s; remove the model with 'weir model rm %[1]s'", name, use)
+		block(v.RunId, m.isNameVisible(KindModel, v.Model), "it produced the model %s%s; remove the model with 'weir model rm %[1]s'", name, use)
 	}
 	for _, run := range m.state.Runs {
 		if !IsOver(run) {
 			for _, number := range reusedRuns(run) {
-				block(ids[number], m.seesRun(run), "run %d reuses its steps; wait for it to finish", run.Number)
+				block(ids[number], m.isRunVisible(run), "run %d reuses its steps; wait for it to finish", run.Number)
 			}
 			for _, id := range checkpointOwners(run) {
-				block(id, m.seesRun(run), "run %d uses its checkpoints; wait for it to finish", run.Number)
+				block(id, m.isRunVisible(run), "run %d uses its checkpoints; wait for it to finish", run.Number)
 			}
 		}
 	}
 	for _, s := range m.state.Schedules {
 		for _, id := range checkpointOwners(s) {
-			block(id, m.seesSchedule(s), "schedule %s uses its checkpoints; remove the schedule with 'weir schedule rm %[1]s'", s.Name)
+			block(id, m.isScheduleVisible(s), "schedule %s uses its checkpoints; remove the schedule with 'weir schedule rm %[1]s'", s.Name)
 		}
 	}
 	return blockers
@@ -197,11 +197,11 @@ func (m *Machine) InputUsers() (users []InputUser) {
 	}
 	for _, run := range m.state.Runs {
 		if !IsOver(run) && run.Parent == "" {
-			add(run.Spec, run.Inputs, m.seesRun(run), fmt.Sprintf("run %d uses its checkpoints; wait for it to finish", run.Number))
+			add(run.Spec, run.Inputs, m.isRunVisible(run), fmt.Sprintf("run %d uses its checkpoints; wait for it to finish", run.Number))
 		}
 	}
 	for _, s := range m.state.Schedules {
-		add(s.Request.GetSpec(), s.Request.GetInputs(), m.seesSchedule(s),
+		add(s.Request.GetSpec(), s.Request.GetInputs(), m.isScheduleVisible(s),
 			fmt.Sprintf("schedule %s uses its checkpoints; remove the schedule with 'weir schedule rm %[1]s'", s.Name))
 	}
 	return users

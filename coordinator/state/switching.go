@@ -12,16 +12,16 @@ import (
 
 // isSwitching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running
 // and already has its outputs. See RuleGatewayWait.
-func switching(step *weirv1.Step) bool {
+func isSwitching(step *weirv1.Step) bool {
 	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && len(step.Outputs) > 0
 }
 
 // Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements finishes them; a
 // problem in an element becomes a note of its step.
 func (m *Machine) Switching() (steps []*weirv1.Deploying) {
-	for _, id := range slices.Sorted(maps.Keys(m.asking)) {
+	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
-			if switching(step) {
+			if isSwitching(step) {
 				steps = append(steps, &weirv1.Deploying{RunId: id, Step: step.Name, Attempt: step.Attempt})
 			}
 		}
@@ -30,7 +30,7 @@ func (m *Machine) Switching() (steps []*weirv1.Deploying) {
 }
 
 // finishSwitch finishes a step that waited for the gateways.
-func (c change) switched(run *weirv1.Run, step *weirv1.Step, warning string) error {
+func (c change) finishSwitch(run *weirv1.Run, step *weirv1.Step, warning string) error {
 	return c.update(run, func() error {
 		outputs := maps.Clone(step.Outputs)
 		if warning != "" {

@@ -26,7 +26,7 @@ func hasLiveTasks(run *weirv1.Run) bool {
 }
 
 // taskRef is a task together with the run and step, or the deployment, that owns it.
-type owned struct {
+type taskRef struct {
 	id         TaskID
 	task       *weirv1.Task
 	run        *weirv1.Run
@@ -35,11 +35,11 @@ type owned struct {
 }
 
 // current reports whether the task is still desired: its process should run, and its results count.
-func (o owned) current() bool {
+func (o taskRef) current() bool {
 	if !live(o.task) {
 		return false
 	}
-	return o.deployment != nil || active(o.step) && (holds(o.step, o.task, o.id) || isNeeded(o.step, o.task, o.id))
+	return o.deployment != nil || active(o.step) && (holdsSlot(o.step, o.task, o.id) || isNeeded(o.step, o.task, o.id))
 }
 
 // active reports whether a step may have processes.
@@ -49,15 +49,15 @@ func active(step *weirv1.Step) bool {
 
 // findTask returns the task with the given id. It returns ErrStale for a task that was replaced, which fences off all
 // further reports from its process.
-func (m *Machine) find(taskID string) (owned, error) {
+func (m *Machine) findTask(taskID string) (taskRef, error) {
 	id, err := ParseTaskID(taskID)
 	if err != nil {
-		return owned{}, err
+		return taskRef{}, err
 	}
-	o := owned{id: id}
+	o := taskRef{id: id}
 	var tasks []*weirv1.Task
 	if id.Serves() {
-		o.deployment = m.served(id)
+		o.deployment = m.deploymentOf(id)
 		tasks = o.deployment.GetTasks()
 	} else {
 		o.run = m.run(id.Run)
@@ -70,17 +70,17 @@ func (m *Machine) find(taskID string) (owned, error) {
 			return o, nil
 		}
 	}
-	return owned{}, fmt.Errorf("%w: task %s", ErrStale, taskID)
+	return taskRef{}, fmt.Errorf("%w: task %s", ErrStale, taskID)
 }
 
 // observe applies an agent's status report for a task.
 func (c change) observe(status *weirv1.TaskStatus) error {
-	o, err := c.find(status.GetTaskId())
+	o, err := c.findTask(status.GetTaskId())
 	if err != nil {
 		return err
 	}
-	c.save(o, status.Saved)
-	c.takeJobReport(o, status.Job)
+	c.recordCommandCheckpoint(o, status.Saved)
+	c.applyJobReport(o, status.Job)
 	c.recordSoftware(o, status.Software)
 	switch status.State {
 	case weirv1.TaskState_TASK_STATE_RUNNING:
@@ -92,7 +92,7 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 }
 
 // observeRunning moves a task from PLACED to RUNNING. Either its agent or the task itself may report that first.
-func (c change) observeRunning(o owned, pid uint32) error {
+func (c change) observeRunning(o taskRef, pid uint32) error {
 	if o.task.State != weirv1.TaskState_TASK_STATE_PLACED {
 		return nil
 	}
@@ -103,21 +103,21 @@ func (c change) observeRunning(o owned, pid uint32) error {
 		return nil
 	}
 	return c.update(o.run, func() error {
-		c.tell(o.run, &weirv1.Event{
+		c.emit(o.run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: o.step.Name, TaskId: o.task.Id, Pid: pid,
-			Message: fmt.Sprintf("%s runs on %s", describePlace(o.id), o.task.Node),
+			Message: fmt.Sprintf("%s runs on %s", describeSlot(o.id), o.task.Node),
 		})
-		return c.begin(o.run, o.step)
+		return c.startIfReady(o.run, o.step)
 	})
 }
 
 // isComplete reports whether every slot of a step, except the spares, has a running process of the current attempt.
-func complete(step *weirv1.Step) bool {
+func isComplete(step *weirv1.Step) bool {
 	for _, group := range step.Groups {
 		running := uint32(0)
 		for _, task := range step.Tasks {
 			ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // A gang member may exit before the others start.
-			if task.Role == group.Role && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) && !isGoing(step, task) {
+			if task.Role == group.Role && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) && !isDeparting(step, task) {
 				running++
 			}
 		}
@@ -129,7 +129,7 @@ func complete(step *weirv1.Step) bool {
 }
 
 // observeEnd records the exit of a process, and applies the consequences to its step or deployment.
-func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
+func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
 	if !live(o.task) {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
 		if o.run != nil {
 			c.touch(o.run)
 		}
-		dismiss(o)
+		removeReplaced(o)
 		return nil
 	}
 	if o.deployment != nil {
@@ -159,9 +159,9 @@ func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
 			o.step.ReusedFrom, o.step.Software = cached.From, proto.CloneOf(status.Software)
 			return workflow.SucceedStep(o.run, o.step.Name, cached.Outputs, c.now)
 		}
-		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.unborn(o) {
+		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
 			if o.id.Role == weirv1.Role_ROLE_COMMAND {
-				return c.finish(o, status.Outputs)
+				return c.finishCommand(o, status.Outputs)
 			}
 			exit.Message = orElse(exit.Message, "ended without outputs")
 		}
@@ -170,36 +170,36 @@ func (c change) observeEnd(o owned, status *weirv1.TaskStatus) error {
 }
 
 // mergeExits combines the failure that a task reported before it exited with the exit that its agent observed.
-func mergeExits(said, seen *weirv1.Exit) *weirv1.Exit {
+func mergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
 	exit := new(weirv1.Exit)
 	if seen != nil {
 		exit = proto.CloneOf(seen)
 	}
-	exit.Message = orElse(said.GetMessage(), exit.Message)
-	exit.Permanent = exit.Permanent || said.GetPermanent()
-	exit.Rejected = exit.Rejected || said.GetRejected()
+	exit.Message = orElse(reported.GetMessage(), exit.Message)
+	exit.Permanent = exit.Permanent || reported.GetPermanent()
+	exit.Rejected = exit.Rejected || reported.GetRejected()
 	return exit
 }
 
 // loseTask marks a task of a step as lost, and fails the attempt if it may not be replaced. Otherwise its slot is left
 // empty for the scheduler to fill.
-func (c change) loseTask(o owned) error {
+func (c change) loseTask(o taskRef) error {
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
 	event := lostEvent(o)
 	event.Step = o.step.Name
-	if workflow.IsJob(o.run) && o.task.Exit.GetWithNode() && !c.unborn(o) {
+	if workflow.IsJob(o.run) && o.task.Exit.GetWithNode() && !c.neverStarted(o) {
 		return c.loseJobNode(o, event)
 	}
 	if c.Has(RuleWear) {
-		err := c.bearLoss(o, event)
-		c.disperse(o.step, o.id)
+		err := c.applyRestartPolicy(o, event)
+		c.abortRound(o.step, o.id)
 		if len(o.step.Assignment.GetCopies()) > 0 && active(o.step) {
 			err = errors.Join(err, c.assign(o.run, o.step))
-			c.pauseAfterShortLife(o)
+			c.backOffCrashLoop(o)
 		}
 		return err
 	}
-	c.tell(o.run, event)
+	c.emit(o.run, event)
 	if !o.task.Exit.GetPermanent() && o.step.Restarts < o.step.MaxRestarts {
 		o.step.Restarts++
 		return nil
@@ -210,10 +210,10 @@ func (c change) loseTask(o owned) error {
 }
 
 // lostEvent returns the event for a lost task.
-func lostEvent(o owned) *weirv1.Event {
+func lostEvent(o taskRef) *weirv1.Event {
 	return &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: o.task.Id, Pid: o.task.Pid, Exit: proto.CloneOf(o.task.Exit),
-		Message: fmt.Sprintf("%s on %s %s", describePlace(o.id), o.task.Node, DescribeExit(o.task.Exit)),
+		Message: fmt.Sprintf("%s on %s %s", describeSlot(o.id), o.task.Node, DescribeExit(o.task.Exit)),
 	}
 }
 
@@ -222,20 +222,20 @@ func lostEvent(o owned) *weirv1.Event {
 func (c change) releasePlaced(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		outdated := err != nil || !active(step) || !seated(step, id) || task.Preempted
+		outdated := err != nil || !active(step) || !isCurrentSlot(step, id) || task.Preempted
 		if outdated && task.State == weirv1.TaskState_TASK_STATE_PLACED {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
 		}
 	}
 	if c.Has(RuleNodesReturn) {
-		c.releaseAway(step)
+		c.releaseDisconnected(step)
 	}
 }
 
 // joinTask records that a task has connected to the leader, and its address.
 func (c change) joinTask(hello *weirv1.TaskHello) error {
-	o, err := c.find(hello.GetTaskId())
+	o, err := c.findTask(hello.GetTaskId())
 	if err != nil {
 		return err
 	}
@@ -260,31 +260,31 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 
 // deliver applies a result that a task has reported. Only tasks that are still desired count.
 func (c change) deliver(delivery *weirv1.TaskDelivery) error {
-	o, err := c.find(delivery.GetTaskId())
+	o, err := c.findTask(delivery.GetTaskId())
 	if err != nil {
 		return err
 	}
 	if !o.current() {
 		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, delivery.TaskId)
 	}
-	switch said := delivery.Delivery.(type) {
+	switch reported := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:
 		// The failure takes effect when the agent reports the exit.
-		o.task.Exit = &weirv1.Exit{Message: said.Failure.GetMessage(), Permanent: said.Failure.GetPermanent() && isVerdict(o, said.Failure)}
-		o.task.Exit.Rejected = said.Failure.GetRejected() && c.Has(RuleNodeHealth)
+		o.task.Exit = &weirv1.Exit{Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && mayFailPermanently(o, reported.Failure)}
+		o.task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(RuleNodeHealth)
 		return nil
 	case *weirv1.TaskDelivery_Serving:
 		if o.deployment == nil {
 			return fmt.Errorf("%w: task %s is not a serving task", ErrInvalid, delivery.TaskId)
 		}
-		return c.recordServing(o, said.Serving)
+		return c.recordServing(o, reported.Serving)
 	case *weirv1.TaskDelivery_Outputs:
 		if o.step == nil {
 			return fmt.Errorf("%w: task %s does not belong to a step", ErrInvalid, delivery.TaskId)
 		}
-		return c.update(o.run, func() error { return c.succeed(o.run, o.step, said.Outputs.GetOutputs()) })
+		return c.update(o.run, func() error { return c.succeed(o.run, o.step, reported.Outputs.GetOutputs()) })
 	case *weirv1.TaskDelivery_Yielded:
-		return c.takeYielded(o, said.Yielded)
+		return c.completeYield(o, reported.Yielded)
 	}
 	return fmt.Errorf("%w: unknown delivery of task %s", ErrInvalid, delivery.TaskId)
 }
@@ -301,7 +301,7 @@ func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]s
 	return workflow.SucceedStep(run, step.Name, outputs, c.now)
 }
 
-func describePlace(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Role), id.Index) }
+func describeSlot(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Role), id.Index) }
 
 // DescribeExit describes how a process exited, as a phrase that follows the name of the process.
 func DescribeExit(exit *weirv1.Exit) string {

@@ -38,9 +38,9 @@ type Thing struct {
 }
 
 // Objects returns the team-owned objects that an entry modifies.
-func Things(entry *weirv1.Entry) (things []Thing) {
-	changes := func(kind, name string) { things = append(things, Thing{Kind: kind, Name: name}) }
-	makes := func(kind, name string) { things = append(things, Thing{Kind: kind, Name: name, Made: true}) }
+func Things(entry *weirv1.Entry) (objects []Thing) {
+	changes := func(kind, name string) { objects = append(objects, Thing{Kind: kind, Name: name}) }
+	creates := func(kind, name string) { objects = append(objects, Thing{Kind: kind, Name: name, Made: true}) }
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_Submit:
 		if parent, _, _ := strings.Cut(command.Submit.GetParent(), "/"); parent != "" {
@@ -77,25 +77,25 @@ func Things(entry *weirv1.Entry) (things []Thing) {
 		}
 	case *weirv1.Entry_Deploys:
 		for _, d := range command.Deploys.GetDeployments() {
-			var w wish
-			if json.Unmarshal([]byte(d.GetConfig()), &w.config) == nil {
-				makes(KindDeployment, w.name())
+			var req deployRequest
+			if json.Unmarshal([]byte(d.GetConfig()), &req.config) == nil {
+				creates(KindDeployment, req.name())
 			}
 		}
 	case *weirv1.Entry_AddVersion:
-		makes(command.AddVersion.GetKind(), command.AddVersion.GetName())
+		creates(command.AddVersion.GetKind(), command.AddVersion.GetName())
 	case *weirv1.Entry_RemoveVersion:
-		things = append(things, Thing{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
+		objects = append(objects, Thing{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
 	case *weirv1.Entry_SetAlias:
 		changes(command.SetAlias.GetKind(), command.SetAlias.GetName())
 	case *weirv1.Entry_ShareName:
 		changes(command.ShareName.GetKind(), command.ShareName.GetName())
 	case *weirv1.Entry_PutSchedule:
-		makes(KindSchedule, command.PutSchedule.GetName())
+		creates(KindSchedule, command.PutSchedule.GetName())
 	case *weirv1.Entry_ChangeSchedule:
 		changes(KindSchedule, command.ChangeSchedule.GetName())
 	}
-	return things
+	return objects
 }
 
 // Owner identifies the owner of an object. Team is empty if the object does not exist.
@@ -143,8 +143,8 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 	if entry.GetTeam() == "" || !c.Has(RuleTeams) {
 		return nil
 	}
-	for _, thing := range Things(entry) {
-		if err := c.belongs(thing, entry.Team); err != nil {
+	for _, object := range Things(entry) {
+		if err := c.checkOwner(object, entry.Team); err != nil {
 			return err
 		}
 	}
@@ -152,30 +152,30 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 }
 
 // checkOwner returns an error if an object belongs to a team other than team.
-func (m *Machine) belongs(thing Thing, team string) error {
-	if owner := m.Owner(thing, nil).Team; owner == "" || owner == team {
+func (m *Machine) checkOwner(object Thing, team string) error {
+	if owner := m.Owner(object, nil).Team; owner == "" || owner == team {
 		return nil
 	}
-	return Foreign(thing)
+	return Foreign(object)
 }
 
 // CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
 // it reveals nothing, unless the attempt would create the object.
-func Foreign(thing Thing) error {
+func Foreign(object Thing) error {
 	switch {
-	case thing.Made:
-		return fmt.Errorf("%w: %s", ErrInvalid, Taken(thing))
-	case thing.Version > 0:
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[thing.Kind], thing.Name, thing.Version)
-	case nouns[thing.Kind] != "":
-		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[thing.Kind], thing.Name)
+	case object.Made:
+		return fmt.Errorf("%w: %s", ErrInvalid, Taken(object))
+	case object.Version > 0:
+		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[object.Kind], object.Name, object.Version)
+	case nouns[object.Kind] != "":
+		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[object.Kind], object.Name)
 	}
-	return fmt.Errorf("%w: %s %q", ErrNotFound, thing.Kind, thing.Name)
+	return fmt.Errorf("%w: %s %q", ErrNotFound, object.Kind, object.Name)
 }
 
 // NameTaken returns the message for a name that belongs to another team.
-func Taken(thing Thing) string {
-	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", thing.Name, cmp.Or(nouns[thing.Kind], thing.Kind))
+func Taken(object Thing) string {
+	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(nouns[object.Kind], object.Kind))
 }
 
 // shareName shares a name with another team, or revokes the share.
@@ -187,7 +187,7 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	if c.Owner(Thing{Kind: kind, Name: name}, nil).Team == "" {
 		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[kind], name)
 	}
-	base := c.needBase(kind, name)
+	base := c.ensureBase(kind, name)
 	i, found := slices.BinarySearch(base.SharedWith, request.Team)
 	switch {
 	case request.Ended && found:
@@ -195,7 +195,7 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	case !request.Ended && !found && request.Team != teamName(base.Team):
 		base.SharedWith = slices.Insert(base.SharedWith, i, request.Team)
 	}
-	c.lookup.rename(kind, name)
+	c.lookup.markNameChanged(kind, name)
 	return nil
 }
 
@@ -213,23 +213,23 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 	}
 	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, rbac.Teams{team}) {
 		// Gateways serve models and deployments under the same path, so the deployment would hide that team's model.
-		if err := c.belongs(Thing{Kind: KindModel, Name: name, Made: true}, team); err != nil {
+		if err := c.checkOwner(Thing{Kind: KindModel, Name: name, Made: true}, team); err != nil {
 			return "", err
 		}
 	}
-	return team, c.belongs(Thing{Kind: kind, Name: name, Made: true}, team)
+	return team, c.checkOwner(Thing{Kind: kind, Name: name, Made: true}, team)
 }
 
 // CheckClaims returns an error if steps would deploy or export under another team's name, so that the run is rejected
 // before it does any work.
 func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 	for _, step := range steps {
-		thing := Thing{Made: true}
+		object := Thing{Made: true}
 		switch traits := workflow.TraitsOf(step.Operator); {
 		case traits.Deploys:
-			thing.Kind = KindDeployment
+			object.Kind = KindDeployment
 		case traits.Exports:
-			thing.Kind = KindModel
+			object.Kind = KindModel
 		default:
 			continue
 		}
@@ -238,9 +238,9 @@ func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 		if json.Unmarshal([]byte(step.Config), &config) != nil || config.Name == "" {
 			continue
 		}
-		thing.Name = config.Name
-		if m.belongs(thing, team) != nil {
-			return fmt.Errorf("step %s: %s", step.Name, Taken(thing))
+		object.Name = config.Name
+		if m.checkOwner(object, team) != nil {
+			return fmt.Errorf("step %s: %s", step.Name, Taken(object))
 		}
 	}
 	return nil
@@ -262,7 +262,7 @@ func (c change) teamOf(run *weirv1.Run) string {
 
 // isTriggerVisible reports whether the team of a schedule may see a trigger. cause is the run that produced the
 // trigger, or nil.
-func (c change) reaches(o occurrence, cause *weirv1.Run, s *weirv1.Schedule) bool {
+func (c change) isTriggerVisible(o trigger, cause *weirv1.Run, s *weirv1.Schedule) bool {
 	team := rbac.Teams{teamName(s.Team)}
 	if o.kind == kindRun {
 		return team.Has(cause.GetTeam())

@@ -68,7 +68,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	c.state.Checkpoints = bounded(c.state.Checkpoints, maxCheckpoints)
 	return c.update(run, func() error {
 		step.Checkpoint = proto.CloneOf(checkpoint)
-		c.tell(run, &weirv1.Event{
+		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: checkpoint.Version,
 			Message: fmt.Sprintf("%s has a checkpoint of version %d", step.Name, checkpoint.Version),
 		})
@@ -95,17 +95,17 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, at, at+1)
 	if damaged(step.Checkpoint) {
 		step.Checkpoint = nil
-		if whole := selected(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(whole) > 0 {
-			step.Checkpoint = proto.CloneOf(whole[len(whole)-1])
+		if intact := cloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(intact) > 0 {
+			step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
 		}
 	}
 	return c.update(run, func() error {
-		c.tell(run, &weirv1.Event{
+		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: step.Checkpoint.GetVersion(),
 			Message: fmt.Sprintf("the checkpoint of version %d is damaged, %s has that of version %d: %s", version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
 		})
 		if active(step) && damaged(step.Assignment.GetRestore()) {
-			return c.goBack(run, step)
+			return c.rollBack(run, step)
 		}
 		return nil
 	})
@@ -121,10 +121,10 @@ func (c change) dropCheckpoints(step *weirv1.Step, training string) {
 		return
 	}
 	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == training }
-	kept := KeepCheckpoints(selected(c.state.Checkpoints, ofTraining), config.Keep)
-	answers := c.answeringCheckpoints(training)
+	kept := KeepCheckpoints(cloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
+	served := c.servedCheckpoints(training)
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
-		return ofTraining(c) && c.Version < kept[0].Version && !c.Best && !answers[c.Version]
+		return ofTraining(c) && c.Version < kept[0].Version && !c.Best && !served[c.Version]
 	})
 }
 
@@ -146,11 +146,11 @@ func (c change) failTraining(failure *weirv1.TrainingFailure) error {
 	if err != nil {
 		return err
 	}
-	return c.update(run, func() error { return c.failForGood(run, step, failure.Message) })
+	return c.update(run, func() error { return c.failPermanently(run, step, failure.Message) })
 }
 
 // failPermanently fails a step without further attempts.
-func (c change) failForGood(run *weirv1.Run, step *weirv1.Step, message string) error {
+func (c change) failPermanently(run *weirv1.Run, step *weirv1.Step, message string) error {
 	step.MaxAttempts = step.Attempt
 	return workflow.FailStep(run, step.Name, &weirv1.Failure{Step: step.Name, Attempt: step.Attempt, Message: message}, c.now)
 }

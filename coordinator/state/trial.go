@@ -21,22 +21,22 @@ import (
 
 const (
 	// maxPreviousVersions limits how far a deployment can be rolled back, and maxNotes limits its history.
-	keptEarlier = 10
-	keptNotes   = 20
+	maxPreviousVersions = 10
+	maxNotes            = 20
 )
 
 // Kinds of history notes; see weirv1.DeploymentNote.
 const (
-	noteDeploying = "deploying"
-	noteServing   = "serving"
-	noteFailed    = "failed"
-	noteTrying    = "trying"
-	noteShare     = "share"
-	noteTakenBack = "taken back"
+	noteDeploying  = "deploying"
+	noteServing    = "serving"
+	noteFailed     = "failed"
+	noteRollout    = "trying"
+	noteShare      = "share"
+	noteRolledBack = "taken back"
 )
 
 // deployRequest describes a version to deploy, and who requested it.
-type wish struct {
+type deployRequest struct {
 	config workflow.DeployConfig
 	// resources is the per-process reservation that a step specifies, or nil.
 	resources *weirv1.Resources
@@ -56,54 +56,54 @@ type wish struct {
 	secret []byte
 }
 
-func (w *wish) name() string { return cmp.Or(w.config.Name, w.config.Model.Name) }
+func (req *deployRequest) name() string { return cmp.Or(req.config.Name, req.config.Model.Name) }
 
-func (w *wish) version() *weirv1.ServedVersion {
-	m := w.config.Model
+func (req *deployRequest) version() *weirv1.ServedVersion {
+	m := req.config.Model
 	return &weirv1.ServedVersion{Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point}
 }
 
 // note returns a history note for this request.
-func (w *wish) note(what, text string) *weirv1.DeploymentNote {
-	return &weirv1.DeploymentNote{What: what, Text: text, Model: w.config.Model.Name, Version: w.config.Model.Version, RunId: w.run.GetId(), Run: w.run.GetNumber(), User: w.user}
+func (req *deployRequest) note(what, text string) *weirv1.DeploymentNote {
+	return &weirv1.DeploymentNote{What: what, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version, RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user}
 }
 
 // CurrentVersion returns the current version of a deployment, or nil.
-func InPlace(d *weirv1.Deployment) *weirv1.ServedVersion { return answering(d) }
+func InPlace(d *weirv1.Deployment) *weirv1.ServedVersion { return servingVersion(d) }
 
 func sameVersion(a, b *weirv1.ServedVersion) bool {
 	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && a.GetDigest() == b.GetDigest()
 }
 
 // applyDeploy starts an exchange or a rollout for a request, and creates the deployment if needed.
-func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
-	version := w.version()
-	if version.Version == 0 && w.config.Training == "" {
+func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
+	version := req.version()
+	if version.Version == 0 && req.config.Training == "" {
 		return nil, fmt.Errorf("%w: the model has no version, which answers would name: let a step export it first", ErrInvalid)
 	}
-	if err := w.config.Plan().Validate(); err != nil {
+	if err := req.config.Plan().Validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if w.run != nil && c.Has(RuleScopes) { // The leader checks requests, but does not see every step.
-		if err := c.CheckDeployedModel(w.run.Id, &w.config); err != nil {
+	if req.run != nil && c.Has(RuleScopes) { // The leader checks requests, but does not see every step.
+		if err := c.CheckDeployedModel(req.run.Id, &req.config); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 	}
-	team, err := c.claim(KindDeployment, w.name(), w.run)
+	team, err := c.claim(KindDeployment, req.name(), req.run)
 	if err != nil {
 		return nil, err
 	}
-	d := c.deploymentFor(w.name(), team)
-	c.keepSettings(d, &w)
-	if goesOn, err := c.goOn(d, &w); goesOn || err != nil {
+	d := c.deploymentFor(req.name(), team)
+	c.keepSettings(d, &req)
+	if continued, err := c.continueRollout(d, &req); continued || err != nil {
 		return d, err
 	}
 	if test := planOf(d.Trial).Test; test != nil && d.Trial.Ready {
 		return nil, fmt.Errorf("%w: %s is in a test of version %d, which another version would spoil: promote it or take it back first ('weir deployment show %s' says how it goes)",
 			ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
-	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !w.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
-		if err := c.dropTrial(d, fmt.Sprintf("version %d is deployed", version.Version), w.run); err != nil {
+	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
+		if err := c.abortRollout(d, fmt.Sprintf("version %d is deployed", version.Version), req.run); err != nil {
 			return nil, err
 		}
 	}
@@ -111,103 +111,103 @@ func (c change) deployAs(w wish) (*weirv1.Deployment, error) {
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
-	replaces := before == nil || !w.config.Tried() || sameVersion(before, version) && w.config.Test == nil
-	if err := c.configure(d, &w, replaces && version.Version != 0); err != nil {
+	replaces := before == nil || !req.config.Tried() || sameVersion(before, version) && req.config.Test == nil
+	if err := c.configure(d, &req, replaces && version.Version != 0); err != nil {
 		return nil, err
 	}
 	if version.Version == 0 {
 		return d, nil // The job's first checkpoint will be deployed.
 	}
 	if replaces {
-		d.Settings.Alias = w.alias
-		c.note(d, w.note(noteDeploying, w.reason))
+		d.Settings.Alias = req.alias
+		c.addNote(d, req.note(noteDeploying, req.reason))
 		next := &weirv1.Exchange{
-			Version: version, Replicas: uint32(w.config.Replicas.Least), Resources: w.processes(), Isolated: w.config.Isolated,
-			Where: w.where, RunId: w.run.GetId(), Step: w.step.GetName(),
+			Version: version, Replicas: uint32(req.config.Replicas.Least), Resources: req.processes(), Isolated: req.config.Isolated,
+			Where: req.where, RunId: req.run.GetId(), Step: req.step.GetName(),
 		}
-		if r := w.config.Replicas; r.Most > r.Least {
+		if r := req.config.Replicas; r.Most > r.Least {
 			next.LeastReplicas, next.MostReplicas = uint32(r.Least), uint32(r.Most)
 		}
 		return d, c.exchange(d, next)
 	}
-	trial, err := w.trial()
+	trial, err := req.rollout()
 	if err != nil {
 		return nil, err
 	}
 	d.Trial, trial.Change = trial, c.index
-	c.note(d, w.note(noteDeploying, "to be tried beside version "+strconv.FormatUint(before.Version, 10)))
+	c.addNote(d, req.note(noteDeploying, "to be tried beside version "+strconv.FormatUint(before.Version, 10)))
 	return d, nil
 }
 
 // processes returns the requested per-process reservation, or nil if none is specified.
-func (w *wish) processes() *weirv1.Resources {
-	if w.config.Memory == 0 {
-		return w.resources
+func (req *deployRequest) processes() *weirv1.Resources {
+	if req.config.Memory == 0 {
+		return req.resources
 	}
-	own := proto.CloneOf(cmp.Or(w.resources, new(weirv1.Resources)))
-	own.MemoryBytes = uint64(w.config.Memory)
+	own := proto.CloneOf(cmp.Or(req.resources, new(weirv1.Resources)))
+	own.MemoryBytes = uint64(req.config.Memory)
 	return own
 }
 
 // rollout returns the rollout that the request would start.
-func (w *wish) trial() (*weirv1.Trial, error) {
-	plan, err := json.Marshal(w.config.Plan())
+func (req *deployRequest) rollout() (*weirv1.Trial, error) {
+	plan, err := json.Marshal(req.config.Plan())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	trial := &weirv1.Trial{
-		Id: w.id, Version: w.version(), Share: traffic.Share(w.config.Share()), Shadow: w.config.Shadow > 0, By: w.config.By, Secret: w.secret, Plan: string(plan),
+		Id: req.id, Version: req.version(), Share: traffic.Share(req.config.Share()), Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
 	}
-	if w.step != nil {
-		trial.Waiting, trial.UntilDecided = w.run.Id+"/"+w.step.Name, w.config.AwaitDecision
+	if req.step != nil {
+		trial.Waiting, trial.UntilDecided = req.run.Id+"/"+req.step.Name, req.config.AwaitDecision
 	}
 	return trial, nil
 }
 
 // continueRollout reports whether the deployment already has the requested rollout. If so, the rollout continues with
 // the statistics collected so far, and the request's step waits for it.
-func (c change) goOn(d *weirv1.Deployment, w *wish) (bool, error) {
+func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool, error) {
 	now := d.Trial
-	if now == nil || now.Waiting != "" || !w.config.Tried() || !sameVersion(now.Version, w.version()) {
+	if now == nil || now.Waiting != "" || !req.config.Tried() || !sameVersion(now.Version, req.version()) {
 		return false, nil
 	}
-	wished, err := w.trial()
+	desired, err := req.rollout()
 	if err != nil {
 		return false, err
 	}
-	isPlanned := w.config.Canary != nil || w.config.Test != nil // The plan changes the traffic share over time.
-	if now.Plan != wished.Plan || now.Shadow != wished.Shadow || now.By != wished.By || !isPlanned && now.Share != wished.Share {
+	isPlanned := req.config.Canary != nil || req.config.Test != nil // The plan changes the traffic share over time.
+	if now.Plan != desired.Plan || now.Shadow != desired.Shadow || now.By != desired.By || !isPlanned && now.Share != desired.Share {
 		return false, nil
 	}
-	if err := c.configure(d, w, false); err != nil {
+	if err := c.configure(d, req, false); err != nil {
 		return false, err
 	}
 	d.UpdatedAt = c.timestamp()
-	now.Waiting, now.UntilDecided = wished.Waiting, wished.UntilDecided
+	now.Waiting, now.UntilDecided = desired.Waiting, desired.UntilDecided
 	if now.Ready && !now.UntilDecided {
 		now.Waiting = ""
-		return true, c.endWaiting(d, now, wished.Waiting, "", w.run)
+		return true, c.finishWaitingStep(d, now, desired.Waiting, "", req.run)
 	}
 	return true, nil
 }
 
 // follow records the alias or training job that a deployment follows, with the settings for later deploys, or clears
 // them.
-func (c change) follow(d *weirv1.Deployment, w *wish) error {
+func (c change) follow(d *weirv1.Deployment, req *deployRequest) error {
 	d.Settings.Follow, d.Settings.Followed, d.Settings.Config, d.Settings.Training, d.Settings.Point = "", 0, "", "", ""
-	if w.config.Training == "" && (!w.config.Follow || w.alias == "") {
+	if req.config.Training == "" && (!req.config.Follow || req.alias == "") {
 		return nil
 	}
-	config, err := json.Marshal(w.config)
+	config, err := json.Marshal(req.config)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	d.Settings.Config = string(config)
-	if w.config.Training != "" {
-		d.Settings.Training, d.Settings.Point = w.config.Training, w.config.Model.Point
+	if req.config.Training != "" {
+		d.Settings.Training, d.Settings.Point = req.config.Training, req.config.Model.Point
 		return nil
 	}
-	d.Settings.Follow, d.Settings.Followed = w.alias, w.config.Model.Version
+	d.Settings.Follow, d.Settings.Followed = req.alias, req.config.Model.Version
 	return nil
 }
 
@@ -221,9 +221,9 @@ func planOf(trial *weirv1.Trial) traffic.Plan {
 }
 
 // addNote appends a note to the history of a deployment.
-func (c change) note(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
+func (c change) addNote(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
 	note.Time, note.Change = c.timestamp(), cmp.Or(note.Change, c.index)
-	d.Notes = bounded(append(d.Notes, note), keptNotes)
+	d.Notes = bounded(append(d.Notes, note), maxNotes)
 	d.UpdatedAt = note.Time
 }
 
@@ -238,12 +238,12 @@ func (c change) conclude(d *weirv1.Deployment, version *weirv1.ServedVersion, wh
 		}
 	}
 	if !waited {
-		c.note(d, &weirv1.DeploymentNote{What: what, Text: text, Model: version.GetModel(), Version: version.GetVersion()})
+		c.addNote(d, &weirv1.DeploymentNote{What: what, Text: text, Model: version.GetModel(), Version: version.GetVersion()})
 	}
 }
 
 // candidateVersions returns the versions that processes must keep loaded in addition to the current one.
-func versionsBeside(d *weirv1.Deployment) []*weirv1.ServedVersion {
+func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
 	if d.Trial == nil {
 		return nil
 	}
@@ -252,7 +252,7 @@ func versionsBeside(d *weirv1.Deployment) []*weirv1.ServedVersion {
 
 // candidateLoaded starts the rollout once enough processes have loaded its candidate, or fails it if problem is not
 // empty.
-func (c change) trialHeld(d *weirv1.Deployment, problem string) error {
+func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 	trial := d.Trial
 	if trial == nil || trial.Ready {
 		return nil
@@ -263,18 +263,18 @@ func (c change) trialHeld(d *weirv1.Deployment, problem string) error {
 		c.conclude(d, trial.Version, noteFailed, problem)
 	} else {
 		trial.Ready, trial.StartedAt, trial.ShareAt = true, c.timestamp(), c.timestamp()
-		c.conclude(d, trial.Version, noteTrying, "gets "+describeTrial(trial))
+		c.conclude(d, trial.Version, noteRollout, "gets "+describeRollout(trial))
 		if trial.UntilDecided {
 			return nil
 		}
 		trial.Waiting = ""
 	}
-	return c.endWaiting(d, trial, waiting, problem, nil)
+	return c.finishWaitingStep(d, trial, waiting, problem, nil)
 }
 
 // finishWaitingStep finishes the step, "<run>/<step>" in waiting, that waited for a rollout to start or be decided. The
 // step fails if problem is not empty. within is the run that the caller is already updating, or nil.
-func (c change) endWaiting(d *weirv1.Deployment, trial *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
+func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
 	runID, name, _ := strings.Cut(waiting, "/")
 	run := c.run(runID)
 	step := findStep(run, name)
@@ -296,7 +296,7 @@ func (c change) endWaiting(d *weirv1.Deployment, trial *weirv1.Trial, waiting, p
 }
 
 // describeRollout describes the traffic that a candidate receives.
-func describeTrial(trial *weirv1.Trial) string {
+func describeRollout(trial *weirv1.Trial) string {
 	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'g', -1, 64) + " % of the requests"
 	if trial.Shadow {
 		return "copies of " + share
@@ -306,23 +306,23 @@ func describeTrial(trial *weirv1.Trial) string {
 
 // abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. within is as
 // for finishWaitingStep.
-func (c change) dropTrial(d *weirv1.Deployment, reason string, within *weirv1.Run) error {
+func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1.Run) error {
 	trial := d.Trial
 	if trial == nil {
 		return nil
 	}
 	d.Trial = nil
 	if trial.Ready {
-		c.note(d, &weirv1.DeploymentNote{What: noteTakenBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
-		return c.endWaiting(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, because(reason)), within)
+		c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, reasonSuffix(reason)), within)
 	}
 	c.conclude(d, trial.Version, noteFailed, reason)
-	return c.endWaiting(d, trial, trial.Waiting, reason, within)
+	return c.finishWaitingStep(d, trial, trial.Waiting, reason, within)
 }
 
 // afterSwap updates the history after a version has replaced before, which is nil for the first version. back is set
 // for a rollback. It returns the rollout that the swap concludes, or nil.
-func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
+func (c change) afterSwap(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
 	now := InPlace(d)
 	if d.Trial != nil && sameVersion(d.Trial.Version, now) {
 		decided, d.Trial = d.Trial, nil
@@ -333,7 +333,7 @@ func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back
 		if before.Point != "" { // Only the most recent checkpoint is kept for rollback.
 			d.Earlier = slices.DeleteFunc(d.Earlier, func(v *weirv1.ServedVersion) bool { return v.Point != "" })
 		}
-		d.Earlier = bounded(append(d.Earlier, before), keptEarlier)
+		d.Earlier = bounded(append(d.Earlier, before), maxPreviousVersions)
 	}
 	if before.GetPoint() != "" && now.Point != "" { // Otherwise checkpoints would flood the history.
 		d.Notes = slices.DeleteFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
@@ -346,7 +346,7 @@ func (c change) swapped(d *weirv1.Deployment, before *weirv1.ServedVersion, back
 
 // Rollouts returns the deployments whose candidate is receiving traffic.
 func (m *Machine) Trials() []*weirv1.Deployment {
-	return selected(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.GetTrial().GetReady() })
+	return cloneMatching(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.GetTrial().GetReady() })
 }
 
 // RolloutIDs returns the ids of all rollouts, including those whose candidate is still loading.

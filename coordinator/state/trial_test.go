@@ -189,11 +189,11 @@ func TestStepTriesAVersion(t *testing.T) {
 		step := commandStep("deploy")
 		step.Operator, step.Config, step.Groups = "deploy", wishOf(2, `,"traffic":0.1`).Config, nil
 		l.must(t, submit("T", step))
-		questions := l.Questions()
-		if len(questions) != 1 || questions[0].Before.GetVersion() != 1 {
-			t.Fatalf("the leader is asked %v", questions)
+		checks := l.Questions()
+		if len(checks) != 1 || checks[0].Before.GetVersion() != 1 {
+			t.Fatalf("the leader is asked %v", checks)
 		}
-		entry := answers(questions)
+		entry := answers(checks)
 		entry.GetDeploys().Deployments[0].Problem = problem
 		l.must(t, entry)
 		if problem != "" {
@@ -293,8 +293,8 @@ func TestStepTriesTheSameWeights(t *testing.T) {
 	step := commandStep("deploy")
 	step.Operator, step.Config, step.Groups = "deploy", wishOf(1, `,"traffic":0.1`).Config, nil
 	l.must(t, submit("T", step))
-	if questions := l.Questions(); len(questions) != 1 {
-		t.Fatalf("the leader is asked %v", questions)
+	if checks := l.Questions(); len(checks) != 1 {
+		t.Fatalf("the leader is asked %v", checks)
 	}
 }
 

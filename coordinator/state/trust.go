@@ -9,7 +9,7 @@ import (
 
 // applyFounding applies the settings with which a cluster is founded. It needs no rule, because earlier releases never
 // set these fields.
-func (c change) found(founding *weirv1.Coordinators) {
+func (c change) applyFounding(founding *weirv1.Coordinators) {
 	c.recordFounding(founding)
 	if founding.GetTlsOnly() {
 		c.access().TlsOnly = true
@@ -32,11 +32,11 @@ const (
 )
 
 // changeTrust makes TLS mandatory, or advances the rotation of the cluster secret by one phase.
-func (c change) changeTrust(wanted *weirv1.TrustChange) error {
-	if wanted.GetTlsOnly() {
+func (c change) changeTrust(request *weirv1.TrustChange) error {
+	if request.GetTlsOnly() {
 		c.access().TlsOnly = true
 	}
-	next := wanted.GetRotation()
+	next := request.GetRotation()
 	if next == nil {
 		return nil
 	}

@@ -25,7 +25,7 @@ func (m *Machine) FindRun(name string) (*weirv1.Run, error) {
 		return nil, fmt.Errorf("%w: run %q", ErrNotFound, name)
 	}
 	if name == "last" {
-		for _, run := range slices.Backward(m.shownRuns()) {
+		for _, run := range slices.Backward(m.visibleRuns()) {
 			if run.Parent == "" {
 				return proto.CloneOf(run), nil
 			}
@@ -35,12 +35,12 @@ func (m *Machine) FindRun(name string) (*weirv1.Run, error) {
 		return proto.CloneOf(run), nil
 	}
 	if number, err := strconv.ParseUint(name, 10, 64); err == nil {
-		if i, found := m.placeOf(number); found && m.seesRun(m.state.Runs[i]) {
+		if i, found := m.runIndex(number); found && m.isRunVisible(m.state.Runs[i]) {
 			return proto.CloneOf(m.state.Runs[i]), nil
 		}
 	}
 	var match *weirv1.Run
-	for _, run := range m.shownRuns() {
+	for _, run := range m.visibleRuns() {
 		if strings.HasPrefix(run.Id, strings.ToUpper(name)) {
 			if match != nil {
 				return nil, fmt.Errorf("%w: run %q: the id prefix is ambiguous", ErrNotFound, name)
@@ -57,17 +57,17 @@ func (m *Machine) FindRun(name string) (*weirv1.Run, error) {
 // Runs returns the newest runs, newest first, without specs and events.
 func (m *Machine) Runs(limit int) []*weirv1.Run {
 	var runs []*weirv1.Run
-	for _, run := range slices.Backward(m.shownRuns()) {
+	for _, run := range slices.Backward(m.visibleRuns()) {
 		if len(runs) == limit {
 			break
 		}
-		runs = append(runs, listed(run))
+		runs = append(runs, summaryOf(run))
 	}
 	return runs
 }
 
 // summaryOf returns a copy of a run without its spec and events, which are large.
-func listed(run *weirv1.Run) *weirv1.Run {
+func summaryOf(run *weirv1.Run) *weirv1.Run {
 	short := new(weirv1.Run)
 	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		if name := field.Name(); name != "spec" && name != "events" {
@@ -95,7 +95,7 @@ func (m *Machine) Foremost(ids map[string]bool, limit int) []*weirv1.Run {
 	})
 	found = found[:min(len(found), limit)]
 	for i, run := range found {
-		found[i] = listed(run)
+		found[i] = summaryOf(run)
 	}
 	return found
 }
@@ -116,23 +116,23 @@ func (m *Machine) Deployments(name string) []*weirv1.Deployment {
 	if d := m.deployment(name); d != nil {
 		return []*weirv1.Deployment{proto.CloneOf(d)}
 	}
-	return selected(m.shownDeployments(), func(d *weirv1.Deployment) bool { return name == "" })
+	return cloneMatching(m.visibleDeployments(), func(d *weirv1.Deployment) bool { return name == "" })
 }
 
 // maxListed is how many deployments fit into one response.
-const mostListed = 5000
+const maxListed = 5000
 
 // ListDeployments returns one page of the deployments that match a request, sorted by name, and the total number of
 // matches.
 func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found []*weirv1.Deployment, total uint64) {
-	all := m.shownDeployments()
+	all := m.visibleDeployments()
 	if name := request.GetName(); name != "" {
 		all = nil
-		if o := m.deployed(name); o != nil {
+		if o := m.deploymentRecord(name); o != nil {
 			all = []*weirv1.Deployment{o.deployment}
 		}
 	}
-	most := mostListed
+	most := maxListed
 	if limit := int(request.GetLimit()); limit > 0 {
 		most = min(most, limit)
 	}
@@ -150,9 +150,9 @@ func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found
 }
 
 // Gateways returns the addresses of up to limit connected gateways. Each of them serves all deployments.
-func (m *Machine) Gateways(most int) (addresses []string) {
+func (m *Machine) Gateways(limit int) (addresses []string) {
 	for _, node := range m.state.Nodes {
-		if node.Gateway != "" && node.Connected && len(addresses) < most {
+		if node.Gateway != "" && node.Connected && len(addresses) < limit {
 			addresses = append(addresses, node.Gateway)
 		}
 	}
@@ -161,21 +161,21 @@ func (m *Machine) Gateways(most int) (addresses []string) {
 
 // FindDeployment returns the named deployment. If it does not exist, the error suggests alternatives.
 func (m *Machine) FindDeployment(name string) (*weirv1.Deployment, error) {
-	if o := m.deployed(name); o != nil {
+	if o := m.deploymentRecord(name); o != nil {
 		return proto.CloneOf(o.deployment), nil
 	}
-	return nil, fmt.Errorf("%w: there is no deployment %q%s", ErrNotFound, name, nearest(name, m.DeploymentNames()))
+	return nil, fmt.Errorf("%w: there is no deployment %q%s", ErrNotFound, name, suggest(name, m.DeploymentNames()))
 }
 
 // Checkpoints returns the checkpoints of a run, or of all runs if runID is empty, in commit order.
 func (m *Machine) Checkpoints(runID string) []*weirv1.Checkpoint {
-	return selected(m.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
+	return cloneMatching(m.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		run, _, _ := strings.Cut(c.Training, "/")
 		return (runID == "" || run == runID) && (m.teams == nil || m.run(run) != nil)
 	})
 }
 
-func selected[M proto.Message](list []M, wanted func(M) bool) []M {
+func cloneMatching[M proto.Message](list []M, wanted func(M) bool) []M {
 	var found []M
 	for _, element := range list {
 		if wanted(element) {
@@ -188,7 +188,7 @@ func selected[M proto.Message](list []M, wanted func(M) bool) []M {
 // Desired returns the specs of all processes that should be running. The specs do not include tokens.
 func (m *Machine) Desired() []*weirv1.TaskSpec {
 	var specs []*weirv1.TaskSpec
-	for _, o := range m.fresh().going {
+	for _, o := range m.fresh().unfinished {
 		for task := range o.desired(o.run.Steps) {
 			specs = append(specs, task.spec())
 		}
@@ -196,7 +196,7 @@ func (m *Machine) Desired() []*weirv1.TaskSpec {
 	for _, o := range m.fresh().servers {
 		for _, task := range o.deployment.Tasks {
 			if live(task) {
-				specs = append(specs, owned{task: task, deployment: o.deployment}.spec())
+				specs = append(specs, taskRef{task: task, deployment: o.deployment}.spec())
 			}
 		}
 	}
@@ -204,12 +204,12 @@ func (m *Machine) Desired() []*weirv1.TaskSpec {
 }
 
 // desired yields the tasks of steps that should be running.
-func (o *owner) desired(steps []*weirv1.Step) iter.Seq[owned] {
-	return func(yield func(owned) bool) {
+func (o *owner) desired(steps []*weirv1.Step) iter.Seq[taskRef] {
+	return func(yield func(taskRef) bool) {
 		for _, step := range steps {
 			for _, task := range step.Tasks {
 				id, err := ParseTaskID(task.Id)
-				if t := (owned{id: id, task: task, run: o.run, step: step}); err == nil && t.current() && !yield(t) {
+				if t := (taskRef{id: id, task: task, run: o.run, step: step}); err == nil && t.current() && !yield(t) {
 					return
 				}
 			}
@@ -219,10 +219,10 @@ func (o *owner) desired(steps []*weirv1.Step) iter.Seq[owned] {
 
 // DesiredTaskIDs returns the ids of the tasks that should be running on a node, in a deterministic order.
 func (m *Machine) Orders(node string) (ids []string) {
-	runs, deployments := m.fresh().on(node)
+	runs, deployments := m.fresh().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
 		for _, task := range o.held[node].tasks {
-			if t, err := m.find(task.Id); err == nil && t.current() && (o.run == nil || o.going) {
+			if t, err := m.findTask(task.Id); err == nil && t.current() && (o.run == nil || o.unfinished) {
 				ids = append(ids, task.Id)
 			}
 		}
@@ -230,7 +230,7 @@ func (m *Machine) Orders(node string) (ids []string) {
 	return ids
 }
 
-func (o owned) spec() *weirv1.TaskSpec {
+func (o taskRef) spec() *weirv1.TaskSpec {
 	spec := &weirv1.TaskSpec{
 		TaskId: o.task.Id, Role: o.task.Role, Resources: proto.CloneOf(o.task.Resources), Node: o.task.Node,
 	}
@@ -254,7 +254,7 @@ func (o owned) spec() *weirv1.TaskSpec {
 	}
 	spec.Fault, spec.Preemptions = o.faults(), o.step.Preemptions
 	if code, runs := workflow.CodeOf(o.step); runs && o.run.Packs {
-		spec.Folder = folderOf(o.run, workflow.CodeFolder(o.run.Body, code))
+		spec.Folder = workDirOf(o.run, workflow.CodeFolder(o.run.Body, code))
 	}
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
 		var config workflow.CommandConfig
@@ -287,7 +287,7 @@ type Task struct {
 
 // Task returns the configuration of the task with the given id, or an error if the task is no longer needed.
 func (m *Machine) Task(taskID string) (Task, error) {
-	o, err := m.find(taskID)
+	o, err := m.findTask(taskID)
 	if err != nil {
 		return Task{}, err
 	}
@@ -297,10 +297,10 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	task := Task{Spec: o.spec()}
 	task.Spec.RequiresHealthyNode = m.requiresHealth(o.task.Node)
 	if o.step != nil {
-		task.Spec.Gang, task.Spec.Job = m.gangPlace(o.step, o.id), jobPlace(o)
+		task.Spec.Gang, task.Spec.Job = m.gangPosition(o.step, o.id), jobInfo(o)
 		task.Spec.SoftwareCheck = o.softwareCheck()
 		if o.run.Packs && o.run.Parent != "" {
-			task.Spec.WholeOutputs = m.lookedAt(o.run)
+			task.Spec.WholeOutputs = m.inlineOutputs(o.run)
 		}
 	}
 	if o.run != nil && m.Has(RuleTrials) { // Earlier formats do not delete the files that a task writes when these are set.
@@ -308,7 +308,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	}
 	if o.deployment != nil {
 		if !o.task.Frames {
-			task.Deployment = whole(o.deployment)
+			task.Deployment = legacyDeployment(o.deployment)
 		}
 		return task, nil
 	}
@@ -316,7 +316,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 		task.Secrets, task.Team = o.step.Secrets, teamName(o.run.Team)
 	}
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
-		for _, saved := range slices.Backward(m.saved(o.run.Id + "/" + o.step.Name)) {
+		for _, saved := range slices.Backward(m.checkpointsFor(o.run.Id + "/" + o.step.Name)) {
 			if o.step.Gang != nil && saved.Version > o.step.Gang.Saved {
 				continue // Process 0 saved it after this round started.
 			}
@@ -343,7 +343,7 @@ func isMember(assignment *weirv1.Assignment, taskID string) bool {
 
 // Joined reports whether the state already records the contents of a task's hello.
 func (m *Machine) Joined(hello *weirv1.TaskHello) bool {
-	o, err := m.find(hello.GetTaskId())
+	o, err := m.findTask(hello.GetTaskId())
 	return err == nil && o.task.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.CpuClass != "" &&
 		o.task.Address == hello.Address && o.task.Pid == hello.Pid && (o.task.Frames == hello.Frames || !m.Has(RulePools))
 }
@@ -351,18 +351,18 @@ func (m *Machine) Joined(hello *weirv1.TaskHello) bool {
 // Observed reports whether applying a status would have no effect, because it is already recorded or the task was
 // replaced.
 func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
-	o, err := m.find(status.GetTaskId())
+	o, err := m.findTask(status.GetTaskId())
 	if err != nil {
 		return errors.Is(err, ErrStale)
 	}
-	return !live(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !reportsAnew(o, status.Job) &&
-		!(savesAnew(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software)
+	return !live(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !isNewReport(o, status.Job) &&
+		!(isNewCheckpoint(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software)
 }
 
 // Running returns the ids of the tasks that were last reported as running on a node.
 func (m *Machine) Running(node string) []string {
 	var ids []string
-	runs, deployments := m.fresh().on(node)
+	runs, deployments := m.fresh().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
 		for _, task := range o.held[node].tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
@@ -391,15 +391,15 @@ type Speaker struct {
 
 // SessionTasks returns all running, desired tasks except commands, by id.
 func (m *Machine) Speakers() map[string]Speaker {
-	speakers := make(map[string]Speaker)
+	tasks := make(map[string]Speaker)
 	for _, o := range m.fresh().servers {
 		for _, task := range o.deployment.Tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				speakers[task.Id] = Speaker{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
+				tasks[task.Id] = Speaker{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
 			}
 		}
 	}
-	for _, o := range m.fresh().going {
+	for _, o := range m.fresh().unfinished {
 		if len(o.held) == 0 {
 			continue
 		}
@@ -407,10 +407,10 @@ func (m *Machine) Speakers() map[string]Speaker {
 			if t.task.Role == weirv1.Role_ROLE_COMMAND || t.task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 				continue
 			}
-			speakers[t.task.Id] = Speaker{
+			tasks[t.task.Id] = Speaker{
 				Step: o.run.Id + "/" + t.step.Name, Started: t.task.StartedAt.AsTime(), Joined: t.task.CpuClass != "", Node: t.task.Node,
 			}
 		}
 	}
-	return speakers
+	return tasks
 }

@@ -13,22 +13,22 @@ import (
 const (
 	// maxSameExits is how many processes in one slot of a training job may exit in the same way at the same version
 	// before the attempt fails as a crash loop (RS2).
-	maxSameEnds = 3
+	maxSameExits = 3
 	// maxHarmlessExits replaces maxSameExits while other processes do the slot's work. They may be in the middle of a
 	// long training step, and failing the attempt would discard everything since the last checkpoint. With the backoff
 	// of backOffCrashLoop, they get two minutes.
-	maxHarmlessEnds = 10
+	maxHarmlessExits = 10
 )
 
 // applyRestartPolicy decides whether a lost process of a step is replaced or fails the attempt (RS1 to RS3). A job that
 // runs for weeks must survive many unrelated losses, while a job that makes no progress must fail quickly.
-func (c change) bearLoss(o owned, event *weirv1.Event) error {
-	step, reached := o.step, c.reachedBy(o)
+func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
+	step, reached := o.step, c.progressOf(o)
 	event.Version = reached.GetVersion()
 	together, harmless := c.diedTogether(o), isHarmless(o)
-	same := c.sameEnds(o, reached, harmless || keepsVersions(o))
+	same := c.countSameExits(o, reached, harmless || keepsVersions(o))
 	requeued := c.requeueTask(o, event)
-	c.tell(o.run, event)
+	c.emit(o.run, event)
 	if requeued {
 		return nil
 	}
@@ -38,10 +38,10 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 			Step: step.Name, Attempt: step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
 		}, c.now)
 	}
-	if c.blameless(o) || c.lostToLink(o) {
+	if c.isBlameless(o) || c.lostToLink(o) {
 		return nil
 	}
-	c.forgive(step)
+	c.resetRestarts(step)
 	if reached.GetVersion() > step.Furthest {
 		step.Furthest = reached.GetVersion() + reached.GetDoubt()
 		step.Restarts = 0
@@ -49,7 +49,7 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	message := event.Message
 	switch {
 	case o.task.Exit.GetPermanent():
-	case same >= maxSameEnds && !harmless, same >= maxHarmlessEnds:
+	case same >= maxSameExits && !harmless, same >= maxHarmlessExits:
 		message += fmt.Sprintf("; %d processes in its place ended like this, all at version %d", same, event.Version)
 	case harmless && o.id.Role == weirv1.Role_ROLE_PS:
 		event.Message += "; others have copies of its partitions"
@@ -73,21 +73,21 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 
 // mustNotRepeat reports whether a command that was lost with its node is unsafe to rerun: its step allows no restarts,
 // retries or caching, and it has no checkpoint to resume from.
-func (c change) mustNotRepeat(o owned) bool {
-	return c.Has(RuleRestarts) && o.id.Role == weirv1.Role_ROLE_COMMAND && o.task.Exit.GetWithNode() && !c.unborn(o) &&
+func (c change) mustNotRepeat(o taskRef) bool {
+	return c.Has(RuleRestarts) && o.id.Role == weirv1.Role_ROLE_COMMAND && o.task.Exit.GetWithNode() && !c.neverStarted(o) &&
 		o.step.MaxRestarts == 0 && o.step.MaxAttempts <= 1 && !o.step.Reuse && (o.step.Checkpoint == nil || !c.Has(RuleSaved))
 }
 
 // progressOf returns the version that a task's training job has reached, which is at least that of its newest
 // checkpoint. It returns nil for other steps.
-func (c change) reachedBy(o owned) *weirv1.Reached {
+func (c change) progressOf(o taskRef) *weirv1.Reached {
 	if !trains(o.step) {
 		return nil
 	}
 	reached := &weirv1.Reached{Training: o.run.Id + "/" + o.step.Name}
-	for _, told := range c.reached {
-		if told.GetTraining() == reached.Training {
-			reached.Version, reached.Doubt = told.Version, told.Doubt
+	for _, progress := range c.reached {
+		if progress.GetTraining() == reached.Training {
+			reached.Version, reached.Doubt = progress.Version, progress.Doubt
 		}
 	}
 	if version := o.step.Checkpoint.GetVersion(); version > reached.Version {
@@ -98,17 +98,17 @@ func (c change) reachedBy(o owned) *weirv1.Reached {
 
 // neverStarted reports whether a task ended without a process because its node was lost or stopped, rather than because
 // the process failed to start.
-func (c change) unborn(o owned) bool {
+func (c change) neverStarted(o taskRef) bool {
 	exit := o.task.Exit
 	return c.Has(RuleWear) && o.task.StartedAt == nil && exit.GetCode() == 0 && !exit.GetPermanent()
 }
 
 // diedTogether reports whether the current assignment has already lost another process. A node failure that kills many
 // processes thus counts once, while a replacement that dies before the gang is complete counts again.
-func (c change) diedTogether(o owned) bool {
+func (c change) diedTogether(o taskRef) bool {
 	step, lost := o.step, o.task
 	if len(step.Assignment.GetCopies()) > 0 {
-		return c.diedJustNow(o)
+		return c.hasRecentLoss(o)
 	}
 	if step.Assignment == nil || !isMember(step.Assignment, lost.Id) {
 		return false
@@ -122,7 +122,7 @@ func (c change) diedTogether(o owned) bool {
 // countSameExits returns how many consecutive processes in the slot of a lost task, including this one, exited in the
 // same way at the same version. It returns 1 for steps that do not train, and for a process that was lost with its
 // node. monotonic means that such a loss causes no rollback, so any higher version is progress.
-func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
+func (c change) countSameExits(o taskRef, reached *weirv1.Reached, monotonic bool) int {
 	same := 1
 	if exit := o.task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
 		return same
@@ -134,7 +134,7 @@ func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
 			continue
 		}
 		apart := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if apart > reached.Doubt || onward && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
+		if apart > reached.Doubt || monotonic && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
 			break
 		}
 		same++
@@ -144,7 +144,7 @@ func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
 
 // keepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
 // replacement.
-func keepsVersions(o owned) bool {
+func keepsVersions(o taskRef) bool {
 	return len(o.step.Assignment.GetCopies()) > 0 && o.id.Role == weirv1.Role_ROLE_WORKER
 }
 

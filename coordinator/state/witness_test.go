@@ -220,18 +220,18 @@ func checkAssignment(entry *weirv1.Entry, before *weirv1.Assignment, step *weirv
 		members []*weirv1.Member
 		parts   uint32
 	}{{a.Workers, a.Replicas}, {a.Servers, a.Partitions}} {
-		var carried []uint32
+		var topo []uint32
 		for _, member := range side.members {
-			carried = append(carried, member.Indices...)
+			topo = append(topo, member.Indices...)
 			task := slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId })
 			if task < 0 || step.Tasks[task].Address != member.Address {
 				return fmt.Errorf("the assignment names %s, which has no place", member.TaskId)
 			}
 		}
-		slices.Sort(carried)
+		slices.Sort(topo)
 		for i := range side.parts {
-			if len(carried) != int(side.parts) || carried[i] != i {
-				return fmt.Errorf("%v are carried of %d", carried, side.parts)
+			if len(topo) != int(side.parts) || topo[i] != i {
+				return fmt.Errorf("%v are carried of %d", topo, side.parts)
 			}
 		}
 	}

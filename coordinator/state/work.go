@@ -14,16 +14,16 @@ import (
 
 // Work returns the resources that each step and deployment holds on a node, largest first.
 func (m *Machine) Work(node string) (work []*weirv1.WorkShare) {
-	runs, deployments := m.fresh().on(node)
+	runs, deployments := m.fresh().ownersOn(node)
 	var others *weirv1.WorkShare // the total of all hidden teams
 	for _, o := range append(runs, deployments...) {
 		byName := make(map[string]*weirv1.WorkShare)
-		if !o.seenBy(m) {
+		if !o.visibleTo(m) {
 			byName[schedule.OthersWork] = others
 		}
 		for _, task := range o.held[node].tasks {
 			share := o.share(task)
-			if !o.seenBy(m) {
+			if !o.visibleTo(m) {
 				share = &weirv1.WorkShare{Name: schedule.OthersWork}
 			}
 			if known := byName[share.Name]; known != nil {
@@ -89,18 +89,18 @@ func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*w
 			total++
 			continue
 		default:
-			if w = m.waiter(gang.Key); w == nil {
+			if w = m.waitingWork(gang.Key); w == nil {
 				continue
 			}
 			if w = add(w); w.Reason == "" {
-				w.Reason = o.room(gang.Work())
+				w.Reason = o.capacityReason(gang.Work())
 			}
 		}
 		w.Processes += uint32(len(gang.Places))
 		w.Needs, last[w.Name] = schedule.FromProto(w.Needs).Plus(gang.Needs()).Proto(), i
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.Tasks)) {
-		if w := m.waiter(id); w != nil {
+		if w := m.waitingWork(id); w != nil {
 			w.Reason = o.Tasks[id]
 			add(w)
 		}
@@ -111,7 +111,7 @@ func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*w
 // QueuedGang describes a waiting gang of a plan, without the fields that the caller computes from the plan. It returns
 // nil if the gang's run or deployment no longer exists.
 func (m *Machine) QueuedGang(w *schedule.Waiting) *weirv1.QueuedGang {
-	work := m.waiter(w.Key)
+	work := m.waitingWork(w.Key)
 	if work == nil {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (m *Machine) IsPartOf(key, runID string) bool {
 }
 
 // waitingWork identifies the step or deployment of a gang key or task id. It returns nil if that no longer exists.
-func (m *Machine) waiter(key string) *weirv1.WaitingWork {
+func (m *Machine) waitingWork(key string) *weirv1.WaitingWork {
 	first, rest, _ := strings.Cut(key, "/")
 	second, _, _ := strings.Cut(rest, "/")
 	switch first {
