@@ -1,6 +1,6 @@
-// Package apijson converts protobuf messages to and from the JSON of the public API: field names as in the .proto files,
-// lowercase enum values, unquoted numbers, and embedded JSON inline. protobuf's own JSON writes 64-bit numbers as
-// strings, which no reader of a shell pipeline expects. It also writes durations and counts for sentences.
+// Package apijson converts protobuf messages to and from the JSON of the public API: field names as in the .proto
+// files, lowercase enum values, unquoted numbers, and embedded JSON inline. The standard protobuf JSON mapping quotes
+// 64-bit integers, which surprises shell pipelines. Start with Value and Read.
 package apijson
 
 import (
@@ -17,11 +17,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Value turns messages, also within lists, into maps that encoding/json and YAML write in the plain form. Anything else stays as it is.
+// Value converts a message, or a list that contains messages, to maps that JSON and YAML encoders write in the API's
+// format. Other values are returned unchanged.
 func Value(value any) any {
 	switch v := value.(type) {
 	case proto.Message:
-		return message(v.ProtoReflect())
+		return messageValue(v.ProtoReflect())
 	case []any:
 		out := make([]any, len(v))
 		for i := range v {
@@ -33,7 +34,7 @@ func Value(value any) any {
 	}
 }
 
-func message(m protoreflect.Message) any {
+func messageValue(m protoreflect.Message) any {
 	switch v := m.Interface().(type) {
 	case *timestamppb.Timestamp:
 		return v.AsTime().Format(time.RFC3339Nano)
@@ -47,7 +48,7 @@ func message(m protoreflect.Message) any {
 		if field.Kind() == protoreflect.BytesKind || (field.HasPresence() && !m.Has(field)) {
 			continue
 		}
-		value := valueOf(field, m.Get(field))
+		value := fieldValue(field, m.Get(field))
 		if HoldsJSON(field) {
 			value = inline(value)
 		}
@@ -56,23 +57,23 @@ func message(m protoreflect.Message) any {
 	return out
 }
 
-// jsonFields hold JSON in strings, which is shown as what it means.
+// jsonFields names the string fields, in any message, that contain JSON, which is inlined in the output.
 var jsonFields = []protoreflect.Name{"outputs", "inputs", "config", "around", "params"}
 
-// jsonFieldsOf are those whose name means something else in other messages.
-var jsonFieldsOf = []protoreflect.FullName{
+// qualifiedJSONFields lists more such fields, whose short names have another meaning in other messages.
+var qualifiedJSONFields = []protoreflect.FullName{
 	"weir.v1.DeployRequest.deployments", "weir.v1.ChangeDeploymentRequest.replicas", "weir.v1.ProposeWorkflowRequest.settings",
 	"weir.v1.RetryRunRequest.settings", "weir.v1.SubmitRunRequest.settings", "weir.v1.AdvisedRequest.body",
 	"weir.v1.DraftInput.value", "weir.v1.CheckWorkflowRequest.settings",
 	"weir.v1.PredictRequest.records", "weir.v1.ModelInput.example",
 }
 
-// HoldsJSON reports whether the texts of a field are JSON, and shown as what they mean.
+// HoldsJSON reports whether a field's strings contain JSON that is inlined in the output.
 func HoldsJSON(field protoreflect.FieldDescriptor) bool {
 	if field.IsMap() && field.MapValue().Kind() != protoreflect.StringKind || !field.IsMap() && field.Kind() != protoreflect.StringKind {
 		return false
 	}
-	return slices.Contains(jsonFields, field.Name()) || slices.Contains(jsonFieldsOf, field.FullName())
+	return slices.Contains(jsonFields, field.Name()) || slices.Contains(qualifiedJSONFields, field.FullName())
 }
 
 func inline(value any) any {
@@ -93,34 +94,34 @@ func inline(value any) any {
 	return value
 }
 
-func valueOf(field protoreflect.FieldDescriptor, value protoreflect.Value) any {
+func fieldValue(field protoreflect.FieldDescriptor, value protoreflect.Value) any {
 	switch {
 	case field.IsMap():
 		out := make(map[string]any)
 		value.Map().Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
-			out[key.String()] = single(field.MapValue(), v)
+			out[key.String()] = singularValue(field.MapValue(), v)
 			return true
 		})
 		return out
 	case field.IsList():
 		out := make([]any, value.List().Len())
 		for i := range out {
-			out[i] = single(field, value.List().Get(i))
+			out[i] = singularValue(field, value.List().Get(i))
 		}
 		return out
 	default:
-		return single(field, value)
+		return singularValue(field, value)
 	}
 }
 
-func single(field protoreflect.FieldDescriptor, value protoreflect.Value) any {
+func singularValue(field protoreflect.FieldDescriptor, value protoreflect.Value) any {
 	switch field.Kind() {
 	case protoreflect.MessageKind:
-		return message(value.Message())
+		return messageValue(value.Message())
 	case protoreflect.EnumKind:
 		return Enum(field.Enum(), value.Enum())
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
-		// JSON has no such numbers.
+		// JSON cannot represent non-finite numbers.
 		switch x := value.Float(); {
 		case math.IsNaN(x):
 			return "NaN"
@@ -133,7 +134,7 @@ func single(field protoreflect.FieldDescriptor, value protoreflect.Value) any {
 	return value.Interface()
 }
 
-// Enum returns the value's name without the prefix that it shares with the others: RUN_STATE_FAILED is "failed".
+// Enum returns the lowercase name of an enum value without the common prefix: RUN_STATE_FAILED becomes "failed".
 func Enum(enum protoreflect.EnumDescriptor, number protoreflect.EnumNumber) string {
 	value := enum.Values().ByNumber(number)
 	if value == nil {

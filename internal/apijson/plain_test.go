@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-func TestReadReturnsWhatWasWritten(t *testing.T) {
+func TestRoundTrip(t *testing.T) {
 	run := &weirv1.Run{
 		Id: "a", Number: 1 << 60, State: weirv1.RunState_RUN_STATE_FAILED, SubmittedAt: timestamppb.New(time.Unix(1e9, 5)),
 		Inputs: map[string]string{"rate": "0.10", "name": `"x"`},
@@ -47,7 +47,7 @@ func TestListsOfJSON(t *testing.T) {
 	}
 	again := new(weirv1.DeployRequest)
 	if err := apijson.Read(content, again); err != nil || !proto.Equal(request, again) {
-		t.Errorf("became %v (%v)", again, err)
+		t.Errorf("round trip returned %v (%v)", again, err)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestNumberOrRange(t *testing.T) {
 	}
 }
 
-func TestReadNamesTheMistake(t *testing.T) {
+func TestReadErrorsNameTheField(t *testing.T) {
 	for _, c := range []struct{ content, want string }{
 		{`{"specc": "x"}`, "unknown field specc (available: request_id, spec_name, spec, inputs"},
 		{`{"spec": 5}`, "spec must be a string, got 5"},
@@ -96,7 +96,7 @@ func TestReadText(t *testing.T) {
 		t.Errorf("got %v", request)
 	}
 	if err := apijson.ReadText("many", request, "tail"); err == nil {
-		t.Error("takes a word for a number")
+		t.Error("ReadText accepted a word for a numeric field")
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Read fills a message from an object in the plain form. An empty text is an empty object. The error names the field that is wrong.
+// Read decodes a JSON object in the API's format into m. Empty content counts as an empty object. Errors name the
+// offending field.
 func Read(content []byte, m proto.Message) error {
 	decoder := json.NewDecoder(bytes.NewReader(content))
 	decoder.UseNumber()
@@ -36,7 +37,7 @@ func Read(content []byte, m proto.Message) error {
 	return readObject("", object, m.ProtoReflect())
 }
 
-// ReadText sets a field from a text, as it stands in a query or a path. A field that is a list gets one more value.
+// ReadText sets the named field from a query or path parameter. For a repeated field, it appends a value.
 func ReadText(text string, m proto.Message, name string) error {
 	r := m.ProtoReflect()
 	field, err := fieldNamed(name, name, r)
@@ -73,8 +74,8 @@ func isTime(field protoreflect.FieldDescriptor) bool {
 	return name == "google.protobuf.Timestamp" || name == "google.protobuf.Duration"
 }
 
-// IsReadable reports whether Read accepts a field. Bytes hold keys and secrets, so they are never written, and only
-// requests accept them, in base64.
+// IsReadable reports whether Read accepts a field. Bytes fields hold keys and secrets, so they are never output, and
+// only requests accept them, in base64.
 func IsReadable(field protoreflect.FieldDescriptor) bool {
 	return field.Kind() != protoreflect.BytesKind || strings.HasSuffix(string(field.ContainingMessage().Name()), "Request")
 }
@@ -99,7 +100,7 @@ func readObject(path string, object map[string]any, m protoreflect.Message) erro
 			return err
 		}
 		if object[name] == nil {
-			continue // null is the same as nothing
+			continue // null is the same as an absent field
 		}
 		if err := readField(at, object[name], field, m); err != nil {
 			return err
@@ -113,12 +114,12 @@ func readField(path string, value any, field protoreflect.FieldDescriptor, m pro
 	case field.IsMap():
 		object, ok := value.(map[string]any)
 		if !ok {
-			return mistake(path, "an object", value)
+			return typeError(path, "an object", value)
 		}
 		entries := m.Mutable(field).Map()
 		for name, element := range object {
 			if HoldsJSON(field) {
-				element = written(element)
+				element = toJSONString(element)
 			}
 			read, err := readSingle(path+"."+name, element, field.MapValue(), entries.NewValue)
 			if err != nil {
@@ -133,12 +134,12 @@ func readField(path string, value any, field protoreflect.FieldDescriptor, m pro
 	case field.IsList():
 		elements, ok := value.([]any)
 		if !ok {
-			return mistake(path, "a list", value)
+			return typeError(path, "a list", value)
 		}
 		list := m.Mutable(field).List()
 		for i, element := range elements {
 			if HoldsJSON(field) {
-				element = written(element)
+				element = toJSONString(element)
 			}
 			read, err := readSingle(fmt.Sprintf("%s[%d]", path, i), element, field, list.NewElement)
 			if err != nil {
@@ -147,8 +148,8 @@ func readField(path string, value any, field protoreflect.FieldDescriptor, m pro
 			list.Append(read)
 		}
 	default:
-		if HoldsJSON(field) && value != "" { // which is how no value at all is written
-			value = written(value)
+		if HoldsJSON(field) && value != "" { // An unset field is written as "".
+			value = toJSONString(value)
 		}
 		read, err := readSingle(path, value, field, func() protoreflect.Value { return m.NewField(field) })
 		if err != nil {
@@ -159,7 +160,7 @@ func readField(path string, value any, field protoreflect.FieldDescriptor, m pro
 	return nil
 }
 
-// keyOf returns the name in an object as what the keys of a map are.
+// keyOf converts a JSON member name to the key type of a map.
 func keyOf(name string, key protoreflect.FieldDescriptor) any {
 	if isNumber(key.Kind()) {
 		return json.Number(name)
@@ -167,11 +168,11 @@ func keyOf(name string, key protoreflect.FieldDescriptor) any {
 	return name
 }
 
-// written is the opposite of inline.
-func written(value any) any {
+// toJSONString encodes a value as a JSON string. It is the inverse of inline.
+func toJSONString(value any) any {
 	content, err := json.Marshal(value)
 	if err != nil {
-		return value // which is then refused
+		return value // The caller rejects it.
 	}
 	return string(content)
 }
@@ -183,7 +184,7 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 		if text, ok := value.(string); ok {
 			return protoreflect.ValueOfString(text), nil
 		}
-		return protoreflect.Value{}, mistake(path, "a string", value)
+		return protoreflect.Value{}, typeError(path, "a string", value)
 	case protoreflect.BytesKind:
 		text, ok := value.(string)
 		if decoded, err := base64.StdEncoding.DecodeString(text); ok && err == nil {
@@ -191,17 +192,17 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 		}
 		return protoreflect.Value{}, fmt.Errorf("%s must be a base64 string", path) // The value may be a secret.
 	case protoreflect.BoolKind:
-		if truth, ok := value.(bool); ok {
-			return protoreflect.ValueOfBool(truth), nil
+		if b, ok := value.(bool); ok {
+			return protoreflect.ValueOfBool(b), nil
 		}
-		return protoreflect.Value{}, mistake(path, "true or false", value)
+		return protoreflect.Value{}, typeError(path, "true or false", value)
 	case protoreflect.EnumKind:
 		for i := range field.Enum().Values().Len() {
 			if n := field.Enum().Values().Get(i).Number(); value == Enum(field.Enum(), n) {
 				return protoreflect.ValueOfEnum(n), nil
 			}
 		}
-		return protoreflect.Value{}, mistake(path, "one of the allowed values", value)
+		return protoreflect.Value{}, typeError(path, "one of the allowed values", value)
 	case protoreflect.MessageKind:
 		return readMessage(path, value, empty())
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
@@ -214,7 +215,7 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 			}
 			return protoreflect.ValueOfFloat64(parsed), nil
 		}
-		return protoreflect.Value{}, mistake(path, "a number", value)
+		return protoreflect.Value{}, typeError(path, "a number", value)
 	case protoreflect.Uint32Kind:
 		if parsed, err := strconv.ParseUint(number.String(), 10, 32); err == nil {
 			return protoreflect.ValueOfUint32(uint32(parsed)), nil
@@ -232,7 +233,7 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 			return protoreflect.ValueOfInt64(parsed), nil
 		}
 	}
-	return protoreflect.Value{}, mistake(path, "an integer within its range", value)
+	return protoreflect.Value{}, typeError(path, "an integer within its range", value)
 }
 
 func readMessage(path string, value any, into protoreflect.Value) (protoreflect.Value, error) {
@@ -241,21 +242,21 @@ func readMessage(path string, value any, into protoreflect.Value) (protoreflect.
 	case *timestamppb.Timestamp:
 		t, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
-			return into, mistake(path, "a time such as 2026-01-31T08:00:00Z", value)
+			return into, typeError(path, "a time such as 2026-01-31T08:00:00Z", value)
 		}
 		proto.Merge(m, timestamppb.New(t))
 		return into, nil
 	case *durationpb.Duration:
 		d, err := time.ParseDuration(text)
 		if err != nil {
-			return into, mistake(path, "a duration such as 30s", value)
+			return into, typeError(path, "a duration such as 30s", value)
 		}
 		proto.Merge(m, durationpb.New(d))
 		return into, nil
 	}
 	object, ok := value.(map[string]any)
 	if !ok {
-		return into, mistake(path, "an object", value)
+		return into, typeError(path, "an object", value)
 	}
 	return into, readObject(path, object, into.Message())
 }
@@ -268,9 +269,9 @@ func isNumber(kind protoreflect.Kind) bool {
 	return false
 }
 
-func mistake(path, want string, got any) error {
+func typeError(path, want string, got any) error {
 	const limit = 60
-	text := fmt.Sprint(written(got))
+	text := fmt.Sprint(toJSONString(got))
 	if len(text) > limit {
 		text = text[:limit] + "…"
 	}

@@ -11,63 +11,66 @@ import (
 )
 
 const (
-	// probeInterval is the time between two questions to a coordinator that works on a call or a stream. One that takes longer than doubtAfter
-	// for an answer is left as soon as another one leads, and after probeTimeout in any case, whatever its connections look like.
-	probeInterval = 500 * time.Millisecond
-	doubtAfter    = 400 * time.Millisecond
-	probeTimeout  = 2 * time.Second
-	// successorInterval is the time between two questions to the others whether they lead.
-	successorInterval = 100 * time.Millisecond
-	// firstDoubt is probeTimeout for a coordinator that gave no answer the last time. It doubles while there is none.
-	firstDoubt = 250 * time.Millisecond
+	// probeInterval is the time between health probes of a coordinator that is handling a call or stream. If a probe
+	// takes longer than slowProbeThreshold, the client abandons the coordinator as soon as another one becomes leader.
+	// After probeTimeout it does so in any case, regardless of the state of the connection.
+	probeInterval      = 500 * time.Millisecond
+	slowProbeThreshold = 400 * time.Millisecond
+	probeTimeout       = 2 * time.Second
+	// leaderPollInterval is the time between polls of the other coordinators for a new leader.
+	leaderPollInterval = 100 * time.Millisecond
+	// initialSuspectTimeout replaces probeTimeout for a coordinator that missed its last probe. It doubles with each
+	// further miss.
+	initialSuspectTimeout = 250 * time.Millisecond
 
-	// SearchTime bounds the way of an agent or a task from a leader that hangs to one that leads already. A new leader must not
-	// take anybody for lost before.
+	// FailoverTime is the longest that an agent or task takes to switch from a hung leader to an already elected one. A
+	// new leader must wait this long before it declares any of them lost.
 	SearchTime = 6 * time.Second
 )
 
-// LeaderService is the name under which the health service of a coordinator says whether it leads. Those of earlier releases do not know it.
+// LeaderService is the health service name under which a coordinator reports whether it is the leader. Earlier releases
+// do not serve it.
 const LeaderService = "weir.leader"
 
-// attend calls giveUp when the coordinator at an address says nothing any more, and returns then, or when ctx or the client
-// ends. Anything that it answers is a sign of life.
-func (c *Client) attend(ctx context.Context, conn *grpc.ClientConn, address string, giveUp func()) {
-	pause, patience := probeInterval, probeTimeout
-	if doubt := c.doubt(address); doubt > 0 {
-		pause, patience = 0, doubt
+// monitor probes the coordinator at address and calls giveUp if it stops responding. It returns after that, or when ctx
+// is done or the client is closed. Any response, even an error, counts as a sign of life.
+func (c *Client) monitor(ctx context.Context, conn *grpc.ClientConn, address string, giveUp func()) {
+	delay, timeout := probeInterval, probeTimeout
+	if suspectTimeout := c.suspectTimeout(address); suspectTimeout > 0 {
+		delay, timeout = 0, suspectTimeout
 	}
 	for {
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-ctx.Done():
 			return
 		case <-c.closing:
 			return
 		}
-		answered := c.holds(ctx, conn, address, patience)
+		responded := c.isResponsive(ctx, conn, address, timeout)
 		if ctx.Err() != nil {
 			return
 		}
-		c.notice(address, answered)
-		if !answered {
+		c.recordProbe(address, responded)
+		if !responded {
 			giveUp()
 			return
 		}
-		pause, patience = probeInterval, probeTimeout
+		delay, timeout = probeInterval, probeTimeout
 	}
 }
 
-// holds reports whether the leader at an address answers within the time given. One that is slow may stand still, or have much to do: if another one
-// leads meanwhile, nobody has to wait for that.
-func (c *Client) holds(ctx context.Context, conn *grpc.ClientConn, address string, patience time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// isResponsive reports whether the leader at address responds within timeout. A slow leader may be hung or merely busy,
+// so isResponsive also polls the other coordinators, and returns false early if one of them has become leader.
+func (c *Client) isResponsive(ctx context.Context, conn *grpc.ClientConn, address string, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answers, successor := make(chan bool, 1), make(chan string, 1)
-	go func() { answers <- probe(ctx, conn, patience) }() // ends with ctx, as do the others
+	response, successor := make(chan bool, 1), make(chan string, 1)
+	go func() { response <- probe(ctx, conn, timeout) }() // exits when ctx is done, as do the pollers below
 	select {
-	case answered := <-answers:
-		return answered
-	case <-time.After(doubtAfter):
+	case responded := <-response:
+		return responded
+	case <-time.After(slowProbeThreshold):
 	}
 	for _, other := range c.Addresses() {
 		if other != address {
@@ -75,8 +78,8 @@ func (c *Client) holds(ctx context.Context, conn *grpc.ClientConn, address strin
 		}
 	}
 	select {
-	case answered := <-answers:
-		return answered
+	case responded := <-response:
+		return responded
 	case other := <-successor:
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -85,47 +88,47 @@ func (c *Client) holds(ctx context.Context, conn *grpc.ClientConn, address strin
 	}
 }
 
-// awaitLeader asks a coordinator whether it leads until it says so, or ctx ends.
+// awaitLeader polls a coordinator until it reports that it is the leader, or until ctx is done.
 func (c *Client) awaitLeader(ctx context.Context, address string, found chan<- string) {
 	for ctx.Err() == nil {
 		if leads, err := c.Serves(ctx, address, LeaderService); leads && err == nil {
 			select {
 			case found <- address:
-			default: // Another one says the same.
+			default: // Another coordinator has already claimed leadership.
 			}
 			return
 		}
 		select {
-		case <-time.After(successorInterval):
+		case <-time.After(leaderPollInterval):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// probe reports whether there is an answer within the time given, be it an error.
-func probe(ctx context.Context, conn *grpc.ClientConn, patience time.Duration) (answered bool) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// probe reports whether a health check gets any response, even an error, within timeout.
+func probe(ctx context.Context, conn *grpc.ClientConn, timeout time.Duration) (responded bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})
 	return status.Code(err) != codes.DeadlineExceeded
 }
 
-// doubt returns how long a coordinator may take for its first answer, if it gave none the last time, else 0.
-func (c *Client) doubt(address string) time.Duration {
+// suspectTimeout returns the timeout for the first probe of a coordinator that missed its last one, or 0 for any other.
+func (c *Client) suspectTimeout(address string) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.doubts[address]
+	return c.suspects[address]
 }
 
-// notice remembers whether a coordinator answers. One that does not is no longer the first to be asked.
-func (c *Client) notice(address string, answers bool) {
+// recordProbe records the result of a probe. An unresponsive coordinator is no longer tried first.
+func (c *Client) recordProbe(address string, response bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if answers {
-		delete(c.doubts, address)
+	if response {
+		delete(c.suspects, address)
 		return
 	}
-	c.doubts[address] = min(max(firstDoubt, 2*c.doubts[address]), probeTimeout)
+	c.suspects[address] = min(max(initialSuspectTimeout, 2*c.suspects[address]), probeTimeout)
 	if c.leader == address {
 		c.leader = c.after(address)
 	}

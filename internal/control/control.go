@@ -1,11 +1,10 @@
 // Package control connects to a cluster's coordinators: it finds the leader, follows leader changes, and retries
-// interrupted calls. Start with New; people go on with Client.Control, tasks with Client.Join and agents with
-// Client.Node.
+// interrupted calls. Start with New. Users then call Client.Control, tasks Client.Join and agents Client.Node.
 //
-// How the leader is found: a coordinator that does not lead ends every call with UNAVAILABLE and, if it knows the leader,
-// the detail LeaderHint. The leader answers a stream with its headers at once, before it has anything to say. Every answer of
-// a leader says where all coordinators are, so a client finds its way after each of them was replaced. A coordinator that hangs
-// keeps its connections and says nothing: so whoever waits for one asks it every second whether it lives.
+// Leader discovery works as follows. A follower fails every call with UNAVAILABLE and, if it knows the leader, a
+// LeaderHint detail. The leader sends the headers of a stream immediately, before any message. Every response from the
+// leader lists all coordinators, so a client keeps working even after all of them have been replaced. A hung
+// coordinator keeps its connections open without responding, so a waiting client probes it every probeInterval.
 package control
 
 import (
@@ -32,34 +31,34 @@ import (
 // MaxMessageBytes bounds one message between a client and a coordinator, in both directions.
 const MaxMessageBytes = 16 << 20
 
-// AuthorizationKey is the metadata key under which a token travels, as "Bearer <token>".
+// AuthorizationKey is the metadata key that carries the token, as "Bearer <token>".
 const AuthorizationKey = "authorization"
 
-// UserKey is the metadata key under which people's clients say their login name. Its ending lets it have letters of all alphabets.
+// UserKey is the metadata key that carries the user's login name. The "-bin" suffix allows non-ASCII names.
 const UserKey = "weir-user-bin"
 
-// TeamKey is the metadata key under which people say for which of their teams they work. What they make belongs to it.
+// TeamKey is the metadata key that selects the team a user acts for, which owns the resources that the call creates.
 const TeamKey = "weir-team"
 
-// CoordinatorsKey is the metadata key under which a leader names the addresses of all coordinators.
+// CoordinatorsKey is the metadata key under which the leader lists the addresses of all coordinators.
 const CoordinatorsKey = "weir-coordinators"
 
-// ObstaclesKey is the metadata key by which a leader says that it knows the reports Obstacle and CheckpointDamage. One of the first release
-// ends a task that sends them.
+// ObstaclesKey is the metadata key by which a leader advertises support for the Obstacle and CheckpointDamage reports.
+// A leader of the first release terminates a task that sends them.
 const ObstaclesKey = "weir-obstacles"
 
-// ShortKey is the metadata key by which a client says that it can do without large values in what it is told of runs: schemas, say, and
-// long lists of files. See package object for what it gets in their place.
+// ShortKey is the metadata key by which a client accepts references in place of the large values of runs, such as
+// schemas and long file lists. See package cas for the format of references.
 const ShortKey = "weir-short"
 
-type wholeKey struct{}
+type fullValuesKey struct{}
 
-// Whole lets the calls of a context answer with all values as they are, for programs that read them.
-func Whole(ctx context.Context) context.Context { return context.WithValue(ctx, wholeKey{}, true) }
+// WithFullValues returns a context whose calls return large values inline rather than as references.
+func Whole(ctx context.Context) context.Context { return context.WithValue(ctx, fullValuesKey{}, true) }
 
 type teamKey struct{}
 
-// For lets the calls of a context be made for one team of the caller.
+// WithTeam returns a context whose calls act for one of the caller's teams.
 func For(ctx context.Context, team string) context.Context {
 	if team == "" {
 		return ctx
@@ -67,50 +66,53 @@ func For(ctx context.Context, team string) context.Context {
 	return context.WithValue(ctx, teamKey{}, team)
 }
 
-// StoreMarkKey is the metadata key under which a leader names an object that it has written to the blob store. Whoever does not find it
-// has another store.
+// StoreMarkKey is the metadata key under which the leader names a marker object that it wrote to the blob store. A
+// client that cannot find the object is using a different store.
 const StoreMarkKey = "weir-store-mark"
 
-// Refused reports whether a coordinator has refused a call because of who made it.
+// IsAuthError reports whether a coordinator rejected a call as unauthenticated or unauthorized.
 func Refused(err error) bool {
 	code := status.Code(err)
 	return code == codes.Unauthenticated || code == codes.PermissionDenied
 }
 
-// AuthorityKey is the metadata key under which a leader names the newest authority of the cluster, while the one before still counts.
+// AuthorityKey is the metadata key under which the leader announces the cluster's newest CA while the previous one is
+// still valid.
 const AuthorityKey = "weir-authority"
 
-// Config says where the cluster is.
+// Config specifies how to connect to a cluster.
 type Config struct {
-	// Addresses of some coordinators, host:port.
+	// Addresses lists one or more coordinators as host:port.
 	Addresses []string
-	// Token is sent with every call; empty means that callers of Conn add theirs.
+	// Token is sent with every call. If it is empty, callers of Conn supply their own.
 	Token string
-	// User is the login name of whoever calls, if it is a person. Runs have it as a label.
+	// User is the login name of a human caller. Runs record it as a label.
 	User string
-	// Keys say how to know the coordinators, and who calls where there is no token. Default: what Token says of its cluster.
+	// Keys verifies the coordinators, and supplies the client certificate if there is no token. Default: derived from
+	// Token.
 	Keys *pki.Keyring
-	// Older reports whether coordinators may still be of a release without TLS; then these are reached in clear. Default: never.
+	// AllowPlaintext reports whether coordinators may still run a release without TLS, in which case the client falls
+	// back to plaintext. Default: never.
 	Older func() bool
 	// Dial opens connections; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Client calls the leader. Its methods may be called from several goroutines at once.
+// Client sends calls to the leader. It is safe for concurrent use.
 type Client struct {
 	cfg Config
 
-	mu     sync.Mutex                  // guards the fields below
-	conns  map[string]*grpc.ClientConn // by address, opened when first needed
-	leader string                      // where to try first
-	met    bool                        // a leader has answered
-	known  []string                    // addresses of coordinators, first those that a leader has named
-	named  []string                    // those of them that a leader has named
-	doubts map[string]time.Duration    // see doubt; by address
-	mark   string                      // what the last leader said under StoreMarkKey
-	search search
-	// strangers are addresses at which somebody else than a coordinator of the cluster answers.
-	strangers map[string]bool
+	mu          sync.Mutex                  // guards the fields below
+	conns       map[string]*grpc.ClientConn // by address; opened lazily
+	leader      string                      // the address to try first
+	foundLeader bool                        // whether a leader has ever responded
+	known       []string                    // all coordinator addresses, advertised ones first
+	advertised  []string                    // the addresses that the leader advertised
+	suspects    map[string]time.Duration    // by address; see suspectTimeout
+	storeMark   string                      // the last value of StoreMarkKey
+	search      search
+	// untrusted holds the addresses whose server is not a coordinator of this cluster.
+	untrusted map[string]bool
 	closed    bool
 
 	token atomic.Pointer[string] // sent with every call
@@ -118,7 +120,7 @@ type Client struct {
 	closing chan struct{} // closed by Close
 }
 
-// New returns a client; it connects at the first call.
+// New returns a client. It connects on the first call.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Addresses) == 0 {
 		return nil, errors.New("control: no coordinator address specified")
@@ -128,64 +130,64 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, conns: make(map[string]*grpc.ClientConn), leader: cfg.Addresses[0], known: cfg.Addresses,
-		doubts: make(map[string]time.Duration), strangers: make(map[string]bool), closing: make(chan struct{}),
+		suspects: make(map[string]time.Duration), untrusted: make(map[string]bool), closing: make(chan struct{}),
 	}
 	c.token.Store(&cfg.Token)
 	return c, nil
 }
 
-// Control returns the interface for people. Its unary calls go to the leader, and are repeated after a change of leader
-// until their context ends; then the error has the code UNAVAILABLE and says what was tried. A stream ends with UNAVAILABLE
-// when its leader is lost: the caller opens it anew.
+// Control returns the user-facing API. Unary calls go to the leader and are retried across leader changes until their
+// context is done. The error then has the code UNAVAILABLE and describes the attempts. A stream fails with UNAVAILABLE
+// when its leader is lost, and the caller must reopen it.
 //
-// The client also has a method Leaderless() string, which says to those who wait why no coordinator leads.
+// The result also has a method Leaderless() string, which explains to a waiting user why there is no leader.
 func (c *Client) Control() weirv1.ControlClient {
 	return searchingClient{weirv1.NewControlClient(leaderConn{c}), c}
 }
 
-// Conn returns a connection to whichever coordinator leads, for those who call methods by their names. It behaves as Control does.
+// Conn returns a connection to the current leader, for invoking methods by name. It retries like Control.
 func (c *Client) Conn() grpc.ClientConnInterface { return leaderConn{c} }
 
-// Node opens the stream of an agent at the leader. It waits until there is one or ctx ends; the stream lives as long as
-// ctx and the leader.
+// Node opens an agent's stream to the leader. It blocks until there is a leader or ctx is done. The stream ends when
+// ctx is done or the leader is lost.
 func (c *Client) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
 	return weirv1.NewNodeServiceClient(leaderConn{c}).Connect(ctx)
 }
 
-// Addresses returns where coordinators are, as far as is known: first as the last leader said, then as Config says.
+// Addresses returns the known coordinators: those that the leader last advertised, followed by those in Config.
 func (c *Client) Addresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.known
 }
 
-// learn takes in what a leader said of the coordinators.
-func (c *Client) learn(header metadata.MD) {
-	named := header.Get(CoordinatorsKey)
-	if len(named) == 0 {
+// updateFromHeader records the coordinator addresses, store marker and CA from a leader's response header.
+func (c *Client) updateFromHeader(header metadata.MD) {
+	advertised := header.Get(CoordinatorsKey)
+	if len(advertised) == 0 {
 		return
 	}
-	known := slices.Clone(named)
+	known := slices.Clone(advertised)
 	for _, address := range c.cfg.Addresses {
-		if !slices.Contains(named, address) {
+		if !slices.Contains(advertised, address) {
 			known = append(known, address)
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.known, c.named = known, named
-	c.mark = strings.Join(header.Get(StoreMarkKey), "")
+	c.known, c.advertised = known, advertised
+	c.storeMark = strings.Join(header.Get(StoreMarkKey), "")
 	c.cfg.Keys.Hear(pki.Digest(strings.Join(header.Get(AuthorityKey), "")))
 }
 
-// StoreMark returns the key of an object that the last leader has written to the blob store, or "" if it has named none.
+// StoreMark returns the key of the marker object that the last leader wrote to the blob store, or "" if it sent none.
 func (c *Client) StoreMark() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mark
+	return c.storeMark
 }
 
-// Close ends all connections.
+// Close closes all connections.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +203,7 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-// conn returns the connection to an address, opening it if need be.
+// conn returns the connection to an address, creating it if necessary.
 func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,12 +215,12 @@ func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithContextDialer(c.dial),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer has seen to that
-		grpc.WithPerRPCCredentials(caller{&c.token, c.cfg.User}),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // c.dial handles TLS
+		grpc.WithPerRPCCredentials(callCredentials{&c.token, c.cfg.User}),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(MaxMessageBytes), grpc.MaxCallSendMsgSize(MaxMessageBytes)),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: firstPause, Multiplier: 1.6, Jitter: 0.2, MaxDelay: longestPause},
+			Backoff:           backoff.Config{BaseDelay: initialBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxBackoff},
 			MinConnectTimeout: attemptTimeout,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
@@ -230,34 +232,35 @@ func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// dial opens a connection to a coordinator, and to nobody else.
+// dial opens a connection and verifies that the peer is a coordinator of the cluster.
 func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := pki.Dialer{Keys: c.cfg.Keys, Protocols: []string{"h2"}, Older: c.cfg.Older, Dial: c.cfg.Dial}.Connect(ctx, address)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if errors.Is(err, pki.ErrStranger) {
-		c.strangers[address] = true
+		c.untrusted[address] = true
 	} else {
-		delete(c.strangers, address)
+		delete(c.untrusted, address)
 	}
 	return conn, err
 }
 
-// astray returns an error if no known address leads to the cluster. Only a person can change that.
-func (c *Client) astray() error {
+// checkCluster returns an error if every known address leads to a server outside the cluster. Retrying cannot fix that.
+func (c *Client) checkCluster() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, address := range c.known {
-		if !c.strangers[address] {
+		if !c.untrusted[address] {
 			return nil
 		}
 	}
 	return &AstrayError{slices.Clone(c.known)}
 }
 
-// AstrayError says that somebody else than the cluster answers. To those who try again it is like any coordinator that does not lead.
+// WrongClusterError reports that no address leads to a coordinator of the expected cluster. Its code is UNAVAILABLE, so
+// retry loops treat it like a missing leader.
 type AstrayError struct {
-	// Addresses are all that were tried.
+	// Addresses lists the addresses that were tried.
 	Addresses []string
 }
 
@@ -265,16 +268,16 @@ func (e *AstrayError) Error() string {
 	return strings.Join(e.Addresses, " and ") + ": not a coordinator of the cluster that issued the token; check the address, and that the token is current"
 }
 
-// GRPCStatus lets package status read the error.
+// GRPCStatus converts the error for package status.
 func (e *AstrayError) GRPCStatus() *status.Status { return status.New(codes.Unavailable, e.Error()) }
 
-// caller sends a token, and the name of a person, with every call.
-type caller struct {
+// callCredentials attaches the token, the user name and per-context options to every call.
+type callCredentials struct {
 	token *atomic.Pointer[string]
 	user  string
 }
 
-func (c caller) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+func (c callCredentials) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	header := make(map[string]string)
 	if token := *c.token.Load(); token != "" {
 		header[AuthorizationKey] = "Bearer " + token
@@ -285,10 +288,10 @@ func (c caller) GetRequestMetadata(ctx context.Context, _ ...string) (map[string
 	if team, named := ctx.Value(teamKey{}).(string); named {
 		header[TeamKey] = team
 	}
-	if ctx.Value(wholeKey{}) == nil {
+	if ctx.Value(fullValuesKey{}) == nil {
 		header[ShortKey] = "1"
 	}
 	return header, nil
 }
 
-func (caller) RequireTransportSecurity() bool { return false }
+func (callCredentials) RequireTransportSecurity() bool { return false }

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// peer is a coordinator that leads or names another one.
+// peer is a fake coordinator that is either the leader or redirects to it.
 type peer struct {
 	weirv1.UnimplementedControlServer
 	weirv1.UnimplementedTaskServiceServer
@@ -35,17 +35,17 @@ type peer struct {
 type cluster struct {
 	network *memnet.Network
 
-	mu     sync.Mutex // guards the fields below
-	leader string
-	silent bool   // the leader takes reports without giving receipts
-	busy   bool   // the leader answers no calls
-	pings  uint64 // how often the leader asks tasks whether they live, one question after the other
+	mu       sync.Mutex // guards the fields below
+	leader   string
+	dropAcks bool   // the leader does not acknowledge reports
+	busy     bool   // the leader fails all calls
+	pings    uint64 // number of sequential pings that the leader sends to each task
 }
 
 func (c *cluster) lead(address string, silent bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leader, c.silent = address, silent
+	c.leader, c.dropAcks = address, silent
 }
 
 func (p *peer) check() error {
@@ -65,7 +65,7 @@ func (p *peer) check() error {
 	return s.Err()
 }
 
-// Check says whether the peer leads, as the health service of a coordinator does.
+// Check reports whether the peer is the leader, like a coordinator's health service.
 func (p *peer) Check(_ context.Context, request *healthv1.HealthCheckRequest) (*healthv1.HealthCheckResponse, error) {
 	if request.Service == control.LeaderService && p.check() != nil {
 		return &healthv1.HealthCheckResponse{Status: healthv1.HealthCheckResponse_NOT_SERVING}, nil
@@ -98,7 +98,7 @@ func (p *peer) Join(stream weirv1.TaskService_JoinServer) error {
 		}
 		p.joined <- report
 		p.cluster.mu.Lock()
-		silent := p.cluster.silent
+		silent := p.cluster.dropAcks
 		p.cluster.mu.Unlock()
 		if ping := report.GetPong() + 1; ping <= p.cluster.pings {
 			if err := stream.Send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Ping{Ping: ping}}); err != nil {
@@ -115,7 +115,7 @@ func (p *peer) Join(stream weirv1.TaskService_JoinServer) error {
 	}
 }
 
-// start serves the peers a:1 and b:1; stop ends one.
+// start serves the peers a:1 and b:1, and returns a function that stops one of them.
 func start(t *testing.T) (c *cluster, peers map[string]*peer, stop func(address string)) {
 	c = &cluster{network: memnet.New()}
 	peers = make(map[string]*peer)
@@ -168,42 +168,42 @@ func TestCallsFollowTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, stop := start(t)
 		client := connect(t, c)
-		ask := func(want string) {
+		expectLeader := func(want string) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			answer, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
-			if err != nil || answer.GetVersion() != want {
-				t.Fatalf("got %q, %v; want an answer of %s", answer.GetVersion(), err, want)
+			response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+			if err != nil || response.GetVersion() != want {
+				t.Fatalf("got %q, %v; want a response from %s", response.GetVersion(), err, want)
 			}
 		}
 		c.lead("b:1", false)
-		ask("b:1")
+		expectLeader("b:1")
 		c.lead("", false)
 		time.AfterFunc(3*time.Second, func() { c.lead("a:1", false) })
-		ask("a:1") // waits out the election
+		expectLeader("a:1") // waits out the election
 		stop("a:1")
 		c.lead("b:1", false)
-		ask("b:1")
+		expectLeader("b:1")
 	})
 }
 
-// Commands of people know no leader, and begin with the addresses that they were given.
-func TestFirstCallPassesACoordinatorThatHangs(t *testing.T) {
+// A CLI command does not know the leader, and starts with the configured addresses.
+func TestFirstCallSkipsHungCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)
 		c.lead("b:1", false)
 		c.network.Stall("a")
-		began := time.Now()
-		answer, err := connect(t, c).Control().GetCluster(t.Context(), &weirv1.GetClusterRequest{})
-		if took := time.Since(began); err != nil || answer.GetVersion() != "b:1" || took > 500*time.Millisecond {
-			t.Errorf("got %q, %v, after %v; want an answer of b:1 at once", answer.GetVersion(), err, took)
+		start := time.Now()
+		response, err := connect(t, c).Control().GetCluster(t.Context(), &weirv1.GetClusterRequest{})
+		if elapsed := time.Since(start); err != nil || response.GetVersion() != "b:1" || elapsed > 500*time.Millisecond {
+			t.Errorf("got %q, %v, after %v; want a prompt response from b:1", response.GetVersion(), err, elapsed)
 		}
 		c.network.Resume("a")
 	})
 }
 
-func TestCallWithoutLeaderSaysWhatWasTried(t *testing.T) {
+func TestCallWithoutLeaderIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, stop := start(t)
 		stop("a:1")
@@ -217,7 +217,7 @@ func TestCallWithoutLeaderSaysWhatWasTried(t *testing.T) {
 	})
 }
 
-func TestALeaderSaysWhatKeepsIt(t *testing.T) {
+func TestBusyLeaderErrorIsReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)
 		c.leader, c.busy = "b:1", true
@@ -238,9 +238,9 @@ func TestStreamFollowsAHintWithoutAPause(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { session.Run(ctx) })
-		asked := time.Now()
+		tried := time.Now()
 		<-peers["b:1"].joined
-		if waited := time.Since(asked); waited != 0 {
+		if waited := time.Since(tried); waited != 0 {
 			t.Errorf("joined after %v", waited)
 		}
 		cancel()
@@ -248,8 +248,8 @@ func TestStreamFollowsAHintWithoutAPause(t *testing.T) {
 	})
 }
 
-// The leaders of these tests announce nothing, as those of the first release.
-func TestLeadersOfTheFirstReleaseHearOnlyWhatTheyKnow(t *testing.T) {
+// The fake leaders advertise no features, like those of the first release.
+func TestOldLeaderReceivesOnlySupportedReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
 		c.lead("a:1", false)
@@ -263,14 +263,14 @@ func TestLeadersOfTheFirstReleaseHearOnlyWhatTheyKnow(t *testing.T) {
 		synctest.Wait()
 		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: &weirv1.Progress{}}})
 		if report := <-peers["a:1"].joined; report.GetProgress() == nil {
-			t.Errorf("an old leader hears of %v", report)
+			t.Errorf("an old leader received %v", report)
 		}
 		cancel()
 		running.Wait()
 	})
 }
 
-func TestReportWithoutReceiptIsSentToTheNextLeader(t *testing.T) {
+func TestUnacknowledgedReportIsResentToNextLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, stop := start(t)
 		c.lead("a:1", true)
@@ -306,8 +306,8 @@ func TestReportWithoutReceiptIsSentToTheNextLeader(t *testing.T) {
 	})
 }
 
-// Only the process itself can say that it lives while it computes for minutes.
-func TestSessionAnswersPings(t *testing.T) {
+// Pings are the only proof of life from a process that computes for minutes.
+func TestSessionRespondsToPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
 		c.lead("a:1", false)
@@ -317,11 +317,11 @@ func TestSessionAnswersPings(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { session.Run(ctx) })
 		if hello := <-peers["a:1"].joined; !hello.GetHello().GetAnswers() {
-			t.Errorf("it does not say that it answers: %v", hello)
+			t.Errorf("the hello does not advertise ping support: %v", hello)
 		}
 		for want := range uint64(3) {
 			if report := <-peers["a:1"].joined; report.GetPong() != want+1 {
-				t.Errorf("got %v, want an answer to ping %d", report, want+1)
+				t.Errorf("got %v, want the pong for ping %d", report, want+1)
 			}
 		}
 		cancel()
@@ -329,8 +329,8 @@ func TestSessionAnswersPings(t *testing.T) {
 	})
 }
 
-// A coordinator that hangs keeps its connections open, and those who wait for it must leave it all the same.
-func TestStreamLeavesALeaderThatHangs(t *testing.T) {
+// A hung coordinator keeps its connections open, but clients must still fail over.
+func TestStreamFailsOverFromHungLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
 		c.lead("a:1", false)
@@ -344,28 +344,28 @@ func TestStreamLeavesALeaderThatHangs(t *testing.T) {
 			}
 		})
 		<-peers["a:1"].joined
-		<-time.After(time.Minute) // it is not left while it answers
+		<-time.After(time.Minute) // A responsive leader is not abandoned,
 		c.network.Stall("a")
-		<-time.After(1500 * time.Millisecond) // nor for a pause after which it still leads
+		<-time.After(1500 * time.Millisecond) // even after a pause, as long as it remains the leader.
 		c.network.Resume("a")
 		<-time.After(time.Minute)
 		c.network.Stall("a")
 		c.lead("b:1", false)
-		began := time.Now()
+		start := time.Now()
 		<-peers["b:1"].joined
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the next leader was found after %v", took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Errorf("the next leader was found after %v", elapsed)
 		}
 		if len(peers["a:1"].joined) > 0 {
-			t.Error("a leader that answers was left")
+			t.Error("the session reconnected although the leader was responsive")
 		}
-		// One that leads again is found again, whatever was thought of it.
+		// A suspected coordinator is found again when it regains leadership.
 		c.network.Resume("a")
 		c.network.Stall("b")
 		c.lead("a:1", false)
-		answer, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
-		if err != nil || answer.GetVersion() != "a:1" {
-			t.Errorf("got %q, %v; want an answer of a:1", answer.GetVersion(), err)
+		response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+		if err != nil || response.GetVersion() != "a:1" {
+			t.Errorf("got %q, %v; want a response from a:1", response.GetVersion(), err)
 		}
 		c.network.Resume("b")
 		cancel()

@@ -16,57 +16,59 @@ import (
 )
 
 const (
-	// firstPause and longestPause bound the wait between two rounds; it doubles from one to the next. While coordinators
-	// answer but have no leader, an election is under way, and the wait is electionPause at most.
-	firstPause    = 50 * time.Millisecond
-	electionPause = 100 * time.Millisecond
-	longestPause  = 500 * time.Millisecond
-	// attemptTimeout is how long one coordinator may take for a unary call, or to accept a stream, before the next is asked.
+	// The backoff between rounds over all coordinators doubles from initialBackoff to maxBackoff. While coordinators
+	// respond but have no leader, an election is in progress, and the backoff is capped at electionBackoff.
+	initialBackoff  = 50 * time.Millisecond
+	electionBackoff = 100 * time.Millisecond
+	maxBackoff      = 500 * time.Millisecond
+	// attemptTimeout is how long a coordinator has to complete a unary call or accept a stream before the next one is
+	// tried.
 	attemptTimeout = 5 * time.Second
-	// scanTimeout replaces it for calls that scan the blob store. A coordinator that fails is still noticed, see attend.
+	// scanTimeout replaces attemptTimeout for calls that scan the blob store. monitor still detects a failed
+	// coordinator.
 	scanTimeout = time.Hour
-	// slowestBytes is what the slowest line that people have takes in a second.
-	slowestBytes = 64 << 10
+	// minBytesPerSecond is the assumed bandwidth of the slowest client connection.
+	minBytesPerSecond = 64 << 10
 )
 
-// TimeToSend is how long a request may be on its way because of its size.
+// TimeToSend returns the extra time to allow for transmitting a request, based on its size.
 func TimeToSend(request proto.Message) time.Duration {
-	return time.Duration(proto.Size(request)) * time.Second / slowestBytes
+	return time.Duration(proto.Size(request)) * time.Second / minBytesPerSecond
 }
 
 var errClosed = errors.New("control: client is closed")
 
-// leaderConn is a connection to whichever coordinator leads.
+// leaderConn is a grpc.ClientConnInterface that routes calls to the current leader.
 type leaderConn struct{ client *Client }
 
-// Invoke repeats a unary call until the leader has answered it or ctx ends.
+// Invoke retries a unary call until the leader responds or ctx is done.
 func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return l.client.atLeader(ctx, func(conn *grpc.ClientConn, address string) error {
-		patience := attemptTimeout
+	return l.client.callLeader(ctx, func(conn *grpc.ClientConn, address string) error {
+		timeout := attemptTimeout
 		if request, ok := args.(proto.Message); ok {
-			patience += TimeToSend(request)
+			timeout += TimeToSend(request)
 		}
 		if method == weirv1.Control_ShowStore_FullMethodName || method == weirv1.Control_PruneStore_FullMethodName {
-			patience = scanTimeout
+			timeout = scanTimeout
 		}
-		attempt, cancel := context.WithTimeout(ctx, patience)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		go l.client.attend(attempt, conn, address, cancel) // ends with the attempt
+		go l.client.monitor(attempt, conn, address, cancel) // exits with the attempt
 		var header metadata.MD
 		err := conn.Invoke(attempt, method, args, reply, append(opts, grpc.Header(&header))...)
-		l.client.learn(header)
-		return lateIsUnavailable(ctx, attempt, err)
+		l.client.updateFromHeader(header)
+		return timeoutToUnavailable(ctx, attempt, err)
 	})
 }
 
-// NewStream opens a stream at the leader. It repeats this until a leader has accepted the stream or ctx ends.
+// NewStream opens a stream to the leader. It retries until a leader accepts the stream or ctx is done.
 func (l leaderConn) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	var accepted grpc.ClientStream
-	err := l.client.atLeader(ctx, func(conn *grpc.ClientConn, address string) error {
+	err := l.client.callLeader(ctx, func(conn *grpc.ClientConn, address string) error {
 		attempt, cancel := context.WithCancel(ctx)
-		go l.client.attend(attempt, conn, address, cancel) // ends with the stream
+		go l.client.monitor(attempt, conn, address, cancel) // exits with the stream
 		timer := time.AfterFunc(attemptTimeout, cancel)
 		stream, err := conn.NewStream(attempt, desc, method, opts...)
 		if err == nil {
@@ -76,7 +78,7 @@ func (l leaderConn) NewStream(
 			err = context.Canceled
 		}
 		if err != nil {
-			err = lateIsUnavailable(ctx, attempt, err)
+			err = timeoutToUnavailable(ctx, attempt, err)
 			cancel()
 			return err
 		}
@@ -86,108 +88,108 @@ func (l leaderConn) NewStream(
 	return accepted, err
 }
 
-// awaitHeader returns nil when the server has accepted the stream, else the status with which it ended the stream.
+// awaitHeader returns nil once the server accepts the stream, or the status with which the server rejected it.
 func (c *Client) awaitHeader(stream grpc.ClientStream) error {
 	header, err := stream.Header()
 	if err != nil || header != nil {
-		c.learn(header)
+		c.updateFromHeader(header)
 		return err
 	}
-	// Without a header the stream is over; receiving gives its status and no message.
+	// A nil header means that the stream has ended. RecvMsg returns its status.
 	if err := stream.RecvMsg(&weirv1.LeaderHint{}); err != nil {
 		return err
 	}
 	return status.Error(codes.Internal, "control: protocol error: received a stream message before the response header")
 }
 
-// leaderStream frees the stream's context when the stream has ended.
+// leaderStream releases the stream's context when the stream ends.
 type leaderStream struct {
 	grpc.ClientStream
 	caller  context.Context
-	attempt context.Context // ends when the leader falls silent
+	attempt context.Context // canceled when the leader stops responding
 	cancel  context.CancelFunc
 }
 
 func (s *leaderStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err != nil {
-		err = lateIsUnavailable(s.caller, s.attempt, err)
+		err = timeoutToUnavailable(s.caller, s.attempt, err)
 		s.cancel()
 	}
 	return err
 }
 
-// lateIsUnavailable turns the end of one attempt into UNAVAILABLE while the caller's own context lives.
-func lateIsUnavailable(ctx, attempt context.Context, err error) error {
+// timeoutToUnavailable converts the timeout or cancellation of one attempt to UNAVAILABLE, unless ctx is done too.
+func timeoutToUnavailable(ctx, attempt context.Context, err error) error {
 	if deadline, ok := ctx.Deadline(); err != nil && ok && !time.Now().Before(deadline) {
-		<-ctx.Done() // in this moment: the other side has seen the end first
+		<-ctx.Done() // imminent: the server noticed the deadline before the local timer fired
 	}
-	late := attempt.Err() != nil || status.Code(err) == codes.DeadlineExceeded // The other side may see it first.
-	if err != nil && late && ctx.Err() == nil {
+	timedOut := attempt.Err() != nil || status.Code(err) == codes.DeadlineExceeded // The server may notice the deadline first.
+	if err != nil && timedOut && ctx.Err() == nil {
 		return status.Error(codes.Unavailable, "the coordinator is not responding")
 	}
 	return err
 }
 
-// atLeader calls f with connections to one coordinator after another until f returns anything but UNAVAILABLE. It follows
-// hints at once, and pauses when all coordinators were asked in vain.
-func (c *Client) atLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
-	address := c.beginning(ctx)
-	pause := firstPause
-	var failed string // the address that failed last, and how
+// callLeader calls f with a connection to each coordinator in turn, until f returns anything other than UNAVAILABLE. It
+// follows leader hints immediately, and backs off after each unsuccessful round.
+func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
+	address := c.firstAddress(ctx)
+	delay := initialBackoff
+	var failed string // the last address that failed
 	var failure error
 	for {
 		electing := false
-		for range len(c.Addresses()) + 1 { // one more for the hint of the last
+		for range len(c.Addresses()) + 1 { // one extra attempt to follow the last coordinator's hint
 			conn, err := c.conn(address)
 			if err != nil {
 				return err
 			}
-			conn.ResetConnectBackoff() // The pauses of this search are enough.
+			conn.ResetConnectBackoff() // This loop has its own backoff.
 			err = f(conn, address)
 			switch {
 			case err == nil:
 				c.setLeader(address)
 				return nil
 			case ctx.Err() != nil && failure != nil:
-				return c.gaveUp(ctx, failed, failure)
+				return c.finalError(ctx, failed, failure)
 			case status.Code(err) != codes.Unavailable:
 				return err
 			}
 			failed, failure = address, err
-			hint, answered := hintOf(err)
-			if hint == address { // it leads, and has too many calls to answer
+			hint, responded := hintOf(err)
+			if hint == address { // The leader is overloaded.
 				electing = false
 				break
 			}
-			c.fail(address, err, answered)
-			electing = electing || answered
+			c.recordFailure(address, err, responded)
+			electing = electing || responded
 			if hint != "" && hint != address {
 				address = hint
 			} else {
 				address = c.next(address)
 			}
 		}
-		if err := c.astray(); err != nil {
+		if err := c.checkCluster(); err != nil {
 			return err
 		}
 		if electing {
-			pause = min(pause, electionPause)
+			delay = min(delay, electionBackoff)
 		}
 		select {
-		case <-time.After(pause):
-			pause = min(2*pause, longestPause)
+		case <-time.After(delay):
+			delay = min(2*delay, maxBackoff)
 		case <-ctx.Done():
 		}
 	}
 }
 
-// gaveUp describes the last failure of a call whose context ended.
-func (c *Client) gaveUp(ctx context.Context, address string, last error) error {
+// finalError returns the error of a call whose context ended, based on its last failure.
+func (c *Client) finalError(ctx context.Context, address string, last error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	if hint, _ := hintOf(last); hint == address { // It leads, and knows best what keeps it.
+	if hint, _ := hintOf(last); hint == address { // The leader's own message is the best explanation.
 		return status.Error(codes.Unavailable, status.Convert(last).Message())
 	}
 	c.mu.Lock()
@@ -196,9 +198,9 @@ func (c *Client) gaveUp(ctx context.Context, address string, last error) error {
 		c.search.describe(c.members()), address, status.Convert(last).Message()))
 }
 
-// hintOf returns the leader's address from an error's details, "" if it is not known. answered is false if the error does not
-// come from a coordinator.
-func hintOf(err error) (address string, answered bool) {
+// hintOf returns the leader's address from an error's details, or "" if it is unknown. responded is false if the error
+// did not come from a coordinator.
+func hintOf(err error) (address string, responded bool) {
 	for _, detail := range status.Convert(err).Details() {
 		if hint, ok := detail.(*weirv1.LeaderHint); ok {
 			return hint.GetAddress(), true
@@ -207,11 +209,12 @@ func hintOf(err error) (address string, answered bool) {
 	return "", false
 }
 
-// beginning returns who is asked first: the last leader. While none was met it is the first coordinator of Config, or, if that gives no sign
-// of life at once, the first other one that does: every command of a person begins here, and one machine of a cluster may be gone.
-func (c *Client) beginning(ctx context.Context) string {
+// firstAddress returns the address to try first, normally the last known leader. Before any leader has responded, it is
+// the first address in Config or, if that does not respond promptly, the first one that does. Every CLI command starts
+// in this state, so one dead machine must not delay it.
+func (c *Client) firstAddress(ctx context.Context) string {
 	c.mu.Lock()
-	preferred, known, met := c.leader, c.known, c.met
+	preferred, known, met := c.leader, c.known, c.foundLeader
 	c.mu.Unlock()
 	if met || len(known) < 2 {
 		return preferred
@@ -219,22 +222,22 @@ func (c *Client) beginning(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	alive := make(chan string, len(known))
-	ask := func(address string) {
+	check := func(address string) {
 		if conn, err := c.conn(address); err == nil && probe(ctx, conn, probeTimeout) {
 			alive <- address
 		}
 	}
-	go ask(preferred) // ends with ctx, as do the others
+	go check(preferred) // exits when ctx is done, as do the probes below
 	select {
 	case <-alive:
 		return preferred
-	case <-time.After(firstDoubt):
+	case <-time.After(initialSuspectTimeout):
 	case <-ctx.Done():
 		return preferred
 	}
 	for _, address := range known {
 		if address != preferred {
-			go ask(address)
+			go check(address)
 		}
 	}
 	select {
@@ -245,7 +248,7 @@ func (c *Client) beginning(ctx context.Context) string {
 	}
 }
 
-// Leader returns the address of the coordinator that has answered last.
+// Leader returns the address of the last known leader.
 func (c *Client) Leader() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -255,7 +258,7 @@ func (c *Client) Leader() string {
 func (c *Client) setLeader(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leader, c.met, c.search = address, true, search{}
+	c.leader, c.foundLeader, c.search = address, true, search{}
 }
 
 func (c *Client) next(address string) string {
@@ -264,7 +267,7 @@ func (c *Client) next(address string) string {
 	return c.after(address)
 }
 
-// after returns the known address that follows this one; an unknown one leads to the first. The caller holds mu.
+// after returns the known address that follows address, or the first one if address is unknown. The caller holds mu.
 func (c *Client) after(address string) string {
 	return c.known[(slices.Index(c.known, address)+1)%len(c.known)]
 }

@@ -10,32 +10,33 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// search is what coordinators said since a leader answered last. The zero value is that of a client that has found one.
+// search records the responses of coordinators since the leader was lost. It is the zero value while a leader is known.
 type search struct {
 	since    time.Time
 	outcomes map[string]outcome // by address
 }
 
-// outcome is the last answer of a coordinator, or that it has none.
+// outcome is the result of the last call to a coordinator.
 type outcome struct {
-	answered bool
-	message  string
+	responded bool
+	message   string
 }
 
-// searchingClient is the interface for people, and tells how the search for a leader goes.
+// searchingClient is a ControlClient that also reports the progress of leader discovery.
 type searchingClient struct {
 	weirv1.ControlClient
 	client *Client
 }
 
 const (
-	// electionTime is how long a cluster may be without a leader before that is worth a word, and absenceTime the same when so many
-	// coordinators are silent that there can be none.
-	electionTime = 1500 * time.Millisecond
-	absenceTime  = 300 * time.Millisecond
+	// electionReportDelay is how long a cluster may lack a leader before Leaderless reports it. noQuorumReportDelay
+	// applies instead if too many coordinators are unreachable to form a quorum.
+	electionReportDelay = 1500 * time.Millisecond
+	noQuorumReportDelay = 300 * time.Millisecond
 )
 
-// Leaderless says why no leader has answered for a while; it is empty if one leads or may soon.
+// Leaderless explains why no leader has responded for a while. It returns "" if there is a leader or one is expected
+// soon.
 func (s searchingClient) Leaderless() string {
 	c := s.client
 	c.mu.Lock()
@@ -43,66 +44,67 @@ func (s searchingClient) Leaderless() string {
 	if c.search.outcomes == nil {
 		return ""
 	}
-	patience := electionTime
-	if _, silent, majority := c.search.count(c.members()); len(c.members())-len(silent) < majority {
-		patience = absenceTime
+	timeout := electionReportDelay
+	if _, unreachable, quorum := c.search.count(c.members()); len(c.members())-len(unreachable) < quorum {
+		timeout = noQuorumReportDelay
 	}
-	if time.Since(c.search.since) < patience {
+	if time.Since(c.search.since) < timeout {
 		return ""
 	}
 	return c.search.describe(c.members())
 }
 
-// fail notes what came of a call to a coordinator that did not lead.
-func (c *Client) fail(address string, err error, answered bool) {
+// recordFailure records a failed call to a coordinator that was unreachable or not the leader.
+func (c *Client) recordFailure(address string, err error, responded bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.search.outcomes == nil {
 		c.search = search{time.Now(), make(map[string]outcome)}
 	}
-	c.search.outcomes[address] = outcome{answered, status.Convert(err).Message()}
+	c.search.outcomes[address] = outcome{responded, status.Convert(err).Message()}
 }
 
-// members returns where the coordinators are, each once: as a leader said, else as Config says. The caller holds mu.
+// members returns one address per coordinator: those that the leader advertised, or else those in Config. The caller
+// holds mu.
 func (c *Client) members() []string {
-	if len(c.named) > 0 {
-		return c.named
+	if len(c.advertised) > 0 {
+		return c.advertised
 	}
 	return c.known
 }
 
-// count returns which coordinators answer and which do not, as far as they were asked, and how many have to.
-func (s search) count(known []string) (answering, silent []string, majority int) {
+// count splits the coordinators tried so far into reachable and unreachable ones, and returns the quorum size.
+func (s search) count(known []string) (reachable, unreachable []string, quorum int) {
 	for _, address := range known {
-		switch o, asked := s.outcomes[address]; {
-		case o.answered:
-			answering = append(answering, address)
-		case asked:
-			silent = append(silent, address)
+		switch o, tried := s.outcomes[address]; {
+		case o.responded:
+			reachable = append(reachable, address)
+		case tried:
+			unreachable = append(unreachable, address)
 		}
 	}
-	return answering, silent, len(known)/2 + 1
+	return reachable, unreachable, len(known)/2 + 1
 }
 
-// describe says how many coordinators answer, and why that is not enough.
+// describe explains how many coordinators are reachable and why there is no leader.
 func (s search) describe(known []string) string {
-	answering, silent, majority := s.count(known)
-	if len(known)-len(silent) < majority {
+	reachable, unreachable, quorum := s.count(known)
+	if len(known)-len(unreachable) < quorum {
 		return fmt.Sprintf("%d of %d coordinators are reachable, but a quorum needs %d; start the coordinator at %s",
-			len(answering), len(known), majority, strings.Join(silent, " or "))
+			len(reachable), len(known), quorum, strings.Join(unreachable, " or "))
 	}
-	if len(answering) == 0 {
+	if len(reachable) == 0 {
 		return "no coordinator has responded yet"
 	}
-	text := fmt.Sprintf("%d of %d coordinators are reachable, but none is the leader", len(answering), len(known))
-	var trouble []string // what they say beside that
-	for _, address := range answering {
-		if _, more, ok := strings.Cut(s.outcomes[address].message, ": "); ok && !slices.Contains(trouble, more) {
-			trouble = append(trouble, more)
+	text := fmt.Sprintf("%d of %d coordinators are reachable, but none is the leader", len(reachable), len(known))
+	var causes []string // additional causes that coordinators reported
+	for _, address := range reachable {
+		if _, more, ok := strings.Cut(s.outcomes[address].message, ": "); ok && !slices.Contains(causes, more) {
+			causes = append(causes, more)
 		}
 	}
-	if len(trouble) > 0 {
-		text += ": " + strings.Join(trouble, "; ")
+	if len(causes) > 0 {
+		text += ": " + strings.Join(causes, "; ")
 	}
 	return text
 }

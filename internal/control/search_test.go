@@ -2,15 +2,15 @@ package control
 
 import "testing"
 
-func TestWhyNoLeaderAnswers(t *testing.T) {
+func TestSearchDescribesMissingLeader(t *testing.T) {
 	known := []string{"a:1", "b:1", "c:1"}
 	follows := outcome{true, "coordinator x does not lead"}
 	full := outcome{true, "coordinator x does not lead: its log cannot be written: no space left on device"}
 	refuses := outcome{false, "connection refused"}
 	for _, c := range []struct {
-		name string
-		said map[string]outcome
-		want string
+		name     string
+		outcomes map[string]outcome
+		want     string
 	}{
 		{
 			"two of three are gone",
@@ -27,10 +27,10 @@ func TestWhyNoLeaderAnswers(t *testing.T) {
 			map[string]outcome{"a:1": full, "b:1": full, "c:1": follows},
 			"3 of 3 coordinators are reachable, but none is the leader: its log cannot be written: no space left on device",
 		},
-		{"not all were asked yet", map[string]outcome{"a:1": refuses}, "no coordinator has responded yet"},
+		{"not all were tried yet", map[string]outcome{"a:1": refuses}, "no coordinator has responded yet"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := (search{outcomes: c.said}).describe(known); got != c.want {
+			if got := (search{outcomes: c.outcomes}).describe(known); got != c.want {
 				t.Errorf("%s\nwant %s", got, c.want)
 			}
 		})

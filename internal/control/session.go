@@ -14,56 +14,57 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// maxQueuedOrders is how many orders wait for a slow receiver; then the stream waits too.
+// maxQueuedOrders is how many orders are buffered for a slow receiver before the stream blocks.
 const maxQueuedOrders = 64
 
-// Session keeps a task joined to whichever coordinator leads. Its methods may be called from several goroutines at once.
+// Session keeps a task connected to the current leader. It is safe for concurrent use.
 type Session struct {
-	// Planned takes the faults that somebody plans for this process; nil ignores them. It is set before Run.
+	// OnFault receives the faults to inject into this process. If it is nil, they are ignored. Set it before Run.
 	Planned func(faults string)
-	// Pass is called for every message, and returns when the network lets it through; nil is a network that always does. It is set before Run.
+	// WaitNetwork, if not nil, is called for every message and blocks while an injected network fault holds it. Set it
+	// before Run.
 	Pass func()
 
 	client *Client
 	hello  *weirv1.TaskHello
 	orders chan *weirv1.TaskOrder
-	wake   chan struct{} // holds a token when there is something to send
+	wake   chan struct{} // signaled when there is something to send
 
 	mu         sync.Mutex                          // guards the fields below
-	lastNumber uint64                              // of a delivered report
-	pending    []*delivery                         // without receipt, by number ascending
-	newest     map[reflect.Type]*weirv1.TaskReport // unsent reports of Tell, by kind
+	lastNumber uint64                              // sequence number of the last report passed to Deliver
+	pending    []*delivery                         // unacknowledged, in sequence order
+	newest     map[reflect.Type]*weirv1.TaskReport // unsent reports from Tell, by type
 }
 
-// delivery is a report that waits for its receipt.
+// delivery is a report that awaits acknowledgment.
 type delivery struct {
-	report   *weirv1.TaskReport
-	sent     bool          // on the present stream
-	received chan struct{} // closed by the receipt
+	report *weirv1.TaskReport
+	sent   bool          // on the current stream
+	acked  chan struct{} // closed on acknowledgment
 }
 
 // Join returns a session for the task named in hello. Nothing is sent before Run.
 func (c *Client) Join(hello *weirv1.TaskHello) *Session {
 	return &Session{
 		client: c,
-		hello:  answering(hello),
+		hello:  withPingSupport(hello),
 		orders: make(chan *weirv1.TaskOrder, maxQueuedOrders),
 		wake:   make(chan struct{}, 1),
 		newest: make(map[reflect.Type]*weirv1.TaskReport),
 	}
 }
 
-// answering returns a hello that says that the session answers pings.
-func answering(hello *weirv1.TaskHello) *weirv1.TaskHello {
+// withPingSupport returns a copy of hello that advertises that the session responds to pings.
+func withPingSupport(hello *weirv1.TaskHello) *weirv1.TaskHello {
 	hello = proto.CloneOf(hello)
 	hello.Answers = true
 	return hello
 }
 
-// Run keeps the session joined until ctx ends, and then returns nil. It blocks. An error means that the cluster refuses
-// this task, whatever leader it has.
+// Run keeps the session connected, and returns nil when ctx is done. It returns an error if the cluster rejects the
+// task, which a leader change would not fix.
 func (s *Session) Run(ctx context.Context) error {
-	pause := firstPause
+	delay := initialBackoff
 	for ctx.Err() == nil {
 		joined, err := s.runStream(ctx)
 		switch status.Code(err) {
@@ -71,24 +72,24 @@ func (s *Session) Run(ctx context.Context) error {
 			return fmt.Errorf("join as task %s: %w", s.hello.GetTaskId(), err)
 		}
 		if joined {
-			pause = firstPause
+			delay = initialBackoff
 		}
 		select {
-		case <-time.After(pause):
-			pause = min(2*pause, longestPause)
+		case <-time.After(delay):
+			delay = min(2*delay, maxBackoff)
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-// Orders delivers what the leader says, in order. After a new Join the leader repeats the spec and the newest assignment,
-// checkpoint and deployment, so receivers must take an order that they know already in their stride. Receipts are not
-// among them. The channel is never closed: receivers watch their context too.
+// Orders returns the leader's orders in sequence, without acknowledgments. After a reconnect the leader resends the
+// spec and the latest assignment, checkpoint and deployment, so receivers must be idempotent. The channel is never
+// closed; receivers must also watch their context.
 func (s *Session) Orders() <-chan *weirv1.TaskOrder { return s.orders }
 
-// Tell sends a report that may be lost, such as progress: only the newest of its kind is kept while there is no leader.
-// The session owns the report from now on.
+// Tell sends a best-effort report, such as progress. While there is no leader, only the newest report of each type is
+// kept. The session takes ownership of report.
 func (s *Session) Tell(report *weirv1.TaskReport) {
 	report.Number = 0
 	s.mu.Lock()
@@ -97,10 +98,10 @@ func (s *Session) Tell(report *weirv1.TaskReport) {
 	s.signal()
 }
 
-// Deliver sends a report until the leader has recorded it. The session owns the report from now on. If ctx ends first, the
-// leader may or may not have recorded it.
+// Deliver sends a report and retries until the leader acknowledges it. The session takes ownership of report. If ctx is
+// done first, the leader may or may not have recorded it.
 func (s *Session) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
-	d := &delivery{report: report, received: make(chan struct{})}
+	d := &delivery{report: report, acked: make(chan struct{})}
 	s.mu.Lock()
 	s.lastNumber++
 	report.Number = s.lastNumber
@@ -109,7 +110,7 @@ func (s *Session) Deliver(ctx context.Context, report *weirv1.TaskReport) error 
 	s.signal()
 
 	select {
-	case <-d.received:
+	case <-d.acked:
 		return nil
 	case <-ctx.Done():
 		s.abandon(d)
@@ -135,7 +136,7 @@ func (s *Session) signal() {
 	}
 }
 
-// runStream joins once and serves the stream until it breaks. joined says whether a leader accepted it.
+// runStream opens one stream and serves it until it fails. joined reports whether a leader accepted the stream.
 func (s *Session) runStream(ctx context.Context) (joined bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -147,7 +148,7 @@ func (s *Session) runStream(ctx context.Context) (joined bool, err error) {
 	if err := stream.Send(hello); err != nil {
 		return false, streamError(stream, err)
 	}
-	s.forgetSent()
+	s.markUnsent()
 
 	var sender sync.WaitGroup
 	pings := make(chan uint64, 1)
@@ -158,8 +159,8 @@ func (s *Session) runStream(ctx context.Context) (joined bool, err error) {
 	return true, err
 }
 
-// forgetSent makes everything without receipt due again.
-func (s *Session) forgetSent() {
+// markUnsent schedules all unacknowledged reports for retransmission.
+func (s *Session) markUnsent() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.pending {
@@ -167,19 +168,20 @@ func (s *Session) forgetSent() {
 	}
 }
 
-// send passes on what is due, and answers pings, until the stream or ctx ends. The receiving side learns why a stream ended.
+// send sends queued reports and responds to pings until the stream ends or ctx is done. Stream errors surface in
+// receive.
 func (s *Session) send(ctx context.Context, stream weirv1.TaskService_JoinClient, pings <-chan uint64) {
 	header, err := stream.Header()
 	if err != nil {
 		return
 	}
-	knowsAll := len(header.Get(ObstaclesKey)) > 0
+	supportsObstacles := len(header.Get(ObstaclesKey)) > 0
 	for {
-		for _, report := range s.due() {
-			if !knowsAll && (report.GetObstacle() != nil || report.GetDamage() != nil) {
-				continue // The leader is of an older release, and would refuse the task.
+		for _, report := range s.takeUnsent() {
+			if !supportsObstacles && (report.GetObstacle() != nil || report.GetDamage() != nil) {
+				continue // The leader runs an older release and would reject the task.
 			}
-			s.pass()
+			s.waitNetwork()
 			if stream.Send(report) != nil {
 				return
 			}
@@ -196,8 +198,9 @@ func (s *Session) send(ctx context.Context, stream weirv1.TaskService_JoinClient
 	}
 }
 
-// due returns what has to be sent now: deliveries by number, then the newest of the rest.
-func (s *Session) due() []*weirv1.TaskReport {
+// takeUnsent returns the reports to send and marks them as sent: deliveries in sequence order, then best-effort
+// reports.
+func (s *Session) takeUnsent() []*weirv1.TaskReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var reports []*weirv1.TaskReport
@@ -220,9 +223,9 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 		if err != nil {
 			return err
 		}
-		s.pass()
+		s.waitNetwork()
 		if receipt, ok := order.GetOrder().(*weirv1.TaskOrder_Received); ok {
-			s.confirm(receipt.Received)
+			s.acknowledge(receipt.Received)
 			continue
 		}
 		if planned, ok := order.GetOrder().(*weirv1.TaskOrder_Fault); ok {
@@ -234,12 +237,12 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 		if ping, ok := order.GetOrder().(*weirv1.TaskOrder_Ping); ok {
 			select {
 			case pings <- ping.Ping:
-			default: // Another one is about to be answered.
+			default: // A pong is already pending.
 			}
 			continue
 		}
 		if token := order.GetSpec().GetToken(); token != "" {
-			s.client.token.Store(&token) // The one of the start may follow from a secret that the cluster gives up.
+			s.client.token.Store(&token) // The initial token may derive from a cluster secret that is being rotated out.
 		}
 		select {
 		case s.orders <- order:
@@ -249,23 +252,23 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 	}
 }
 
-func (s *Session) pass() {
+func (s *Session) waitNetwork() {
 	if s.Pass != nil {
 		s.Pass()
 	}
 }
 
-// confirm ends all deliveries up to and with this number.
-func (s *Session) confirm(number uint64) {
+// acknowledge completes all deliveries up to and including number.
+func (s *Session) acknowledge(number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.pending) > 0 && s.pending[0].report.GetNumber() <= number {
-		close(s.pending[0].received)
+		close(s.pending[0].acked)
 		s.pending = s.pending[1:]
 	}
 }
 
-// streamError returns the status behind a failed send, which itself says only that the stream is over.
+// streamError returns the status behind a failed Send, whose own error reports only that the stream has ended.
 func streamError(stream weirv1.TaskService_JoinClient, err error) error {
 	if _, recvErr := stream.Recv(); recvErr != nil {
 		return recvErr

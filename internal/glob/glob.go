@@ -1,8 +1,8 @@
 // Package glob matches file names against patterns that may start with a literal directory.
 //
-// Weir makes users' patterns absolute, so a pattern starts with directories that are not meant as one, such as
-// "/home/ada/project[old]". The rule here is that the longest leading part that matches as written is literal. Only
-// Find and In access the file system. All other code uses this package in place of filepath.Glob.
+// Weir makes users' patterns absolute, so a pattern may start with directories whose names accidentally contain
+// metacharacters, such as "/home/ada/project[old]". This package treats the longest prefix that matches as written as a
+// literal. Only Find and In access the file system. All other code uses this package instead of filepath.Glob.
 package glob
 
 import (
@@ -16,8 +16,8 @@ var quoter = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 // Quote returns the pattern that matches exactly path.
 func Quote(path string) string { return quoter.Replace(path) }
 
-// Readings yields the interpretations of pattern in the syntax of filepath.Match, most literal first: each has one
-// more trailing segment that is a pattern.
+// Readings yields the interpretations of pattern in the syntax of filepath.Match, most literal first. Each treats one
+// more trailing segment as a pattern.
 func Readings(pattern string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		previous := ""

@@ -36,11 +36,11 @@ const (
 type Process struct {
 	ID, Node string
 	Server   bool
-	// SetAside is true while others do its work.
+	// SetAside is true while the process is excluded from the job and others do its work.
 	SetAside bool
-	// Responsive is true if it responds to the leader. Otherwise the process has failed, and not its links.
+	// Responsive is true if the process responds to the leader. Otherwise the process itself has failed, not its links.
 	Responsive bool
-	// Redundant is true if others of its role can do its work.
+	// Redundant is true if other processes with the same role can do its work.
 	Redundant bool
 	// LastCopy is true if no other working server has a copy of one of its partitions.
 	LastCopy bool
@@ -52,11 +52,11 @@ type Action int
 const (
 	// None means that no link has been down for long enough.
 	None Action = iota
-	// Wait means that neither end can be given up at present, so the job stalls.
+	// Wait means that neither end can be excluded at present, so the job stalls.
 	Wait
-	// SetAside means that others do the work of the process for a while.
+	// SetAside means that the process is temporarily excluded and others do its work.
 	SetAside
-	// Replace means that the process, a worker without a stand-in, is restarted, on another node if possible.
+	// Replace means that the process, a worker that is not redundant, is restarted, on another node if possible.
 	Replace
 )
 
@@ -103,7 +103,7 @@ func (t *Tracker) Report(reporter, peer, reason string, now time.Time) {
 	t.failures[link{reporter, peer}] = f
 }
 
-// Progress records that the job has completed a training step, so no link that was reported blocks it.
+// Progress records that the job has completed a training step, which shows that no reported link blocks it.
 func (t *Tracker) Progress() {
 	clear(t.failures)
 	t.replacements = 0
@@ -115,8 +115,8 @@ func (t *Tracker) Penalized(process string, now time.Time) (peerNode string, ok 
 	return p.peerNode, now.Before(p.until)
 }
 
-// Decide returns at most one verdict. The caller applies it, calls Applied or Rejected, and decides again with the new
-// state of the processes: a link is no obstacle once either end is set aside, so the other end stays.
+// Decide returns at most one verdict. The caller applies it, calls Applied or Rejected, and calls Decide again with the
+// updated processes. A link no longer blocks the job once either end is set aside, so the other end keeps working.
 func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	if len(t.failures) == 0 {
 		return Verdict{}
@@ -173,7 +173,7 @@ func (t *Tracker) Applied(v Verdict, now time.Time) {
 	t.penalties[v.Process.ID] = p
 }
 
-// Rejected records that a verdict was refused. Its link has to be reported for another Timeout before the next one.
+// Rejected records that a verdict was rejected. Its link must be reported for another Timeout before the next verdict.
 func (t *Tracker) Rejected(v Verdict) {
 	delete(t.failures, link{v.Process.ID, v.Peer.ID})
 	delete(t.failures, link{v.Peer.ID, v.Process.ID})
@@ -184,11 +184,11 @@ type graph struct {
 	working map[string]Process
 	// degree counts the processes with which a process cannot communicate.
 	degree map[string]int
-	// suspect has the nodes on which a process is set aside.
+	// suspect holds the nodes on which a process is set aside.
 	suspect map[string]bool
 }
 
-// graph also drops the failures that are out of date.
+// graph builds the current graph, and drops stale failures as a side effect.
 func (t *Tracker) graph(processes []Process, now time.Time) graph {
 	g := graph{working: make(map[string]Process), degree: make(map[string]int), suspect: make(map[string]bool)}
 	for _, p := range processes {

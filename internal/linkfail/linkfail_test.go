@@ -42,16 +42,16 @@ func report(tracker *Tracker, links string, from, to int) {
 
 func TestVerdicts(t *testing.T) {
 	for _, test := range []struct{ name, processes, links, want string }{
-		{"the reported end goes in a tie", "w0@a w1@a s0@b s1@c", "w0>s1", "s1"},
-		{"mutual reports cost one end", "w0@a s0@b s1@c s2@d", "s0>s1 s1>s0", "s1"},
-		{"a process that reaches no peer goes", "w0@a w1@b s0@c s1@d", "w0>s0 w0>s1", "w0"},
-		{"a process that no peer reaches goes", "w0@a w1@a s0@b s1@c", "w0>s1 w1>s1 s1>s0", "s1"},
+		{"the reported end is set aside in a tie", "w0@a w1@a s0@b s1@c", "w0>s1", "s1"},
+		{"mutual reports set aside one end", "w0@a s0@b s1@c s2@d", "s0>s1 s1>s0", "s1"},
+		{"a process that reaches no peer is set aside", "w0@a w1@b s0@c s1@d", "w0>s0 w0>s1", "w0"},
+		{"a process that no peer reaches is set aside", "w0@a w1@a s0@b s1@c", "w0>s1 w1>s1 s1>s0", "s1"},
 		{"a last copy stays", "w0@a s0@b s1@c!", "s0>s1", "s0"},
-		{"workers go in place of a last copy", "w0@a w1@a s0@b!", "w0>s0 w1>s0", "w0 replace:w1"},
-		{"the only worker stays if a server can go", "w0@a s0@b s1@c s2@d", "w0>s0 w0>s1", "s0 s1"},
+		{"workers are chosen instead of a last copy", "w0@a w1@a s0@b!", "w0>s0 w1>s0", "w0 replace:w1"},
+		{"servers are chosen instead of the only worker", "w0@a s0@b s1@c s2@d", "w0>s0 w0>s1", "s0 s1"},
 		{"two last copies wait", "w0@a s0@b! s1@c!", "s0>s1 s1>s0", "wait"},
-		{"a frozen server costs no worker", "w0@a w1@a s0@b!?", "w0>s0 w1>s0", ""},
-		{"one side of a cut goes", "w0@a s0@a w1@b s1@b s2@c", "w0>s1 w1>s0 s0>s1 s1>s0", "s1 w1"},
+		{"a frozen server causes no verdict", "w0@a w1@a s0@b!?", "w0>s0 w1>s0", ""},
+		{"one side of a partition is set aside", "w0@a s0@a w1@b s1@b s2@c", "w0>s1 w1>s0 s0>s1 s1>s0", "s1 w1"},
 		{"a report about a former member is dropped", "w0@a w1@a s0@b", "w0>s7", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// child is a process that this one has started.
+// child is a direct child of this process.
 type child struct{ *exec.Cmd }
 
-// outputDelay is how long output is read after the end of a program whose children still hold it.
+// outputDelay is how long to keep reading output after a program exits while its children hold the pipe open.
 const outputDelay = time.Second
 
-func execute(cfg Config, output io.Writer, files []*os.File) (body, error) {
+func execute(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 	command := exec.Command(cfg.Command[0], cfg.Command[1:]...)
 	command.Dir, command.Env = cfg.Folder, cfg.Environment
 	command.Stdout, command.Stderr = output, output
@@ -26,7 +26,7 @@ func execute(cfg Config, output io.Writer, files []*os.File) (body, error) {
 	return child{command}, nil
 }
 
-// StartError reports that this machine could not start a program. Another one may have it.
+// StartError reports that a program could not be started on this machine. It may be installed on another one.
 type StartError struct{ Err error }
 
 func (e *StartError) Error() string { return e.Err.Error() }
@@ -35,9 +35,9 @@ func (e *StartError) Unwrap() error { return e.Err }
 
 func (c child) pid() int { return c.Process.Pid }
 
-func (c child) signal(signal syscall.Signal) { _ = c.Process.Signal(signal) } // It may have ended just now.
+func (c child) signal(signal syscall.Signal) { _ = c.Process.Signal(signal) } // The process may have just exited.
 
 func (c child) wait() string {
-	_ = c.Wait() // The state tells as much.
+	_ = c.Wait() // ProcessState has the same information.
 	return c.ProcessState.String()
 }

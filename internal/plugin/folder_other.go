@@ -4,7 +4,7 @@ package plugin
 
 import "os"
 
-// NewFolder makes a folder for the files of a program.
+// NewTempDir creates a temporary directory for a program's files.
 func NewFolder(parent, pattern string) (string, *os.File, error) {
 	folder, err := os.MkdirTemp(parent, pattern)
 	if err != nil {

@@ -12,31 +12,32 @@ import (
 	"github.com/weir-ml/weir/internal/glob"
 )
 
-// NewFolder makes a folder for the files of a program. It goes with this process: while it lives, it holds a lock on it. Those of processes that
-// were killed are deleted on the way. The pattern is one of os.MkdirTemp.
+// NewTempDir creates a temporary directory for a program's files, with a pattern as in os.MkdirTemp. The returned file
+// holds a lock that marks the directory as in use. NewTempDir also deletes matching directories that killed processes
+// left unlocked.
 func NewFolder(parent, pattern string) (string, *os.File, error) {
 	if parent == "" {
 		parent = os.TempDir()
 	}
 	for _, other := range glob.In(parent, pattern) {
 		info, err := os.Stat(other)
-		if err != nil || time.Since(info.ModTime()) < time.Minute { // It may be about to be locked.
+		if err != nil || time.Since(info.ModTime()) < time.Minute { // A new directory may not be locked yet.
 			continue
 		}
-		if lock, err := hold(other); err == nil {
-			_ = errors.Join(os.RemoveAll(other), lock.Close()) // The next one tries again.
+		if lock, err := lockDir(other); err == nil {
+			_ = errors.Join(os.RemoveAll(other), lock.Close()) // best effort; the next call retries
 		}
 	}
-	folder, err := os.MkdirTemp(parent, pattern)
+	dir, err := os.MkdirTemp(parent, pattern)
 	if err != nil {
 		return "", nil, err
 	}
-	lock, err := hold(folder)
-	return folder, lock, err
+	lock, err := lockDir(dir)
+	return dir, lock, err
 }
 
-func hold(folder string) (*os.File, error) {
-	file, err := os.Open(folder)
+func lockDir(dir string) (*os.File, error) {
+	file, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}

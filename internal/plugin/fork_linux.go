@@ -18,19 +18,19 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
-// forked is a process that a Parent has made. It dies with the connection.
+// forked is a process created by a ForkServer. It is killed when the connection closes.
 type forked struct {
-	conn   *net.UnixConn
-	number int
-	output *os.File
-	read   sync.WaitGroup // of the output
+	conn      *net.UnixConn
+	processID int
+	output    *os.File
+	copying   sync.WaitGroup // the goroutine that copies the output
 }
 
-// parentPatience is how long a parent may take to make a process: it may have to import large libraries first.
-const parentPatience = 3 * time.Minute
+// forkTimeout is how long the fork server may take to create a process. It may first have to import large libraries.
+const forkTimeout = 3 * time.Minute
 
-// fork asks a Parent for a process.
-func fork(cfg Config, output io.Writer, files []*os.File) (body, error) {
+// fork requests a process from a ForkServer.
+func fork(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Net: "unixpacket", Name: cfg.Parent})
 	if err != nil {
 		return nil, err
@@ -40,29 +40,29 @@ func fork(cfg Config, output io.Writer, files []*os.File) (body, error) {
 		return nil, errors.Join(err, conn.Close())
 	}
 	f := &forked{conn: conn, output: ours}
-	err = f.order(cfg, append(files, theirs))
-	_ = theirs.Close() // the process has its own
+	err = f.request(cfg, append(files, theirs))
+	_ = theirs.Close() // The process has a duplicate.
 	if err != nil {
 		return nil, errors.Join(err, conn.Close(), ours.Close())
 	}
-	f.read.Go(func() { _, _ = io.Copy(output, ours) }) // ends with the process, or in wait
+	f.copying.Go(func() { _, _ = io.Copy(output, ours) }) // exits with the process, or at the deadline set in wait
 	return f, nil
 }
 
-func (f *forked) order(cfg Config, files []*os.File) error {
-	folder, err := filepath.Abs(cfg.Folder)
+func (f *forked) request(cfg Config, files []*os.File) error {
+	dir, err := filepath.Abs(cfg.Folder)
 	if err != nil {
 		return err
 	}
 	// The program imports modules after the fork, so it needs the interpreter's files too.
 	equivalent := exec.Command(cfg.Command[0], cfg.Command[1:]...)
-	equivalent.Dir, equivalent.Env = folder, cfg.Environment
+	equivalent.Dir, equivalent.Env = dir, cfg.Environment
 	box := cfg.user.Sandbox()
 	if err := box.Expose(sandbox.PathsOf(equivalent)...); err != nil {
 		return err
 	}
 	message, err := json.Marshal(map[string]any{
-		"folder": folder, "environment": cfg.Environment, "group": unix.Getpgrp(), "user": cfg.user.Number(), "sandbox": box.PID(),
+		"folder": dir, "environment": cfg.Environment, "group": unix.Getpgrp(), "user": cfg.user.Number(), "sandbox": box.PID(),
 	})
 	if err != nil {
 		return err
@@ -74,15 +74,15 @@ func (f *forked) order(cfg Config, files []*os.File) error {
 	if _, _, err := f.conn.WriteMsgUnix(message, unix.UnixRights(rights...), nil); err != nil {
 		return err
 	}
-	if err := f.conn.SetReadDeadline(time.Now().Add(parentPatience)); err != nil {
+	if err := f.conn.SetReadDeadline(time.Now().Add(forkTimeout)); err != nil {
 		return err
 	}
-	var made struct{ PID int }
-	if err := f.receive(&made); err != nil {
+	var response struct{ PID int }
+	if err := f.receive(&response); err != nil {
 		return err
 	}
-	f.number = made.PID
-	if err := joinGroup(made.PID); err != nil { // It waits for its first request.
+	f.processID = response.PID
+	if err := joinCgroup(response.PID); err != nil { // The process is idle until its first request.
 		return fmt.Errorf("move a process to this process's cgroup: %w", err)
 	}
 	return f.conn.SetReadDeadline(time.Time{})
@@ -97,17 +97,17 @@ func (f *forked) receive(message any) error {
 	return json.Unmarshal(buffer[:n], message)
 }
 
-func (f *forked) pid() int { return f.number }
+func (f *forked) pid() int { return f.processID }
 
 func (f *forked) signal(signal syscall.Signal) {
-	_, _ = fmt.Fprintf(f.conn, `{"signal": %d}`, signal) // It may have ended just now.
+	_, _ = fmt.Fprintf(f.conn, `{"signal": %d}`, signal) // The process may have just exited.
 }
 
 func (f *forked) wait() string {
 	end := struct{ How string }{How: "the fork server exited"}
-	_ = f.receive(&end)                                       // Then it is that.
-	_ = f.output.SetReadDeadline(time.Now().Add(outputDelay)) // Its children may still hold the output.
-	f.read.Wait()
+	_ = f.receive(&end)                                       // On error, the default applies.
+	_ = f.output.SetReadDeadline(time.Now().Add(outputDelay)) // The process's children may still hold the pipe open.
+	f.copying.Wait()
 	_ = errors.Join(f.output.Close(), f.conn.Close())
 	return end.How
 }

@@ -8,5 +8,5 @@ import (
 	"os"
 )
 
-// fork returns an error: there are no parents here.
-func fork(Config, io.Writer, []*os.File) (body, error) { return nil, errors.ErrUnsupported }
+// fork returns an error, because the fork server is available only on Linux.
+func fork(Config, io.Writer, []*os.File) (osProcess, error) { return nil, errors.ErrUnsupported }

@@ -8,8 +8,8 @@ import (
 	"github.com/containerd/cgroups/v3/cgroup2"
 )
 
-// joinGroup moves a process to the control groups of this one, so that what bounds this one bounds both.
-func joinGroup(pid int) error {
+// joinCgroup moves a process into the cgroups of this process, so that the same resource limits cover both.
+func joinCgroup(pid int) error {
 	switch cgroups.Mode() {
 	case cgroups.Unified:
 		path, err := cgroup2.PidGroupPath(os.Getpid())
@@ -28,5 +28,5 @@ func joinGroup(pid int) error {
 		}
 		return group.Add(cgroup1.Process{Pid: pid})
 	}
-	return nil // Nothing bounds this one.
+	return nil // This system has no cgroups.
 }

@@ -11,47 +11,47 @@ import (
 	"time"
 )
 
-// Reply is what every answer may have. Types of answers embed it.
+// Reply holds the fields common to all responses. Response types embed it.
 type Reply struct {
-	// Error says what was wrong. Refused tells that the values of the request were.
+	// Error describes a failure. Refused is set if it was caused by invalid values in the request.
 	Error   string `json:"error,omitempty"`
 	Refused bool   `json:"refused,omitempty"`
-	// Traceback is where in the program that was, as people of its language read it.
+	// Traceback is the stack trace of the failure, in the format of the program's language.
 	Traceback string `json:"traceback,omitempty"`
 }
 
 func (r *Reply) reply() *Reply { return r }
 
-// Answer is a type of answers.
+// Response is implemented by types that embed Reply.
 type Answer interface{ reply() *Reply }
 
-// Error is an answer that says what went wrong. The process goes on.
+// Error is an error response from the program. The process remains usable.
 type Error struct{ Reply }
 
 func (e *Error) Error() string { return e.Reply.Error }
 
-// BrokenError says that a process is of no more use.
+// BrokenError reports that a process is no longer usable.
 type BrokenError struct {
 	error
-	// Lives is set for one that has not ended: it says nothing, or what nobody can read.
+	// Running is set if the process has not exited, but timed out or sent an invalid response.
 	Lives bool
 }
 
-// Ask sends a line and waits for the answer, at most as long as patience says; 0 waits for ever.
-func (p *Process) Ask(request any, answer Answer, patience time.Duration) error {
+// Call sends a request and waits up to timeout for the response. A timeout of 0 waits indefinitely.
+func (p *Process) Ask(request any, response Answer, timeout time.Duration) error {
 	if err := p.Send(request); err != nil {
 		return err
 	}
-	if err := p.Receive(answer, patience); err != nil {
+	if err := p.Receive(response, timeout); err != nil {
 		return err
 	}
-	if r := answer.reply(); r.Error != "" {
+	if r := response.reply(); r.Error != "" {
 		return &Error{*r}
 	}
 	return nil
 }
 
-// Send writes a line to the program.
+// Send writes message to the program as one JSON line.
 func (p *Process) Send(message any) error {
 	line, err := json.Marshal(message)
 	if err != nil {
@@ -63,18 +63,18 @@ func (p *Process) Send(message any) error {
 	return nil
 }
 
-// Receive reads the next line of the program.
-func (p *Process) Receive(message any, patience time.Duration) error {
+// Receive reads the program's next JSON line into message. A timeout of 0 waits indefinitely.
+func (p *Process) Receive(message any, timeout time.Duration) error {
 	deadline := time.Time{}
-	if patience > 0 {
-		deadline = time.Now().Add(patience)
+	if timeout > 0 {
+		deadline = time.Now().Add(timeout)
 	}
-	if err := p.answers.SetReadDeadline(deadline); err != nil {
+	if err := p.responses.SetReadDeadline(deadline); err != nil {
 		return err
 	}
 	line, err := p.lines.ReadBytes('\n')
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return &BrokenError{fmt.Errorf("has not responded for %s", patience), true}
+		return &BrokenError{fmt.Errorf("has not responded for %s", timeout), true}
 	}
 	if err != nil {
 		return &BrokenError{error: p.Obituary()}
@@ -85,7 +85,7 @@ func (p *Process) Receive(message any, patience time.Duration) error {
 	return nil
 }
 
-// Number is one of JSON, or the text of one that JSON does not have: "nan", "inf" or "-inf".
+// Number is a float64 that is encoded as a JSON number or, if it is not finite, as the string "nan", "inf" or "-inf".
 type Number float64
 
 func (n *Number) UnmarshalJSON(text []byte) error {
@@ -94,7 +94,7 @@ func (n *Number) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// MarshalJSON writes it so that UnmarshalJSON reads it.
+// MarshalJSON implements json.Marshaler.
 func (n Number) MarshalJSON() ([]byte, error) {
 	if x := float64(n); math.IsNaN(x) || math.IsInf(x, 0) {
 		return json.Marshal(strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(x, 'g', -1, 64), "+")))
@@ -102,15 +102,15 @@ func (n Number) MarshalJSON() ([]byte, error) {
 	return json.Marshal(float64(n))
 }
 
-// Place is where something lies in the memory.
+// Region is a byte range in the memory shared with the program.
 type Place struct {
 	Offset int64 `json:"offset"`
 	Bytes  int64 `json:"bytes"`
-	// Shared is set if that is memory of another owner, which the verb share has named.
+	// Shared is set if the range is in another owner's memory, as announced by the "share" verb.
 	Shared bool `json:"shared,omitempty"`
 }
 
-// Tensor is a tensor in the memory, row by row and little-endian.
+// Tensor describes a row-major, little-endian tensor in shared memory.
 type Tensor struct {
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`

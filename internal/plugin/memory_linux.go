@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newMemory returns a file that lies in memory and has no name.
+// newMemory returns an anonymous in-memory file.
 func newMemory() (*os.File, error) {
 	fd, err := unix.MemfdCreate("weir-plugin", unix.MFD_CLOEXEC)
 	if err != nil {

@@ -4,7 +4,7 @@ package plugin
 
 import "os"
 
-// newMemory returns a file without a name.
+// newMemory returns an unlinked temporary file.
 func newMemory() (*os.File, error) {
 	file, err := os.CreateTemp("", "weir-plugin-*")
 	if err != nil {

@@ -2,13 +2,14 @@ package plugin
 
 import "log/slog"
 
-// ParentConfig says what the process of a Parent is.
+// ForkServerConfig configures a ForkServer.
 type ParentConfig struct {
-	// Folder is where its socket lies. It belongs to this user alone.
+	// Dir is the directory for the socket. It must be private to this user.
 	Folder string
-	// Command is the process. It finds the socket as descriptor 3, and as 4 a pipe that ends with this process.
+	// Command runs the server process. It receives the socket as descriptor 3, and as descriptor 4 a pipe that closes
+	// when this process exits.
 	Command []string
-	// Environment is the whole of it.
+	// Environment is the complete environment of the server process.
 	Environment []string
 	Logger      *slog.Logger
 }

@@ -14,19 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Parent keeps a process from which programs are forked: one that has imported what they all need, so that they begin in milliseconds and
-// share its memory. It is started when somebody first asks for a program, and ends by itself when nobody has for a while.
+// ForkServer manages a process from which programs are forked. That process has already imported their common
+// libraries, so programs start in milliseconds and share its memory. It is started on the first request (socket
+// activation), and exits after a period of inactivity.
 type Parent struct {
 	cfg    ParentConfig
-	folder *os.File // by which others reach the socket, however long its path is
+	dir    *os.File // kept open to give the socket a short path through /proc
 	socket *os.File
-	number atomic.Int64 // of the process; 0 while there is none
+	pid    atomic.Int64 // the server process, or 0 if it is not running
 }
 
-// OpenParent makes the socket.
+// OpenForkServer creates the server's socket. Call Run to serve it.
 func OpenParent(cfg ParentConfig) (p *Parent, err error) {
 	p = &Parent{cfg: cfg}
-	if p.folder, err = os.Open(cfg.Folder); err != nil {
+	if p.dir, err = os.Open(cfg.Folder); err != nil {
 		return nil, err
 	}
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -35,51 +36,51 @@ func OpenParent(cfg ParentConfig) (p *Parent, err error) {
 	}
 	p.socket = os.NewFile(uintptr(socket), "parent")
 	if err = unix.Bind(socket, &unix.SockaddrUnix{Name: p.Address()}); err == nil {
-		// Whoever reaches it can have programs of its own user.
+		// Any client that can connect can start programs as this user.
 		err = errors.Join(os.Chmod(p.Address(), 0o600), unix.Listen(socket, 128))
 	}
 	if err != nil {
-		_ = p.close() // there is an earlier error
+		_ = p.close() // The earlier error takes precedence.
 		return nil, fmt.Errorf("create the fork server's socket in %s: %w", cfg.Folder, err)
 	}
 	return p, nil
 }
 
-// Address is what Config.Parent takes, in processes of this user. It is empty for no parent.
+// Address returns the value for Config.ForkServer, valid in processes of the same user. It returns "" if p is nil.
 func (p *Parent) Address() string {
 	if p == nil {
 		return ""
 	}
-	return fmt.Sprintf("/proc/%d/fd/%d/parent", os.Getpid(), p.folder.Fd())
+	return fmt.Sprintf("/proc/%d/fd/%d/parent", os.Getpid(), p.dir.Fd())
 }
 
-// PID is the number of the process, or 0 while there is none.
+// PID returns the id of the server process, or 0 if it is not running.
 func (p *Parent) PID() int {
 	if p == nil {
 		return 0
 	}
-	return int(p.number.Load())
+	return int(p.pid.Load())
 }
 
 func (p *Parent) close() error {
-	_ = os.Remove(filepath.Join(p.cfg.Folder, "parent")) // It goes with its folder at the latest.
-	_ = p.folder.Close()                                 // was only named
+	_ = os.Remove(filepath.Join(p.cfg.Folder, "parent")) // Otherwise it is removed with its directory.
+	_ = p.dir.Close()                                    // only used for its path
 	return p.socket.Close()
 }
 
-// Run starts the process whenever it is needed, until ctx ends.
+// Run starts the server process on demand until ctx is done.
 func (p *Parent) Run(ctx context.Context) {
 	defer p.close()
-	defer context.AfterFunc(ctx, func() { _ = p.socket.SetReadDeadline(time.Unix(1, 0)) })() // ends awaitCaller
+	defer context.AfterFunc(ctx, func() { _ = p.socket.SetReadDeadline(time.Unix(1, 0)) })() // interrupts awaitCaller
 	for p.awaitCaller() && ctx.Err() == nil {
-		if err := p.keep(ctx); err != nil && ctx.Err() == nil {
+		if err := p.runProcess(ctx); err != nil && ctx.Err() == nil {
 			p.cfg.Logger.Warn("fork server unavailable", "error", err)
-			p.refuseCallers() // They start their programs by themselves.
+			p.rejectCallers() // The callers fall back to starting their programs directly.
 		}
 	}
 }
 
-// awaitCaller returns when somebody waits to be accepted, or false when the socket is of no more use.
+// awaitCaller blocks until a connection is pending. It returns false if the socket is no longer usable.
 func (p *Parent) awaitCaller() bool {
 	raw, err := p.socket.SyscallConn()
 	if err != nil {
@@ -92,37 +93,37 @@ func (p *Parent) awaitCaller() bool {
 	}) == nil
 }
 
-// keep runs the process to its end.
-func (p *Parent) keep(ctx context.Context) error {
+// runProcess runs the server process until it exits.
+func (p *Parent) runProcess(ctx context.Context) error {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	defer ours.Close() // Nothing was written.
-	said := new(tail)
+	defer ours.Close() // never written to
+	output := new(tail)
 	command := exec.Command(p.cfg.Command[0], p.cfg.Command[1:]...)
-	command.Dir, command.Env, command.Stderr = p.cfg.Folder, p.cfg.Environment, said
+	command.Dir, command.Env, command.Stderr = p.cfg.Folder, p.cfg.Environment, output
 	command.ExtraFiles, command.WaitDelay = []*os.File{p.socket, theirs}, outputDelay
 	err = command.Start()
-	_ = theirs.Close() // the process has its own
+	_ = theirs.Close() // The process has a duplicate.
 	if err != nil {
 		return fmt.Errorf("start %s: %w", strings.Join(command.Args, " "), err)
 	}
-	p.number.Store(int64(command.Process.Pid))
-	defer p.number.Store(0)
+	p.pid.Store(int64(command.Process.Pid))
+	defer p.pid.Store(0)
 	defer context.AfterFunc(ctx, func() { _ = command.Process.Kill() })()
 	if err := command.Wait(); err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(command.Args, " "), err, said)
+		return fmt.Errorf("%s: %w: %s", strings.Join(command.Args, " "), err, output)
 	}
 	return nil
 }
 
-func (p *Parent) refuseCallers() {
+func (p *Parent) rejectCallers() {
 	for {
 		caller, _, err := unix.Accept4(int(p.socket.Fd()), unix.SOCK_CLOEXEC)
 		if err != nil {
 			return
 		}
-		_ = unix.Close(caller) // Nothing was said.
+		_ = unix.Close(caller) // never written to
 	}
 }

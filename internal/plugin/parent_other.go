@@ -7,13 +7,13 @@ import (
 	"errors"
 )
 
-// Parent is there on Linux only.
+// ForkServer is available only on Linux.
 type Parent struct{}
 
-// OpenParent returns an error: every program is started by itself.
+// OpenForkServer returns an error, so every program is started directly.
 func OpenParent(ParentConfig) (*Parent, error) { return nil, errors.ErrUnsupported }
 
-// Address returns nothing.
+// Address returns "".
 func (p *Parent) Address() string { return "" }
 
 // PID returns 0.

@@ -1,8 +1,8 @@
 // Package plugin runs a user program as a subprocess and communicates with it through JSON lines on pipes and shared
-// memory, as docs/guides/plugins.md specifies. What is said belongs to its callers: serving models, training them, loops.
+// memory, as docs/guides/plugins.md specifies. Its callers define the messages, for serving, training and custom loops.
 //
-// A Process is used by one goroutine at a time, except for End, Ended, Kill and Said. Start with Start. A Parent makes programs in Python
-// begin at once.
+// A Process is used by one goroutine at a time, except for Stop, Exited, Kill and LastOutput. Start with Start. A
+// ForkServer makes Python programs start quickly.
 package plugin
 
 import (
@@ -18,47 +18,50 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// Config says what is run.
+// Config specifies the program to run.
 type Config struct {
 	// Command is the program with its arguments.
 	Command []string
-	// Folder is where it runs; empty stands for that of this process.
+	// Dir is the working directory. If empty, the program inherits that of this process.
 	Folder string
-	// Environment is the whole of it, "NAME=value".
+	// Environment is the complete environment, as "NAME=value" entries.
 	Environment []string
-	// Output takes what it prints; nil drops that, but for the end, which Said keeps.
+	// Output receives the program's stdout and stderr. If it is nil, only the tail is kept, for LastOutput.
 	Output io.Writer
-	// Memory is what both sides see, and stays the caller's. Nil makes a file that grows as it is written, see Process.Memory.
+	// Memory is the file shared with the program. The caller retains ownership. If it is nil, Start creates a file that
+	// grows on demand; see Process.Memory.
 	Memory *os.File
-	// Parent is the address of a Parent that has what Command would start. Command is run if nobody answers there.
+	// ForkServer is the address of a ForkServer that has preloaded Command's program. If it does not respond, Command
+	// is executed directly.
 	Parent string
 
-	// user is who the program is, see package account.
+	// user is the account that runs the program; see package uid.
 	user *uid.User
 }
 
-// Process is a program that runs.
+// Process is a running program.
 type Process struct {
-	body     body
-	requests *os.File
-	answers  *os.File
-	lines    *bufio.Reader
-	memory   *os.File // nil for that of the caller
-	said     *tail
-	ended    chan struct{} // closed when it has ended
-	how      string        // set then
+	proc       osProcess
+	requests   *os.File
+	responses  *os.File
+	lines      *bufio.Reader
+	memory     *os.File // nil if the caller supplied Config.Memory
+	output     *tail
+	exited     chan struct{} // closed when the process has exited
+	exitStatus string        // set before exited is closed
 }
 
-// body is a process as the system knows it.
-type body interface {
+// osProcess is the operating system process behind a Process, either a direct child or a forked one.
+type osProcess interface {
 	pid() int
-	// signal reaches it if it still lives.
+	// signal sends a signal if the process is still running.
 	signal(syscall.Signal)
-	// wait returns how it ended, when all that it has printed was read. It is called once.
-	wait() (how string)
+	// wait blocks until the process has exited and its output is drained, and describes its exit status. It is called
+	// once.
+	wait() (status string)
 }
 
-// Start runs a program.
+// Start starts a program.
 func Start(cfg Config) (*Process, error) {
 	if cfg.user = uid.Current(); cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
@@ -82,38 +85,38 @@ func Start(cfg Config) (*Process, error) {
 
 // start runs a program as cfg.user, and closes that user's sandbox when the program has exited.
 func start(cfg Config) (*Process, error) {
-	p := &Process{said: &tail{next: cfg.Output}, ended: make(chan struct{})}
+	p := &Process{output: &tail{next: cfg.Output}, exited: make(chan struct{})}
 	theirRequests, ourRequests, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	ourAnswers, theirAnswers, err := os.Pipe()
+	ourResponses, theirResponses, err := os.Pipe()
 	if err != nil {
 		return nil, errors.Join(err, theirRequests.Close(), ourRequests.Close())
 	}
-	p.requests, p.answers, p.lines = ourRequests, ourAnswers, bufio.NewReaderSize(ourAnswers, 64<<10)
+	p.requests, p.responses, p.lines = ourRequests, ourResponses, bufio.NewReaderSize(ourResponses, 64<<10)
 	memory := cfg.Memory
 	if memory == nil {
 		p.memory, err = newMemory()
 		memory = p.memory
 	}
 	if err == nil {
-		p.body, err = embody(cfg, p.said, theirRequests, theirAnswers, memory)
+		p.proc, err = spawn(cfg, p.output, theirRequests, theirResponses, memory)
 	}
-	_ = errors.Join(theirRequests.Close(), theirAnswers.Close()) // the process has its own
+	_ = errors.Join(theirRequests.Close(), theirResponses.Close()) // The process has duplicates.
 	if err != nil {
 		return nil, errors.Join(err, ourRequests.Close(), p.close())
 	}
-	go func() { // ends with the process
-		p.how = p.body.wait()
+	go func() { // exits with the process
+		p.exitStatus = p.proc.wait()
 		cfg.user.Sandbox().Close()
-		close(p.ended)
+		close(p.exited)
 	}()
 	return p, nil
 }
 
-// embody makes the process, with these files from descriptor 3 on.
-func embody(cfg Config, output io.Writer, files ...*os.File) (body, error) {
+// spawn creates the process, passing files as descriptors 3 and up. It tries the fork server first.
+func spawn(cfg Config, output io.Writer, files ...*os.File) (osProcess, error) {
 	if cfg.Parent != "" {
 		if b, err := fork(cfg, output, files); err == nil {
 			return b, nil
@@ -122,67 +125,69 @@ func embody(cfg Config, output io.Writer, files ...*os.File) (body, error) {
 	return execute(cfg, output, files)
 }
 
-// Memory is what both sides read and write: a file without a name, which grows as it is written. It is nil for that of a Config.
+// Memory returns the anonymous file shared with the program, which grows as it is written. It is nil if Config.Memory
+// was set.
 func (p *Process) Memory() *os.File { return p.memory }
 
-// PID is the number of the process.
-func (p *Process) PID() int { return p.body.pid() }
+// PID returns the process id.
+func (p *Process) PID() int { return p.proc.pid() }
 
-// Ended is closed when the process has ended.
-func (p *Process) Ended() <-chan struct{} { return p.ended }
+// Exited returns a channel that is closed when the process has exited.
+func (p *Process) Ended() <-chan struct{} { return p.exited }
 
-// HasEnded reports whether the process is known to have gone.
+// HasExited reports whether the process is known to have exited.
 func (p *Process) HasEnded() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return true
 	default:
 		return false
 	}
 }
 
-// Said is the last line that it has printed.
-func (p *Process) Said() string { return p.said.String() }
+// LastOutput returns the last line that the process printed.
+func (p *Process) Said() string { return p.output.String() }
 
-// How says how it has ended; "" if it lives.
+// ExitStatus describes how the process exited. It returns "" while the process is running.
 func (p *Process) How() string {
 	if !p.HasEnded() {
 		return ""
 	}
-	return p.how
+	return p.exitStatus
 }
 
-// Obituary says how a process ended that does not talk any more.
+// ExitError returns an error with the exit status and last output of a process that has closed its pipes. It waits up
+// to a second for the status.
 func (p *Process) Obituary() error {
-	how := ""
+	status := ""
 	select {
-	case <-p.ended:
-		how = fmt.Sprintf(" (%s)", p.how) // What it has printed last may be about something else.
+	case <-p.exited:
+		status = fmt.Sprintf(" (%s)", p.exitStatus) // The last output line may be unrelated to the exit.
 	case <-time.After(time.Second):
 	}
-	return fmt.Errorf("exited%s: %s", how, p.said)
+	return fmt.Errorf("exited%s: %s", status, p.output)
 }
 
-// Kill ends it at once. Whoever waits for an answer gets an error.
-func (p *Process) Kill() { p.body.signal(syscall.SIGKILL) }
+// Kill kills the process immediately. A pending Call returns an error.
+func (p *Process) Kill() { p.proc.signal(syscall.SIGKILL) }
 
-// Signal reaches the process alone.
-func (p *Process) Signal(signal syscall.Signal) { p.body.signal(signal) }
+// Signal sends a signal to the process only, not to its children.
+func (p *Process) Signal(signal syscall.Signal) { p.proc.signal(signal) }
 
-// End lets a process go: it ends when there are no more requests, and is killed if it does not.
+// Stop closes the request pipe, which makes the program exit, and kills it if it is still running after a second.
 func (p *Process) End() error {
 	err := p.requests.Close()
 	select {
-	case <-p.ended:
+	case <-p.exited:
 	case <-time.After(time.Second):
 		p.Kill()
-		<-p.ended
+		<-p.exited
 	}
 	return errors.Join(err, p.close())
 }
 
 func (p *Process) close() error {
-	err := p.answers.Close()
+	err := p.responses.Close()
 	if p.memory != nil {
 		err = errors.Join(err, p.memory.Close())
 	}

@@ -14,10 +14,11 @@ import (
 	"github.com/weir-ml/weir/python"
 )
 
-// Interpreter is the Python that runs people's own programs on this machine.
+// Interpreter returns the Python interpreter that runs user programs on this machine.
 func Interpreter() string { return cmp.Or(os.Getenv("WEIR_PYTHON"), "python3") }
 
-// PythonPackage returns memory with the Python package weir of this release. Python finds it by shm.Memory.Path, as long as it is open.
+// PythonPackage returns shared memory that holds this release's weir Python package. Python can import from its Path
+// while it is open.
 func PythonPackage() (*shm.Memory, error) {
 	content := python.Archive()
 	memory, err := shm.New(len(content))
@@ -28,39 +29,39 @@ func PythonPackage() (*shm.Memory, error) {
 	return memory, nil
 }
 
-// Variables by which an agent tells its workers what the programs beside them get.
+// Environment variables through which an agent configures the programs that its workers start.
 const (
-	// SecretPrefix precedes the name of a variable with a secret. A user chooses that name, so without the prefix it could
-	// change how the worker itself behaves, which has the cluster's credentials.
+	// SecretPrefix precedes the name of a variable that holds a secret. Users choose the name, so without the prefix a
+	// secret could alter the behavior of the worker, which holds the cluster's credentials.
 	SecretPrefix = "WEIR_SECRET_"
-	// PackageVariable is a folder with the Python package for programs that cannot look into the memory of this process.
+	// PackageVariable names a directory with the Python package, for programs that cannot access this process's memory.
 	PackageVariable = "WEIR_PACKAGE"
 )
 
-// PackagePath is where programs find the package that PythonPackage has returned.
+// PackagePath returns the path from which programs import the package returned by PythonPackage.
 func PackagePath(source *shm.Memory) string { return cmp.Or(os.Getenv(PackageVariable), source.Path()) }
 
-// inherited are the variables that programs of people get. Addresses, tokens and credentials are not among them.
+// inherited lists the variables that user programs inherit. It excludes addresses, tokens and credentials.
 var inherited = []string{
 	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "HF_HOME", "TORCH_HOME", "XDG_CACHE_HOME",
 	"CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES",
 }
 
-// OfMachine returns the environment for a program that runs a model of somebody's. Where such programs have users of their own, it lacks what they
-// must not know, such as the keys of the store.
+// ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
+// ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys.
 func OfMachine(machine []string) []string {
 	if uid.Current() == nil {
 		return machine
 	}
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		computes := slices.ContainsFunc([]string{"LC_", "OMP_", "MKL_", "OPENBLAS_", "PYTHON"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-		return !computes && name != "WEIR_THREADS" && !slices.Contains(inherited, name)
+		isRuntimeSetting := slices.ContainsFunc([]string{"LC_", "OMP_", "MKL_", "OPENBLAS_", "PYTHON"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		return !isRuntimeSetting && name != "WEIR_THREADS" && !slices.Contains(inherited, name)
 	})
 }
 
-// Environment returns that of a program that trains, taken from the environment of this machine. In Python it finds the package at this path,
-// unless that is empty, and computes with these instructions, see Capability.
+// Environment returns the environment for a training program, derived from the host's environment, machine. It prepends
+// packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability.
 func Environment(machine []string, packagePath, capability string) []string {
 	names := capabilities[capability]
 	var secrets []string
@@ -73,11 +74,11 @@ func Environment(machine []string, packagePath, capability string) []string {
 		}
 	}
 	environment := []string{
-		// Else its lines come late, and the last ones never if it is killed.
+		// Buffered output would be delayed, and lost if the program is killed.
 		"PYTHONUNBUFFERED=1", "PYTHONDONTWRITEBYTECODE=1",
-		// Sets have one order in all processes.
+		// Make set iteration order the same in all processes.
 		"PYTHONHASHSEED=0",
-		// The program itself asks for more threads.
+		// The program raises the thread count itself if it needs to.
 		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1",
 		"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2],
 	}
@@ -96,33 +97,34 @@ func Environment(machine []string, packagePath, capability string) []string {
 	return environment
 }
 
-// The sets of instructions that PyTorch distinguishes.
+// The instruction sets that PyTorch distinguishes.
 const (
-	avx512 = "avx512"
-	avx2   = "avx2"
-	plain  = "default"
+	avx512   = "avx512"
+	avx2     = "avx2"
+	portable = "default"
 )
 
-// capabilities have for each of them what the libraries below PyTorch call it: ATen, MKL and oneDNN.
+// capabilities maps each instruction set to its name in PyTorch's backends: ATen, MKL and oneDNN.
 var capabilities = map[string][3]string{
-	avx512: {"avx512", "AVX512", "AVX512_CORE"},
-	avx2:   {"avx2", "AVX2", "AVX2"},
-	plain:  {"default", "COMPATIBLE", "SSE41"},
+	avx512:   {"avx512", "AVX512", "AVX512_CORE"},
+	avx2:     {"avx2", "AVX2", "AVX2"},
+	portable: {"default", "COMPATIBLE", "SSE41"},
 }
 
-// Capability is the set of instructions that PyTorch uses on this machine. Usually that is avx2, also where there is more, so that nearly all
-// machines compute the same bits. WEIR_CPU names another one.
+// Capability returns the instruction set for PyTorch on this machine. It defaults to avx2 even if the CPU supports
+// more, so that nearly all machines compute bit-identical results. WEIR_CPU overrides it.
 func Capability() string {
 	switch wanted := os.Getenv("WEIR_CPU"); {
 	case wanted == "avx512" && Has(avx512):
 		return avx512
 	case wanted == "portable" || !Has(avx2):
-		return plain
+		return portable
 	}
 	return avx2
 }
 
-// Has reports whether this machine has a set of instructions. A program that uses others ends by a signal.
+// HasCapability reports whether this machine supports an instruction set. A program that uses an unsupported one dies
+// from a signal.
 func Has(capability string) bool {
 	switch capability {
 	case avx512:
@@ -130,5 +132,5 @@ func Has(capability string) bool {
 	case avx2:
 		return cpu.X86.HasAVX2
 	}
-	return capability == plain
+	return capability == portable
 }

@@ -58,11 +58,11 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 		name, parent, variable string
 		inHost, inShared       bool
 	}{
-		{"started in the run's", "", strconv.Itoa(shared.PID()), false, true},
-		{"forked in the run's", parent.Address(), strconv.Itoa(shared.PID()), false, true},
-		{"started in its own", "", sandbox.PerProgram, false, false},
-		{"forked in its own", parent.Address(), sandbox.PerProgram, false, false},
-		{"forked without one", parent.Address(), "", true, false},
+		{"started in the run's sandbox", "", strconv.Itoa(shared.PID()), false, true},
+		{"forked in the run's sandbox", parent.Address(), strconv.Itoa(shared.PID()), false, true},
+		{"started in a new sandbox", "", sandbox.PerProgram, false, false},
+		{"forked in a new sandbox", parent.Address(), sandbox.PerProgram, false, false},
+		{"forked without a sandbox", parent.Address(), "", true, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Setenv(sandbox.Variable, test.variable)
@@ -85,22 +85,22 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 			if line, _ := p.lines.ReadString('\n'); !strings.Contains(line, "greet") {
 				t.Fatalf("the program responds %q: %v", line, p.Obituary())
 			}
-			if _, isForked := p.body.(*forked); isForked != (test.parent != "") {
+			if _, isForked := p.proc.(*forked); isForked != (test.parent != "") {
 				t.Errorf("forked: %t", isForked)
 			}
 			if group, _ := unix.Getpgid(p.PID()); group != unix.Getpgrp() {
-				t.Errorf("its process group is %d", group)
+				t.Errorf("got process group %d, want this process's", group)
 			}
 			for _, kind := range []string{"mnt", "pid"} {
 				of := func(pid int) string { link, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/%s", pid, kind)); return link }
 				if own := of(p.PID()); (own == of(os.Getpid())) != test.inHost || (own == of(shared.PID())) != test.inShared {
-					t.Errorf("it is in %s; the host's is %s, the run's %s", own, of(os.Getpid()), of(shared.PID()))
+					t.Errorf("the program is in namespace %s; the host's is %s, the run's %s", own, of(os.Getpid()), of(shared.PID()))
 				}
 			}
 			p.Kill()
 			<-p.Ended()
 			if !strings.EqualFold(p.How(), "signal: killed") {
-				t.Errorf("it ended with %q", p.How())
+				t.Errorf("got exit status %q, want killed", p.How())
 			}
 		})
 	}

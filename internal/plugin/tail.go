@@ -7,9 +7,9 @@ import (
 	"sync"
 )
 
-// tail keeps the end of what a process has printed, and passes it on.
+// tail is a writer that forwards a process's output and retains the last few kilobytes.
 type tail struct {
-	next io.Writer // nil for nobody
+	next io.Writer // may be nil
 
 	mu   sync.Mutex // guards last
 	last []byte
@@ -27,7 +27,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns the last line, which is where Python says what went wrong.
+// String returns the last line, which is where Python prints an exception. A missing module is reworded as advice.
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

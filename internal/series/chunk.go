@@ -19,46 +19,47 @@ import (
 
 const (
 	format = 1
-	// root is the folder of all points in a store.
+	// root is the key prefix of all metrics in a store.
 	root = "points/"
-	// maxChunkBytes bounds a chunk, compressed and in clear text.
+	// maxChunkBytes limits the size of a chunk, both compressed and uncompressed.
 	maxChunkBytes = 64 << 20
-	// fullChunk is the clear text from which on another chunk begins. A line may have a megabyte more.
-	fullChunk = maxChunkBytes / 2
-	// manyPoints are worth the memory that it takes to compress them well.
-	manyPoints  = 1000
-	linesSuffix = ".jsonl.gz"
+	// splitBytes is the uncompressed size at which a new chunk starts. The last line may exceed it by a megabyte.
+	splitBytes = maxChunkBytes / 2
+	// minColumnarPoints is the number of points from which the columnar format is worth its encoder's memory.
+	minColumnarPoints = 1000
+	linesSuffix       = ".jsonl.gz"
 )
 
-// Chunk is what is reported at once.
+// Chunk is a batch of points that are reported together.
 type Chunk struct {
-	// Lineage grows when work is repeated, and After is the last step that it does not repeat.
+	// Lineage increases when training rolls back, and After is the last step that the rollback keeps.
 	Lineage uint32
 	After   uint64
-	// Points are in the order of their steps.
+	// Points are sorted by step.
 	Points []Point
 }
 
-// Folder returns where the points of a run are, for whoever deletes them.
+// Prefix returns the key prefix of a run's metrics, for garbage collection.
 func Folder(run string) string { return root + run + "/" }
 
-type head struct {
+type chunkHeader struct {
 	Format  int    `json:"format"`
 	Lineage uint32 `json:"lineage"`
 	After   uint64 `json:"after"`
 }
 
-// Write stores a chunk of a step, or several if it is large. A chunk without points is nothing.
+// Write stores a chunk of a step's metrics, split into several objects if it is large. It does nothing for an empty
+// chunk.
 func Write(ctx context.Context, store blob.Store, run, step string, c Chunk) error {
-	for i := range c.Points { // One that no reader takes would spoil all that was told of the step.
+	for i := range c.Points { // One invalid point would make all of the step's metrics unreadable.
 		if err := c.Points[i].check(); err != nil {
 			return fmt.Errorf("points: %w", err)
 		}
 	}
-	if len(c.Points) >= manyPoints {
+	if len(c.Points) >= minColumnarPoints {
 		s := new(Series)
 		s.add(c)
-		content, err := s.encodeColumns(columnsHead{After: c.After})
+		content, err := s.encodeColumns(columnsHeader{After: c.After})
 		if err != nil {
 			return fmt.Errorf("points: %w", err)
 		}
@@ -67,13 +68,13 @@ func Write(ctx context.Context, store blob.Store, run, step string, c Chunk) err
 			return err
 		}
 	}
-	return writeParts(ctx, store, run, step, c, fullChunk)
+	return writeParts(ctx, store, run, step, c, splitBytes)
 }
 
-// writeParts begins another object when one has so many bytes of clear text.
-func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk, full int) error {
+// writeParts writes a chunk as JSON lines, starting a new object after every maxBytes of uncompressed data.
+func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk, maxBytes int) error {
 	for len(c.Points) > 0 {
-		content, written, err := encode(c, full)
+		content, written, err := encode(c, maxBytes)
 		if err != nil {
 			return fmt.Errorf("points: %w", err)
 		}
@@ -85,14 +86,15 @@ func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk
 	return nil
 }
 
-// create stores an object under the first free name, and returns its key.
+// create stores content under the first unused copy number and returns its key. It reuses an identical object, which
+// makes retries idempotent.
 func create(ctx context.Context, store blob.Store, run, step, name, suffix string, content []byte) (key string, err error) {
-	for copy := 1; ; copy++ { // Something else may have been told of these steps.
+	for copy := 1; ; copy++ { // Another chunk may cover the same steps.
 		key := fmt.Sprintf("%s%s/%s-%03d%s", Folder(run), step, name, copy, suffix)
 		if created, err := store.Create(ctx, key, content); err != nil || created {
 			return key, err
 		}
-		if there, err := store.Get(ctx, key, maxChunkBytes); err != nil || bytes.Equal(there, content) {
+		if existing, err := store.Get(ctx, key, maxChunkBytes); err != nil || bytes.Equal(existing, content) {
 			return key, err
 		}
 	}
@@ -102,19 +104,19 @@ func nameOf(lineage uint32, first, last uint64) string {
 	return fmt.Sprintf("%06d-%012d-%012d", lineage, first, last)
 }
 
-// encode writes as many of the first points as a chunk has room for.
-func encode(c Chunk, full int) (content []byte, written int, err error) {
+// encode encodes the leading points of c, up to about maxBytes uncompressed, and returns how many it wrote.
+func encode(c Chunk, maxBytes int) (content []byte, written int, err error) {
 	var b bytes.Buffer
 	w, err := gzip.NewWriterLevel(&b, gzip.StatelessCompression)
 	if err != nil {
 		return nil, 0, err
 	}
-	text, err := json.Marshal(head{format, c.Lineage, c.After})
+	text, err := json.Marshal(chunkHeader{format, c.Lineage, c.After})
 	if err != nil {
 		return nil, 0, err
 	}
 	text = append(text, '\n')
-	for ; written < len(c.Points) && len(text) < full; written++ {
+	for ; written < len(c.Points) && len(text) < maxBytes; written++ {
 		text = append(c.Points[written].appendTo(text), '\n')
 	}
 	_, err = w.Write(text)
@@ -131,7 +133,7 @@ func decode(content []byte) (Chunk, error) {
 	}
 	lines := bufio.NewScanner(io.LimitReader(r, maxChunkBytes))
 	lines.Buffer(nil, 1<<20)
-	var h head
+	var h chunkHeader
 	if !lines.Scan() {
 		return Chunk{}, cmp.Or(lines.Err(), io.ErrUnexpectedEOF)
 	}
@@ -155,7 +157,7 @@ func decode(content []byte) (Chunk, error) {
 	return c, lines.Err()
 }
 
-// Read returns what was reported of a step. A chunk that disappears meanwhile was joined with others: then it reads anew.
+// Read returns the metrics of a step. It starts over if a concurrent Compact deletes a chunk.
 func Read(ctx context.Context, store blob.Store, run, step string) (*Series, error) {
 	for {
 		s, _, err := read(ctx, store, run, step)
@@ -171,7 +173,7 @@ func read(ctx context.Context, store blob.Store, run, step string) (*Series, []b
 		return nil, nil, err
 	}
 	s := new(Series)
-	for _, object := range objects { // The order of keys is that of lineages, then of steps.
+	for _, object := range objects { // Keys sort by lineage, then by step.
 		if err := s.load(ctx, store, object.Key); err != nil {
 			return nil, nil, err
 		}
@@ -179,7 +181,7 @@ func read(ctx context.Context, store blob.Store, run, step string) (*Series, []b
 	return s, objects, nil
 }
 
-// load adds an object.
+// load reads a stored chunk and adds it to the series.
 func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 	content, err := store.Get(ctx, key, maxChunkBytes)
 	if err != nil {
@@ -187,9 +189,9 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 	}
 	if strings.HasSuffix(key, columnsSuffix) {
 		var other *Series
-		var head columnsHead
+		var head columnsHeader
 		if other, head, err = decodeColumns(content); err == nil {
-			s.take(other, head)
+			s.addColumns(other, head)
 		}
 	} else {
 		var c Chunk
@@ -203,36 +205,36 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 	return nil
 }
 
-// fewChunks are not worth joining.
-const fewChunks = 8
+// maxUncompactedChunks is the number of chunks up to which Compact does nothing.
+const maxUncompactedChunks = 8
 
-// Join makes one object of many chunks, when no more will come.
+// Compact merges the chunks of a step into one object. Call it when no more chunks will be written.
 func Join(ctx context.Context, store blob.Store, run, step string) error {
 	s, objects, err := read(ctx, store, run, step)
-	if err != nil || len(objects) <= fewChunks || s.Len() == 0 {
+	if err != nil || len(objects) <= maxUncompactedChunks || s.Len() == 0 {
 		return err
 	}
-	content, err := s.encodeColumns(columnsHead{Whole: true})
+	content, err := s.encodeColumns(columnsHeader{Whole: true})
 	if err != nil {
 		return fmt.Errorf("points: %w", err)
 	}
 	if len(content) > maxChunkBytes {
-		return nil // Chunks are read as well, if more slowly.
+		return nil // The separate chunks remain readable, only more slowly.
 	}
-	// It says the same as all that it was made of, so readers may find some of that beside it.
+	// The merged object is equivalent to its sources, so readers may safely see both.
 	written, err := create(ctx, store, run, step, nameOf(s.lineage, s.steps[0], s.Last()), columnsSuffix, content)
 	if err != nil {
 		return err
 	}
 	for _, object := range objects {
-		if object.Key != written { // It may have been joined before, and not to the end.
+		if object.Key != written { // An interrupted Compact may have written this object already.
 			err = errors.Join(err, store.Delete(ctx, object.Key))
 		}
 	}
 	return err
 }
 
-// Steps returns the names of the steps of a run that have reported something.
+// Steps returns the names of the steps of a run that have reported metrics.
 func Steps(ctx context.Context, store blob.Store, run string) ([]string, error) {
 	objects, err := store.List(ctx, Folder(run))
 	if err != nil {

@@ -13,29 +13,29 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Many points at once, and what was joined, are an object with a column for each metric. It has the name of a chunk but for its ending,
-// LINEAGE-FIRST-LAST-COPY.columns.zst, and is compressed by zstd.
+// Large and compacted chunks use a zstd-compressed columnar format, with one column per metric. The key differs from
+// that of other chunks only in its suffix: LINEAGE-FIRST-LAST-COPY.columns.zst.
 //
-//	a line of JSON     columnsHead
-//	step of each row   varint: the distance from the one before; the first from 0
-//	time of each row   signed varint: the distance from the one before in milliseconds; the first from 0
+//	a line of JSON     columnsHeader
+//	step of each row   uvarint: delta from the previous row; the first from 0
+//	time of each row   varint: delta from the previous row in milliseconds; the first from 0
 //	for each metric:
-//	  its rows         varint: the distance from the one before; left out if it has all
-//	  its values       float64, little endian
+//	  row indexes      uvarint: delta from the previous index; omitted if the metric has every row
+//	  values           float64, little-endian
 
 const (
 	columnsFormat = 2
 	columnsSuffix = ".columns.zst"
-	// maxRows is more than a training has steps: a reader believes no more.
+	// maxRows is the largest row count that a reader accepts. No training job has that many steps.
 	maxRows = 1 << 31
-	// maxColumnsBytes bounds the memory that a damaged object can take to be read.
+	// maxColumnsBytes limits the decompressed size, so that a corrupt object cannot exhaust memory.
 	maxColumnsBytes = 1 << 30
 )
 
-type columnsHead struct {
+type columnsHeader struct {
 	Format  int    `json:"format"`
 	Lineage uint32 `json:"lineage"`
-	// After is that of a chunk. Whole says instead that all chunks are in it that were there.
+	// After is Chunk.After. Whole is set instead by Compact, and means that the object contains all earlier chunks.
 	After   uint64         `json:"after"`
 	Whole   bool           `json:"whole,omitempty"`
 	Repeats []uint64       `json:"repeats,omitempty"`
@@ -48,9 +48,10 @@ type columnLength struct {
 	Values int    `json:"values"`
 }
 
-// encodeColumns writes a series. head says what it is: the rest of it is filled in.
-func (s *Series) encodeColumns(head columnsHead) ([]byte, error) {
-	head.Format, head.Lineage, head.Repeats, head.Rows, head.Metrics = columnsFormat, s.lineage, s.repeats, len(s.steps), []columnLength{}
+// encodeColumns encodes a series in the columnar format. The caller sets After or Whole in head; the other fields are
+// filled in.
+func (s *Series) encodeColumns(head columnsHeader) ([]byte, error) {
+	head.Format, head.Lineage, head.Repeats, head.Rows, head.Metrics = columnsFormat, s.lineage, s.rollbacks, len(s.steps), []columnLength{}
 	for _, name := range s.Metrics() {
 		head.Metrics = append(head.Metrics, columnLength{name, len(s.metrics[name].values)})
 	}
@@ -63,7 +64,7 @@ func (s *Series) encodeColumns(head columnsHead) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Errors of w stay until it is flushed.
+	// Write errors are sticky, and reported by Flush.
 	w := bufio.NewWriterSize(compressed, 1<<16)
 	_, _ = w.Write(append(text, '\n'))
 	var number [binary.MaxVarintLen64]byte
@@ -72,10 +73,10 @@ func (s *Series) encodeColumns(head columnsHead) ([]byte, error) {
 		_, _ = w.Write(number[:binary.PutUvarint(number[:], step-before)])
 		before = step
 	}
-	told := int64(0)
+	prevTime := int64(0)
 	for _, at := range s.times {
-		_, _ = w.Write(number[:binary.PutVarint(number[:], at-told)])
-		told = at
+		_, _ = w.Write(number[:binary.PutVarint(number[:], at-prevTime)])
+		prevTime = at
 	}
 	for _, metric := range head.Metrics {
 		c := s.metrics[metric.Name]
@@ -96,16 +97,16 @@ func (s *Series) encodeColumns(head columnsHead) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-func decodeColumns(content []byte) (s *Series, head columnsHead, err error) {
-	clear, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+func decodeColumns(content []byte) (s *Series, head columnsHeader, err error) {
+	decompressed, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		return nil, head, err
 	}
-	defer clear.Close()
-	r := bufio.NewReaderSize(io.LimitReader(clear, maxColumnsBytes), 1<<16)
+	defer decompressed.Close()
+	r := bufio.NewReaderSize(io.LimitReader(decompressed, maxColumnsBytes), 1<<16)
 	text, err := r.ReadBytes('\n')
 	if err != nil {
-		return nil, head, whole(err)
+		return nil, head, noEOF(err)
 	}
 	if err := json.Unmarshal(text, &head); err != nil {
 		return nil, head, err
@@ -116,19 +117,19 @@ func decodeColumns(content []byte) (s *Series, head columnsHead, err error) {
 	if head.Rows < 0 || head.Rows > maxRows {
 		return nil, head, fmt.Errorf("invalid row count %d", head.Rows)
 	}
-	s = &Series{lineage: head.Lineage, repeats: head.Repeats, metrics: make(map[string]*column)}
-	if s.steps, err = ascending[uint64](r, head.Rows, maxStep); err != nil {
+	s = &Series{lineage: head.Lineage, rollbacks: head.Repeats, metrics: make(map[string]*column)}
+	if s.steps, err = readAscending[uint64](r, head.Rows, maxStep); err != nil {
 		return nil, head, err
 	}
 	s.times = make([]int64, 0, len(s.steps))
-	told := int64(0)
+	prevTime := int64(0)
 	for range s.steps {
-		distance, err := binary.ReadVarint(r)
+		delta, err := binary.ReadVarint(r)
 		if err != nil {
-			return nil, head, whole(err)
+			return nil, head, noEOF(err)
 		}
-		told += distance
-		s.times = append(s.times, told)
+		prevTime += delta
+		s.times = append(s.times, prevTime)
 	}
 	for _, metric := range head.Metrics {
 		c := new(column)
@@ -141,11 +142,11 @@ func decodeColumns(content []byte) (s *Series, head columnsHead, err error) {
 				c.rows[i] = uint32(i)
 			}
 		default:
-			if c.rows, err = ascending[uint32](r, metric.Values, uint64(len(s.steps))-1); err != nil {
+			if c.rows, err = readAscending[uint32](r, metric.Values, uint64(len(s.steps))-1); err != nil {
 				return nil, head, err
 			}
 		}
-		if c.values, err = floats(r, metric.Values); err != nil {
+		if c.values, err = readFloats(r, metric.Values); err != nil {
 			return nil, head, err
 		}
 		s.metrics[metric.Name] = c
@@ -153,34 +154,34 @@ func decodeColumns(content []byte) (s *Series, head columnsHead, err error) {
 	return s, head, nil
 }
 
-// atOnce is how many numbers a reader takes memory for before it has seen them.
-const atOnce = 1 << 13
+// maxPrealloc is how many values the decoder allocates before reading them, since counts in the header are untrusted.
+const maxPrealloc = 1 << 13
 
-// ascending reads distances of numbers that all differ, up to a highest one.
-func ascending[T uint32 | uint64](r *bufio.Reader, n int, highest uint64) ([]T, error) {
-	list := make([]T, 0, min(n, atOnce))
+// readAscending reads n delta-encoded, strictly ascending numbers that do not exceed highest.
+func readAscending[T uint32 | uint64](r *bufio.Reader, n int, highest uint64) ([]T, error) {
+	list := make([]T, 0, min(n, maxPrealloc))
 	number := uint64(0)
 	for i := range n {
-		distance, err := binary.ReadUvarint(r)
+		delta, err := binary.ReadUvarint(r)
 		if err != nil {
-			return nil, whole(err)
+			return nil, noEOF(err)
 		}
-		if distance > highest-number || distance == 0 && i > 0 {
-			return nil, fmt.Errorf("values must be in ascending order, but %d follows %d", number+distance, number)
+		if delta > highest-number || delta == 0 && i > 0 {
+			return nil, fmt.Errorf("values must be in ascending order, but %d follows %d", number+delta, number)
 		}
-		number += distance
+		number += delta
 		list = append(list, T(number))
 	}
 	return list, nil
 }
 
-func floats(r io.Reader, n int) ([]float64, error) {
-	values := make([]float64, 0, min(n, atOnce))
-	buffer := make([]byte, 8*min(n, atOnce))
+func readFloats(r io.Reader, n int) ([]float64, error) {
+	values := make([]float64, 0, min(n, maxPrealloc))
+	buffer := make([]byte, 8*min(n, maxPrealloc))
 	for len(values) < n {
-		part := buffer[:8*min(n-len(values), atOnce)]
+		part := buffer[:8*min(n-len(values), maxPrealloc)]
 		if _, err := io.ReadFull(r, part); err != nil {
-			return nil, whole(err)
+			return nil, noEOF(err)
 		}
 		for ; len(part) > 0; part = part[8:] {
 			values = append(values, math.Float64frombits(binary.LittleEndian.Uint64(part)))
@@ -189,8 +190,8 @@ func floats(r io.Reader, n int) ([]float64, error) {
 	return values, nil
 }
 
-// whole says that an object ends too early.
-func whole(err error) error {
+// noEOF converts io.EOF to io.ErrUnexpectedEOF.
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// series returns one with a value for each step from 1 on.
+// series returns a series with one loss value per step, starting at step 1.
 func series(values ...float64) *Series {
 	s := new(Series)
 	c := Chunk{Lineage: 1}
@@ -18,9 +18,9 @@ func series(values ...float64) *Series {
 	return s
 }
 
-// Whatever part of a curve is drawn in whatever width: each value lies between the lowest and the highest of its part, these are values, and
-// a part that is complete is the same in every drawing.
-func TestCurvesHideNothing(t *testing.T) {
+// For any range and width, each bucket reports the exact minimum, maximum and last of its values, so a spike stays
+// visible.
+func TestDownsamplingKeepsExtremes(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		values := make([]float64, 1+random.IntN(5000))
@@ -34,7 +34,7 @@ func TestCurvesHideNothing(t *testing.T) {
 		f.To = f.From + random.Uint64N(uint64(len(values)))
 		c := s.Curve("loss", f)
 		if len(c.Steps) > 2*f.Width+1 {
-			t.Errorf("seed %d: %d parts in %d pixels", seed, len(c.Steps), f.Width)
+			t.Errorf("seed %d: %d buckets in %d pixels", seed, len(c.Steps), f.Width)
 		}
 		lowest, highest := c.Lowest, c.Highest
 		if c.Part == 1 {
@@ -44,16 +44,16 @@ func TestCurvesHideNothing(t *testing.T) {
 			begin := max(step/c.Part*c.Part, f.From, 1)
 			part := values[begin-1 : min((step/c.Part+1)*c.Part-1, f.To, uint64(len(values)))]
 			if lowest[i] != slices.Min(part) || highest[i] != slices.Max(part) || c.Last[i] != part[len(part)-1] {
-				t.Fatalf("seed %d: part %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.Part, lowest[i], highest[i], c.Last[i], part)
+				t.Fatalf("seed %d: bucket %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.Part, lowest[i], highest[i], c.Last[i], part)
 			}
 		}
 		if at := uint64(spike + 1); at >= f.From && at <= f.To && !slices.Contains(highest, 1000) {
-			t.Errorf("seed %d: the spike at step %d is not seen", seed, at)
+			t.Errorf("seed %d: the spike at step %d is missing", seed, at)
 		}
 	}
 }
 
-func TestWhatWasDrawnStaysWhileACurveGrows(t *testing.T) {
+func TestCompleteBucketsAreStableAsCurveGrows(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 3))
 	var values []float64
 	var before Curve
@@ -65,14 +65,14 @@ func TestWhatWasDrawnStaysWhileACurveGrows(t *testing.T) {
 		c := s.Curve("loss", Frame{From: 1, To: s.Last(), Width: 100})
 		if n := len(before.Steps) - 1; c.Part == before.Part {
 			if !slices.Equal(before.Lowest[:n], c.Lowest[:n]) || !slices.Equal(before.Highest[:n], c.Highest[:n]) {
-				t.Fatalf("after %d steps the curve has another past", len(values))
+				t.Fatalf("after %d steps, complete buckets have changed", len(values))
 			}
 		}
 		before = c
 	}
 }
 
-// A zoomed curve has the same mean at a step as the whole one.
+// Zooming does not change the smoothed value at a step.
 func TestMeansDoNotDependOnTheFrame(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 4))
 	values := make([]float64, 10_000)
@@ -92,21 +92,21 @@ func TestMeansDoNotDependOnTheFrame(t *testing.T) {
 		}
 	}
 	if compared == 0 {
-		t.Error("no step is in both")
+		t.Error("the curves have no step in common")
 	}
 }
 
-func TestValuesThatAreNoNumbersAreMarked(t *testing.T) {
+func TestNonFiniteValuesAreMarked(t *testing.T) {
 	c := series(1, 2, math.NaN(), 4, math.Inf(1), 6).Curve("loss", Frame{From: 1, To: 6, Width: 10, Over: 2})
 	if !slices.Equal(c.Steps, []uint64{1, 2, 4, 6}) || !slices.Equal(c.NotFinite, []uint64{3, 5}) {
-		t.Errorf("steps %v, no numbers at %v", c.Steps, c.NotFinite)
+		t.Errorf("got steps %v, non-finite steps %v", c.Steps, c.NotFinite)
 	}
 	if slices.ContainsFunc(c.Smoothed, math.IsNaN) {
 		t.Errorf("means are %v", c.Smoothed)
 	}
 }
 
-// The mean of a line is the line itself: it does not lag behind.
+// Smoothing a straight line returns the line, without lag.
 func TestMeansDoNotLag(t *testing.T) {
 	values := make([]float64, 2000)
 	for i := range values {
@@ -120,7 +120,7 @@ func TestMeansDoNotLag(t *testing.T) {
 	}
 }
 
-// BenchmarkCurve draws a metric of a million steps.
+// BenchmarkCurve downsamples a metric of a million steps.
 func BenchmarkCurve(b *testing.B) {
 	values := make([]float64, 1_000_000)
 	for i := range values {

@@ -2,17 +2,17 @@ package series
 
 import "slices"
 
-// MaxStep is the last step that a series can have.
+// MaxStep is the largest step that a series can have.
 const MaxStep = maxStep
 
-// Column has the values of a metric by step ascending, each step once. Times are in milliseconds since 1970.
+// Column holds the values of a metric, with strictly ascending steps. Times are in Unix milliseconds.
 type Column struct {
 	Steps  []uint64
 	Times  []int64
 	Values []float64
 }
 
-// Gather makes a series of metrics that were told one by one.
+// FromColumns builds a series from separate per-metric columns.
 func Gather(columns map[string]Column) *Series {
 	s := &Series{metrics: make(map[string]*column, len(columns))}
 	for _, c := range columns {
@@ -36,15 +36,15 @@ func Gather(columns map[string]Column) *Series {
 	return s
 }
 
-// Column returns all values of a metric, which belong to the series.
+// Column returns all values of a metric. The caller must not modify Values.
 func (s *Series) Column(metric string) Column {
 	c := s.metrics[metric]
 	if c == nil {
 		return Column{}
 	}
-	told := Column{Steps: make([]uint64, len(c.rows)), Times: make([]int64, len(c.rows)), Values: c.values}
+	result := Column{Steps: make([]uint64, len(c.rows)), Times: make([]int64, len(c.rows)), Values: c.values}
 	for i, row := range c.rows {
-		told.Steps[i], told.Times[i] = s.steps[row], s.times[row]
+		result.Steps[i], result.Times[i] = s.steps[row], s.times[row]
 	}
-	return told
+	return result
 }

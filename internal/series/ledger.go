@@ -7,18 +7,19 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// ledgerSuffix ends the folder that lies beside the points of a step. No step has a name with a dot.
+// ledgerSuffix is appended to a step's name to form its ledger directory. Step names contain no dots, so it cannot
+// collide.
 const ledgerSuffix = ".ledger"
 
-// maxLedgerBytes bounds a ledger.
+// maxLedgerBytes limits the size of a ledger.
 const maxLedgerBytes = 1 << 20
 
-// PutLedger stores where the time of a step went so far. turn names who writes; of several writers the last by name counts.
-func PutLedger(ctx context.Context, store blob.Store, run, step, turn string, content []byte) error {
-	return store.PutUnsynced(ctx, Folder(run)+step+ledgerSuffix+"/"+turn+".json", content)
+// PutLedger stores a step's time accounting so far. writer identifies the writer; the one that sorts last wins.
+func PutLedger(ctx context.Context, store blob.Store, run, step, writer string, content []byte) error {
+	return store.PutUnsynced(ctx, Folder(run)+step+ledgerSuffix+"/"+writer+".json", content)
 }
 
-// Ledger returns what was stored by the last writer, or nil if there was none.
+// Ledger returns the ledger of the last writer, or nil if there is none.
 func Ledger(ctx context.Context, store blob.Store, run, step string) ([]byte, error) {
 	objects, err := store.List(ctx, Folder(run)+step+ledgerSuffix+"/")
 	if err != nil || len(objects) == 0 {
@@ -26,7 +27,7 @@ func Ledger(ctx context.Context, store blob.Store, run, step string) ([]byte, er
 	}
 	content, err := store.Get(ctx, objects[len(objects)-1].Key, maxLedgerBytes)
 	if errors.Is(err, blob.ErrNotFound) {
-		return nil, nil // The run was deleted meanwhile.
+		return nil, nil // The run was deleted concurrently.
 	}
 	return content, err
 }

@@ -1,22 +1,23 @@
 // Package series stores training metrics, such as loss and accuracy per step, as small objects in the blob store. Start
-// with Write and Read; a Shelf is for those who read again and again.
+// with Write and Read; use a Cache for repeated reads.
 //
-// What is reported together is a chunk, and never changes. It is a gzip file of lines, each a JSON object: first a head, then one for
-// each point, in the form in which commands report them as well.
+// Points that are reported together form an immutable chunk. A chunk is a gzip file of JSON lines: a header, then one
+// line per point, in the same format in which commands report them.
 //
 //	points/RUN/STEP/LINEAGE-FIRST-LAST-COPY.jsonl.gz
 //
 //	{"format":1,"lineage":2,"after":100}
 //	{"step":110,"time":1735689600000,"loss":0.3125,"rate":0.1}
 //
-// time is in milliseconds since 1970. A number that is not finite is null. When work goes back and is repeated, a new lineage begins
-// behind some step: it takes the place of all that was reported of later ones. Within a lineage whatever was told first counts, so a
-// second copy does no harm.
+// The time is in Unix milliseconds, and a non-finite value is null. When training rolls back, a new lineage starts
+// after some step and replaces all points of later steps. Within a lineage the first value reported wins, so duplicates
+// are harmless.
 //
-// Beside them lies the ledger of a training (package training/ledger), which says where its time went: points/RUN/STEP.ledger/TURN.json.
+// A training job's ledger (package training/ledger), which accounts for its time, is stored next to its points:
+// points/RUN/STEP.ledger/WRITER.json.
 //
-// Many points at once have a column for each metric instead (columns.go), so that a million are read in a moment. When no more will come, all
-// chunks become one of that kind.
+// Large chunks use a columnar format instead (columns.go), so that a million points load quickly. When a step has
+// finished, Compact merges its chunks into one columnar object.
 package series
 
 import (
@@ -32,16 +33,16 @@ import (
 	"time"
 )
 
-// maxStep is the largest that a key has room for.
+// maxStep is the largest step that fits in the 12 digits of a key.
 const maxStep = 1_000_000_000_000 - 1
 
-// Names of the fields of a line that are no values.
+// Reserved field names, which are not metrics.
 const (
 	stepField = "step"
 	timeField = "time"
 )
 
-// Point has the values of a training step by their names.
+// Point holds the metrics of one training step, by name.
 type Point struct {
 	Step   uint64
 	Time   time.Time
@@ -55,7 +56,8 @@ func (p *Point) check() error {
 	return nil
 }
 
-// MarshalJSON writes the point as a line has it: step and time first, then the values by name, with the digits that count.
+// MarshalJSON encodes the point as a chunk line: step and time first, then the values sorted by name, each in its
+// shortest exact form.
 func (p *Point) MarshalJSON() ([]byte, error) { return p.appendTo(nil), nil }
 
 func (p *Point) appendTo(b []byte) []byte {
@@ -68,7 +70,7 @@ func (p *Point) appendTo(b []byte) []byte {
 		if plainName.MatchString(name) {
 			b = append(append(append(b, '"'), name...), '"')
 		} else {
-			quoted, _ := json.Marshal(name) // a string always can be
+			quoted, _ := json.Marshal(name) // Strings always marshal.
 			b = append(b, quoted...)
 		}
 		b = append(b, ':')
@@ -81,17 +83,18 @@ func (p *Point) appendTo(b []byte) []byte {
 	return append(b, '}')
 }
 
-// plainName is one that needs no quoting but its quotes.
+// plainName matches names that need no JSON escaping.
 var plainName = regexp.MustCompile(`^[A-Za-z0-9_ ./-]*$`)
 
-// Parse reads a line that a command has reported: {"step": 10, "loss": 0.3}. NaN and Infinity may be written as Python does.
+// Parse parses a line reported by a command, such as {"step": 10, "loss": 0.3}. It accepts NaN and Infinity as Python
+// writes them.
 func Parse(line []byte) (Point, error) {
 	var fields map[string]any
-	if err := json.Unmarshal(plainNumbers(line), &fields); err != nil || fields == nil {
+	if err := json.Unmarshal(nonFiniteToNull(line), &fields); err != nil || fields == nil {
 		return Point{}, fmt.Errorf(`%.60q is not a JSON object such as {"step": 10, "loss": 0.3}`, line)
 	}
 	p := Point{Values: make(map[string]float64, len(fields))}
-	counted := false
+	hasStep := false
 	for name, field := range fields {
 		switch value := field.(type) {
 		case nil:
@@ -108,7 +111,7 @@ func Parse(line []byte) (Point, error) {
 		if !(step >= 0 && step <= maxStep) || step != math.Trunc(step) {
 			return Point{}, fmt.Errorf("step must be a non-negative integer, got %v", step)
 		}
-		p.Step, counted = uint64(step), true
+		p.Step, hasStep = uint64(step), true
 	}
 	if at, given := p.Values[timeField]; given {
 		if !(math.Abs(at) < 1e15) {
@@ -118,20 +121,20 @@ func Parse(line []byte) (Point, error) {
 	}
 	delete(p.Values, stepField)
 	delete(p.Values, timeField)
-	if !counted {
+	if !hasStep {
 		return p, ErrNoStep
 	}
 	return p, nil
 }
 
-// ErrNoStep is returned by Parse for a line that is right but for its missing step.
+// ErrNoStep is returned by Parse for a line that is valid except for a missing step.
 var ErrNoStep = errors.New("the metrics have no step number")
 
-// notFinite finds numbers as Python writes them, and texts, which stay as they are.
+// notFinite matches Python's NaN and Infinity. It also matches JSON strings, so that their content is skipped.
 var notFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\b(?:NaN|Infinity)\b`)
 
-func plainNumbers(line []byte) []byte {
-	if !bytes.ContainsAny(line, "NI") { // as in nearly all
+func nonFiniteToNull(line []byte) []byte {
+	if !bytes.ContainsAny(line, "NI") { // the common case
 		return line
 	}
 	return notFinite.ReplaceAllFunc(line, func(found []byte) []byte {

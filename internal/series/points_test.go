@@ -33,20 +33,20 @@ func readAll(t *testing.T, store blob.Store) []Point {
 	}
 	points, more := s.Points(0, 0)
 	if more {
-		t.Error("there are more points than all")
+		t.Error("Points without a limit reports more points")
 	}
 	return points
 }
 
-// Whoever reports dies at any time, and work goes back to any step whose points are stored: in the end each step is there once.
-func TestNoPointIsMissingOrDouble(t *testing.T) {
+// Writers may crash at any time and training may roll back to any stored step, but each step appears exactly once.
+func TestEachStepAppearsExactlyOnce(t *testing.T) {
 	for seed := range uint64(50) {
 		random, store := rand.New(rand.NewPCG(seed, 0)), openStore(t)
 		const last = 60
 		lineage, after, stored := uint32(1), uint64(0), uint64(0)
 		for stored < last {
 			first := stored + 1
-			if stored > after && random.IntN(3) == 0 { // The one before is repeated by a process that does not know.
+			if stored > after && random.IntN(3) == 0 { // A restarted writer resends the previous step.
 				first--
 			}
 			c := Chunk{Lineage: lineage, After: after}
@@ -67,9 +67,9 @@ func TestNoPointIsMissingOrDouble(t *testing.T) {
 			t.Fatal(err)
 		}
 		if joined := readAll(t, store); !reflect.DeepEqual(points, joined) {
-			t.Errorf("seed %d: joined %v, want %v", seed, joined, points)
+			t.Errorf("seed %d: after compaction got %v, want %v", seed, joined, points)
 		}
-		if objects, err := store.List(t.Context(), Folder("R")); err != nil || len(objects) > fewChunks {
+		if objects, err := store.List(t.Context(), Folder("R")); err != nil || len(objects) > maxUncompactedChunks {
 			t.Errorf("seed %d: %d chunks are left, %v", seed, len(objects), err)
 		}
 		for i, p := range points {
@@ -83,17 +83,17 @@ func TestNoPointIsMissingOrDouble(t *testing.T) {
 	}
 }
 
-// The shelf sees what a reader sees who begins anew, whatever comes in whatever order.
-func TestShelfIsUpToDate(t *testing.T) {
+// The cache matches an uncached Read, regardless of the order in which chunks arrive.
+func TestCacheMatchesUncachedRead(t *testing.T) {
 	for seed := range uint64(5) {
 		random, store := rand.New(rand.NewPCG(seed, 5)), openStore(t)
-		shelf := NewShelf(store, 1<<uint(10+random.IntN(10)))
+		cache := NewShelf(store, 1<<uint(10+random.IntN(10)))
 		for round := range 30 {
 			c := Chunk{Lineage: 1 + uint32(random.IntN(1+round/5)), After: random.Uint64N(50)}
 			step := c.After
 			most := 10
 			if random.IntN(10) == 0 {
-				most = 2 * manyPoints
+				most = 2 * minColumnarPoints
 			}
 			for range 1 + random.IntN(most) {
 				step += 1 + random.Uint64N(5)
@@ -113,7 +113,7 @@ func TestShelfIsUpToDate(t *testing.T) {
 				t.Fatal(err)
 			}
 			want, _ := fresh.Points(0, 0)
-			if err := shelf.Read(t.Context(), "R", name, func(s *Series) error {
+			if err := cache.Read(t.Context(), "R", name, func(s *Series) error {
 				if got, _ := s.Points(0, 0); !reflect.DeepEqual(got, want) {
 					t.Fatalf("seed %d, round %d: %v, want %v", seed, round, got, want)
 				}
@@ -125,7 +125,7 @@ func TestShelfIsUpToDate(t *testing.T) {
 	}
 }
 
-func TestPagesOfPoints(t *testing.T) {
+func TestPointsPagination(t *testing.T) {
 	s := series(1, 2, 3, 4, 5)
 	page, more := s.Points(2, 3)
 	if len(page) != 3 || page[0].Step != 2 || page[2].Values["loss"] != 4 || !more {
@@ -135,11 +135,11 @@ func TestPagesOfPoints(t *testing.T) {
 		t.Errorf("the last page is %v, more: %v", page, more)
 	}
 	if page, _ = s.Points(6, 3); len(page) != 0 {
-		t.Errorf("behind the end is %v", page)
+		t.Errorf("the page past the end is %v", page)
 	}
 }
 
-// A command may report more than fits into an object that a reader takes.
+// A command may report more data than a reader accepts in one object.
 func TestLargeReportsAreRead(t *testing.T) {
 	store, c := openStore(t), Chunk{Lineage: 1}
 	for step := range uint64(1000) {
@@ -156,10 +156,10 @@ func TestLargeReportsAreRead(t *testing.T) {
 	}
 }
 
-func TestWhatNobodyCanReadIsNotStored(t *testing.T) {
-	for _, count := range []int{2, manyPoints} {
+func TestWriteRejectsStepOutOfRange(t *testing.T) {
+	for _, count := range []int{2, minColumnarPoints} {
 		store, c := openStore(t), Chunk{Lineage: 1}
-		for i := range count { // A command may count on from the last step that there can be.
+		for i := range count { // A command's step counter may run past maxStep.
 			c.Points = append(c.Points, Point{Step: maxStep + 2 - uint64(count-i), Values: map[string]float64{"loss": 1}})
 		}
 		if err := Write(t.Context(), store, "R", "train", c); err == nil {
@@ -171,7 +171,7 @@ func TestWhatNobodyCanReadIsNotStored(t *testing.T) {
 	}
 }
 
-func TestValuesOfOneStepComeTogether(t *testing.T) {
+func TestValuesOfOneStepAreMerged(t *testing.T) {
 	store := openStore(t)
 	for _, c := range []Chunk{
 		{Lineage: 1, Points: []Point{{Step: 1, Values: map[string]float64{"loss": 1}}, {Step: 2, Values: map[string]float64{"loss": 0.5}}}},
@@ -187,7 +187,7 @@ func TestValuesOfOneStepComeTogether(t *testing.T) {
 	}
 }
 
-func TestLinesOfCommands(t *testing.T) {
+func TestParse(t *testing.T) {
 	for line, want := range map[string]Point{
 		`{"step": 10, "loss": 0.3}`:              {Step: 10, Values: map[string]float64{"loss": 0.3}},
 		`{"step": 1e1, "good": true}`:            {Step: 10, Values: map[string]float64{"good": 1}},
@@ -199,7 +199,7 @@ func TestLinesOfCommands(t *testing.T) {
 		}
 	}
 	if p, err := Parse([]byte(`{"step": 1, "loss": NaN, "norm": -Infinity}`)); err != nil || !math.IsNaN(p.Values["loss"]) || !math.IsNaN(p.Values["norm"]) {
-		t.Errorf("what is not finite: %v, %v", p, err)
+		t.Errorf("non-finite values: got %v, %v", p, err)
 	}
 	for _, line := range []string{``, `[1]`, `{"step": -1}`, `{"step": 1.5}`, `{"step": "one"}`, `{"step": 1, "loss": [1]}`, `{"step": 1e300}`, `{"step": 1, "x": 1e999}`, `{"step": 1} x`} {
 		if p, err := Parse([]byte(line)); err == nil || errors.Is(err, ErrNoStep) {
@@ -211,7 +211,7 @@ func TestLinesOfCommands(t *testing.T) {
 	}
 }
 
-// FuzzParse reads any line. What is taken is written again and means the same.
+// FuzzParse checks that every accepted line survives a round trip.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"step": 10, "time": 5, "loss": 0.3, "x\\\"": NaN}`))
 	f.Fuzz(func(t *testing.T, line []byte) {
@@ -230,11 +230,11 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// FuzzColumns reads damaged objects: it neither panics nor takes what their bytes do not bear out.
+// FuzzColumns checks that corrupt objects cause no panic, and that accepted ones survive a round trip.
 func FuzzColumns(f *testing.F) {
 	s := series(1, 2, math.NaN(), 4)
 	s.add(Chunk{Lineage: 2, After: 3, Points: []Point{{Step: 7, Time: time.UnixMilli(5), Values: map[string]float64{"auc": 1}}}})
-	content, err := s.encodeColumns(columnsHead{After: 2})
+	content, err := s.encodeColumns(columnsHeader{After: 2})
 	if err != nil {
 		f.Fatal(err)
 	}

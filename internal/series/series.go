@@ -8,28 +8,29 @@ import (
 	"time"
 )
 
-// Series is what was reported of a step, without what was repeated. It has a column for each metric, so that a million points take some
-// ten bytes for each value. One goroutine uses it at a time.
+// Series holds the metrics of a step, excluding points that were rolled back. It stores one column per metric, at about
+// ten bytes per value. It is not safe for concurrent use.
 type Series struct {
 	lineage uint32
-	// repeats are the training steps behind which work was repeated, in the order of lineages.
-	repeats []uint64
-	// A row is a training step of which something was told. Steps ascend; times are in milliseconds since 1970, 0 if unknown.
+	// rollbacks lists the training steps that training rolled back to, in lineage order.
+	rollbacks []uint64
+	// Each row is a training step with at least one value. Steps ascend. Times are in Unix milliseconds, or 0 if
+	// unknown.
 	steps   []uint64
 	times   []int64
 	metrics map[string]*column
 }
 
-// column has the values of a metric and the rows that they belong to, which ascend.
+// column holds the values of a metric and their ascending row indexes.
 type column struct {
 	rows   []uint32
 	values []float64
 }
 
-// Len is the number of training steps of which there is something.
+// Len returns the number of training steps that have values.
 func (s *Series) Len() int { return len(s.steps) }
 
-// First is the first step of which there is something.
+// First returns the first step that has a value, or 0 if the series is empty.
 func (s *Series) First() uint64 {
 	if len(s.steps) == 0 {
 		return 0
@@ -37,7 +38,7 @@ func (s *Series) First() uint64 {
 	return s.steps[0]
 }
 
-// Last is the last step of which there is something.
+// Last returns the last step that has a value, or 0 if the series is empty.
 func (s *Series) Last() uint64 {
 	if len(s.steps) == 0 {
 		return 0
@@ -45,13 +46,13 @@ func (s *Series) Last() uint64 {
 	return s.steps[len(s.steps)-1]
 }
 
-// Repeats returns the training steps behind which work was repeated, in the order in which that happened.
-func (s *Series) Repeats() []uint64 { return s.repeats }
+// Rollbacks returns the training steps that training rolled back to, in chronological order.
+func (s *Series) Repeats() []uint64 { return s.rollbacks }
 
-// Metrics returns the names of all metrics.
+// Metrics returns the sorted names of all metrics.
 func (s *Series) Metrics() []string { return slices.Sorted(maps.Keys(s.metrics)) }
 
-// Values returns a metric by training step.
+// Values iterates over the steps and values of a metric.
 func (s *Series) Values(metric string) iter.Seq2[uint64, float64] {
 	return func(yield func(uint64, float64) bool) {
 		c := s.metrics[metric]
@@ -66,16 +67,17 @@ func (s *Series) Values(metric string) iter.Seq2[uint64, float64] {
 	}
 }
 
-// StepAt returns the first training step of which something was told at a time or later, or the last one.
+// StepAt returns the first training step reported at or after a time, or the last step if there is none.
 func (s *Series) StepAt(at time.Time) uint64 {
-	row, _ := slices.BinarySearch(s.times, at.UnixMilli()) // Times ascend but for clocks that were set.
+	row, _ := slices.BinarySearch(s.times, at.UnixMilli()) // Times ascend unless a clock was adjusted.
 	if row == len(s.times) {
 		return s.Last()
 	}
 	return s.steps[row]
 }
 
-// Points returns points from a training step on, by step ascending, at most limit; 0 means all. more says that there are others behind.
+// Points returns up to limit points in step order, starting at step from. A limit of 0 means all. more reports whether
+// further points follow.
 func (s *Series) Points(from uint64, limit int) (points []Point, more bool) {
 	first, _ := slices.BinarySearch(s.steps, from)
 	end := len(s.steps)
@@ -98,20 +100,21 @@ func (s *Series) Points(from uint64, limit int) (points []Point, more bool) {
 	return points, more
 }
 
-// Begin takes back what was reported of steps that a new lineage repeats.
+// StartLineage discards the points after the given step, which a new lineage repeats. It does nothing unless lineage is
+// newer than the current one.
 func (s *Series) Begin(lineage uint32, after uint64) {
 	if lineage <= s.lineage {
 		return
 	}
 	if s.lineage > 0 {
-		s.repeats = append(s.repeats, after)
+		s.rollbacks = append(s.rollbacks, after)
 	}
 	s.lineage = lineage
-	s.cut(after)
+	s.truncate(after)
 }
 
-// cut forgets what is behind a step.
-func (s *Series) cut(after uint64) {
+// truncate discards the points after a step.
+func (s *Series) truncate(after uint64) {
 	end, _ := slices.BinarySearch(s.steps, after+1)
 	s.steps, s.times = s.steps[:end], s.times[:end]
 	for name, c := range s.metrics {
@@ -127,19 +130,19 @@ func (s *Series) add(c Chunk) {
 	if len(c.Points) == 0 {
 		return
 	}
-	news := s
+	target := s
 	if len(s.steps) > 0 && c.Points[0].Step < s.Last() {
-		news = new(Series)
+		target = new(Series)
 	}
 	for _, p := range c.Points {
-		news.append(p)
+		target.append(p)
 	}
-	if news != s {
-		s.merge(news)
+	if target != s {
+		s.merge(target)
 	}
 }
 
-// append adds a point that is no earlier than the last one.
+// append adds a point whose step is not before the last one.
 func (s *Series) append(p Point) {
 	if len(s.steps) == 0 || p.Step > s.Last() {
 		at := int64(0)
@@ -168,11 +171,11 @@ func (s *Series) column(name string) *column {
 	return c
 }
 
-// take adds what an object of columns has.
-func (s *Series) take(o *Series, head columnsHead) {
+// addColumns adds a series decoded from a columnar object.
+func (s *Series) addColumns(o *Series, head columnsHeader) {
 	if o.lineage > s.lineage && (head.Whole || len(s.steps) == 0) {
 		if !head.Whole && s.lineage > 0 {
-			o.repeats = append(s.repeats, head.After)
+			o.rollbacks = append(s.rollbacks, head.After)
 		}
 		*s = *o
 		return
@@ -181,10 +184,10 @@ func (s *Series) take(o *Series, head columnsHead) {
 	s.merge(o)
 }
 
-// merge adds what another series has and this one lacks.
+// merge adds the values of o that s lacks.
 func (s *Series) merge(o *Series) {
-	merged := Series{lineage: s.lineage, repeats: s.repeats, metrics: make(map[string]*column)}
-	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(o.steps))} // where each of the old rows is now
+	merged := Series{lineage: s.lineage, rollbacks: s.rollbacks, metrics: make(map[string]*column)}
+	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(o.steps))} // maps the old row indexes of s and o to new ones
 	next := func(list []uint64, i int) uint64 {
 		if i < len(list) {
 			return list[i]
@@ -207,18 +210,18 @@ func (s *Series) merge(o *Series) {
 		}
 	}
 	for name := range s.metrics {
-		merged.metrics[name] = s.metrics[name].with(o.metrics[name], rows)
+		merged.metrics[name] = s.metrics[name].merge(o.metrics[name], rows)
 	}
 	for name := range o.metrics {
 		if merged.metrics[name] == nil {
-			merged.metrics[name] = new(column).with(o.metrics[name], rows)
+			merged.metrics[name] = new(column).merge(o.metrics[name], rows)
 		}
 	}
 	*s = merged
 }
 
-// with returns the values of two columns, with rows as they are now. Where both have one, the first counts.
-func (c *column) with(o *column, rows [2][]uint32) *column {
+// merge returns the union of two columns, with row indexes remapped through rows. On a conflict, c wins.
+func (c *column) merge(o *column, rows [2][]uint32) *column {
 	if o == nil {
 		o = new(column)
 	}

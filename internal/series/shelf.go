@@ -9,53 +9,53 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Shelf keeps series in memory for those who ask again and again, such as pages that show how a training goes. Of a series that grows, it
-// reads what is new. Many may use it at once.
+// Cache is an LRU cache of series for readers that poll, such as the console's training charts. It loads only the new
+// chunks of a growing series. It is safe for concurrent use.
 type Shelf struct {
 	store blob.Store
 	bytes int
 
-	mu    sync.Mutex // guards what follows, but not what volumes hold
-	shelf map[string]*volume
-	turn  uint64 // counts uses
+	mu      sync.Mutex // guards the fields below, but not the content of entries
+	entries map[string]*cacheEntry
+	clock   uint64 // logical clock, incremented on every use
 }
 
-type volume struct {
-	used  uint64 // the turn of the last use; guarded by the shelf, as bytes is
+type cacheEntry struct {
+	used  uint64 // clock value of the last use; this and bytes are guarded by Cache.mu
 	bytes int
 
-	mu     sync.Mutex // guards what follows; held while the store is read and while somebody reads the series
-	keys   []string   // of the objects that are in the series, in their order
+	mu     sync.Mutex // guards the fields below; held while loading and while a caller reads the series
+	keys   []string   // keys of the objects loaded into series, in order
 	series *Series
 }
 
-// NewShelf returns one that keeps about so many bytes.
+// NewCache returns a cache that holds roughly the given number of bytes.
 func NewShelf(store blob.Store, bytes int) *Shelf {
-	return &Shelf{store: store, bytes: bytes, shelf: make(map[string]*volume)}
+	return &Shelf{store: store, bytes: bytes, entries: make(map[string]*cacheEntry)}
 }
 
-// Read calls f with the series of a step as it is now. f must neither change nor keep it.
+// Read calls f with the up-to-date series of a step. f must not modify or retain it.
 func (s *Shelf) Read(ctx context.Context, run, step string, f func(*Series) error) error {
-	folder := Folder(run) + step + "/"
-	v := s.take(folder)
-	defer s.put(v)
+	prefix := Folder(run) + step + "/"
+	v := s.acquire(prefix)
+	defer s.release(v)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for {
-		err := v.renew(ctx, s.store, folder)
+		err := v.refresh(ctx, s.store, prefix)
 		if err == nil {
 			return f(v.series)
 		}
 		if !errors.Is(err, blob.ErrNotFound) {
-			return err // What was read stays: whoever tries again goes on there.
+			return err // The loaded chunks stay cached, so a retry resumes here.
 		}
-		v.keys, v.series = nil, nil // Chunks were joined meanwhile.
+		v.keys, v.series = nil, nil // The chunks were compacted concurrently.
 	}
 }
 
-// renew reads what is new. Where that does not follow what is known, it reads all anew: the order counts.
-func (v *volume) renew(ctx context.Context, store blob.Store, folder string) error {
-	objects, err := store.List(ctx, folder)
+// refresh loads new chunks. Order matters, so it reloads everything unless the new keys sort after the loaded ones.
+func (v *cacheEntry) refresh(ctx context.Context, store blob.Store, prefix string) error {
+	objects, err := store.List(ctx, prefix)
 	if err != nil {
 		return err
 	}
@@ -75,21 +75,21 @@ func (v *volume) renew(ctx context.Context, store blob.Store, folder string) err
 	return nil
 }
 
-func (s *Shelf) take(folder string) *volume {
+func (s *Shelf) acquire(prefix string) *cacheEntry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.turn++
-	v := s.shelf[folder]
+	s.clock++
+	v := s.entries[prefix]
 	if v == nil {
-		v = new(volume)
-		s.shelf[folder] = v
+		v = new(cacheEntry)
+		s.entries[prefix] = v
 	}
-	v.used = s.turn
+	v.used = s.clock
 	return v
 }
 
-// put counts what a volume has become, and forgets those that were not used for longest.
-func (s *Shelf) put(v *volume) {
+// release updates the size of an entry, and evicts the least recently used entries while the cache is over its limit.
+func (s *Shelf) release(v *cacheEntry) {
 	v.mu.Lock()
 	bytes := v.series.bytes()
 	v.mu.Unlock()
@@ -97,29 +97,29 @@ func (s *Shelf) put(v *volume) {
 	defer s.mu.Unlock()
 	v.bytes = bytes
 	total := 0
-	for _, v := range s.shelf {
+	for _, v := range s.entries {
 		total += v.bytes
 	}
-	for total > s.bytes && len(s.shelf) > 1 {
+	for total > s.bytes && len(s.entries) > 1 {
 		oldest := ""
-		for folder, v := range s.shelf {
-			if oldest == "" || v.used < s.shelf[oldest].used {
-				oldest = folder
+		for prefix, v := range s.entries {
+			if oldest == "" || v.used < s.entries[oldest].used {
+				oldest = prefix
 			}
 		}
-		total -= s.shelf[oldest].bytes
-		delete(s.shelf, oldest)
+		total -= s.entries[oldest].bytes
+		delete(s.entries, oldest)
 	}
 }
 
-// overhead is about what a series takes beside its numbers.
-const overhead = 1 << 10
+// overheadBytes approximates the memory of a series apart from its values.
+const overheadBytes = 1 << 10
 
 func (s *Series) bytes() int {
 	if s == nil {
 		return 0
 	}
-	total := overhead + 8*cap(s.steps) + 8*cap(s.times)
+	total := overheadBytes + 8*cap(s.steps) + 8*cap(s.times)
 	for _, c := range s.metrics {
 		total += 4*cap(c.rows) + 8*cap(c.values)
 	}

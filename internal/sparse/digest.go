@@ -11,19 +11,20 @@ import (
 // DigestBytes is the length of an encoded Digest.
 const DigestBytes = 8 + sha256.Size
 
-// Digest identifies a set of rows by content. It is the number of rows and the sum of a hash of each: SHA-256 over key and
-// values, little-endian, taken as four uint64 that are added apart. So rows are put in and taken out in any order, and
-// digests of disjoint sets are joined without the rows. It tells a damaged or different table from an equal one; it does not
-// withstand somebody who searches for two tables with the same digest. The zero value is the empty set.
+// Digest is an incremental, order-independent hash of a set of rows. It consists of the row count and the sum of the
+// row hashes: each is the SHA-256 of the little-endian key and values, split into four uint64 words that are summed
+// separately. Rows can thus be added and removed in any order, and the digests of disjoint sets can be combined without
+// the rows. It detects accidental corruption and differences, but is not collision resistant against an adversary. The
+// zero value is the empty set.
 type Digest struct {
 	Rows uint64
 	sum  [4]uint64
 }
 
-// Hasher adds rows to digests. It keeps a buffer, so that a row allocates nothing; one goroutine uses it at a time.
+// Hasher adds rows to digests. It reuses a buffer to avoid allocation, and is not safe for concurrent use.
 type Hasher struct{ buffer []byte }
 
-// Add puts a row into the set.
+// Add adds a row to the digest.
 func (h *Hasher) Add(d *Digest, key uint64, values []float32) {
 	d.Rows++
 	for i, word := range h.hash(key, values) {
@@ -31,7 +32,7 @@ func (h *Hasher) Add(d *Digest, key uint64, values []float32) {
 	}
 }
 
-// Remove takes a row out of the set. It has to be there with these very values.
+// Remove removes a row from the digest. The row must have been added with exactly these values.
 func (h *Hasher) Remove(d *Digest, key uint64, values []float32) {
 	d.Rows--
 	for i, word := range h.hash(key, values) {
@@ -57,7 +58,7 @@ func (d *Digest) Join(other Digest) {
 	}
 }
 
-// Append adds the DigestBytes bytes of d to b: all numbers little-endian, the rows first.
+// Append appends the DigestBytes-byte encoding of d to b: the row count, then the sum, all little-endian.
 func (d Digest) Append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, d.Rows)
 	for _, word := range d.sum {
@@ -66,7 +67,7 @@ func (d Digest) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeDigest reads what Append wrote.
+// DecodeDigest decodes the output of Append.
 func DecodeDigest(b []byte) (Digest, error) {
 	if len(b) != DigestBytes {
 		return Digest{}, fmt.Errorf("invalid embedding table digest: got %d bytes, expected %d", len(b), DigestBytes)

@@ -1,8 +1,8 @@
 // Package sparse provides the parts of embedding tables that training, storage and serving share: a key index, key
 // partitioning, and an order-independent digest of rows.
 //
-// A key is a 64-bit number that is spread evenly over the whole range, as model.Category makes them. So the order of keys is
-// also the order of partitions, and a sorted list of keys is cut into its partitions without looking at each of them.
+// Keys are uniformly distributed 64-bit numbers, as produced by model.Category. Partitions are contiguous key ranges,
+// so a sorted list of keys can be split into partitions by binary search.
 package sparse
 
 import (
@@ -12,89 +12,90 @@ import (
 	"sort"
 )
 
-// Partition returns the partition that holds a key, of a number of partitions. It never falls as keys rise.
+// Partition returns which of the given number of partitions holds key. It is monotonic in key.
 func Partition(key uint64, partitions int) int {
 	p, _ := bits.Mul64(key, uint64(partitions))
 	return int(p)
 }
 
-// Cut returns which of the ascending keys belong to a partition: [first, end).
+// Cut returns the range [first, end) of the sorted keys that belong to a partition.
 func Cut(keys []uint64, partitions, partition int) (first, end int) {
 	first = sort.Search(len(keys), func(i int) bool { return Partition(keys[i], partitions) >= partition })
 	end = first + sort.Search(len(keys)-first, func(i int) bool { return Partition(keys[first+i], partitions) > partition })
 	return first, end
 }
 
-// Index finds the place of a key by open addressing: different keys never share a place. Places count from 0 in the order of
-// insertion. The zero value is an empty index; one goroutine uses it at a time, or several that only call Find.
+// Index is an open-addressing hash table that maps each key to a distinct slot. Slots are numbered from 0 in insertion
+// order. The zero value is an empty index. Concurrent lookups are safe, but not concurrently with a modification.
 type Index struct {
-	entries []entry // a power of two of them, at most half in use
-	shift   uint    // 64 - log₂ of their number
+	entries []entry // length is a power of two; at most half are in use
+	shift   uint    // 64 - log₂(len(entries))
 	length  int
 }
 
-// entry is a quarter of a cache line, so that most look-ups touch one line.
+// entry is a quarter of a cache line, so that most lookups touch one line.
 type entry struct {
-	key   uint64
-	place uint32 // counted from 1; 0 is a free entry
+	key  uint64
+	slot uint32 // slot + 1; 0 marks a free entry
 }
 
 const entryBytes = 16
 
-// minEntries is the size of an index that is not empty.
+// minEntries is the minimum table size of a nonempty index.
 const minEntries = 16
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (x *Index) Len() int { return x.length }
 
-// Find returns the place of a key, or -1.
+// Find returns the slot of a key, or -1.
 func (x *Index) Find(key uint64) int {
 	if len(x.entries) == 0 {
 		return -1
 	}
-	return int(x.entries[x.search(key)].place) - 1
+	return int(x.entries[x.search(key)].slot) - 1
 }
 
-// NoPlace is what FindAll says of a key that is not there.
+// NoSlot is the result of FindAll for a missing key.
 const NoPlace = math.MaxUint32
 
-// FindAll writes the place of each key to places, which is as long, or NoPlace. It is several times as fast as as many calls of Find.
-func (x *Index) FindAll(places []uint32, keys []uint64) {
-	places = places[:len(keys)]
+// FindAll stores the slot of each key, or NoSlot, in slots, which must be at least as long as keys. It is several times
+// faster than calling Find for each key.
+func (x *Index) FindAll(slots []uint32, keys []uint64) {
+	slots = slots[:len(keys)]
 	if len(x.entries) == 0 {
-		for i := range places {
-			places[i] = NoPlace
+		for i := range slots {
+			slots[i] = NoPlace
 		}
 		return
 	}
 	entries, shift, mask := x.entries, x.shift, uint64(len(x.entries)-1)
 	for i, key := range keys {
 		at := key * golden >> shift
-		for entries[at&mask].key != key && entries[at&mask].place != 0 {
+		for entries[at&mask].key != key && entries[at&mask].slot != 0 {
 			at++
 		}
-		places[i] = entries[at&mask].place - 1 // A free entry has 0, and NoPlace is -1.
+		slots[i] = entries[at&mask].slot - 1 // For a free entry, 0 - 1 wraps around to NoSlot.
 	}
 }
 
-// Insert returns the place of a key and gives it the next one if it has none.
-func (x *Index) Insert(key uint64) (place int, born bool) {
+// Insert returns the slot of a key, assigning the next slot if the key is new.
+func (x *Index) Insert(key uint64) (slot int, inserted bool) {
 	if 2*x.length >= len(x.entries) {
 		x.grow(max(2*len(x.entries), minEntries))
 	}
 	e := &x.entries[x.search(key)]
-	if e.place != 0 {
-		return int(e.place) - 1, false
+	if e.slot != 0 {
+		return int(e.slot) - 1, false
 	}
 	if x.length == math.MaxUint32 {
 		panic(fmt.Sprintf("sparse: an index holds at most %d keys", uint32(math.MaxUint32)))
 	}
 	x.length++
-	*e = entry{key: key, place: uint32(x.length)}
+	*e = entry{key: key, slot: uint32(x.length)}
 	return x.length - 1, true
 }
 
-// IndexBytes returns the memory of an index that has reserved room for so many keys.
+// IndexBytes returns the memory used by an index with capacity for the given number of keys.
 func IndexBytes(keys int) int64 { return entryBytes * int64(sizeFor(keys)) }
 
 func sizeFor(keys int) int {
@@ -105,21 +106,22 @@ func sizeFor(keys int) int {
 	return size
 }
 
-// Reserve makes room for a number of keys in all.
+// Reserve grows the index to hold the given total number of keys.
 func (x *Index) Reserve(keys int) {
 	if size := sizeFor(keys); size > len(x.entries) {
 		x.grow(size)
 	}
 }
 
-// golden spreads keys over the entries: those of one partition share their upper bits (Knuth, TAOCP 6.4: Fibonacci hashing).
+// golden is the multiplier for Fibonacci hashing (Knuth, TAOCP 6.4). Keys need rehashing because those of one partition
+// share their upper bits.
 const golden = 0x9e3779b97f4a7c15
 
-// search returns the entry of a key or the free one where it belongs.
+// search returns the index of a key's entry, or of the free entry where the key would be inserted.
 func (x *Index) search(key uint64) int {
 	mask := len(x.entries) - 1
 	i := int(key * golden >> x.shift)
-	for x.entries[i].place != 0 && x.entries[i].key != key {
+	for x.entries[i].slot != 0 && x.entries[i].key != key {
 		i = (i + 1) & mask
 	}
 	return i
@@ -130,7 +132,7 @@ func (x *Index) grow(size int) {
 	x.entries = make([]entry, size)
 	x.shift = uint(64 - bits.TrailingZeros(uint(size)))
 	for _, e := range old {
-		if e.place != 0 {
+		if e.slot != 0 {
 			x.entries[x.search(e.key)] = e
 		}
 	}

@@ -1,11 +1,11 @@
 package sparse
 
-// Rows are whole rows of a table at one version: what has to be saved to go on with the same bits.
+// Rows holds complete rows of an embedding table at one version, with all the state needed to resume bit for bit.
 type Rows struct {
 	Keys []uint64
-	// Counts says how often the records so far named each key, Used in which version that was last so.
+	// Counts holds how often each key has occurred in the records so far, and Used the version of its last occurrence.
 	Counts, Used []uint64
-	// Width is the number of values of a row: first those that a model reads, then the optimizer's state.
+	// Width is the number of values per row: the model's parameters, followed by the optimizer state.
 	Width int
 	// Values has Width values for each key.
 	Values []float32
@@ -14,8 +14,8 @@ type Rows struct {
 // Row returns the values of row i.
 func (r *Rows) Row(i int) []float32 { return r.Values[i*r.Width : (i+1)*r.Width] }
 
-// Resize returns s with n elements, whatever they are. It makes a longer slice only if s was never as long, with some room to
-// spare: the batches of a training name almost equal numbers of rows.
+// Resize returns a slice of n elements with unspecified content, reusing s if it has the capacity. A new slice gets 25%
+// headroom, because the batches of a training job touch similar numbers of rows.
 func Resize[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)

@@ -17,21 +17,21 @@ func TestIndexIsAMap(t *testing.T) {
 			var x Index
 			nowhere := []uint32{1}
 			if x.FindAll(nowhere, []uint64{0}); x.Find(0) != -1 || nowhere[0] != NoPlace {
-				t.Fatal("an empty index finds something")
+				t.Fatal("an empty index found a key")
 			}
 			want := map[uint64]int{}
 			for i := range 20_000 {
 				key := next(i)
-				place, known := want[key]
-				if got := x.Find(key); known && got != place || !known && got != -1 {
-					t.Fatalf("key %d is at %d, want %d (known: %v)", key, got, place, known)
+				slot, known := want[key]
+				if got := x.Find(key); known && got != slot || !known && got != -1 {
+					t.Fatalf("key %d is at %d, want %d (known: %v)", key, got, slot, known)
 				}
 				if !known {
-					place = len(want)
-					want[key] = place
+					slot = len(want)
+					want[key] = slot
 				}
-				if got, born := x.Insert(key); got != place || born == known {
-					t.Fatalf("key %d inserted at %d (new: %v), want %d", key, got, born, place)
+				if got, inserted := x.Insert(key); got != slot || inserted == known {
+					t.Fatalf("key %d inserted at %d (new: %v), want %d", key, got, inserted, slot)
 				}
 			}
 			if x.Len() != len(want) {
@@ -41,11 +41,11 @@ func TestIndexIsAMap(t *testing.T) {
 			for key := range want {
 				keys = append(keys, key)
 			}
-			places := make([]uint32, len(keys))
-			x.FindAll(places, keys)
-			for i, place := range places {
-				if int32(place) != int32(x.Find(keys[i])) { // NoPlace is -1.
-					t.Fatalf("key %d is at %d of %d, want %d", keys[i], place, len(want), x.Find(keys[i]))
+			slots := make([]uint32, len(keys))
+			x.FindAll(slots, keys)
+			for i, slot := range slots {
+				if int32(slot) != int32(x.Find(keys[i])) { // NoPlace is -1.
+					t.Fatalf("key %d is at %d of %d, want %d", keys[i], slot, len(want), x.Find(keys[i]))
 				}
 			}
 		})
@@ -62,8 +62,8 @@ func TestReserveKeepsKeys(t *testing.T) {
 		t.Errorf("%d entries for 10,000 keys", entries)
 	}
 	for key := range uint64(100) {
-		if place := x.Find(key); place != int(key) {
-			t.Fatalf("key %d is at %d", key, place)
+		if slot := x.Find(key); slot != int(key) {
+			t.Fatalf("key %d is at %d", key, slot)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestPartitionsFollowTheOrderOfKeys(t *testing.T) {
 	}
 }
 
-func TestDigestIsThatOfASet(t *testing.T) {
+func TestDigestIsOrderIndependent(t *testing.T) {
 	var h Hasher
 	row := func(key uint64) []float32 { return []float32{float32(key), 1} }
 	var all, left, right, other Digest
@@ -108,7 +108,7 @@ func TestDigestIsThatOfASet(t *testing.T) {
 	}
 	left.Join(right)
 	if left != all {
-		t.Error("two halves have another digest than the whole")
+		t.Error("the joined halves differ from the digest of the whole")
 	}
 	h.Add(&other, 3, row(4))
 	h.Add(&right, 3, row(3))
@@ -121,7 +121,7 @@ func TestDigestIsThatOfASet(t *testing.T) {
 		t.Errorf("decoded %v, %v; want %v", decoded, err, all)
 	}
 	if _, err := DecodeDigest(nil); err == nil {
-		t.Error("no error for a digest without bytes")
+		t.Error("DecodeDigest(nil) succeeded, want an error")
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// fromRun reports whether the other end of a local connection may be the program of a run. On a machine where runs have
-// their own user ids, it is true unless the kernel names another owner for the caller's socket.
+// fromRun reports whether the peer of a local connection may be a run's program. On a machine where runs have separate
+// user ids, it fails closed: it returns true unless the kernel lists another owner for the caller's socket.
 func fromRun(conn net.Conn) bool {
 	if !uid.InUse() {
 		return false
@@ -25,15 +25,15 @@ func fromRun(conn net.Conn) bool {
 	if callerErr != nil || serverErr != nil {
 		return true
 	}
-	const tries = 3 // A read can skip a socket while others are closed.
-	for range tries {
+	const maxAttempts = 3 // Reading the table can skip a socket while others are being closed.
+	for range maxAttempts {
 		for _, path := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {
 			table, err := os.Open(path)
 			if err != nil {
 				continue // The kernel may lack IPv6.
 			}
 			owner, found := socketOwner(table, caller, server)
-			_ = table.Close() // was only read
+			_ = table.Close() // read-only
 			if found {
 				return uid.IsRun(owner)
 			}

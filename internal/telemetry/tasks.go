@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// recordEvery is how old the series of a living task may be, and how much a killed one leaves uncounted.
-	recordEvery = 2 * time.Second
-	// maxEnded bounds the series that are kept of ended tasks. The ones that were added to longest ago go first.
+	// recordInterval bounds the staleness of a running task's metrics, and the amount lost when it is killed.
+	recordInterval = 2 * time.Second
+	// maxEnded limits the series retained from finished tasks. The least recently updated are evicted first.
 	maxEnded = 2000
-	// highestSuffix ends the names of gauges that are no amounts: the highest one counts, and not their sum.
-	highestSuffix = "_drift"
+	// maxGaugeSuffix marks gauges that are aggregated by maximum rather than by sum.
+	maxGaugeSuffix = "_drift"
 )
 
-// Record writes what a task has counted to a file, again and again until ctx ends, and then a last time. Each write replaces
-// the file as a whole. What cannot be written is logged once: no task fails for want of its metrics.
+// Record periodically writes a task's metrics to a file, and once more when ctx is done. Each write replaces the file
+// atomically. Only the first failure is logged as a warning, and none fails the task.
 func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logger *slog.Logger) {
-	ticker := time.NewTicker(recordEvery)
+	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()
 	level := slog.LevelWarn
 	for ended := false; !ended; {
@@ -46,59 +46,59 @@ func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logg
 	}
 }
 
-// Tasks adds up what the tasks of a node have recorded. Series with equal names and labels become one, and all get the label
-// "role". Counters and histograms of ended tasks stay in the sums, so that these never fall; gauges end with their task.
-// Its methods may be called from several goroutines at once.
+// Tasks aggregates the metrics that the tasks of a node record. It adds the label "role", and sums series with equal
+// names and labels. Counters and histograms of finished tasks stay in the sums, which keeps them monotonic; gauges
+// disappear with their task. Tasks is safe for concurrent use.
 type Tasks struct {
-	mu     sync.Mutex         // guards the fields below; no file is read while it is held
-	living map[string]*record // by path
-	ended  sums
+	mu      sync.Mutex           // guards the fields below; no file is read while it is held
+	running map[string]*taskFile // by path
+	ended   sums
 }
 
-// record is the file of a living task.
-type record struct {
+// taskFile is the metrics file of a running task.
+type taskFile struct {
 	role string
-	// last is what it held when it was read last: the file is gone before the task is forgotten.
+	// last caches the last successful read, because the file may be deleted before End is called.
 	last map[string]*dto.MetricFamily
 }
 
-// NewTasks returns the sums of a node on which nothing ran yet.
+// NewTasks returns an empty aggregator.
 func NewTasks() *Tasks {
-	return &Tasks{living: make(map[string]*record), ended: make(sums)}
+	return &Tasks{running: make(map[string]*taskFile), ended: make(sums)}
 }
 
-// Begin counts the task in that records to path.
+// Begin registers a task that records its metrics to path.
 func (t *Tasks) Begin(path, role string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.living[path] = &record{role: role}
+	t.running[path] = &taskFile{role: role}
 }
 
-// End takes over what a task has left. Its file may be deleted afterwards.
+// End folds the final metrics of a task into the totals. Its file may be deleted afterward.
 func (t *Tasks) End(path string) {
-	last := read(path)
+	last := readFamilies(path)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	task := t.living[path]
+	task := t.running[path]
 	if task == nil {
 		return
 	}
-	delete(t.living, path)
+	delete(t.running, path)
 	if last == nil {
 		last = task.last
 	}
 	t.ended.add(last, task.role, false)
-	t.ended.forget(maxEnded)
+	t.ended.evict(maxEnded)
 }
 
 // Gather implements prometheus.Gatherer.
 func (t *Tasks) Gather() ([]*dto.MetricFamily, error) {
 	t.mu.Lock()
 	total := t.ended.clone()
-	living := maps.Clone(t.living)
+	running := maps.Clone(t.running)
 	t.mu.Unlock()
-	for path, task := range living {
-		now := read(path)
+	for path, task := range running {
+		now := readFamilies(path)
 		t.mu.Lock()
 		if now != nil {
 			task.last = now
@@ -110,14 +110,14 @@ func (t *Tasks) Gather() ([]*dto.MetricFamily, error) {
 	return total.families(), nil
 }
 
-// read returns the families in a file by name, or nil if there is none yet. Only Weir writes these files, so a damaged one
-// is as good as none.
-func read(path string) map[string]*dto.MetricFamily {
+// readFamilies returns the metric families in a file by name, or nil if the file does not exist yet. Only Weir writes
+// these files, so a corrupt one is treated as missing.
+func readFamilies(path string) map[string]*dto.MetricFamily {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
-	defer file.Close() // was only read
+	defer file.Close() // read-only
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(file)
 	if err != nil {
@@ -126,25 +126,25 @@ func read(path string) map[string]*dto.MetricFamily {
 	return families
 }
 
-// sums holds series by name and labels.
+// sums holds aggregated series, keyed by name and labels.
 type sums map[string]*sum
 
 type sum struct {
 	name, help string
 	kind       dto.MetricType
 	metric     *dto.Metric
-	// turn grows with every addition to any sum.
-	turn int
+	// updated is the logical time of the last addition, for eviction.
+	updated int
 }
 
-// add adds the series of a task with this role. Gauges are left out unless the task lives.
-func (s sums) add(families map[string]*dto.MetricFamily, role string, lives bool) {
-	turn := 0
+// add adds the series of a task with the given role. Gauges are skipped unless the task is running.
+func (s sums) add(families map[string]*dto.MetricFamily, role string, running bool) {
+	clock := 0
 	for _, other := range s {
-		turn = max(turn, other.turn+1)
+		clock = max(clock, other.updated+1)
 	}
 	for _, family := range families {
-		if family.GetType() == dto.MetricType_GAUGE && !lives {
+		if family.GetType() == dto.MetricType_GAUGE && !running {
 			continue
 		}
 		for _, metric := range family.GetMetric() {
@@ -155,17 +155,17 @@ func (s sums) add(families map[string]*dto.MetricFamily, role string, lives bool
 				key += "\x00" + label.GetName() + "\x00" + label.GetValue()
 			}
 			if total := s[key]; total != nil {
-				if strings.HasSuffix(family.GetName(), highestSuffix) && metric.Gauge != nil {
+				if strings.HasSuffix(family.GetName(), maxGaugeSuffix) && metric.Gauge != nil {
 					total.metric.Gauge.Value = proto.Float64(max(total.metric.Gauge.GetValue(), metric.Gauge.GetValue()))
 				} else {
 					addMetric(total.metric, metric)
 				}
-				total.turn = turn
+				total.updated = clock
 				continue
 			}
 			first := proto.CloneOf(metric)
 			first.Label = labels
-			s[key] = &sum{name: family.GetName(), help: family.GetHelp(), kind: family.GetType(), metric: first, turn: turn}
+			s[key] = &sum{name: family.GetName(), help: family.GetHelp(), kind: family.GetType(), metric: first, updated: clock}
 		}
 	}
 }
@@ -180,7 +180,7 @@ func addMetric(total, value *dto.Metric) {
 	case total.Histogram != nil && value.Histogram != nil:
 		to, from := total.Histogram, value.Histogram
 		if len(to.Bucket) != len(from.Bucket) {
-			return // two versions of the program: the older one's observations are lost
+			return // The buckets differ between releases, so these observations are dropped.
 		}
 		to.SampleCount = proto.Uint64(to.GetSampleCount() + from.GetSampleCount())
 		to.SampleSum = proto.Float64(to.GetSampleSum() + from.GetSampleSum())
@@ -190,13 +190,13 @@ func addMetric(total, value *dto.Metric) {
 	}
 }
 
-// forget drops the oldest series beyond limit.
-func (s sums) forget(limit int) {
+// evict drops the least recently updated series beyond limit.
+func (s sums) evict(limit int) {
 	if len(s) <= limit {
 		return
 	}
 	keys := slices.SortedFunc(maps.Keys(s), func(a, b string) int {
-		return cmp.Or(cmp.Compare(s[a].turn, s[b].turn), strings.Compare(a, b))
+		return cmp.Or(cmp.Compare(s[a].updated, s[b].updated), strings.Compare(a, b))
 	})
 	for _, key := range keys[:len(s)-limit] {
 		delete(s, key)
@@ -213,7 +213,7 @@ func (s sums) clone() sums {
 	return clone
 }
 
-// families returns the series in the form that Prometheus gathers, by name and labels ascending.
+// families returns the series as Prometheus metric families, sorted by name and labels.
 func (s sums) families() []*dto.MetricFamily {
 	var families []*dto.MetricFamily
 	for _, key := range slices.Sorted(maps.Keys(s)) {

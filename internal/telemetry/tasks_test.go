@@ -35,14 +35,14 @@ func newTask(t *testing.T) *task {
 	}
 }
 
-// record writes what the task has counted, as at its end.
+// record writes the task's metrics once, as on exit.
 func (k *task) record(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	Record(ctx, k.path, k.registry, slog.New(slog.DiscardHandler))
 }
 
-func TestTasksOfARoleAreAddedUp(t *testing.T) {
+func TestTasksAreSummedByRole(t *testing.T) {
 	tasks := NewTasks()
 	a, b, server := newTask(t), newTask(t), newTask(t)
 	for i, k := range []*task{a, b, server} {
@@ -81,7 +81,7 @@ steps_total{role="ps"} 30
 steps_total{role="worker"} 30
 `)
 
-	// What ended tasks have counted stays, what they held does not.
+	// The counters of finished tasks remain, and their gauges are dropped.
 	a.steps.Add(5)
 	a.record(t)
 	for _, k := range []*task{a, server} {
@@ -113,8 +113,8 @@ steps_total{role="worker"} 35
 `)
 }
 
-// Two processes that are each a little off are not twice as far off.
-func TestOfDriftTheHighestCounts(t *testing.T) {
+// Drift is not additive across processes, so the maximum is reported.
+func TestDriftIsAggregatedByMaximum(t *testing.T) {
 	tasks := NewTasks()
 	for _, value := range []float64{0.1, 0.3, 0.2} {
 		k := newTask(t)
@@ -129,12 +129,12 @@ func TestOfDriftTheHighestCounts(t *testing.T) {
 	}
 }
 
-// A file that was seen may be gone before its task is forgotten: a sum that fell would look like a restart to Prometheus.
-func TestSumsDoNotFallWhenAFileIsGone(t *testing.T) {
+// A task's file may be deleted before End. The sum must not decrease, which Prometheus would treat as a counter reset.
+func TestCountersStayMonotonicWhenFileIsDeleted(t *testing.T) {
 	tasks, k := NewTasks(), newTask(t)
 	tasks.Begin(k.path, "worker")
 	if families, err := tasks.Gather(); err != nil || len(families) != 0 {
-		t.Errorf("a task without a file gives %v, %v", families, err)
+		t.Errorf("Gather for a task without a file = %v, %v", families, err)
 	}
 	k.steps.Add(7)
 	k.record(t)
@@ -147,7 +147,7 @@ func TestSumsDoNotFallWhenAFileIsGone(t *testing.T) {
 	}
 }
 
-func TestOldSeriesAreForgotten(t *testing.T) {
+func TestOldSeriesAreEvicted(t *testing.T) {
 	total := make(sums)
 	for version := range 5 {
 		registry := prometheus.NewRegistry()
@@ -157,8 +157,8 @@ func TestOldSeriesAreForgotten(t *testing.T) {
 		if err := prometheus.WriteToTextfile(path, registry); err != nil {
 			t.Fatal(err)
 		}
-		total.add(read(path), "serve", false)
-		total.forget(2)
+		total.add(readFamilies(path), "serve", false)
+		total.evict(2)
 	}
 	var kept []string
 	for _, family := range total.families() {

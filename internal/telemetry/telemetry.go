@@ -1,10 +1,10 @@
 // Package telemetry exposes the metrics and health of Weir's processes to operators.
 //
-// They answer over HTTP what Handler lists. Tasks come and go, so nobody could follow all their ports: each also leaves its
-// series in a file (Record), and its agent adds them up (Tasks). A node is one target for Prometheus, and what a task counted
-// before it died stays counted.
+// Processes serve the HTTP endpoints listed at Handler. Tasks are too short-lived to scrape individually, so each also
+// writes its metrics to a file (Record), and its agent aggregates the files (Tasks). Each node is thus one Prometheus
+// target, and the counts of a dead task are retained.
 //
-// Every shell makes its own series on the Registerer that it is given; a nil one means that nobody looks.
+// Each component registers its metrics on the Registerer that it is given. A nil Registerer disables them.
 package telemetry
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// NewRegistry returns a registry with what every process with a port says of itself: its build, memory, threads and files.
+// NewRegistry returns a registry with the standard process metrics: build information, memory, threads and open files.
 func NewRegistry(version, numerics string) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -37,20 +37,20 @@ func NewRegistry(version, numerics string) *prometheus.Registry {
 	return registry
 }
 
-// Check is a condition under which a process is ready for work.
+// Check is a readiness check.
 type Check struct {
-	// Name is one word, for people.
+	// Name is a one-word label for the output of /readyz.
 	Name string
-	// Fails says why the condition does not hold; nil if it does. It is called by several goroutines at once and must not wait.
+	// Fails returns an error if the check does not pass. It must be safe for concurrent use and must not block.
 	Fails func() error
 }
 
-// Handler answers:
+// Handler serves:
 //
-//	/metrics        the series of gatherer, for Prometheus
-//	/livez          200 as long as the process answers at all: a restart would help only if it did not
-//	/readyz         200 while all checks hold and ctx has not ended, else 503; ?verbose lists the checks
-//	/debug/pprof/   profiles, to callers on this machine only
+//	/metrics        the metrics of gatherer, for Prometheus
+//	/livez          always 200, because a restart helps only a process that does not respond
+//	/readyz         200 while all checks pass and ctx is not done, else 503; ?verbose lists the checks
+//	/debug/pprof/   profiles, for local callers only
 func Handler(ctx context.Context, gatherer prometheus.Gatherer, checks []Check, logger *slog.Logger) http.Handler {
 	checks = append([]Check{{Name: "running", Fails: func() error {
 		if ctx.Err() != nil {
@@ -65,7 +65,7 @@ func Handler(ctx context.Context, gatherer prometheus.Gatherer, checks []Check, 
 		ErrorLog:      slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { answerReady(w, r, checks) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { serveReadyz(w, r, checks) })
 	for path, handler := range map[string]http.HandlerFunc{
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 	} {
@@ -74,8 +74,8 @@ func Handler(ctx context.Context, gatherer prometheus.Gatherer, checks []Check, 
 	return mux
 }
 
-// answerReady lists the checks as Kubernetes' own servers do, if they are asked for or one fails.
-func answerReady(w http.ResponseWriter, r *http.Request, checks []Check) {
+// serveReadyz runs the checks. Like the Kubernetes API server, it lists them if one fails or ?verbose is set.
+func serveReadyz(w http.ResponseWriter, r *http.Request, checks []Check) {
 	var lines strings.Builder
 	ready := true
 	for _, check := range checks {
@@ -88,9 +88,9 @@ func answerReady(w http.ResponseWriter, r *http.Request, checks []Check) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	switch {
-	case isStranger(r.Context()) && ready:
+	case isUnauthenticated(r.Context()) && ready:
 		fmt.Fprintln(w, "ok")
-	case isStranger(r.Context()):
+	case isUnauthenticated(r.Context()):
 		http.Error(w, "not ready", http.StatusServiceUnavailable)
 	case !ready:
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -102,7 +102,7 @@ func answerReady(w http.ResponseWriter, r *http.Request, checks []Check) {
 	}
 }
 
-// localOnly refuses callers from other machines: profiles show more than outsiders should see, and cost time.
+// localOnly rejects remote callers, because profiles expose internals and cost CPU time.
 func localOnly(handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if caller, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !caller.Addr().Unmap().IsLoopback() {
@@ -113,8 +113,8 @@ func localOnly(handler http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// Serve answers with handler at address, host:port, until stop is called; stop cuts off whoever still asks. An empty address
-// serves nothing. guard is for callers from other machines; without one they learn no more than whether the process is ready.
+// Serve serves handler at address (host:port) until stop is called, which also closes active connections. An empty
+// address disables serving. guard authenticates remote callers; if it is nil, they can reach only the health endpoints.
 func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logger) (stop func(), err error) {
 	if address == "" {
 		return func() {}, nil
@@ -128,10 +128,10 @@ func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logg
 		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(guard.listen(listener)) }) // ends by stop
+	serving.Go(func() { _ = server.Serve(guard.listen(listener)) }) // returns when stop is called
 	logger.Info("serving metrics and health", "url", fmt.Sprintf("http://%s/metrics", listener.Addr()))
 	return func() {
-		_ = server.Close() // nothing depends on how the connections end
+		_ = server.Close() // Errors from closing connections do not matter.
 		serving.Wait()
 	}, nil
 }

@@ -29,24 +29,24 @@ func TestReadinessFollowsTheChecks(t *testing.T) {
 	var missing error
 	checks := []Check{{Name: "leader", Fails: func() error { return missing }}}
 	handler := Handler(ctx, NewRegistry("v1", "f32"), checks, slog.New(slog.DiscardHandler))
-	ask := func(path string, wantCode int, want string) {
+	expect := func(path string, wantCode int, want string) {
 		t.Helper()
 		if code, body := get(t, handler, path, "10.0.0.1:9"); code != wantCode || body != want {
 			t.Errorf("GET %s = %d\n%s\nwant %d\n%s", path, code, body, wantCode, want)
 		}
 	}
-	ask("/readyz", 200, "ok\n")
-	ask("/readyz?verbose", 200, "[+]running ok\n[+]leader ok\nreadyz check passed\n")
+	expect("/readyz", 200, "ok\n")
+	expect("/readyz?verbose", 200, "[+]running ok\n[+]leader ok\nreadyz check passed\n")
 	missing = errors.New("no leader is known")
-	ask("/readyz", 503, "[+]running ok\n[-]leader failed: no leader is known\nreadyz check failed\n")
-	ask("/livez", 200, "ok\n") // a restart would not bring a leader
+	expect("/readyz", 503, "[+]running ok\n[-]leader failed: no leader is known\nreadyz check failed\n")
+	expect("/livez", 200, "ok\n") // A restart would not help to find a leader.
 	missing = nil
 	end()
-	ask("/readyz", 503, "[-]running failed: this process is shutting down\n[+]leader ok\nreadyz check failed\n")
-	ask("/livez", 200, "ok\n")
+	expect("/readyz", 503, "[-]running failed: this process is shutting down\n[+]leader ok\nreadyz check failed\n")
+	expect("/livez", 200, "ok\n")
 }
 
-func TestProfilesStayOnTheMachine(t *testing.T) {
+func TestProfilesAreLocalOnly(t *testing.T) {
 	handler := Handler(t.Context(), NewRegistry("v1", "f32"), nil, slog.New(slog.DiscardHandler))
 	for caller, want := range map[string]int{"127.0.0.1:5": 200, "[::1]:5": 200, "[::ffff:127.0.0.1]:5": 200, "10.0.0.1:5": 403, "@": 403} {
 		if code, _ := get(t, handler, "/debug/pprof/cmdline", caller); code != want {
@@ -58,9 +58,9 @@ func TestProfilesStayOnTheMachine(t *testing.T) {
 	}
 }
 
-func TestServeAnswersUntilItIsStopped(t *testing.T) {
+func TestServeRespondsUntilStopped(t *testing.T) {
 	if _, err := Serve("no address", nil, nil, slog.New(slog.DiscardHandler)); err == nil {
-		t.Error("an impossible address is accepted")
+		t.Error("an invalid address was accepted")
 	}
 	var log strings.Builder
 	stop, err := Serve("127.0.0.1:0", http.NotFoundHandler(), nil, slog.New(slog.NewTextHandler(&log, nil)))
@@ -75,6 +75,6 @@ func TestServeAnswersUntilItIsStopped(t *testing.T) {
 	response.Body.Close()
 	stop()
 	if _, err := http.Get(url); err == nil {
-		t.Error("it answers after its end")
+		t.Error("the server still responds after stop")
 	}
 }

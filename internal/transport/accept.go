@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// helloTimeout is how long somebody who connects may take to say who he is.
+// helloTimeout is how long a client has to identify itself after connecting.
 const helloTimeout = 30 * time.Second
 
-// Accept hands every connection to serve, in a goroutine of its own, and returns when ctx or serve ends it all: an error of serve does.
-// It closes each connection when serve returns or ctx ends, and the listener.
+// Accept calls serve in a new goroutine for every connection. It returns when ctx is done or serve returns an error.
+// Each connection is closed when serve returns or ctx is done, and the listener is closed on return.
 func Accept(ctx context.Context, listener net.Listener, serve func(ctx context.Context, conn net.Conn) error) error {
 	a := &acceptor{serve: serve}
 	a.group, a.ctx = errgroup.WithContext(ctx)
@@ -26,20 +26,20 @@ func Accept(ctx context.Context, listener net.Listener, serve func(ctx context.C
 		a.streams.Stop()
 		return nil
 	})
-	// This makes Accept return; there is nobody to tell about an error.
+	// Closing the listener unblocks accept. Its error is irrelevant during shutdown.
 	context.AfterFunc(a.ctx, func() { _ = listener.Close() })
-	for _, l := range all(listener) {
+	for _, l := range allListeners(listener) {
 		a.group.Go(func() error { return a.accept(l) })
 	}
 	return a.group.Wait()
 }
 
-// acceptor is the state of Accept.
+// acceptor holds the state of an Accept call.
 type acceptor struct {
 	serve   func(ctx context.Context, conn net.Conn) error
-	streams *grpc.Server // for those who come by HTTP/2
+	streams *grpc.Server // serves clients that use HTTP/2
 	group   *errgroup.Group
-	ctx     context.Context // of the group, whose goroutines outlive the calls that start them
+	ctx     context.Context // the group's context; its goroutines outlive the calls that start them
 }
 
 func (a *acceptor) accept(listener net.Listener) error {
@@ -51,39 +51,41 @@ func (a *acceptor) accept(listener net.Listener) error {
 			}
 			return fmt.Errorf("accept connections: %w", err)
 		}
-		a.group.Go(func() error { return a.attend(conn) })
+		a.group.Go(func() error { return a.handle(conn) })
 	}
 }
 
-// attend serves a connection until it ends.
-func (a *acceptor) attend(conn net.Conn) error {
-	// Closing ends whatever read or write is under way. Its error says nothing new.
+// handle serves a connection until it ends.
+func (a *acceptor) handle(conn net.Conn) error {
+	// Closing interrupts any read or write in progress. Its error is redundant.
 	stop := context.AfterFunc(a.ctx, func() { _ = conn.Close() })
 	defer func() {
 		if stop() {
 			_ = conn.Close()
 		}
 	}()
-	http2, err := speaksHTTP2(conn)
+	http2, err := sniffHTTP2(conn)
 	switch {
 	case err != nil:
-		return nil // It was nobody of ours.
+		return nil // not a Weir client
 	case http2:
-		_ = a.streams.Serve(&http2Conn{Conn: conn, unread: http2Preface, closed: make(chan struct{})}) // as it ends, so do its streams
+		_ = a.streams.Serve(&http2Conn{Conn: conn, unread: http2Preface, closed: make(chan struct{})}) // returns when the connection, and with it every stream, has ended
 		return nil
 	}
 	return a.serve(a.ctx, conn)
 }
 
-// Who calls speaks first, so that one port serves both transports: with the preface of HTTP/2 (RFC 9113, section 3.4), or with one of
-// ours. That has the same length, and looks enough like a broken request for a proxy to refuse it at once instead of waiting for more.
+// The client sends a preface first, so that one port can serve both transports: either the HTTP/2 preface (RFC 9113,
+// section 3.4) or Weir's. Weir's has the same length, and resembles a malformed request closely enough that a proxy
+// rejects it immediately instead of waiting for more data.
 const (
 	framesPreface = "PUSH-PULL * WEIR/1.0\r\n\r\n"
 	http2Preface  = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 )
 
-// speaksHTTP2 reads the preface of a connection. Those that cannot have come through a proxy have none.
-func speaksHTTP2(conn net.Conn) (bool, error) {
+// sniffHTTP2 reads a connection's preface and reports whether it is that of HTTP/2. Unix sockets and gRPC streams need
+// no protocol detection and have no preface.
+func sniffHTTP2(conn net.Conn) (bool, error) {
 	switch conn.(type) {
 	case *net.UnixConn, *streamConn:
 		return false, nil

@@ -34,7 +34,7 @@ func frames(tb testing.TB, payloads ...[]byte) []byte {
 	return b.Bytes()
 }
 
-func TestFramesComeBack(t *testing.T) {
+func TestFramesRoundTrip(t *testing.T) {
 	payloads := [][]byte{nil, []byte("small"), bytes.Repeat([]byte{1, 2, 3}, CopyBytes), []byte("after a large one"), make([]byte, 2*readBufferBytes+1)}
 	encoded := frames(t, payloads...)
 	for name, source := range map[string]io.Reader{
@@ -67,7 +67,7 @@ func TestPartsAreOnePayload(t *testing.T) {
 	w := NewWriter(&b)
 	small := []byte("small")
 	w.Frame(new(wire.Header), small, nil, large, small)
-	clear(small) // It was copied.
+	clear(small) // Frame has copied it.
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestPartsAreOnePayload(t *testing.T) {
 	}
 }
 
-func TestDiscardLeadsToNextFrame(t *testing.T) {
+func TestDiscardSkipsToNextFrame(t *testing.T) {
 	r := NewReader(bytes.NewReader(frames(t, make([]byte, 100_000), []byte("next"))))
 	var h wire.Header
 	if err := r.Next(&h); err != nil {
@@ -99,8 +99,8 @@ func TestDiscardLeadsToNextFrame(t *testing.T) {
 	}
 }
 
-// TestEveryChangedBitIsFound flips each bit of a header in turn.
-func TestEveryChangedBitIsFound(t *testing.T) {
+// TestHeaderBitFlipsAreDetected flips each bit of a header in turn.
+func TestHeaderBitFlipsAreDetected(t *testing.T) {
 	encoded := frames(t, nil)
 	for bit := range 8 * len(encoded) {
 		changed := slices.Clone(encoded)
@@ -113,7 +113,7 @@ func TestEveryChangedBitIsFound(t *testing.T) {
 	}
 }
 
-func TestCutFrameIsUnexpectedEnd(t *testing.T) {
+func TestTruncatedFrameIsUnexpectedEOF(t *testing.T) {
 	encoded := frames(t, []byte("payload"))
 	for end := 1; end < len(encoded); end++ {
 		r := NewReader(bytes.NewReader(encoded[:end]))
@@ -128,7 +128,8 @@ func TestCutFrameIsUnexpectedEnd(t *testing.T) {
 	}
 }
 
-// FuzzReader reads anything: no panic, no allocation beyond what has arrived, and whatever is accepted is written the same.
+// FuzzReader checks that arbitrary input causes no panic or outsized allocation, and that accepted frames re-encode
+// identically.
 func FuzzReader(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(frames(f, nil))

@@ -1,6 +1,6 @@
-// Package transport transports frames (package wire) between workers and parameter servers: over TCP or TLS, over gRPC where
-// only HTTP/2 is allowed, and locally over a Unix socket with shared memory. What frames mean is none of its business.
+// Package transport transports frames (package wire) between workers and parameter servers: over TCP or TLS, over gRPC
+// where only HTTP/2 is allowed, and locally over a Unix socket with shared memory. It does not interpret frames.
 //
-// Whoever calls has a Server and opens it; whoever is called has a listener and accepts. A Reader and a Writer belong to one goroutine
-// each, and neither allocates once its buffers have grown.
+// Clients start with Server.Open, and servers with Listen and Accept. A Reader or Writer is used by one goroutine at a
+// time, and neither allocates once its buffers have grown.
 package transport

@@ -6,21 +6,21 @@ import (
 	"net"
 )
 
-// Listener accepts workers by TCP and, if they are on this machine, by a Unix socket.
+// Listener accepts workers over TCP, and local workers over a Unix socket.
 type Listener struct {
-	net.Listener              // for TCP, encrypted if others than this machine can reach it
-	unix         net.Listener // nil if there can be none
+	net.Listener              // TCP, with TLS unless it listens on loopback
+	unix         net.Listener // nil if unavailable
 	certificate  []byte
 }
 
-// Listen announces a server on a TCP address, such as "127.0.0.1:0".
+// Listen listens on a TCP address, such as "127.0.0.1:0", and on the matching Unix socket.
 func Listen(address string) (*Listener, error) {
 	tcp, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	l := &Listener{Listener: tcp}
-	if leavesMachine(tcp.Addr()) {
+	if isExternal(tcp.Addr()) {
 		if l, err = Encrypt(tcp); err != nil {
 			return nil, errors.Join(err, tcp.Close())
 		}
@@ -29,17 +29,18 @@ func Listen(address string) (*Listener, error) {
 	return l, nil
 }
 
-// Encrypt makes a listener speak TLS, and nothing else.
+// Encrypt wraps a listener so that it accepts only TLS.
 func Encrypt(listener net.Listener) (l *Listener, err error) {
 	l = new(Listener)
-	l.Listener, l.certificate, err = secure(listener)
+	l.Listener, l.certificate, err = newTLSListener(listener)
 	return l, err
 }
 
-// Certificate returns the SHA-256 of the certificate by which workers know the server, and nil if it speaks without TLS.
+// Certificate returns the SHA-256 of the server's certificate, which workers pin, or nil if the listener does not use
+// TLS.
 func (l *Listener) Certificate() []byte { return l.certificate }
 
-// Close ends both.
+// Close closes both the TCP and the Unix listener.
 func (l *Listener) Close() error {
 	if l.unix == nil {
 		return l.Listener.Close()
@@ -47,15 +48,15 @@ func (l *Listener) Close() error {
 	return errors.Join(l.Listener.Close(), l.unix.Close())
 }
 
-// all returns a listener and, if it is a Listener, that for this machine.
-func all(listener net.Listener) []net.Listener {
+// allListeners returns the TCP and Unix listeners of a Listener, or any other listener alone.
+func allListeners(listener net.Listener) []net.Listener {
 	if l, ok := listener.(*Listener); ok && l.unix != nil {
 		return []net.Listener{l.Listener, l.unix}
 	}
 	return []net.Listener{listener}
 }
 
-// Dial connects to a process: by its Unix socket if it is on this machine, otherwise by TCP.
+// Dial connects to a process over its Unix socket if it is on this machine, and otherwise over TCP.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	if conn, err := dialUnix(ctx, address); err == nil {
 		return conn, nil

@@ -13,65 +13,66 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// Some networks let only HTTP/2 through. There the bytes of a connection travel as messages of a gRPC stream, see stream.go. This
-// file decides when.
+// Some networks allow only HTTP/2. On those, a connection's bytes are tunneled through a gRPC stream; see stream.go.
+// This file decides when to fall back to that.
 
-// transport is how frames travel between machines.
+// transport is the way frames are carried between machines.
 type transport int
 
 const (
-	direct   transport = iota // as they are, by TCP or TLS
-	streamed                  // in a gRPC stream
+	direct   transport = iota // raw frames over TCP or TLS
+	streamed                  // frames tunneled through a gRPC stream
 )
 
 func (t transport) other() transport { return streamed - t }
 
-// outcome is what came of a try to reach a server.
+// outcome is the result of one attempt to connect to a server.
 type outcome int
 
 const (
-	unreachable outcome = iota // there was no connection, or one to somebody else: another transport changes nothing
-	unanswered                 // the connection ended, or stayed silent, before the server's challenge came
-	answered
+	unreachable outcome = iota // no connection, or the wrong server; another transport would not help
+	noResponse                 // the connection closed or timed out before the server's challenge arrived
+	responded
 )
 
-// verdict is what to do with a transport.
+// verdict is the next action to take with a transport.
 type verdict int
 
 const (
-	try verdict = iota
-	take
-	giveUp
+	actionTry verdict = iota
+	actionUse
+	actionGiveUp
 )
 
-// decide says how to go on after some tries to reach a server, which began with the usual transport and took turns.
+// decide returns the next action, given the outcomes of the attempts so far. Attempts start with the preferred
+// transport and alternate.
 //
-// A connection that breaks off may mean a network that refuses frames, or a server that is about to die. So frames are given up
-// only after the server has answered in a gRPC stream, and then not to frames again.
-func decide(usual transport, tries []outcome) (verdict, transport) {
-	switch n := len(tries); {
+// A broken connection may mean either that the network blocks raw frames or that the server is crashing. The direct
+// transport is therefore abandoned only if the server responds over gRPC and then fails a second direct attempt.
+func decide(preferred transport, outcomes []outcome) (verdict, transport) {
+	switch n := len(outcomes); {
 	case n == 0:
-		return try, usual
-	case tries[n-1] == unreachable:
-		return giveUp, usual
-	case n == 1 && tries[0] == answered:
-		return take, usual
+		return actionTry, preferred
+	case outcomes[n-1] == unreachable:
+		return actionGiveUp, preferred
+	case n == 1 && outcomes[0] == responded:
+		return actionUse, preferred
 	case n == 1:
-		return try, usual.other()
-	case n == 2 && tries[1] == unanswered:
-		return giveUp, usual
-	case n == 2 && usual == streamed:
-		return take, direct
+		return actionTry, preferred.other()
+	case n == 2 && outcomes[1] == noResponse:
+		return actionGiveUp, preferred
+	case n == 2 && preferred == streamed:
+		return actionUse, direct
 	case n == 2:
-		return try, direct
-	case tries[2] == answered:
-		return take, direct
+		return actionTry, direct
+	case outcomes[2] == responded:
+		return actionUse, direct
 	}
-	return take, streamed
+	return actionUse, streamed
 }
 
-// Fallbacks remembers which servers can be reached only by gRPC, so that it is found out, and logged, once. Its methods may be called
-// from several goroutines at once. Nil remembers nothing.
+// Fallbacks caches which servers are reachable only over gRPC, so that this is discovered and logged once. It is safe
+// for concurrent use. A nil Fallbacks caches nothing.
 type Fallbacks struct {
 	logger *slog.Logger
 
@@ -79,23 +80,24 @@ type Fallbacks struct {
 	streamed map[string]bool
 }
 
-// NewFallbacks returns a memory for all clients of a process.
+// NewFallbacks returns an empty cache, to be shared by all clients of a process.
 func NewFallbacks(logger *slog.Logger) *Fallbacks {
 	return &Fallbacks{logger: logger, streamed: make(map[string]bool)}
 }
 
 const (
 	dialTimeout = 5 * time.Second
-	// Silence is how long a server may say nothing before it is asked whether it lives, and again before it is given up.
+	// IdleTimeout is how long a server may be silent before it is pinged, and again before it is considered dead.
 	Silence = 5 * time.Second
 )
 
-// promptness is how soon a server answers that is known to live: within some round trips, on a machine that has a lot to do.
-const promptness = 2 * time.Second
+// liveServerTimeout is the response timeout for a server that is known to be alive: a few round trips on a busy
+// machine.
+const liveServerTimeout = 2 * time.Second
 
-// advice returns the transport to begin with, and how long a server may take to answer. Where one network swallows frames silently,
-// others are likely to do so too, and each server would cost that time.
-func (f *Fallbacks) advice(address string) (transport, time.Duration) {
+// preferred returns the transport to try first and the response timeout. If the network silently drops raw frames to
+// one server, it probably does so for others, so the timeout is shortened to avoid paying it in full for each.
+func (f *Fallbacks) preferred(address string) (transport, time.Duration) {
 	if f == nil {
 		return direct, Silence
 	}
@@ -105,19 +107,19 @@ func (f *Fallbacks) advice(address string) (transport, time.Duration) {
 	case f.streamed[address]:
 		return streamed, Silence
 	case len(f.streamed) > 0:
-		return direct, promptness
+		return direct, liveServerTimeout
 	}
 	return direct, Silence
 }
 
-// note remembers how a server was reached, and why not by frames as they are.
-func (f *Fallbacks) note(address string, by transport, reason error) {
+// record caches the transport that reached a server. reason is the error of the direct transport, if it failed.
+func (f *Fallbacks) record(address string, via transport, reason error) {
 	if f == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if by == direct {
+	if via == direct {
 		delete(f.streamed, address)
 		return
 	}
@@ -127,108 +129,108 @@ func (f *Fallbacks) note(address string, by transport, reason error) {
 	}
 }
 
-// Server is one that Open connects to.
+// Server describes a server to connect to with Open.
 type Server struct {
 	Address string
-	// Certificate is the SHA-256 of its certificate; empty if it speaks without TLS.
+	// Certificate is the SHA-256 of the server's certificate, or empty if it does not use TLS.
 	Certificate []byte
-	// Dial opens connections; see the function of that name.
+	// Dial opens connections; see the function Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Fallbacks may be nil.
 	Fallbacks *Fallbacks
 }
 
-// Opened is a connection on which the server has spoken.
+// ClientConn is a connection on which the server's challenge has been received.
 type Opened struct {
 	net.Conn
 	Reader *Reader
-	// Nonce is that of the server's challenge.
+	// Nonce is the nonce of the server's challenge.
 	Nonce []byte
 
-	forget func() bool // that the end of a context closes it
+	stopAutoClose func() bool // cancels the automatic Close when the context is done
 }
 
-// Close ends the connection. If the end of its context does so at the same time, this waits for that.
+// Close closes the connection. If the context is closing it concurrently, Close waits for that.
 func (o *Opened) Close() error {
-	o.forget()
+	o.stopAutoClose()
 	return o.Conn.Close()
 }
 
 func (o *Opened) abandon() {
 	if o != nil {
-		_ = o.Close() // nothing is under way
+		_ = o.Close() // no I/O is in progress
 	}
 }
 
-// Open opens a connection by a transport that the network lets through. It is closed when ctx ends.
+// Open connects using a transport that the network allows. The connection is closed when ctx is done.
 func (s *Server) Open(ctx context.Context) (*Opened, error) {
-	usual, patience := s.Fallbacks.advice(s.Address)
-	var links [2]*Opened // by transport
-	var tries []outcome
-	var failure error // the first one, unless a later one says more
+	preferred, timeout := s.Fallbacks.preferred(s.Address)
+	var conns [2]*Opened // by transport
+	var outcomes []outcome
+	var failure error // the first error, unless a later one is more informative
 	for {
-		next, by := decide(usual, tries)
+		next, via := decide(preferred, outcomes)
 		switch next {
-		case take:
-			links[by.other()].abandon()
-			s.Fallbacks.note(s.Address, by, failure)
-			return links[by], nil
-		case giveUp:
-			links[streamed].abandon()
+		case actionUse:
+			conns[via.other()].abandon()
+			s.Fallbacks.record(s.Address, via, failure)
+			return conns[via], nil
+		case actionGiveUp:
+			conns[streamed].abandon()
 			return nil, failure
 		}
-		o, result, err := s.try(ctx, by, patience)
+		o, result, err := s.attempt(ctx, via, timeout)
 		if failure == nil || result == unreachable {
 			failure = err
 		}
-		if result == answered {
-			patience = promptness
+		if result == responded {
+			timeout = liveServerTimeout
 		}
-		links[by], tries = o, append(tries, result)
+		conns[via], outcomes = o, append(outcomes, result)
 	}
 }
 
-// try connects by one transport. There is a connection if the server has answered.
-func (s *Server) try(ctx context.Context, by transport, patience time.Duration) (*Opened, outcome, error) {
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+// attempt connects using one transport. It returns a connection only if the server responded.
+func (s *Server) attempt(ctx context.Context, via transport, timeout time.Duration) (*Opened, outcome, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := s.Dial(dialing, s.Address)
+	conn, err := s.Dial(dialCtx, s.Address)
 	if err != nil {
 		return nil, unreachable, err
 	}
-	_, here := conn.(*net.UnixConn)
-	if here {
-		patience = 2 * Silence // There is no network that could be in the way.
+	_, local := conn.(*net.UnixConn)
+	if local {
+		timeout = 2 * Silence // No network can interfere with a local connection.
 	} else if len(s.Certificate) > 0 {
-		conn = encrypted(conn, s.Certificate, by)
+		conn = newTLSClient(conn, s.Certificate, via)
 	}
-	meeting, cancel := context.WithTimeout(ctx, patience)
+	handshakeCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// Closing ends whatever read or write is under way.
-	inTime := context.AfterFunc(meeting, func() { _ = conn.Close() })
-	o, err := s.meet(ctx, conn, by)
-	if !inTime() {
+	// Closing interrupts any read or write in progress.
+	stopTimeout := context.AfterFunc(handshakeCtx, func() { _ = conn.Close() })
+	o, err := s.handshake(ctx, conn, via)
+	if !stopTimeout() {
 		o.abandon()
-		err = fmt.Errorf("connected, but no response for %v", patience)
+		err = fmt.Errorf("connected, but no response for %v", timeout)
 	}
 	switch {
 	case err == nil:
-		return o, answered, nil
-	case here, errors.Is(err, pki.ErrAnother):
+		return o, responded, nil
+	case local, errors.Is(err, pki.ErrAnother):
 		return nil, unreachable, err
 	}
-	return nil, unanswered, err
+	return nil, noResponse, err
 }
 
-// meet lets the server know how frames will travel, and reads its challenge.
-func (s *Server) meet(ctx context.Context, conn net.Conn, by transport) (*Opened, error) {
+// handshake announces the transport to the server and reads its challenge.
+func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*Opened, error) {
 	var err error
 	if encrypted, ok := conn.(*tlsConn); ok {
 		err = encrypted.Handshake()
 	}
-	switch _, here := conn.(*net.UnixConn); {
-	case err != nil, here: // On one machine there is nothing to choose.
-	case by == streamed:
+	switch _, local := conn.(*net.UnixConn); {
+	case err != nil, local: // Unix sockets have only one transport.
+	case via == streamed:
 		conn, err = openStream(ctx, conn, s.Address)
 	default:
 		_, err = conn.Write([]byte(framesPreface))
@@ -237,7 +239,7 @@ func (s *Server) meet(ctx context.Context, conn net.Conn, by transport) (*Opened
 		return nil, errors.Join(err, conn.Close())
 	}
 	o := &Opened{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
-	o.forget = context.AfterFunc(ctx, func() { _ = conn.Close() })
+	o.stopAutoClose = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var h wire.Header
 	err = o.Reader.Next(&h)
 	if err == nil && (h.Type != wire.Challenge || h.PayloadBytes != wire.NonceBytes) {

@@ -2,34 +2,34 @@ package transport
 
 import "testing"
 
-func TestFramesAreGivenUpOnlyForAServerThatAnswers(t *testing.T) {
+func TestFallbackRequiresResponsiveServer(t *testing.T) {
 	for name, test := range map[string]struct {
 		usual transport
 		tries []outcome
 		do    verdict
 		by    transport
 	}{
-		"frames come first":                      {direct, nil, try, direct},
-		"they pass":                              {direct, []outcome{answered}, take, direct},
-		"a dead server is no reason for gRPC":    {direct, []outcome{unreachable}, giveUp, direct},
-		"a broken connection may be one":         {direct, []outcome{unanswered}, try, streamed},
-		"unless the server has died":             {direct, []outcome{unanswered, unreachable}, giveUp, direct},
-		"or answers nobody":                      {direct, []outcome{unanswered, unanswered}, giveUp, direct},
-		"frames get a second chance":             {direct, []outcome{unanswered, answered}, try, direct},
-		"they pass after a restart":              {direct, []outcome{unanswered, answered, answered}, take, direct},
-		"they do not pass":                       {direct, []outcome{unanswered, answered, unanswered}, take, streamed},
-		"the server dies meanwhile":              {direct, []outcome{unanswered, answered, unreachable}, giveUp, direct},
-		"gRPC comes first where it was needed":   {streamed, nil, try, streamed},
-		"it still passes":                        {streamed, []outcome{answered}, take, streamed},
-		"a dead server is no reason for frames":  {streamed, []outcome{unreachable}, giveUp, streamed},
-		"it passes no more":                      {streamed, []outcome{unanswered}, try, direct},
-		"now frames pass":                        {streamed, []outcome{unanswered, answered}, take, direct},
-		"a server that answers nobody any more":  {streamed, []outcome{unanswered, unanswered}, giveUp, streamed},
-		"a server that dies while it is changed": {streamed, []outcome{unanswered, unreachable}, giveUp, streamed},
+		"direct is tried first":                     {direct, nil, actionTry, direct},
+		"direct works":                              {direct, []outcome{responded}, actionUse, direct},
+		"an unreachable server causes no fallback":  {direct, []outcome{unreachable}, actionGiveUp, direct},
+		"a broken connection tries gRPC":            {direct, []outcome{noResponse}, actionTry, streamed},
+		"the server dies before gRPC is tried":      {direct, []outcome{noResponse, unreachable}, actionGiveUp, direct},
+		"neither transport responds":                {direct, []outcome{noResponse, noResponse}, actionGiveUp, direct},
+		"direct gets a second attempt":              {direct, []outcome{noResponse, responded}, actionTry, direct},
+		"direct works after a restart":              {direct, []outcome{noResponse, responded, responded}, actionUse, direct},
+		"direct fails twice":                        {direct, []outcome{noResponse, responded, noResponse}, actionUse, streamed},
+		"the server dies before the second attempt": {direct, []outcome{noResponse, responded, unreachable}, actionGiveUp, direct},
+		"gRPC is tried first after a fallback":      {streamed, nil, actionTry, streamed},
+		"gRPC still works":                          {streamed, []outcome{responded}, actionUse, streamed},
+		"an unreachable server causes no switch":    {streamed, []outcome{unreachable}, actionGiveUp, streamed},
+		"gRPC stops working":                        {streamed, []outcome{noResponse}, actionTry, direct},
+		"direct works again":                        {streamed, []outcome{noResponse, responded}, actionUse, direct},
+		"neither responds after a fallback":         {streamed, []outcome{noResponse, noResponse}, actionGiveUp, streamed},
+		"the server dies during the switch":         {streamed, []outcome{noResponse, unreachable}, actionGiveUp, streamed},
 	} {
-		do, by := decide(test.usual, test.tries)
-		if do != test.do || do != giveUp && by != test.by {
-			t.Errorf("%s: verdict %d by %d, want %d by %d", name, do, by, test.do, test.by)
+		do, via := decide(test.usual, test.tries)
+		if do != test.do || do != actionGiveUp && via != test.by {
+			t.Errorf("%s: verdict %d by %d, want %d by %d", name, do, via, test.do, test.by)
 		}
 	}
 }

@@ -9,26 +9,28 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// readBufferBytes has room for the headers of a burst. What is read into the buffer is copied from there, so a large payload should not be.
+// readBufferBytes holds the headers of a burst of frames. It is small because buffered data is copied again, which
+// large payloads should avoid.
 const readBufferBytes = 16 << 10
 
-// Reader reads frames from a connection: Next, then the whole payload by Payload, by one or more calls of Part, or Discard.
+// Reader reads frames from a connection. Call Next, and then consume the whole payload with Payload, one or more calls
+// of Part, or Discard.
 type Reader struct {
-	r      *bufio.Reader
-	left   int    // bytes of payload not read yet
-	shared Shared // with the sender; may be empty
-	placed []byte // what is left of a payload that lies there
-	kept   bool   // in Vectors
+	r             *bufio.Reader
+	left          int    // unread bytes of the current payload
+	shared        Shared // memory shared with the sender; may be empty
+	sharedPayload []byte // unread part of the payload, if it is in shared memory
+	kept          bool   // whether the payload is in Shared.Vectors
 }
 
-// NewReader returns a reader with a buffer of its own.
+// NewReader returns a buffered Reader.
 func NewReader(r io.Reader) *Reader { return &Reader{r: bufio.NewReaderSize(r, readBufferBytes)} }
 
-// Share tells the reader of memory that payloads may lie in.
+// Share sets the shared memory that payloads may be stored in.
 func (r *Reader) Share(memory Shared) { r.shared = memory }
 
-// Next reads a header. The end of the stream between two frames is io.EOF. After a timeout it can be called again:
-// nothing is lost.
+// Next reads a frame header. It returns io.EOF if the stream ends between frames. After a timeout, Next can be retried
+// without losing data.
 func (r *Reader) Next(h *wire.Header) error {
 	if r.left != 0 {
 		panic(fmt.Sprintf("link: %d bytes of the last payload were not read", r.left))
@@ -43,9 +45,9 @@ func (r *Reader) Next(h *wire.Header) error {
 	if err := h.Decode(b); err != nil {
 		return err
 	}
-	r.placed = nil
+	r.sharedPayload = nil
 	if h.Place != 0 {
-		if r.placed, err = r.shared.at(h.Place, int(h.PayloadBytes)); err != nil {
+		if r.sharedPayload, err = r.shared.at(h.Place, int(h.PayloadBytes)); err != nil {
 			return err
 		}
 		r.kept = h.Place > uint64(len(r.shared.Scratch))
@@ -56,7 +58,7 @@ func (r *Reader) Next(h *wire.Header) error {
 	return nil
 }
 
-// Payload reads the payload of the last header into dst, which must have its length.
+// Payload reads the whole payload of the current frame into dst, which must have exactly the payload's length.
 func (r *Reader) Payload(dst []byte) error {
 	if len(dst) != r.left {
 		panic(fmt.Sprintf("link: cannot read a payload of %d bytes into a buffer of %d bytes", r.left, len(dst)))
@@ -64,53 +66,54 @@ func (r *Reader) Payload(dst []byte) error {
 	return r.Part(dst)
 }
 
-// Part reads the next bytes of the payload, of which there must be as many. After an error the connection is of no further use.
+// Part reads the next len(dst) bytes of the payload, and panics if fewer remain. After an error the connection is
+// unusable.
 func (r *Reader) Part(dst []byte) error {
 	if len(dst) > r.left {
 		panic(fmt.Sprintf("link: cannot read %d bytes when only %d remain in the payload", len(dst), r.left))
 	}
 	r.left -= len(dst)
-	if r.placed != nil {
-		if !same(dst, r.placed) {
-			copy(dst, r.placed)
+	if r.sharedPayload != nil {
+		if !sameStart(dst, r.sharedPayload) {
+			copy(dst, r.sharedPayload)
 		}
-		r.placed = r.placed[len(dst):]
+		r.sharedPayload = r.sharedPayload[len(dst):]
 		return nil
 	}
 	_, err := io.ReadFull(r.r, dst)
 	return unexpected(err)
 }
 
-// View returns the next bytes of the payload where they lie in shared memory, and nil if they do not: then Part reads them. They
-// are the caller's until the frame is answered, and those that are kept, since they lie in Vectors, until the version is published
-// that they help to make.
+// View returns the next size bytes of the payload without copying if they are in shared memory. Otherwise it returns
+// nil, and the caller must use Part. The view is valid until the response to the frame is sent. If kept is true, the
+// view is in Shared.Vectors and stays valid until the version that it contributes to is published.
 func (r *Reader) View(size int) (view []byte, kept bool) {
-	if r.placed == nil || size > r.left {
+	if r.sharedPayload == nil || size > r.left {
 		return nil, false
 	}
-	view = r.placed[:size:size]
-	r.placed, r.left = r.placed[size:], r.left-size
+	view = r.sharedPayload[:size:size]
+	r.sharedPayload, r.left = r.sharedPayload[size:], r.left-size
 	return view, r.kept
 }
 
-// At returns shared memory at a place that the sender has named, such as the room for its answer.
-func (r *Reader) At(place uint64, size int) ([]byte, error) { return r.shared.at(place, size) }
+// At returns the shared memory at an offset that the sender specified, such as the buffer for its response.
+func (r *Reader) At(offset uint64, size int) ([]byte, error) { return r.shared.at(offset, size) }
 
-// Discard skips what is left of the payload.
+// Discard skips the rest of the payload.
 func (r *Reader) Discard() error {
 	n := r.left
 	r.left = 0
-	if r.placed != nil {
+	if r.sharedPayload != nil {
 		return nil
 	}
 	_, err := r.r.Discard(n)
 	return unexpected(err)
 }
 
-// Idle reports whether the next frame, or the payload of the last header, may have to be waited for.
+// Idle reports whether reading the rest of the current payload, or else the next header, may block.
 func (r *Reader) Idle() bool {
 	if r.left > 0 {
-		return r.placed == nil && r.r.Buffered() < r.left
+		return r.sharedPayload == nil && r.r.Buffered() < r.left
 	}
 	return r.r.Buffered() < wire.HeaderBytes
 }

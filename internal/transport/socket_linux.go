@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socket writes to a connection without ever waiting. One goroutine uses it at a time.
+// socket performs nonblocking writes to a connection. It is not safe for concurrent use.
 type socket struct {
 	raw   syscall.RawConn
 	bytes []byte
@@ -14,7 +14,7 @@ type socket struct {
 	write func(fd uintptr) bool
 }
 
-// newSocket returns nil if the connection has ended, or is none of the system's.
+// newSocket returns nil if conn is closed or is not an operating system socket.
 func newSocket(conn any) *socket {
 	system, ok := conn.(syscall.Conn)
 	if !ok {
@@ -26,13 +26,13 @@ func newSocket(conn any) *socket {
 	}
 	s := &socket{raw: raw}
 	s.write = func(fd uintptr) bool {
-		s.done, _ = unix.Write(int(fd), s.bytes) // Whoever writes the rest meets the error.
+		s.done, _ = unix.Write(int(fd), s.bytes) // The blocking write of the remainder reports any error.
 		return true
 	}
 	return s
 }
 
-// tryWrite writes what there is room for, and returns how much.
+// tryWrite writes as much of b as fits in the socket buffer, and returns the number of bytes written.
 func (s *socket) tryWrite(b []byte) int {
 	s.bytes, s.done = b, 0
 	if s.raw.Write(s.write) != nil {

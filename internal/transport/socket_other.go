@@ -4,7 +4,7 @@ package transport
 
 type socket struct{}
 
-// newSocket returns nil: there is no such way here.
+// newSocket returns nil, because nonblocking writes are implemented only on Linux.
 func newSocket(any) *socket { return nil }
 
 func (*socket) tryWrite([]byte) int { return 0 }

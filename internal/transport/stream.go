@@ -24,21 +24,23 @@ import (
 )
 
 const (
-	// maxMessageBytes is the size of buffers that gRPC keeps for reuse. The next larger ones have a mebibyte, which it clears each time.
+	// maxMessageBytes matches a size class of gRPC's buffer pool. The next class is 1 MiB, which gRPC zeroes on every
+	// use.
 	maxMessageBytes = 32 << 10
 	maxContentBytes = maxMessageBytes - 4 // tag and length
-	// maxStreams of one connection are more workers than a proxy should put there; it opens another one.
+	// maxStreams limits the streams per connection. It exceeds the number of workers that a proxy should multiplex;
+	// beyond it, the proxy opens another connection.
 	maxStreams = 1 << 10
 )
 
-// messages is a gRPC stream as either side has it.
-type messages interface {
+// messageStream is the part of a gRPC stream that is common to client and server.
+type messageStream interface {
 	SendMsg(message any) error
 	RecvMsg(message any) error
 }
 
-// contentCodec is that of protocol buffers, but a weirv1.Bytes can be received into an io.Writer: gradients and parameters are large,
-// and would be copied twice otherwise.
+// contentCodec is the protobuf codec, extended so that a weirv1.Bytes can be received directly into an io.Writer.
+// Gradients and parameters are large, and would otherwise be copied twice.
 type contentCodec struct{ encoding.CodecV2 }
 
 func newContentCodec() contentCodec { return contentCodec{encoding.GetCodecV2(proto.Name)} }
@@ -56,7 +58,7 @@ func (c contentCodec) Unmarshal(data mem.BufferSlice, message any) error {
 	}
 	r := data.Reader()
 	defer r.Close()
-	tag, _ := r.ReadByte() // There is one.
+	tag, _ := r.ReadByte() // cannot fail: data is not empty
 	size, err := binary.ReadUvarint(r)
 	if err != nil || tag != contentTag || size != uint64(r.Remaining()) {
 		return fmt.Errorf("%w: a %d-byte message has unexpected fields", wire.ErrCorrupt, data.Len())
@@ -75,21 +77,22 @@ func (c contentCodec) Unmarshal(data mem.BufferSlice, message any) error {
 	return nil
 }
 
-// streamConn is a connection whose bytes travel in a gRPC stream. What arrives passes through a pipe, which has the deadlines for
-// reading: gRPC can give up a stream, but not a wait. One goroutine writes at a time, and sets the deadline for that.
+// streamConn is a net.Conn tunneled through a gRPC stream. Incoming data passes through a pipe, which implements read
+// deadlines, because gRPC can cancel a whole stream but not a single receive. Only one goroutine at a time may write or
+// set the write deadline.
 type streamConn struct {
-	net.Conn // the end of the pipe from which is read
-	messages messages
-	end      func()      // the stream; may be called again
-	overdue  *time.Timer // ends the connection at the deadline for writing; nil without one
-	late     atomic.Bool // it has done so
+	net.Conn   // the read end of the pipe
+	messages   messageStream
+	end        func()      // ends the stream; idempotent
+	writeTimer *time.Timer // closes the connection at the write deadline; nil if there is none
+	timedOut   atomic.Bool // set when writeTimer has fired
 }
 
 func (c *streamConn) Write(b []byte) (written int, err error) {
 	for written < len(b) {
 		content := b[written:min(written+maxContentBytes, len(b))]
 		err := c.messages.SendMsg(&weirv1.Bytes{Content: content}) // copies the content
-		if c.late.Load() {
+		if c.timedOut.Load() {
 			return written, os.ErrDeadlineExceeded
 		}
 		if err != nil {
@@ -100,16 +103,16 @@ func (c *streamConn) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// SetWriteDeadline sets the time at which the connection ends, unless another deadline is set before.
+// SetWriteDeadline closes the connection at time t, unless the deadline is changed before then.
 func (c *streamConn) SetWriteDeadline(t time.Time) error {
-	if c.overdue != nil {
-		c.overdue.Stop()
-		c.overdue = nil
+	if c.writeTimer != nil {
+		c.writeTimer.Stop()
+		c.writeTimer = nil
 	}
 	if !t.IsZero() {
-		c.overdue = time.AfterFunc(time.Until(t), func() {
-			c.late.Store(true)
-			_ = c.Close() // as it is meant to
+		c.writeTimer = time.AfterFunc(time.Until(t), func() {
+			c.timedOut.Store(true)
+			_ = c.Close() // The blocked Write reports the timeout.
 		})
 	}
 	return nil
@@ -127,27 +130,27 @@ func (c *streamConn) Close() error {
 	return err
 }
 
-// receive moves what arrives to the other end of the pipe, until the stream or the connection ends.
+// receive copies incoming messages to the write end of the pipe until the stream or the connection ends.
 func (c *streamConn) receive(to net.Conn) {
 	defer to.Close()
-	for c.messages.RecvMsg(to) == nil { // Whoever reads sees the end of the pipe.
+	for c.messages.RecvMsg(to) == nil { // On an error, the reader sees the pipe close.
 	}
 }
 
-// openStream makes the client's side of a stream over a connection, which is its own from then on.
+// openStream opens the client side of a stream over conn, and takes ownership of conn.
 func openStream(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	unused := make(chan net.Conn, 1)
 	unused <- conn
 	client, err := grpc.NewClient(
 		"passthrough:///"+address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // What leaves the machine is encrypted already.
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // conn already uses TLS if it leaves the machine.
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
 			select {
 			case conn := <-unused:
 				return conn, nil
 			default:
-				return nil, net.ErrClosed // Whoever wants another connection begins anew.
+				return nil, net.ErrClosed // Reconnecting is up to the caller of Open.
 			}
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.ForceCodecV2(newContentCodec())),
@@ -158,21 +161,21 @@ func openStream(ctx context.Context, conn net.Conn, address string) (net.Conn, e
 		return conn, err
 	}
 	var receiving sync.WaitGroup
-	near, far := net.Pipe()
-	c := &streamConn{Conn: near, end: sync.OnceFunc(func() {
+	readEnd, writeEnd := net.Pipe()
+	c := &streamConn{Conn: readEnd, end: sync.OnceFunc(func() {
 		cancel()
-		_ = conn.Close() // Otherwise client would wait for a server that is gone.
+		_ = conn.Close() // Otherwise client.Close would wait for a dead server.
 		_ = client.Close()
 		receiving.Wait()
 	})}
 	if c.messages, err = weirv1.NewFramesClient(client).Carry(ctx); err != nil {
 		return c, err
 	}
-	receiving.Go(func() { c.receive(far) })
+	receiving.Go(func() { c.receive(writeEnd) })
 	return c, nil
 }
 
-// streamService is the server's side.
+// streamService is the server side of the gRPC tunnel.
 type streamService struct {
 	weirv1.UnimplementedFramesServer
 	acceptor *acceptor
@@ -191,24 +194,24 @@ func newStreamServer(a *acceptor) *grpc.Server {
 // Carry serves one stream as a connection.
 func (f *streamService) Carry(stream weirv1.Frames_CarryServer) error {
 	ended := make(chan struct{})
-	near, far := net.Pipe()
-	c := &streamConn{Conn: near, messages: stream, end: sync.OnceFunc(func() { close(ended) })}
+	readEnd, writeEnd := net.Pipe()
+	c := &streamConn{Conn: readEnd, messages: stream, end: sync.OnceFunc(func() { close(ended) })}
 	f.acceptor.group.Go(func() error {
-		c.receive(far) // It ends after this call, since that is what ends Recv.
+		c.receive(writeEnd) // returns after Carry does, which is what unblocks RecvMsg
 		return nil
 	})
-	f.acceptor.group.Go(func() error { return f.acceptor.attend(c) })
+	f.acceptor.group.Go(func() error { return f.acceptor.handle(c) })
 	<-ended
 	return nil
 }
 
-// http2Conn is a connection with its preface, and the listener that accepts no other one.
+// http2Conn replays the consumed preface of a connection. It is also a net.Listener that accepts only this connection.
 type http2Conn struct {
 	net.Conn
-	unread   string // of the preface
+	unread   string // the part of the preface not yet replayed
 	accepted bool
 	closed   chan struct{}
-	once     sync.Once // for closed
+	once     sync.Once // guards closing closed
 }
 
 func (c *http2Conn) Read(b []byte) (int, error) {
@@ -220,7 +223,7 @@ func (c *http2Conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Accept returns the connection, and then waits until that is closed.
+// Accept returns the connection on the first call. Later calls block until it is closed.
 func (c *http2Conn) Accept() (net.Conn, error) {
 	if !c.accepted {
 		c.accepted = true

@@ -10,7 +10,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// FuzzContentCodec cuts messages into two buffers. What it accepts must mean the same to the codec of protocol buffers.
+// FuzzContentCodec splits messages across two buffers. Any message that contentCodec accepts must decode identically
+// with the protobuf codec.
 func FuzzContentCodec(f *testing.F) {
 	for _, content := range [][]byte{nil, []byte("x"), bytes.Repeat([]byte("weir"), 100)} {
 		encoded, err := proto.Marshal(&weirv1.Bytes{Content: content})
@@ -37,7 +38,7 @@ func FuzzContentCodec(f *testing.F) {
 			return
 		}
 		if again, encodeErr := proto.Marshal(&want); encodeErr == nil && bytes.Equal(again, encoded) {
-			t.Errorf("%q is refused: %v", encoded, err)
+			t.Errorf("%q was rejected: %v", encoded, err)
 		}
 	})
 }

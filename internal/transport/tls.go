@@ -9,12 +9,12 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// What workers and servers say to each other is encrypted by TLS 1.3 wherever it leaves the machine. Each server has a certificate of
-// its own, made when it starts. The coordinators hand its digest to the gang with the server's address, so no authority is needed;
-// workers show who they are by the secret of the gang, see package paramserver.
+// Traffic between workers and parameter servers uses TLS 1.3 whenever it leaves the machine. Each server generates a
+// self-signed certificate at startup. The coordinators distribute its digest to the gang along with the server's
+// address, so no CA is needed. Workers authenticate with the gang's secret; see package paramserver.
 
-// secure makes a listener speak TLS. It returns the SHA-256 of the certificate.
-func secure(listener net.Listener) (net.Listener, []byte, error) {
+// newTLSListener wraps a listener with TLS, and returns the SHA-256 of its new certificate.
+func newTLSListener(listener net.Listener) (net.Listener, []byte, error) {
 	certificate, digest, err := pki.NewBare()
 	if err != nil {
 		return nil, nil, err
@@ -24,21 +24,21 @@ func secure(listener net.Listener) (net.Listener, []byte, error) {
 	}}, digest, nil
 }
 
-// protocolHTTP2 is the name of HTTP/2 in a TLS handshake, where firewalls look for it. Frames have none.
+// protocolHTTP2 is the ALPN name of HTTP/2, which firewalls look for. Raw frames use no ALPN.
 const protocolHTTP2 = "h2"
 
-// encrypted encrypts a connection to the server whose certificate has this digest, and to no other.
-func encrypted(conn net.Conn, digest []byte, by transport) *tlsConn {
+// newTLSClient wraps conn in a TLS client that accepts only the certificate with the given digest.
+func newTLSClient(conn net.Conn, digest []byte, via transport) *tlsConn {
 	var protocols []string
-	if by == streamed {
+	if via == streamed {
 		protocols = []string{protocolHTTP2}
 	}
-	below := newRecords(conn)
-	return &tlsConn{Conn: tls.Client(below, pki.Bare(digest, protocols...)), below: below}
+	records := newRecordConn(conn)
+	return &tlsConn{Conn: tls.Client(records, pki.Bare(digest, protocols...)), records: records}
 }
 
-// leavesMachine reports whether others can reach a listener on this address.
-func leavesMachine(address net.Addr) bool {
+// isExternal reports whether other machines can reach a listener on this address.
+func isExternal(address net.Addr) bool {
 	tcp, ok := address.(*net.TCPAddr)
 	return !ok || !tcp.IP.IsLoopback()
 }
@@ -53,158 +53,159 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	below := newRecords(conn)
-	return &tlsConn{Conn: tls.Server(below, l.config), below: below}, nil
+	records := newRecordConn(conn)
+	return &tlsConn{Conn: tls.Server(records, l.config), records: records}, nil
 }
 
-// tlsConn is a TLS connection whose records travel together. By itself crypto/tls needs a system call at either end for each 16 KiB, and
-// wakes the other end as often.
+// tlsConn is a TLS connection that batches its records. Plain crypto/tls makes a system call at each end for every 16
+// KiB, and wakes the peer just as often.
 type tlsConn struct {
 	*tls.Conn
-	below *records
+	records *recordConn
 }
 
 // Write writes all of b before it returns.
 func (c *tlsConn) Write(b []byte) (int, error) {
-	if err := c.Handshake(); err != nil { // It waits for answers, so nothing may be held.
+	if err := c.Handshake(); err != nil { // The handshake waits for replies, so it must not be batched.
 		return 0, err
 	}
-	c.below.hold()
+	c.records.startBatch()
 	n, err := c.Conn.Write(b)
-	if sendErr := c.below.send(); err == nil && sendErr != nil {
-		return 0, sendErr // how much has arrived is not known
+	if sendErr := c.records.endBatch(); err == nil && sendErr != nil {
+		return 0, sendErr // The number of bytes written is unknown.
 	}
 	return n, err
 }
 
-// writeAll writes several pieces together.
+// writeAll writes several buffers as one batch.
 func (c *tlsConn) writeAll(pieces [][]byte) error {
 	err := c.Handshake()
 	if err != nil {
 		return err
 	}
-	c.below.hold()
+	c.records.startBatch()
 	for _, piece := range pieces {
 		if _, err = c.Conn.Write(piece); err != nil {
 			break
 		}
 	}
-	if sendErr := c.below.send(); err == nil {
+	if sendErr := c.records.endBatch(); err == nil {
 		err = sendErr
 	}
 	return err
 }
 
-// tryWrite encrypts b and sends as much of it as there is room for. It returns how much it has taken, and whether some of that is left.
+// tryWrite encrypts b and sends as much as possible without blocking. It returns the number of bytes consumed, and
+// whether some of them are still buffered.
 func (c *tlsConn) tryWrite(b []byte) (n int, left bool) {
-	if len(b) > heldBytes/2 { // more than is held
+	if len(b) > batchBytes/2 { // too large to buffer
 		return 0, false
 	}
-	c.below.hold()
+	c.records.startBatch()
 	n, err := c.Conn.Write(b)
 	if err != nil {
-		return 0, true // Whoever writes the rest meets the error.
+		return 0, true // The blocking write of the remainder reports the error.
 	}
-	return n, c.below.trySend()
+	return n, c.records.tryEndBatch()
 }
 
-// Close ends whatever is under way, as it does without TLS.
+// Close interrupts any I/O in progress, as it does without TLS.
 func (c *tlsConn) Close() error {
-	if !c.below.mu.TryLock() { // Something is being written, and may never be read: there is nobody to say goodbye to.
-		return c.below.Conn.Close()
+	if !c.records.mu.TryLock() { // A write is in progress and may block forever, so skip the close_notify alert.
+		return c.records.Conn.Close()
 	}
-	c.below.mu.Unlock()
+	c.records.mu.Unlock()
 	return c.Conn.Close()
 }
 
 const (
-	// heldBytes of records are worth a system call. More would let the other end wait for work.
-	heldBytes = 128 << 10
-	// aheadBytes are read at once, if they are there.
-	aheadBytes = 64 << 10
+	// batchBytes is the size at which a batch of records is flushed. Larger batches would leave the peer idle.
+	batchBytes = 128 << 10
+	// readAheadBytes is the size of the read buffer.
+	readAheadBytes = 64 << 10
 )
 
-// heldMemory is for those connections that are being written to: a server has many, and most of them rest.
-var heldMemory = sync.Pool{New: func() any {
-	b := make([]byte, 0, heldBytes+32<<10) // and one record
+// batchPool lends batch buffers to connections while they write. A server has many connections, and most are idle.
+var batchPool = sync.Pool{New: func() any {
+	b := make([]byte, 0, batchBytes+32<<10) // plus one record
 	return &b
 }}
 
-// records is the connection below TLS.
-type records struct {
+// recordConn is the connection underneath TLS. It buffers reads and batches the records written.
+type recordConn struct {
 	net.Conn
 	r *bufio.Reader
 
-	mu      sync.Mutex // guards the fields below, and writing
-	socket  *socket    // of Conn; nil if it is none of the system's
-	holding bool
-	held    []byte
-	memory  *[]byte // of held; nil while nothing is
+	mu       sync.Mutex // guards the fields below, and writing
+	socket   *socket    // for nonblocking writes to Conn; nil if unsupported
+	batching bool
+	batch    []byte
+	pooled   *[]byte // pooled backing array of batch; nil while nothing is buffered
 }
 
-func newRecords(conn net.Conn) *records {
-	return &records{Conn: conn, r: bufio.NewReaderSize(conn, aheadBytes), socket: newSocket(conn)}
+func newRecordConn(conn net.Conn) *recordConn {
+	return &recordConn{Conn: conn, r: bufio.NewReaderSize(conn, readAheadBytes), socket: newSocket(conn)}
 }
 
-func (r *records) Read(b []byte) (int, error) { return r.r.Read(b) }
+func (r *recordConn) Read(b []byte) (int, error) { return r.r.Read(b) }
 
-// Write sends a record, or keeps it until send is called.
-func (r *records) Write(b []byte) (int, error) {
+// Write sends a record, or adds it to the current batch.
+func (r *recordConn) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.holding && len(r.held) == 0 {
+	if !r.batching && len(r.batch) == 0 {
 		return r.Conn.Write(b)
 	}
-	r.held = append(r.held, b...)
-	if r.holding && len(r.held) < heldBytes {
+	r.batch = append(r.batch, b...)
+	if r.batching && len(r.batch) < batchBytes {
 		return len(b), nil
 	}
 	return len(b), r.flush()
 }
 
-func (r *records) hold() {
+func (r *recordConn) startBatch() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = true
-	if r.memory == nil {
-		r.memory = heldMemory.Get().(*[]byte)
-		r.held = (*r.memory)[:0]
+	r.batching = true
+	if r.pooled == nil {
+		r.pooled = batchPool.Get().(*[]byte)
+		r.batch = (*r.pooled)[:0]
 	}
 }
 
-// send sends what is held.
-func (r *records) send() error {
+// endBatch stops batching and sends the buffered records.
+func (r *recordConn) endBatch() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = false
-	defer r.rest()
+	r.batching = false
+	defer r.releaseBuffer()
 	return r.flush()
 }
 
-// trySend sends what there is room for, and reports whether something is left.
-func (r *records) trySend() (left bool) {
+// tryEndBatch is like endBatch, but does not block. It reports whether data is still buffered.
+func (r *recordConn) tryEndBatch() (left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = false
-	defer r.rest()
-	r.held = r.held[:copy(r.held, r.held[r.socket.tryWrite(r.held):])]
-	return len(r.held) > 0
+	r.batching = false
+	defer r.releaseBuffer()
+	r.batch = r.batch[:copy(r.batch, r.batch[r.socket.tryWrite(r.batch):])]
+	return len(r.batch) > 0
 }
 
-// rest gives back the memory if nothing is held.
-func (r *records) rest() {
-	if len(r.held) == 0 && r.memory != nil {
-		*r.memory = r.held
-		heldMemory.Put(r.memory)
-		r.held, r.memory = nil, nil
+// releaseBuffer returns the batch buffer to the pool if it is empty.
+func (r *recordConn) releaseBuffer() {
+	if len(r.batch) == 0 && r.pooled != nil {
+		*r.pooled = r.batch
+		batchPool.Put(r.pooled)
+		r.batch, r.pooled = nil, nil
 	}
 }
 
-func (r *records) flush() error {
-	if len(r.held) == 0 {
+func (r *recordConn) flush() error {
+	if len(r.batch) == 0 {
 		return nil
 	}
-	_, err := r.Conn.Write(r.held)
-	r.held = r.held[:0]
+	_, err := r.Conn.Write(r.batch)
+	r.batch = r.batch[:0]
 	return err
 }

@@ -29,7 +29,7 @@ func encryptedPair(tb testing.TB) (dialed, accepted net.Conn) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	dialed = encrypted(raw, listener.Certificate(), direct)
+	dialed = newTLSClient(raw, listener.Certificate(), direct)
 	if accepted, err = listener.Accept(); err != nil {
 		tb.Fatal(err)
 	}
@@ -40,9 +40,9 @@ func encryptedPair(tb testing.TB) (dialed, accepted net.Conn) {
 	return dialed, accepted
 }
 
-func TestRecordsArriveWhole(t *testing.T) {
+func TestBatchedRecordsArriveIntact(t *testing.T) {
 	dialed, accepted := encryptedPair(t)
-	sizes := []int{1, 100, 20_000, heldBytes, 3*heldBytes + 5, 7}
+	sizes := []int{1, 100, 20_000, batchBytes, 3*batchBytes + 5, 7}
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	writing.Go(func() {
@@ -58,20 +58,20 @@ func TestRecordsArriveWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(b, bytes.Repeat([]byte{byte(i)}, size)) {
-			t.Fatalf("message %d arrived changed", i)
+			t.Fatalf("message %d was corrupted", i)
 		}
 	}
 }
 
-// TestWritingEndsWithTheConnection closes a connection whose other end reads nothing.
-func TestWritingEndsWithTheConnection(t *testing.T) {
+// TestCloseInterruptsWrite closes a connection whose peer does not read.
+func TestCloseInterruptsWrite(t *testing.T) {
 	dialed, accepted := encryptedPair(t)
-	var shaking sync.WaitGroup
-	shaking.Go(func() { accepted.(*tlsConn).Handshake() })
+	var handshake sync.WaitGroup
+	handshake.Go(func() { accepted.(*tlsConn).Handshake() })
 	if err := dialed.(*tlsConn).Handshake(); err != nil {
 		t.Fatal(err)
 	}
-	shaking.Wait()
+	handshake.Wait()
 	ended := make(chan error)
 	go func() {
 		b := make([]byte, 1<<20)
@@ -82,9 +82,9 @@ func TestWritingEndsWithTheConnection(t *testing.T) {
 			}
 		}
 	}()
-	below := dialed.(*tlsConn).below
-	for below.mu.TryLock() { // until it writes
-		below.mu.Unlock()
+	records := dialed.(*tlsConn).records
+	for records.mu.TryLock() { // Wait until a write is in progress.
+		records.mu.Unlock()
 	}
 	dialed.Close()
 	if err := <-ended; !errors.Is(err, net.ErrClosed) {
@@ -92,7 +92,7 @@ func TestWritingEndsWithTheConnection(t *testing.T) {
 	}
 }
 
-// BenchmarkExchange sends 4 MiB there and back, as bare crypto/tls does it and as we do.
+// BenchmarkExchange measures a 4 MiB round trip with plain crypto/tls and with record batching.
 func BenchmarkExchange(b *testing.B) {
 	const size = 4 << 20
 	run := func(b *testing.B, dialed, accepted net.Conn) {
@@ -147,8 +147,8 @@ func BenchmarkExchange(b *testing.B) {
 	})
 }
 
-// TestSmallFramesLeaveWithoutWaiting fills a connection with what nobody reads yet: it never waits, and nothing is lost.
-func TestSmallFramesLeaveWithoutWaiting(t *testing.T) {
+// TestTryFlushNeverBlocks fills a connection whose peer is not reading yet, and checks that no frame is lost.
+func TestTryFlushNeverBlocks(t *testing.T) {
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -172,9 +172,9 @@ func TestSmallFramesLeaveWithoutWaiting(t *testing.T) {
 		w := NewWriter(accepted)
 		r := NewReader(dialed)
 		var h wire.Header
-		var shaking sync.WaitGroup
+		var handshake sync.WaitGroup
 		w.Frame(&h)
-		shaking.Go(func() {
+		handshake.Go(func() {
 			if err := w.Flush(); err != nil { // with the handshake, if there is one
 				t.Error(err)
 			}
@@ -182,7 +182,7 @@ func TestSmallFramesLeaveWithoutWaiting(t *testing.T) {
 		if err := r.Next(&h); err != nil {
 			t.Fatal(err)
 		}
-		shaking.Wait()
+		handshake.Wait()
 		payload := make([]byte, CopyBytes)
 		frames := uint64(0)
 		for full := false; !full; frames++ {

@@ -9,12 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Processes on one machine reach each other by Unix sockets, which cost less than TCP and can share memory. Nobody has to be told: such
-// a socket is named after the TCP address of the process. The name is an abstract one, which lives in the network namespace of the
-// process, as the address does, and leaves no file behind.
+// unixName returns the name of the Unix socket that accompanies a TCP address. Local processes connect over Unix
+// sockets, which are cheaper than TCP and can pass shared memory. Deriving the name from the address makes discovery
+// unnecessary. The name is abstract, so it is scoped to the network namespace, like the address, and leaves no file
+// behind.
 func unixName(address string) string { return "@weir/" + address }
 
-// ListenUnix announces the Unix socket beside a TCP address, or returns nil: then all come by TCP.
+// ListenUnix listens on the Unix socket for a TCP address. On failure it returns nil, and all clients use TCP.
 func ListenUnix(address string) net.Listener {
 	listener, err := net.Listen("unix", unixName(address))
 	if err != nil {
@@ -23,7 +24,8 @@ func ListenUnix(address string) net.Listener {
 	return listener
 }
 
-// dialUnix connects to a process on this machine. Anybody here can take a name, so it must belong to this user or to root.
+// dialUnix connects to a process on this machine. Any user can bind an abstract name, so the peer must be this user or
+// root.
 func dialUnix(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", unixName(address))
 	if err != nil {

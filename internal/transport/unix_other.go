@@ -8,7 +8,7 @@ import (
 	"net"
 )
 
-// ListenUnix returns nil: all come by TCP.
+// ListenUnix returns nil, so all clients use TCP.
 func ListenUnix(string) net.Listener { return nil }
 
 func dialUnix(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

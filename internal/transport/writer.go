@@ -8,45 +8,47 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// CopyBytes is the size up to which a part of a payload is copied at once. Larger ones are written from where they are.
+// CopyBytes is the largest payload part that Frame copies. Larger parts are written directly from the caller's buffer.
 const CopyBytes = 16 << 10
 
-// Writer collects frames and writes them together: one system call for many small frames, and no copy of large payloads.
+// Writer batches frames, so that many small frames take one system call and large payloads are not copied.
 type Writer struct {
 	w      io.Writer
-	socket *socket // of w; nil if it is none of the system's
+	socket *socket // for nonblocking writes to w; nil if unsupported
 	copied []byte  // headers and small payloads
 	from   int     // first byte of copied that is not in vector yet
 	vector [][]byte
-	// buffers is what WriteTo consumes; a field, since a local one would be allocated at every Flush.
+	// buffers is consumed by WriteTo. It is a field because a local variable would be allocated on every Flush.
 	buffers net.Buffers
 
-	shared Shared // with the reader; may be empty
-	used   int    // bytes of Scratch since Reuse
+	shared Shared // memory shared with the reader; may be empty
+	used   int    // bytes of Scratch allocated since Reuse
 
-	pending int // bytes of payload since the last Flush
+	pending int // payload bytes added since the last Flush
 }
 
-// PipelineBytes of payload are worth a Flush: enough work for the reader to begin with while the writer goes on.
+// PipelineBytes is the amount of pending payload that justifies a Flush: enough for the reader to work on while the
+// writer continues.
 const PipelineBytes = 128 << 10
 
-// NewWriter returns a writer. Nothing is written before Flush.
+// NewWriter returns a Writer. Nothing is written until Flush.
 func NewWriter(w io.Writer) *Writer { return &Writer{w: w, socket: newSocket(w)} }
 
-// Share gives the writer memory that the reader has too. All payloads go there as long as there is room.
+// Share sets the memory shared with the reader. Payloads are passed through it as long as they fit.
 func (w *Writer) Share(memory Shared) { w.shared, w.used = memory, 0 }
 
-// ShareRooms gives the writer memory in which readers keep room for its answers, and nothing else.
+// ShareForResponses sets shared memory in which the writer uses only the response buffers that the peer has reserved.
 func (w *Writer) ShareRooms(memory Shared) { w.shared, w.used = memory, len(memory.Scratch) }
 
-// Reuse says that all that was put into shared memory has been answered.
+// Reuse frees all of Scratch. Call it when every frame that uses it has received its response.
 func (w *Writer) Reuse() { w.used = 0 }
 
-// alignment of payloads in shared memory is a cache line.
+// alignment is the alignment of payloads in shared memory: one cache line.
 const alignment = 64
 
-// Reserve returns a place in shared memory for the payload of an answer, for the room in its request; 0 if there is no room.
-func (w *Writer) Reserve(size int) (room uint64) {
+// Reserve allocates size bytes of Scratch, typically for the payload of a response, and returns their offset. It
+// returns 0 if they do not fit.
+func (w *Writer) Reserve(size int) (offset uint64) {
 	first := (w.used + alignment - 1) &^ (alignment - 1)
 	if size == 0 || size > len(w.shared.Scratch)-first {
 		return 0
@@ -55,29 +57,29 @@ func (w *Writer) Reserve(size int) (room uint64) {
 	return uint64(first) + 1
 }
 
-// RoomFor returns the place of memory for the payload of an answer, if it lies in Vectors, and otherwise reserves one.
-func (w *Writer) RoomFor(memory []byte, size int) (room uint64) {
-	if room = w.shared.vector(memory); room != 0 && size == len(memory) {
-		return room
+// ResponseOffset returns the offset for a response payload: that of memory if it is in Vectors and has the given size,
+// and otherwise a newly reserved one.
+func (w *Writer) RoomFor(memory []byte, size int) (offset uint64) {
+	if offset = w.shared.vectorOffset(memory); offset != 0 && size == len(memory) {
+		return offset
 	}
 	return w.Reserve(size)
 }
 
-// PlaceOf returns where the reader finds memory that lies in Vectors, and 0 for all other.
-func (w *Writer) PlaceOf(memory []byte) uint64 { return w.shared.vector(memory) }
+// OffsetOf returns the shared offset of memory if it is in Vectors, and otherwise 0.
+func (w *Writer) PlaceOf(memory []byte) uint64 { return w.shared.vectorOffset(memory) }
 
-// Frame adds a frame whose payload is the parts one after the other. Those longer than CopyBytes
-// must stay as they are until Flush returns, and one that lies in Vectors until the frame is answered. Together they have at most
-// wire.MaxPayloadBytes.
+// Frame adds a frame whose payload is the concatenation of parts, at most wire.MaxPayloadBytes in total. Parts longer
+// than CopyBytes must not be modified until Flush returns, and a part in Vectors not until the response arrives.
 func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
-	size := w.measure(h, parts)
-	if place := w.shared.vector(first(parts)); place != 0 && size == len(parts[0]) {
-		h.Place = place
+	size := w.setPayloadSize(h, parts)
+	if offset := w.shared.vectorOffset(first(parts)); offset != 0 && size == len(parts[0]) {
+		h.Place = offset
 		w.copied = h.Append(w.copied)
 		return
 	}
-	if place := w.Reserve(size); place != 0 {
-		w.place(h, w.shared.Scratch[place-1:], place, parts)
+	if offset := w.Reserve(size); offset != 0 {
+		w.addShared(h, w.shared.Scratch[offset-1:], offset, parts)
 		return
 	}
 	h.Place = 0
@@ -92,11 +94,11 @@ func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 	}
 }
 
-// Answer adds a frame whose payload goes to the room that the request asked for.
-func (w *Writer) Answer(room uint64, h *wire.Header, parts ...[]byte) error {
-	to, err := w.shared.at(room, w.measure(h, parts))
+// Respond adds a frame whose payload goes to the shared buffer that the request specified.
+func (w *Writer) Answer(offset uint64, h *wire.Header, parts ...[]byte) error {
+	to, err := w.shared.at(offset, w.setPayloadSize(h, parts))
 	if err == nil {
-		w.place(h, to, room, parts)
+		w.addShared(h, to, offset, parts)
 	}
 	return err
 }
@@ -108,8 +110,8 @@ func first(parts [][]byte) []byte {
 	return parts[0]
 }
 
-// measure sets the size of a payload.
-func (w *Writer) measure(h *wire.Header, parts [][]byte) int {
+// setPayloadSize stores the total size of parts in h, counts it as pending, and returns it.
+func (w *Writer) setPayloadSize(h *wire.Header, parts [][]byte) int {
 	size := 0
 	for _, part := range parts {
 		size += len(part)
@@ -122,11 +124,11 @@ func (w *Writer) measure(h *wire.Header, parts [][]byte) int {
 	return size
 }
 
-// place adds a frame and copies its payload into shared memory.
-func (w *Writer) place(h *wire.Header, to []byte, place uint64, parts [][]byte) {
-	h.Place = place
+// addShared adds a frame and copies its payload into shared memory.
+func (w *Writer) addShared(h *wire.Header, to []byte, offset uint64, parts [][]byte) {
+	h.Place = offset
 	for _, part := range parts {
-		if !same(part, to) { // Otherwise it was made in its place.
+		if !sameStart(part, to) { // Otherwise the part was built in place.
 			copy(to, part)
 		}
 		to = to[len(part):]
@@ -134,7 +136,8 @@ func (w *Writer) place(h *wire.Header, to []byte, place uint64, parts [][]byte) 
 	w.copied = h.Append(w.copied)
 }
 
-// cut moves what was copied since the last cut into the vector. If copied grows later, the vector keeps the old memory.
+// cut appends the bytes copied since the last cut to vector. If copied is reallocated later, vector keeps referencing
+// the old array.
 func (w *Writer) cut() {
 	if w.from < len(w.copied) {
 		w.vector = append(w.vector, w.copied[w.from:])
@@ -142,17 +145,17 @@ func (w *Writer) cut() {
 	}
 }
 
-// Pending is the number of bytes of payload that wait for Flush.
+// Pending returns the number of payload bytes added since the last Flush.
 func (w *Writer) Pending() int { return w.pending }
 
-// CanTry reports whether TryFlush writes anything.
+// CanTry reports whether the connection supports TryFlush.
 func (w *Writer) CanTry() bool {
 	encrypted, ok := w.w.(*tlsConn)
-	return w.socket != nil || ok && encrypted.below.socket != nil
+	return w.socket != nil || ok && encrypted.records.socket != nil
 }
 
-// TryFlush writes what it can without waiting, and reports whether that was all; Flush writes the rest. Payloads above CopyBytes are none of
-// its business.
+// TryFlush writes as much as it can without blocking, and reports whether everything was written. Flush writes the
+// rest. TryFlush writes nothing if a payload part exceeds CopyBytes.
 func (w *Writer) TryFlush() bool {
 	if len(w.vector) > 0 || !w.CanTry() {
 		return false
@@ -167,7 +170,7 @@ func (w *Writer) TryFlush() bool {
 	return len(w.copied) == 0 && !left
 }
 
-// Flush writes all frames. After an error the connection is of no further use.
+// Flush writes all frames. After an error the connection is unusable.
 func (w *Writer) Flush() error {
 	w.cut()
 	var err error
@@ -177,7 +180,7 @@ func (w *Writer) Flush() error {
 		w.buffers = w.vector
 		_, err = w.buffers.WriteTo(w.w)
 	}
-	clear(w.vector) // lets go of the payloads
+	clear(w.vector) // Release the references to the payloads.
 	w.vector, w.copied, w.from, w.pending = w.vector[:0], w.copied[:0], 0, 0
 	return err
 }

@@ -98,7 +98,7 @@ func (p *Policy) Find(ctx context.Context, pattern string) (urls []string, err e
 	return p.find(ctx, pattern, path.Match)
 }
 
-// FindRecursive returns the URLs of all objects at any depth below prefix, which ends in a slash and may be a pattern.
+// Below returns the URLs of all objects at any depth below prefix, which ends in a slash and may be a pattern.
 func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err error) {
 	bare, parameters, more := strings.Cut(prefix, "?")
 	if bare += "*"; more {

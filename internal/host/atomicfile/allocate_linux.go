@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Allocate gives an empty file its place on the disk, where the file system can. An error says that there is no room.
+// Allocate preallocates disk space for an empty file if the file system supports it. It returns an error only if the
+// disk or the quota is full.
 func Allocate(file *os.File, size int64) error {
 	for {
 		err := unix.Fallocate(int(file.Fd()), 0, 0, size)

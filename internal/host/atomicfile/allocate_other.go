@@ -4,5 +4,5 @@ package atomicfile
 
 import "os"
 
-// Allocate gives an empty file its place on the disk, where the file system can. Here it never does.
+// Allocate does nothing, because preallocation is implemented only on Linux.
 func Allocate(*os.File, int64) error { return nil }

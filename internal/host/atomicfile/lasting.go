@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 )
 
-// Replace puts content in the place of a file, whole or not at all, whatever becomes of the machine. Only this user may read it.
+// Replace atomically and durably replaces the file at path with content. The new file is readable only by its owner.
 func Replace(path string, content []byte) error {
 	file, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -23,11 +23,11 @@ func Replace(path string, content []byte) error {
 	return SyncFolder(filepath.Dir(path))
 }
 
-// SyncFolder returns when the disk has the names of the files in a folder.
+// SyncDir flushes the entries of a directory to disk.
 func SyncFolder(path string) error {
-	folder, err := os.Open(path)
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(folder.Sync(), folder.Close())
+	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -11,10 +11,10 @@ import (
 	"syscall"
 )
 
-// Range is a range of TCP ports, both ends included. The zero value stands for whatever is free.
+// Range is an inclusive range of TCP ports. The zero value means any free port.
 type Range struct{ First, Last int }
 
-// Parse reads what String writes, and one port alone.
+// Parse parses "FIRST-LAST" or a single port. An empty string or "0" yields the zero Range.
 func Parse(text string) (Range, error) {
 	if text == "" || text == "0" {
 		return Range{}, nil
@@ -43,7 +43,7 @@ func (r Range) String() string {
 	return fmt.Sprintf("%d-%d", r.First, r.Last)
 }
 
-// Validate returns an error if there is no such range.
+// Validate returns an error if the range is invalid.
 func (r Range) Validate() error {
 	if r != (Range{}) && (r.First < 1 || r.Last > 65535 || r.First > r.Last) {
 		return fmt.Errorf("invalid port range %d-%d: ports must be between 1 and 65535, with the lower port first", r.First, r.Last)
@@ -51,8 +51,8 @@ func (r Range) Validate() error {
 	return nil
 }
 
-// Listen calls listen with addresses of host until one is free. It begins anywhere in the range, since whoever takes the same ports begins
-// somewhere else then.
+// Listen calls listen with successive ports on host until one is free. It starts at a random port, so that processes
+// that share a range rarely collide.
 func (r Range) Listen(host string, listen func(address string) (net.Listener, error)) (net.Listener, error) {
 	count := r.Last - r.First + 1
 	for i, begin := 0, rand.IntN(count); ; i++ {

@@ -11,17 +11,17 @@ import (
 func TestParse(t *testing.T) {
 	for text, want := range map[string]portrange.Range{"20000-20999": {20000, 20999}, "8000": {8000, 8000}, "": {}, "0": {}} {
 		if got, err := portrange.Parse(text); err != nil || got != want {
-			t.Errorf("%q is %v, %v", text, got, err)
+			t.Errorf("Parse(%q) = %v, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"20999-20000", "a-b", "1-70000", "-5", "0-0", "8000-"} {
 		if got, err := portrange.Parse(text); err == nil {
-			t.Errorf("%q is %v", text, got)
+			t.Errorf("Parse(%q) = %v, want an error", text, got)
 		}
 	}
 }
 
-func TestEveryPortOfARangeIsTaken(t *testing.T) {
+func TestListenUsesEveryPortInRange(t *testing.T) {
 	taken := make(map[string]bool)
 	listen := func(address string) (net.Listener, error) {
 		if taken[address] {
@@ -37,6 +37,6 @@ func TestEveryPortOfARangeIsTaken(t *testing.T) {
 		}
 	}
 	if _, err := r.Listen("h", listen); err == nil || len(taken) != 4 || !taken["h:7"] || !taken["h:10"] {
-		t.Errorf("took %v, then %v", taken, err)
+		t.Errorf("used ports %v, then got error %v", taken, err)
 	}
 }

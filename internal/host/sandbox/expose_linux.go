@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Expose makes host paths below the private directories visible in the sandbox, at the same place. It ignores other
-// paths, which are visible anyway.
+// Expose makes host paths below the private directories visible in the sandbox under the same names. It ignores other
+// paths, which are already visible.
 //
-// It mounts the whole top-level entry, such as /tmp/data for /tmp/data/a/b.csv. Every directory on the way therefore
+// It mounts the whole top-level entry, such as /tmp/data for /tmp/data/a/b.csv. Every directory on the path therefore
 // keeps its permissions, and a program gains no access that its user lacks on the host.
 func (s *Sandbox) Expose(paths ...string) error {
 	if s == nil {
@@ -24,7 +24,7 @@ func (s *Sandbox) Expose(paths ...string) error {
 		return nil
 	}
 	return onThread(func() error {
-		// The thread works in the host's /proc, because it has no entry in the sandbox's.
+		// Use the host's /proc as the working directory, because this thread has no entry in the sandbox's /proc.
 		proc, err := unix.Open("/proc", unix.O_PATH|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return fmt.Errorf("open /proc: %w", err)
@@ -51,7 +51,7 @@ func (s *Sandbox) Expose(paths ...string) error {
 func bind(source, target string) error {
 	from, want, err := openEntry(source)
 	if errors.Is(err, unix.ENOENT) {
-		return nil // it was just removed
+		return nil // removed concurrently
 	} else if err != nil {
 		return err
 	}
@@ -74,13 +74,13 @@ func bind(source, target string) error {
 	}
 	err = mountEntry(from, want, target)
 	if errors.Is(err, unix.ENOENT) && unix.Unmount(target, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) == nil {
-		// The target was the mount of an entry that the host has since replaced.
+		// The target was a stale mount of an entry that the host has since replaced.
 		err = mountEntry(from, want, target)
 	}
 	return err
 }
 
-// mountEntry mounts the open entry from, whose status is want, at an existing target.
+// mountEntry bind-mounts the open entry from, whose stat result is want, on an existing target.
 func mountEntry(from int, want unix.Stat_t, target string) error {
 	to, have, err := openEntry(target)
 	if err != nil {
@@ -91,7 +91,7 @@ func mountEntry(from int, want unix.Stat_t, target string) error {
 		return nil // already mounted
 	}
 	if kind := have.Mode & unix.S_IFMT; kind == unix.S_IFLNK || (kind == unix.S_IFDIR) != (want.Mode&unix.S_IFMT == unix.S_IFDIR) {
-		return nil // a program has created something else under this name, and keeps it
+		return nil // A program created a different kind of file under this name; leave it.
 	}
 	byDescriptor := func(fd int) string { return "thread-self/fd/" + strconv.Itoa(fd) }
 	return unix.Mount(byDescriptor(from), byDescriptor(to), "", unix.MS_BIND|unix.MS_REC, "")

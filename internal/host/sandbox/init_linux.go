@@ -13,23 +13,24 @@ import (
 )
 
 const (
-	// initName is the program name under which this executable is the init process of a sandbox.
+	// initName is the argv[0] that makes this executable act as the init process of a sandbox.
 	initName = "weir-sandbox"
 	// ready is the only output of an init process that has set up its mounts. Any other output is an error message.
 	ready = "ready"
-	// firstHostFD is the descriptor under which init keeps the host's version of the first private directory. The
-	// others follow.
+	// firstHostFD is the file descriptor on which init keeps the host's first private directory open. The other
+	// directories use the following descriptors.
 	firstHostFD = 100
 )
 
-// The init process branches off here rather than in main for two reasons. Every executable that can create a sandbox,
-// including a test, then handles it. And it skips the initialization of most other packages, which a task would wait for.
+// The sandbox's init process runs here rather than in main for two reasons. Every executable that can create a sandbox,
+// including a test binary, then supports it. It also skips the initialization of most other packages, which would delay
+// the task.
 func init() {
 	if len(os.Args) != 2 || os.Args[0] != initName || os.Getpid() != 1 {
 		return
 	}
-	// With SIGCHLD ignored, the kernel reaps orphans. The others are ignored because a service manager may send them to
-	// every process of the agent, and tasks must still get their grace period.
+	// Ignoring SIGCHLD makes the kernel reap orphans. The other signals are ignored because a service manager may send
+	// them to every process of the agent, and tasks must still get their grace period.
 	signal.Ignore(syscall.SIGCHLD, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
 	if err := mountAll(os.Args[1]); err != nil {
 		fmt.Print(err)
@@ -37,7 +38,7 @@ func init() {
 	}
 	_ = os.WriteFile("/proc/self/comm", []byte(initName), 0) // only for ps
 	fmt.Print(ready)
-	_ = os.Stdout.Close()                // New reads until here
+	_ = os.Stdout.Close()                // New reads until EOF
 	_, _ = io.Copy(io.Discard, os.Stdin) // returns when the creator closes the sandbox or exits
 	os.Exit(0)
 }
@@ -67,8 +68,8 @@ func mountAll(backing string) error {
 	return os.Chdir("/")
 }
 
-// cover mounts an empty directory over private directory i: a new one in the working directory, or else a tmpfs of the
-// size of the host's file system.
+// cover mounts an empty directory over private directory i. If onDisk is set, it is a new subdirectory of the working
+// directory. Otherwise it is a tmpfs, with the size of the host's tmpfs if there is one.
 func cover(dir string, i int, onDisk bool) error {
 	host, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {

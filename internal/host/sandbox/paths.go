@@ -35,8 +35,8 @@ type entry struct {
 // maxLinks is the kernel's limit on symbolic links in one path.
 const maxLinks = 40
 
-// entriesOn returns the existing entries of dirs that resolving the paths passes through, also by way of symbolic
-// links. The dirs contain no symbolic links themselves.
+// entriesOn returns the existing entries of dirs that are traversed when resolving paths, following symbolic links. The
+// dirs themselves must be free of symbolic links.
 func entriesOn(dirs, paths []string) []entry {
 	var entries []entry
 	seen := make(map[entry]bool)
@@ -74,8 +74,8 @@ func entriesOn(dirs, paths []string) []entry {
 	return entries
 }
 
-// resolvedDirs returns privateDirs without symbolic links. One that is missing, or is an earlier one under another
-// name, is empty.
+// resolvedDirs returns privateDirs with symbolic links resolved. A directory that is missing, or is an alias of an
+// earlier one, is returned as "".
 func resolvedDirs() []string {
 	dirs := make([]string, len(privateDirs))
 	for i, dir := range privateDirs {

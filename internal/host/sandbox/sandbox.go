@@ -1,13 +1,13 @@
 // Package sandbox runs users' programs in mount and PID namespaces with a private /tmp, /var/tmp and /dev/shm.
 //
 // A Sandbox is held open by an init process, PID 1 of its namespace, which only reaps orphans. Programs are not its
-// children: the caller enters the namespaces on one thread and starts them from there. So exit statuses, signals,
-// process groups, control groups and the caller's view of PIDs are those of any other child process. When the process
-// that called New exits, init exits, and the kernel kills every process in the sandbox.
+// children: the caller enters the namespaces on one thread and starts them from there. Exit statuses, signals, process
+// groups, cgroups and the caller's view of PIDs therefore work as for any other child process. When the process that
+// called New exits, init exits, and the kernel kills every process in the sandbox.
 //
-// The rest of the file system is the host's, protected by file permissions; see package account. Everything here needs
-// root and Linux. A nil Sandbox stands for the host's namespaces. Methods other than Close are safe for concurrent use.
-// Start with New.
+// The rest of the file system is the host's, protected by file permissions; see package uid. Sandboxes require root and
+// Linux. A nil Sandbox represents the host's namespaces. Methods other than Close are safe for concurrent use. Start
+// with New.
 package sandbox
 
 import (
@@ -46,7 +46,8 @@ func Current() *Sandbox {
 	return &Sandbox{pid: pid}
 }
 
-// ForProgram returns the sandbox that Variable selects for one more program. The caller closes it after the program.
+// ForProgram returns the sandbox that Variable selects for a new program. The caller must close it after the program
+// exits.
 func ForProgram() (*Sandbox, error) {
 	if os.Getenv(Variable) == PerProgram {
 		return New("")
@@ -54,7 +55,7 @@ func ForProgram() (*Sandbox, error) {
 	return Current(), nil
 }
 
-// Probe returns why this process cannot create and enter sandboxes, or nil if it can.
+// Probe returns an error if this process cannot create and enter sandboxes.
 func Probe() error {
 	s, err := New("")
 	if err != nil {

@@ -32,7 +32,7 @@ func New(backing string) (*Sandbox, error) {
 		return nil, fmt.Errorf("create mount and PID namespaces: %w", err)
 	}
 	s := &Sandbox{pid: command.Process.Pid, init: command, lifeline: lifeline}
-	if message, _ := io.ReadAll(output); string(message) != ready { // a read error leaves it incomplete
+	if message, _ := io.ReadAll(output); string(message) != ready { // After a read error, message is incomplete.
 		s.Close()
 		if len(message) == 0 {
 			return nil, errors.New("set up namespaces: the init process exited")
@@ -42,8 +42,8 @@ func New(backing string) (*Sandbox, error) {
 	return s, nil
 }
 
-// closeTimeout bounds the wait for init. It cannot exit until every process of its namespace has been reaped, which for
-// the programs of a killed worker is up to the host's init.
+// closeTimeout limits the wait for init to exit. It cannot exit until every process in its namespace has been reaped,
+// and the programs of a killed worker are reaped by the host's init.
 const closeTimeout = 2 * time.Second
 
 // Close kills all processes in a sandbox that this process created. For any other sandbox it does nothing.
@@ -53,8 +53,8 @@ func (s *Sandbox) Close() {
 	}
 	_ = errors.Join(s.lifeline.Close(), s.init.Process.Kill()) // it may have exited already
 	reaped := make(chan struct{})
-	go func() { // ends with init
-		_ = s.init.Wait() // it was killed
+	go func() { // exits when init does
+		_ = s.init.Wait() // always an error after the kill
 		close(reaped)
 	}()
 	select {
@@ -95,8 +95,8 @@ func (s *Sandbox) Start(command *exec.Cmd) error {
 	return onThread(func() error { return s.StartOnThread(command, command.Start) })
 }
 
-// StartOnThread is Start for a caller that has prepared its thread for the command to inherit from, and that starts the
-// command in start. The thread must be locked, must not be the main thread, and must exit with its goroutine.
+// StartOnThread is like Start for a caller that has set up thread state for the command to inherit. The function start
+// must start the command. The thread must be locked, must not be the main thread, and must exit with its goroutine.
 func (s *Sandbox) StartOnThread(command *exec.Cmd, start func() error) error {
 	if s == nil {
 		return start()
@@ -105,17 +105,17 @@ func (s *Sandbox) StartOnThread(command *exec.Cmd, start func() error) error {
 		return err
 	}
 	if command.SysProcAttr != nil {
-		// A child that cannot see its parent's PID takes the parent for dead, and would send itself this signal. It dies
-		// with the sandbox instead.
+		// The child cannot see its parent's PID, so it would conclude that the parent has died and send itself this
+		// signal. It dies with the sandbox instead.
 		command.SysProcAttr.Pdeathsig = 0
 	}
 	host, err := os.Open("/proc/thread-self/ns/mnt")
 	if err != nil {
 		return err
 	}
-	defer host.Close() // was only read
+	defer host.Close() // read-only
 	dir, _ := unix.Getwd()
-	// The PID namespace applies to the thread's children only. It comes first, while /proc is still the host's.
+	// The PID namespace applies only to the thread's children. Enter it first, while /proc is still the host's.
 	if err := enter(s.proc("ns/pid"), unix.CLONE_NEWPID); err != nil {
 		return err
 	}
@@ -134,10 +134,10 @@ func (s *Sandbox) StartOnThread(command *exec.Cmd, start func() error) error {
 func enter(namespace string, kind int) error {
 	file, err := os.Open(namespace)
 	if err != nil {
-		// Not wrapped: callers take a missing file for a missing program.
+		// Not wrapped, because callers would interpret ErrNotExist as a missing program.
 		return fmt.Errorf("enter the sandbox: its init process has exited (%s)", err.Error())
 	}
-	defer file.Close() // was only read
+	defer file.Close() // read-only
 	if kind == unix.CLONE_NEWNS {
 		// Threads share their root and working directory, and entering resets both. The working directory is looked up
 		// again by name, because the old one would lead back to the host's mounts.
@@ -145,7 +145,7 @@ func enter(namespace string, kind int) error {
 			return fmt.Errorf("enter the sandbox: unshare: %w", err)
 		}
 		dir, _ := unix.Getwd()
-		defer func() { _ = unix.Chdir(dir) }() // it is / if the directory does not exist there
+		defer func() { _ = unix.Chdir(dir) }() // stays at / if dir does not exist in the namespace
 	}
 	if err := unix.Setns(int(file.Fd()), kind); err != nil {
 		return fmt.Errorf("enter the sandbox: setns: %w", err)
@@ -156,7 +156,7 @@ func enter(namespace string, kind int) error {
 // onThread calls f on a thread that exits afterwards.
 func onThread(f func() error) error {
 	done := make(chan error, 1)
-	go func() { // ends with f
+	go func() { // exits when f returns
 		runtime.LockOSThread()
 		if unix.Gettid() != unix.Getpid() {
 			done <- f()

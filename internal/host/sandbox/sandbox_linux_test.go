@@ -115,7 +115,7 @@ func TestExposedPathsKeepTheirPermissions(t *testing.T) {
 		t.Errorf("the directory is mounted %s times", output)
 	}
 	if output, _ := run(t, s, `cat "$1"`, private); !strings.Contains(output, "Permission denied") {
-		t.Errorf("a file in a private directory gives %q", output)
+		t.Errorf("reading a file in a private directory printed %q", output)
 	}
 	if mounts, _ := os.ReadFile("/proc/self/mountinfo"); bytes.Contains(mounts, []byte(filepath.Dir(public))) {
 		t.Error("the mount propagated to the host")
@@ -131,13 +131,13 @@ func TestExposeFilesAndLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if output, _ := run(t, s, `cat "$1"`, link); output != "host" {
-		t.Errorf("a link to a file gives %q", output)
+		t.Errorf("reading through a link printed %q", output)
 	}
 	if err := errors.Join(os.Remove(plain), os.WriteFile(plain, []byte("new"), 0o644), os.Chmod(plain, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	if output, _ := run(t, s, `cat "$1"`, plain); output != "new" {
-		t.Errorf("a file that was replaced gives %q", output)
+		t.Errorf("reading a replaced file printed %q", output)
 	}
 	// A link in the sandbox does not redirect the mount.
 	run(t, s, "mkdir /tmp/elsewhere; ln -s /tmp/elsewhere "+dir)
@@ -168,7 +168,7 @@ func TestProcessesDieWithTheCreator(t *testing.T) {
 		t.Errorf("the command ended with %v", err)
 	}
 	if err := s.Start(shell("true")); err == nil || s.Alive() {
-		t.Error("a command starts in a sandbox that has ended")
+		t.Error("a command started in a dead sandbox")
 	}
 }
 

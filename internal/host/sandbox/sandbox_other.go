@@ -13,7 +13,7 @@ func New(string) (*Sandbox, error) { return nil, errors.New("namespaces need Lin
 // Close does nothing.
 func (s *Sandbox) Close() {}
 
-// Alive is false.
+// Alive returns false.
 func (s *Sandbox) Alive() bool { return false }
 
 // Expose does nothing.

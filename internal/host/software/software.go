@@ -30,7 +30,7 @@ func Command(interpreter string, withCode bool) []string {
 // MaxBytes bounds the output of Script, and a stored record.
 const MaxBytes = 4 << 20
 
-// Editable ends the version of a package that is imported from its source directory. Its code can change while its
+// Editable is the version suffix of a package that is imported from its source directory. Its code can change while its
 // version stays the same.
 const Editable = " (editable)"
 
@@ -38,7 +38,7 @@ const Editable = " (editable)"
 type Record struct {
 	// Python is the implementation and version, such as "CPython 3.12.1"; empty if there is no interpreter.
 	Python string `json:"python,omitempty"`
-	// Packages has the versions by normalized name (PEP 503).
+	// Packages maps normalized package names (PEP 503) to versions.
 	Packages map[string]string `json:"packages,omitempty"`
 	// Program is the SHA-256 of the step's program, if that is not Python itself and the step uses the cache.
 	Program string `json:"program,omitempty"`
@@ -48,7 +48,7 @@ type Record struct {
 	Executable string `json:"-"`
 }
 
-// Encode returns the content under which a record is stored. Equal records have equal content.
+// Encode returns the stored form of a record. The encoding is deterministic.
 func (r Record) Encode() []byte {
 	content, _ := json.Marshal(r) // Strings always marshal, and keys are sorted.
 	return content
@@ -89,7 +89,8 @@ func Parse(output string) (Record, error) {
 	return Record{}, errors.New("the list of packages is incomplete")
 }
 
-// origin returns what distinguishes builds of one version, given the package's direct_url.json (PEP 610).
+// origin returns a version suffix that distinguishes builds of one version, given the package's direct_url.json (PEP
+// 610).
 func origin(directURL string) string {
 	var from struct {
 		Directory struct {

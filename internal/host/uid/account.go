@@ -1,10 +1,10 @@
 // Package uid runs user programs under separate user ids, which isolates them from each other and from Weir.
 //
-// An agent that runs as root has a Range of user ids, and takes one for each run. Commands are started as that user. Weir's own processes stay
-// what they are, and start the programs beside them as the user that Variable names.
+// An agent that runs as root has a Range of user ids and allocates one to each run. Commands start as that user. Weir's
+// own task processes keep their privileges, and start user programs as the user in Variable.
 //
-// What a program has left is looked at with its own rights, by User.Do: a link to somebody else's file leads nowhere. All methods of a nil
-// User do what they do without accounts.
+// Files that a program leaves behind are accessed with that program's privileges, through User.Do, so a symbolic link
+// to another user's file cannot be followed. On a nil User, methods act as the current process.
 package uid
 
 import (
@@ -21,14 +21,15 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
-// Variable tells Weir's own processes who the programs beside them are: "ID:HOME". Without it these are as they are themselves.
+// Variable is the environment variable that specifies, as "ID:HOME", the user under which Weir's task processes start
+// programs. If it is unset, programs run as the task's own user.
 const Variable = "WEIR_USER"
 
-// User is who the programs of a run are.
+// User is the account under which the programs of a run execute.
 type User struct {
-	// ID is that of the user and of the group.
+	// ID is both the user id and the group id.
 	ID uint32
-	// Home is a folder of the user's own, which goes with the run.
+	// Home is the user's home directory, which is deleted with the run.
 	Home string
 
 	sandbox *sandbox.Sandbox // see In
@@ -42,7 +43,7 @@ func (u *User) In(s *sandbox.Sandbox) *User {
 	return &User{ID: u.ID, Home: u.Home, sandbox: s}
 }
 
-// Sandbox returns where the user's programs start; nil for the host's namespaces.
+// Sandbox returns the sandbox in which the user's programs start, or nil for the host's namespaces.
 func (u *User) Sandbox() *sandbox.Sandbox {
 	if u == nil {
 		return nil
@@ -50,7 +51,7 @@ func (u *User) Sandbox() *sandbox.Sandbox {
 	return u.sandbox
 }
 
-// Current returns what Variable says, nil if that is nothing.
+// Current returns the user specified by Variable, or nil if there is none.
 func Current() *User {
 	id, home, found := strings.Cut(os.Getenv(Variable), ":")
 	number, err := strconv.ParseUint(id, 10, 32)
@@ -60,10 +61,10 @@ func Current() *User {
 	return &User{ID: uint32(number), Home: home}
 }
 
-// String is what Variable holds.
+// String formats the user as a value for Variable.
 func (u *User) String() string { return fmt.Sprintf("%d:%s", u.ID, u.Home) }
 
-// Number is ID, and 0 for none.
+// UID returns u.ID, or 0 if u is nil.
 func (u *User) Number() uint32 {
 	if u == nil {
 		return 0
@@ -71,19 +72,19 @@ func (u *User) Number() uint32 {
 	return u.ID
 }
 
-// own are the variables that a user has instead of those of the machine.
-var own = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", Variable}
+// userVariables are the host's environment variables that do not apply to a run's user.
+var userVariables = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", Variable}
 
-// Environment returns an environment with what the user has of its own.
+// Environment returns a copy of environment with the user-specific variables replaced.
 func (u *User) Environment(environment []string) []string {
 	if u == nil {
 		return environment
 	}
 	kept := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains(own, name)
+		return slices.Contains(userVariables, name)
 	})
-	// Libraries ask for a name, and there is no entry in /etc/passwd.
+	// Libraries need a user name, and /etc/passwd has no entry for this id.
 	return append(kept, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+filepath.Join(u.Home, "tmp"))
 }
 
@@ -95,7 +96,7 @@ func (u *User) LookPath(name string) string {
 		return name
 	}
 	found := name
-	_ = u.In(nil).Do(func() error { // If that fails, so does the start of the program.
+	_ = u.In(nil).Do(func() error { // If Do fails, starting the program fails too.
 		for _, directory := range filepath.SplitList(os.Getenv("PATH")) {
 			path := filepath.Join(directory, name)
 			if info, err := os.Stat(path); err == nil && filepath.IsAbs(path) && !info.IsDir() && info.Mode()&0o001 != 0 {
@@ -108,7 +109,7 @@ func (u *User) LookPath(name string) string {
 	return found
 }
 
-// Open is OpenRegular for a user, and os.Open without one.
+// Open is like OpenRegular, except that it calls os.Open if u is nil.
 func (u *User) Open(path string) (*os.File, error) {
 	if u == nil {
 		return os.Open(path)
@@ -116,16 +117,16 @@ func (u *User) Open(path string) (*os.File, error) {
 	return u.OpenRegular(path)
 }
 
-// OpenRegular opens a regular file that the user may read. It never waits for a pipe.
+// OpenRegular opens a regular file with the user's privileges. It never blocks on a named pipe.
 func (u *User) OpenRegular(path string) (file *os.File, err error) {
 	err = u.Do(func() error {
-		file, err = openPlain(path)
+		file, err = openRegular(path)
 		return err
 	})
 	return file, err
 }
 
-func openPlain(path string) (*os.File, error) {
+func openRegular(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -149,46 +150,46 @@ func (u *User) CanRead(path string) bool {
 	return true
 }
 
-// ReadFile reads such a file, if it has at most so many bytes.
-func (u *User) ReadFile(path string, atMost int64) ([]byte, error) {
+// ReadFile reads the file that Open opens. It returns an error if the file exceeds maxBytes.
+func (u *User) ReadFile(path string, maxBytes int64) ([]byte, error) {
 	file, err := u.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close() // was only read
-	content, err := io.ReadAll(io.LimitReader(file, atMost+1))
-	if err == nil && int64(len(content)) > atMost {
-		err = fmt.Errorf("%s has more than %d bytes", path, atMost)
+	defer file.Close() // read-only
+	content, err := io.ReadAll(io.LimitReader(file, maxBytes+1))
+	if err == nil && int64(len(content)) > maxBytes {
+		err = fmt.Errorf("%s has more than %d bytes", path, maxBytes)
 	}
 	return content, err
 }
 
-// Range are the ids that an agent gives to runs.
+// Range is an inclusive range of user ids that an agent allocates to runs.
 type Range struct{ First, Last uint32 }
 
-// Usual is a range that no system gives to anybody else (systemd.io/UIDS-GIDS).
+// DefaultRange is a range that systems leave unassigned (systemd.io/UIDS-GIDS).
 var Usual = Range{1_900_000_000, 1_900_065_535}
 
-// LockDir has a lock file for every id that an agent has given to a run since the machine started. Anyone may look up
-// a name there, and only root may open or list the files.
+// LockDir holds a lock file for every id that an agent has allocated to a run since boot. Anyone may look up a name in
+// it, but only root may open or list the files.
 const LockDir = "/run/weir/users"
 
-// InUse reports whether any agent on this machine gives runs their own user ids.
+// InUse reports whether any agent on this machine allocates user ids to runs.
 func InUse() bool {
 	_, err := os.Stat(LockDir)
 	return err == nil || errors.Is(err, os.ErrPermission)
 }
 
-// IsRun reports whether a user id is one that agents on this machine give to runs.
+// IsRun reports whether id is a user id that agents on this machine allocate to runs.
 func IsRun(id uint32) bool {
 	_, err := os.Stat(filepath.Join(LockDir, strconv.FormatUint(uint64(id), 10)))
 	return err == nil || Usual.First <= id && id <= Usual.Last
 }
 
-// None is no range: programs run as the agent does.
+// None is the empty range, with which programs run as the agent's user.
 var None = Range{}
 
-// ParseRange reads "FIRST-LAST", or "none".
+// ParseRange parses "FIRST-LAST" or "none".
 func ParseRange(text string) (Range, error) {
 	if text == "none" {
 		return None, nil

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Possible reports whether this process can start others as another user.
+// CanSwitch reports whether this process can start processes as another user.
 func Possible() bool { return os.Geteuid() == 0 }
 
-// Attributes lets a process begin as the user.
+// Attributes sets the credentials in attributes, which may be nil, so that a process starts as the user.
 func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr {
 	if u == nil {
 		return attributes
@@ -30,7 +30,7 @@ func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr 
 	return attributes
 }
 
-// Own gives a file or folder to the user, with all that is in it. Links are not followed.
+// Chown recursively makes the user the owner of path, without following symbolic links.
 func (u *User) Own(path string) error {
 	if u == nil {
 		return nil
@@ -40,14 +40,15 @@ func (u *User) Own(path string) error {
 		all = append(all, found)
 		return err
 	})
-	// The outermost folder comes last: until then other processes of the user cannot get in, and put links in the place of what follows.
+	// Change the top directory last. Until then, the user's other processes cannot enter it and replace the remaining
+	// entries with symbolic links.
 	for _, found := range slices.Backward(all) {
 		err = errors.Join(err, os.Lchown(found, int(u.ID), int(u.ID)))
 	}
 	return err
 }
 
-// Owns reports whether a file or folder belongs to the user.
+// Owns reports whether the user owns path.
 func (u *User) Owns(path string) bool {
 	info, err := os.Lstat(path)
 	if u == nil || err != nil {
@@ -57,43 +58,45 @@ func (u *User) Owns(path string) bool {
 	return ok && owner.Uid == u.ID
 }
 
-// Do does something to files with the rights of the user. f must do so itself, and not by other goroutines.
+// Do calls f with the user's file system privileges. They apply only to the calling goroutine, not to goroutines that f
+// starts.
 func (u *User) Do(f func() error) error {
 	if u == nil {
 		return f()
 	}
-	return u.sandbox.Do(func() error { // The thread exits afterwards, and these credentials go with it.
-		if err := u.become(); err != nil {
+	return u.sandbox.Do(func() error { // The thread exits afterward, which discards its credentials.
+		if err := u.setThreadCredentials(); err != nil {
 			return err
 		}
 		return f()
 	})
 }
 
-// become takes the rights of the user over files for this thread, and none of the agent's.
-func (u *User) become() error {
-	if _, _, failed := unix.RawSyscall(unix.SYS_SETGROUPS, 0, 0, 0); failed != 0 {
-		return os.NewSyscallError("setgroups", failed)
+// setThreadCredentials switches this thread's file system ids to the user's and drops all supplementary groups.
+func (u *User) setThreadCredentials() error {
+	if _, _, errno := unix.RawSyscall(unix.SYS_SETGROUPS, 0, 0, 0); errno != 0 {
+		return os.NewSyscallError("setgroups", errno)
 	}
-	_, _ = unix.SetfsgidRetGid(int(u.ID)) // They return what was before, and never fail by an error.
+	_, _ = unix.SetfsgidRetGid(int(u.ID)) // These calls never report failure, so the ids are read back below.
 	_, _ = unix.SetfsuidRetUid(int(u.ID))
 	group, _ := unix.SetfsgidRetGid(-1)
 	user, _ := unix.SetfsuidRetUid(-1)
 	if uint32(group) != u.ID || uint32(user) != u.ID {
 		return fmt.Errorf("cannot switch to user %d", u.ID)
 	}
-	// The change hides the whole process from others of its own user, such as workers that look for its files in /proc.
+	// Changing credentials clears the dumpable flag of the whole process. That would hide its /proc entries from
+	// processes of the same user, such as workers that open its files there.
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
 }
 
-// End ends all processes of the user.
+// KillAll kills all processes of the user.
 func (u *User) End() {
-	const tries = 100 // a process takes a moment to die, and may have forked in the meantime
-	for range tries {
+	const maxAttempts = 100 // A process takes a moment to die, and may fork in the meantime.
+	for range maxAttempts {
 		found := false
-		folders, _ := filepath.Glob("/proc/[0-9]*") // fails for no valid pattern
-		for _, folder := range folders {
-			if pid, err := strconv.Atoi(filepath.Base(folder)); err == nil && u.has(folder) {
+		dirs, _ := filepath.Glob("/proc/[0-9]*") // fails only for an invalid pattern
+		for _, dir := range dirs {
+			if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && u.ownsProcess(dir) {
 				found = unix.Kill(pid, unix.SIGKILL) == nil || found
 			}
 		}
@@ -104,9 +107,9 @@ func (u *User) End() {
 	}
 }
 
-// has reports whether the process with this folder in /proc lives and belongs to the user.
-func (u *User) has(folder string) bool {
-	status, _ := os.ReadFile(filepath.Join(folder, "status")) // nothing after its end
+// ownsProcess reports whether the process with the given /proc directory is alive and belongs to the user.
+func (u *User) ownsProcess(dir string) bool {
+	status, _ := os.ReadFile(filepath.Join(dir, "status")) // empty if the process has exited
 	if bytes.Contains(status, []byte("\nState:\tZ")) {
 		return false
 	}
@@ -115,26 +118,26 @@ func (u *User) has(folder string) bool {
 	return found && string(real) == strconv.FormatUint(uint64(u.ID), 10)
 }
 
-// public are the folders in which everybody may leave files.
-var public = []string{"/tmp", "/var/tmp", "/dev/shm"}
+// tempDirs are the world-writable directories.
+var tempDirs = []string{"/tmp", "/var/tmp", "/dev/shm"}
 
-// Sweep deletes what the user has left where everybody may: somebody else gets the same id one day.
+// RemoveTempFiles deletes the user's files from the world-writable directories, because the id will be reused.
 func (u *User) Sweep() {
-	for _, folder := range public {
-		entries, _ := os.ReadDir(folder) // What cannot be read has nothing of the user.
+	for _, dir := range tempDirs {
+		entries, _ := os.ReadDir(dir) // An unreadable directory is skipped.
 		for _, entry := range entries {
 			info, err := entry.Info()
 			if err != nil {
 				continue
 			}
 			if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid == u.ID {
-				_ = os.RemoveAll(filepath.Join(folder, entry.Name())) // or the next time
+				_ = os.RemoveAll(filepath.Join(dir, entry.Name())) // best effort; the next call retries
 			}
 		}
 	}
 }
 
-// IsPublic reports whether every user of this machine may read a file.
+// IsPublic reports whether a file is readable by every user of this machine.
 func IsPublic(path string) bool {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil || !filepath.IsAbs(path) {
@@ -144,12 +147,12 @@ func IsPublic(path string) bool {
 	if err != nil || info.Mode().Perm()&0o004 == 0 {
 		return false
 	}
-	for folder := filepath.Dir(path); ; folder = filepath.Dir(folder) {
-		info, err := os.Lstat(folder)
+	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
+		info, err := os.Lstat(dir)
 		if err != nil || info.Mode().Perm()&0o001 == 0 {
 			return false
 		}
-		if folder == "/" {
+		if dir == "/" {
 			return true
 		}
 	}

@@ -4,26 +4,26 @@ package uid
 
 import "syscall"
 
-// Possible reports whether this process can start others as another user: on Linux alone.
+// CanSwitch reports whether this process can start processes as another user, which is supported only on Linux.
 func Possible() bool { return false }
 
-// Attributes returns them as they are.
+// Attributes returns attributes unchanged.
 func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr { return attributes }
 
-// Own does nothing.
+// Chown does nothing.
 func (u *User) Own(string) error { return nil }
 
-// Owns is false.
+// Owns returns false.
 func (u *User) Owns(string) bool { return false }
 
 // Do calls f.
 func (u *User) Do(f func() error) error { return f() }
 
-// End does nothing.
+// KillAll does nothing.
 func (u *User) End() {}
 
-// Sweep does nothing.
+// RemoveTempFiles does nothing.
 func (u *User) Sweep() {}
 
-// IsPublic is true: nobody is kept apart.
+// IsPublic returns true, because users are not isolated on this platform.
 func IsPublic(string) bool { return true }

@@ -1,7 +1,7 @@
-// Package rbac implements role-based access control. It decides; who calls is found out by package coordinator.
+// Package rbac implements role-based access control. It only authorizes; the coordinator authenticates callers.
 //
-// Everything that people make belongs to a team: runs, models, data sets, deployments, schedules and secrets. A person has a right in each of
-// their teams and none elsewhere. What is not said to be allowed is refused.
+// Everything that users create belongs to a team: runs, models, datasets, deployments, schedules and secrets. A user
+// has one role in each of their teams and none in the others. Access is denied by default. Start with Caller.
 package rbac
 
 import (
@@ -12,61 +12,62 @@ import (
 	"strings"
 )
 
-// Right is what somebody may do in a team. Each has those before it.
+// Role is a permission level within a team. Each role includes the lower ones.
 type Right int
 
-// The rights.
+// Roles, in ascending order.
 const (
 	None Right = iota
-	// Viewer looks at everything but secrets.
+	// Viewer can read everything except secrets.
 	Viewer
-	// Submitter runs workflows, and changes what they have begun themselves.
+	// Submitter can run workflows and modify their own work.
 	Submitter
-	// Operator changes what others of the team have begun, and deploys.
+	// Operator can modify the work of other team members, and deploy.
 	Operator
-	// Admin decides who is in the team, and sets its secrets.
+	// Admin can manage the team's members and secrets.
 	Admin
 )
 
-var names = []string{"none", "viewer", "submitter", "operator", "admin"}
+var roleNames = []string{"none", "viewer", "submitter", "operator", "admin"}
 
 func (r Right) String() string {
 	if r < None || r > Admin {
 		return fmt.Sprintf("right %d", int(r))
 	}
-	return names[r]
+	return roleNames[r]
 }
 
-// ParseRight reads what people write for a right: viewer, submitter, operator or admin.
+// ParseRole parses a role name: viewer, submitter, operator or admin.
 func ParseRight(text string) (Right, error) {
-	if i := slices.Index(names, text); i > int(None) {
+	if i := slices.Index(roleNames, text); i > int(None) {
 		return Right(i), nil
 	}
 	return None, fmt.Errorf("invalid role %q; use viewer, submitter, operator or admin", text)
 }
 
 const (
-	// DefaultTeam is that of everything from before there were teams.
+	// DefaultTeam owns everything that predates teams.
 	DefaultTeam = "default"
-	// Cluster is written in the place of a team for a right in all teams and over the cluster itself. No team has this name.
+	// Cluster is a reserved team name that denotes a cluster-wide role, which applies to all teams and to the cluster
+	// itself.
 	Cluster = "everywhere"
 )
 
-// Caller is a person or program that calls.
+// Caller is an authenticated user or service account.
 type Caller struct {
-	// Name is that of the person; empty for whoever has the secret of the cluster.
+	// Name is the user name. It is empty for a caller that authenticated with the cluster secret.
 	Name string
-	// Everywhere is the right in all teams, and over machines and people.
+	// ClusterRole applies to all teams, and to the administration of machines and users.
 	Everywhere Right
-	// Rights are those in single teams.
+	// Roles holds the caller's role by team.
 	Rights map[string]Right
-	// Team is the one to which belongs what the caller makes; empty for somebody with several teams who has not said for which one they work.
+	// Team owns the resources that the caller creates. It is empty if the caller has several teams and selected none.
 	Team string
-	// Named is set where the caller has named the team: then they see no other one.
+	// TeamSelected is set if the caller selected Team explicitly, which hides all other teams.
 	Named bool
 }
 
-// In returns the right of the caller in a team. A team without a name is DefaultTeam.
+// RoleIn returns the caller's effective role in a team. An empty team means DefaultTeam.
 func (c Caller) In(team string) Right {
 	if team == "" {
 		team = DefaultTeam
@@ -74,99 +75,102 @@ func (c Caller) In(team string) Right {
 	return max(c.Everywhere, c.Rights[team])
 }
 
-// May reports whether the caller has a right in a team.
-func (c Caller) May(right Right, team string) bool { return right > None && c.In(team) >= right }
+// HasRole reports whether the caller has at least the given role in a team. It is false for None.
+func (c Caller) May(role Right, team string) bool { return role > None && c.In(team) >= role }
 
-// Sees reports whether the caller may know what a team has.
+// CanView reports whether the caller may read a team's resources.
 func (c Caller) Sees(team string) bool { return c.May(Viewer, team) }
 
-// MayChange reports whether the caller may change what a person has begun in a team.
-func (c Caller) MayChange(team, person string) bool {
-	return c.May(Operator, team) || c.Name != "" && c.Name == person && c.May(Submitter, team)
+// CanModify reports whether the caller may modify a resource that user created in a team.
+func (c Caller) MayChange(team, user string) bool {
+	return c.May(Operator, team) || c.Name != "" && c.Name == user && c.May(Submitter, team)
 }
 
-// Governs reports whether the caller has a right over the cluster itself: machines, people, storage.
-func (c Caller) Governs(right Right) bool { return right > None && c.Everywhere >= right }
+// HasClusterRole reports whether the caller has at least the given cluster-wide role, which covers machines, users and
+// storage.
+func (c Caller) Governs(role Right) bool { return role > None && c.Everywhere >= role }
 
-// Teams returns the teams in which the caller has a right of their own, by name.
+// Teams returns the sorted teams in which the caller has an explicit role.
 func (c Caller) Teams() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Rights)), func(team string) bool { return c.Rights[team] <= None })
 }
 
-// For returns the caller at work for a team. Without a name it is the only team of the caller, or else DefaultTeam if they are in it.
+// ForTeam returns the caller acting for a team. If team is empty, it selects DefaultTeam if the caller can view that or
+// has no teams, and otherwise the caller's only team.
 func (c Caller) For(team string) (Caller, error) {
 	c.Team, c.Named = team, team != ""
-	own := c.Teams()
+	teams := c.Teams()
 	switch {
 	case team != "":
 		if !c.Sees(team) {
 			return c, fmt.Errorf("%s is not a member of team %q", c.name(), team)
 		}
-	case c.Sees(DefaultTeam) || len(own) == 0:
+	case c.Sees(DefaultTeam) || len(teams) == 0:
 		c.Team = DefaultTeam
-	case len(own) == 1:
-		c.Team = own[0]
+	case len(teams) == 1:
+		c.Team = teams[0]
 	}
 	return c, nil
 }
 
-// Limited returns the caller with no more than a right, if one is given, and in one team alone, if one is named.
-func (c Caller) Limited(atMost Right, team string) Caller {
-	if atMost == None {
-		atMost = Admin
+// Limited returns the caller with all roles capped at maxRole, unless that is None, and restricted to team, unless that
+// is empty.
+func (c Caller) Limited(maxRole Right, team string) Caller {
+	if maxRole == None {
+		maxRole = Admin
 	}
 	limited := Caller{Name: c.Name, Team: c.Team, Rights: make(map[string]Right)}
 	if team != "" {
-		limited.Rights[team] = min(atMost, c.In(team))
+		limited.Rights[team] = min(maxRole, c.In(team))
 		return limited
 	}
-	limited.Everywhere = min(atMost, c.Everywhere)
-	for team, right := range c.Rights {
-		limited.Rights[team] = min(atMost, right)
+	limited.Everywhere = min(maxRole, c.Everywhere)
+	for team, role := range c.Rights {
+		limited.Rights[team] = min(maxRole, role)
 	}
 	return limited
 }
 
-// Lacks returns an error that says how to get a right in a team if the caller does not have it.
-func (c Caller) Lacks(right Right, team string) error {
-	if c.May(right, team) {
+// Require returns an error if the caller lacks a role in a team. The error explains how to obtain the role.
+func (c Caller) Lacks(role Right, team string) error {
+	if c.May(role, team) {
 		return nil
 	}
-	if own := c.Teams(); len(own) > 0 && c.In(team) == None {
-		return fmt.Errorf("%s is not a member of team %s; use --team %s", c.name(), cmp.Or(team, DefaultTeam), strings.Join(own, " or --team "))
+	if teams := c.Teams(); len(teams) > 0 && c.In(team) == None {
+		return fmt.Errorf("%s is not a member of team %s; use --team %s", c.name(), cmp.Or(team, DefaultTeam), strings.Join(teams, " or --team "))
 	}
 	if c.Name != "" && c.Everywhere == None && len(c.Teams()) == 0 {
 		return fmt.Errorf("%s is not a member of any team; ask an admin to run 'weir team add TEAM %s'", c.Name, c.Name)
 	}
 	team = cmp.Or(team, DefaultTeam)
 	return fmt.Errorf("requires the role %s in team %s, but %s has %s; ask a team admin to run 'weir team set %s %s %s'",
-		right, team, c.name(), c.In(team), team, c.name(), right)
+		role, team, c.name(), c.In(team), team, c.name(), role)
 }
 
-// LacksEverywhere returns an error if there is no team in which the caller has a right.
-func (c Caller) LacksEverywhere(right Right) error {
-	if c.Governs(right) {
+// RequireInAnyTeam returns an error unless the caller has the role in at least one team.
+func (c Caller) LacksEverywhere(role Right) error {
+	if c.Governs(role) {
 		return nil
 	}
-	most, where := None, DefaultTeam
+	highest, bestTeam := None, DefaultTeam
 	for _, team := range c.Teams() {
-		if c.Rights[team] > most {
-			most, where = c.Rights[team], team
+		if c.Rights[team] > highest {
+			highest, bestTeam = c.Rights[team], team
 		}
 	}
-	if right > None && most >= right {
+	if role > None && highest >= role {
 		return nil
 	}
-	return c.Lacks(right, where)
+	return c.Lacks(role, bestTeam)
 }
 
-// LacksOverCluster returns an error if the caller does not have a right over the cluster itself.
-func (c Caller) LacksOverCluster(right Right) error {
-	if c.Governs(right) {
+// RequireClusterRole returns an error if the caller lacks the cluster-wide role.
+func (c Caller) LacksOverCluster(role Right) error {
+	if c.Governs(role) {
 		return nil
 	}
 	return fmt.Errorf("requires the cluster-wide role %s, but %s has %s; ask an admin to run 'weir team set %s %s %s'",
-		right, c.name(), c.Everywhere, Cluster, c.name(), right)
+		role, c.name(), c.Everywhere, Cluster, c.name(), role)
 }
 
 func (c Caller) name() string {
@@ -176,30 +180,30 @@ func (c Caller) name() string {
 	return c.Name
 }
 
-// Teams are those of which somebody may know what they have; nil means all.
+// Teams is a set of teams visible to a caller. Nil means all teams.
 type Teams []string
 
-// Has reports whether a team is among them. One without a name is DefaultTeam.
+// Has reports whether team is in the set. An empty team means DefaultTeam.
 func (t Teams) Has(team string) bool {
 	return t == nil || slices.Contains(t, cmp.Or(team, DefaultTeam))
 }
 
-// Seen returns the teams that exist for a call.
+// VisibleTeams returns the teams whose resources are visible to a call.
 func (c Caller) Seen() Teams {
-	seen := Teams{}
+	visible := Teams{}
 	switch {
 	case c.Named && c.Sees(c.Team):
-		return append(seen, cmp.Or(c.Team, DefaultTeam))
+		return append(visible, cmp.Or(c.Team, DefaultTeam))
 	case c.Named:
-		return seen
+		return visible
 	case c.Governs(Viewer):
 		return nil
 	}
 	for team := range c.Rights {
 		if c.Sees(team) {
-			seen = append(seen, team)
+			visible = append(visible, team)
 		}
 	}
-	slices.Sort(seen)
-	return seen
+	slices.Sort(visible)
+	return visible
 }

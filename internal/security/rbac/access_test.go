@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-func TestRights(t *testing.T) {
+func TestRoles(t *testing.T) {
 	anna := rbac.Caller{Name: "anna", Rights: map[string]rbac.Right{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer}}
 	root := rbac.Caller{Everywhere: rbac.Admin}
 	for _, test := range []struct {
@@ -18,23 +18,23 @@ func TestRights(t *testing.T) {
 	}{
 		{anna, rbac.Submitter, "vision", true},
 		{anna, rbac.Operator, "vision", false},
-		{anna, rbac.Viewer, "", true}, // from before there were teams
+		{anna, rbac.Viewer, "", true}, // a resource that predates teams
 		{anna, rbac.Submitter, "", false},
 		{anna, rbac.Viewer, "speech", false},
-		{anna, rbac.None, "speech", false}, // a rule that nobody has written allows nothing
+		{anna, rbac.None, "speech", false}, // an unset required role denies access
 		{root, rbac.Admin, "speech", true},
 		{rbac.Caller{}, rbac.Viewer, "", false},
 	} {
 		if got := test.caller.May(test.right, test.team); got != test.may {
-			t.Errorf("%q with right %d in team %q: %v", test.caller.Name, test.right, test.team, got)
+			t.Errorf("%q with role %d in team %q: got %v", test.caller.Name, test.right, test.team, got)
 		}
 	}
 	if anna.Governs(rbac.Viewer) || !root.Governs(rbac.Admin) {
-		t.Error("who has a right in a team alone governs nothing, and whoever has all rights does")
+		t.Error("want a cluster role for the cluster admin, and none for a team member")
 	}
 }
 
-func TestWorkForATeam(t *testing.T) {
+func TestTeamSelection(t *testing.T) {
 	in := func(teams ...string) rbac.Caller {
 		c := rbac.Caller{Name: "anna", Rights: make(map[string]rbac.Right)}
 		for _, team := range teams {
@@ -43,30 +43,30 @@ func TestWorkForATeam(t *testing.T) {
 		return c
 	}
 	for _, test := range []struct {
-		caller     rbac.Caller
-		said, team string
-		refused    bool
+		caller         rbac.Caller
+		selected, team string
+		wantErr        bool
 	}{
 		{caller: in("vision"), team: "vision"},
 		{caller: in("vision", "default"), team: "default"},
 		{caller: in("vision", "speech"), team: ""},
-		{caller: in("vision", "speech"), said: "speech", team: "speech"},
-		{caller: in("vision"), said: "speech", refused: true},
+		{caller: in("vision", "speech"), selected: "speech", team: "speech"},
+		{caller: in("vision"), selected: "speech", wantErr: true},
 		{caller: in(), team: "default"},
 		{caller: rbac.Caller{Everywhere: rbac.Admin}, team: "default"},
 		{caller: rbac.Caller{Everywhere: rbac.Viewer, Rights: in("vision").Rights}, team: "default"},
 	} {
-		got, err := test.caller.For(test.said)
-		if (err != nil) != test.refused || err == nil && (got.Team != test.team || got.Named != (test.said != "")) {
-			t.Errorf("%v says %q: works for %q, %v", test.caller, test.said, got.Team, err)
+		got, err := test.caller.For(test.selected)
+		if (err != nil) != test.wantErr || err == nil && (got.Team != test.team || got.Named != (test.selected != "")) {
+			t.Errorf("%v selects team %q: got %q, %v", test.caller, test.selected, got.Team, err)
 		}
 	}
 	if err := in("vision", "speech").Lacks(rbac.Submitter, ""); err == nil || err.Error() != "anna is not a member of team default; use --team speech or --team vision" {
-		t.Errorf("somebody with two teams hears: %v", err)
+		t.Errorf("error for a user with two teams: %v", err)
 	}
 }
 
-func TestATokenGivesNoMoreThanItsPerson(t *testing.T) {
+func TestTokenScopeNeverExceedsUserRoles(t *testing.T) {
 	anna := rbac.Caller{Name: "anna", Everywhere: rbac.Viewer, Rights: map[string]rbac.Right{"vision": rbac.Admin}}
 	for _, test := range []struct {
 		atMost         rbac.Right
@@ -86,7 +86,7 @@ func TestATokenGivesNoMoreThanItsPerson(t *testing.T) {
 	}
 }
 
-func TestTeamsThatExistForACall(t *testing.T) {
+func TestVisibleTeams(t *testing.T) {
 	anna := rbac.Caller{Name: "anna", Rights: map[string]rbac.Right{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer, "left": rbac.None}}
 	named := func(c rbac.Caller, team string) rbac.Caller { c.Team, c.Named = team, true; return c }
 	root := rbac.Caller{Everywhere: rbac.Admin}
@@ -94,18 +94,18 @@ func TestTeamsThatExistForACall(t *testing.T) {
 		caller rbac.Caller
 		seen   rbac.Teams
 	}{
-		"all teams of a person":        {anna, rbac.Teams{rbac.DefaultTeam, "vision"}},
-		"the one that she names":       {named(anna, "vision"), rbac.Teams{"vision"}},
-		"one that is not hers":         {named(anna, "speech"), rbac.Teams{}},
-		"somebody without teams":       {rbac.Caller{Name: "otto"}, rbac.Teams{}},
-		"an admin":                     {root, nil},
-		"an admin who works in a team": {named(root, "speech"), rbac.Teams{"speech"}},
+		"all teams of a user":                {anna, rbac.Teams{rbac.DefaultTeam, "vision"}},
+		"a selected team":                    {named(anna, "vision"), rbac.Teams{"vision"}},
+		"a selected team without membership": {named(anna, "speech"), rbac.Teams{}},
+		"a user without teams":               {rbac.Caller{Name: "otto"}, rbac.Teams{}},
+		"an admin":                           {root, nil},
+		"an admin with a selected team":      {named(root, "speech"), rbac.Teams{"speech"}},
 	} {
-		if seen := test.caller.Seen(); !slices.Equal(seen, test.seen) || (seen == nil) != (test.seen == nil) {
-			t.Errorf("%s: sees %v, want %v", name, seen, test.seen)
+		if visible := test.caller.Seen(); !slices.Equal(visible, test.seen) || (visible == nil) != (test.seen == nil) {
+			t.Errorf("%s: got %v, want %v", name, visible, test.seen)
 		}
 	}
 	if !(rbac.Teams{rbac.DefaultTeam}).Has("") || (rbac.Teams{}).Has("") || !rbac.Teams(nil).Has("speech") {
-		t.Error("what has no team belongs to the first one, and nil means all")
+		t.Error("an empty team must mean the default team, and nil must mean all teams")
 	}
 }

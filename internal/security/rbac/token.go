@@ -5,17 +5,17 @@ import (
 	"fmt"
 )
 
-// Token is what bounds a token: no more than a right, and in one team alone. The zero value has no bounds.
+// TokenScope limits a token to a maximum role and a single team. The zero value imposes no limits.
 type Token struct {
 	AtMost Right
 	Team   string
 }
 
-// Make returns the bounds of a token that the caller makes for a person; wanted are those asked for, and held those of the token with which they
-// call. So nobody gets by a token what they could not do before: neither from their own, nor from one that they make for somebody who has more
-// rights than they have, today or later.
-func (c Caller) Make(person string, wanted, held Token) (Token, error) {
-	if c.Name == person && c.Name != "" {
+// NewTokenScope returns the scope of a token that the caller creates for user. wanted is the requested scope, and held
+// is the scope of the token used for the call. It prevents privilege escalation, both through the caller's own tokens
+// and through a token for a user who has, or later gains, more privileges than the caller.
+func (c Caller) Make(user string, wanted, held Token) (Token, error) {
+	if c.Name == user && c.Name != "" {
 		if held.Team != "" && wanted.Team != "" && wanted.Team != held.Team {
 			return Token{}, fmt.Errorf("this token is limited to team %s and cannot create tokens for other teams", held.Team)
 		}
@@ -39,7 +39,7 @@ func (c Caller) Make(person string, wanted, held Token) (Token, error) {
 	return wanted, nil
 }
 
-// MayEnd reports whether the caller may end a token of a person.
-func (c Caller) MayEnd(person string, bounds Token) bool {
-	return c.Name == person && c.Name != "" || c.Governs(Admin) || bounds.Team != "" && c.May(Admin, bounds.Team)
+// CanRevoke reports whether the caller may revoke a token of user that has the given scope.
+func (c Caller) MayEnd(user string, scope Token) bool {
+	return c.Name == user && c.Name != "" || c.Governs(Admin) || scope.Team != "" && c.May(Admin, scope.Team)
 }

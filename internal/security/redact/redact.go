@@ -1,10 +1,10 @@
 // Package redact removes secrets from program output.
 //
-// A secret is found as it is, as base64, in JSON, in URLs and in hexadecimal digits, also where line ends or the ends of writes divide it, and
-// every long line of one that has several. It is not found if a program changes it in another way, or if a line ends within its first
-// characters (see evident).
+// It detects a secret verbatim and in base64, JSON, URL and hexadecimal encoding, even when the secret is split across
+// lines or writes. It also detects each long line of a multiline secret. It misses other transformations, and a line
+// break within the first few characters (see minPrefixBeforeBreak).
 //
-// Start with New. Writer redacts a stream, Text a text.
+// Start with New. Writer redacts a stream, and Text a string.
 package redact
 
 import (
@@ -17,66 +17,69 @@ import (
 )
 
 const (
-	// Shortest is the length of the shortest secret that is found: of shorter ones, texts are full by chance.
+	// MinLength is the length of the shortest secret that is redacted. Shorter ones would often match by chance.
 	Shortest = 4
-	// Mark takes the place of what is found.
+	// Mark replaces each redacted secret.
 	Mark = "***"
-	// longLine is the length from which a line of a secret counts by itself.
-	longLine = 12
-	// evident is how much of a secret must stand before the end of a line for the next line to be taken for the rest of it.
-	evident = 4
+	// minLineLength is the length from which one line of a multiline secret is redacted on its own.
+	minLineLength = 12
+	// minPrefixBeforeBreak is how many bytes of a secret must precede a line break for the match to continue on the
+	// next line.
+	minPrefixBeforeBreak = 4
 )
 
-// Redactor knows secrets. It can be used by several goroutines at once. A nil one knows none.
+// Redactor redacts a fixed set of secrets. It is safe for concurrent use. A nil Redactor redacts nothing.
 type Redactor struct {
 	states []state
-	// begins says which bytes begin a pattern: few do, and what lies before them is no secret.
-	begins [256]bool
+	// firstBytes marks the bytes that start a pattern. Few do, so most input bypasses the automaton.
+	firstBytes [256]bool
 }
 
-// state is a place in the automaton of Aho and Corasick: the longest end of what was read with which a pattern begins.
+// state is a node of the Aho-Corasick automaton. It represents the longest suffix of the input that is a prefix of a
+// pattern.
 type state struct {
 	next map[byte]int32
-	// shorter is the state of the next shorter end.
-	shorter int32
-	// depth is the length of that end, and found that of the longest pattern with which it ends; 0 for none.
-	depth, found int32
+	// fail is the failure link: the state of the next shorter such suffix.
+	fail int32
+	// depth is the length of the suffix. matchLen is the length of the longest pattern that it ends with, or 0.
+	depth, matchLen int32
 }
 
-// New returns a Redactor for these secrets, nil for none.
+// New returns a Redactor for the secrets, or nil if there is nothing to redact.
 func New(secrets ...[]byte) *Redactor {
 	r := &Redactor{states: make([]state, 1)}
 	for _, secret := range secrets {
-		for _, form := range formsOf(string(secret)) {
+		for _, form := range encodingsOf(string(secret)) {
 			r.add(form)
 		}
 	}
 	if len(r.states) == 1 {
 		return nil
 	}
-	r.link()
+	r.buildFailLinks()
 	return r
 }
 
-// formsOf returns how a secret may be written, without line ends.
-func formsOf(secret string) []string {
+// encodingsOf returns the encodings of a secret, with line breaks removed.
+func encodingsOf(secret string) []string {
 	secret = strings.TrimRight(secret, "\r\n")
 	if len(secret) < Shortest {
 		return nil
 	}
-	quoted, _ := json.Marshal(secret) // A text can always be written.
+	quoted, _ := json.Marshal(secret) // Strings always marshal.
 	forms := []string{
 		secret, strings.Trim(string(quoted), `"`), url.QueryEscape(secret), url.PathEscape(secret),
 		hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))),
 	}
 	if lines := strings.FieldsFunc(secret, isLineEnd); len(lines) > 1 {
 		for _, line := range lines {
-			if len(line) >= longLine {
+			if len(line) >= minLineLength {
 				forms = append(forms, line)
 			}
 		}
 	}
-	// In base64 a text looks different behind one or two other bytes. The digits that it shares with its neighbours are left out.
+	// The base64 encoding of a secret depends on its offset modulo 3. Digits that also encode neighboring bytes are
+	// omitted.
 	for before := range 3 {
 		whole := make([]byte, before, before+len(secret))
 		whole = append(whole, secret...)
@@ -100,7 +103,7 @@ func (r *Redactor) add(pattern string) {
 	if pattern == "" {
 		return
 	}
-	r.begins[pattern[0]] = true
+	r.firstBytes[pattern[0]] = true
 	at := int32(0)
 	for i := range len(pattern) {
 		next, ok := r.states[at].next[pattern[i]]
@@ -114,26 +117,26 @@ func (r *Redactor) add(pattern string) {
 		}
 		at = next
 	}
-	r.states[at].found = r.states[at].depth
+	r.states[at].matchLen = r.states[at].depth
 }
 
-// link finds the shorter ends, state by state in the order of their depth.
-func (r *Redactor) link() {
+// buildFailLinks computes the failure links in breadth-first order.
+func (r *Redactor) buildFailLinks() {
 	queue := []int32{0}
 	for len(queue) > 0 {
 		at := queue[0]
 		queue = queue[1:]
 		for b, next := range r.states[at].next {
 			if at != 0 {
-				r.states[next].shorter = r.step(r.states[at].shorter, b)
+				r.states[next].fail = r.step(r.states[at].fail, b)
 			}
-			r.states[next].found = max(r.states[next].found, r.states[r.states[next].shorter].found)
+			r.states[next].matchLen = max(r.states[next].matchLen, r.states[r.states[next].fail].matchLen)
 			queue = append(queue, next)
 		}
 	}
 }
 
-// step returns the state after one more byte.
+// step returns the state that follows at on input b.
 func (r *Redactor) step(at int32, b byte) int32 {
 	for {
 		if next, ok := r.states[at].next[b]; ok {
@@ -142,11 +145,11 @@ func (r *Redactor) step(at int32, b byte) int32 {
 		if at == 0 {
 			return 0
 		}
-		at = r.states[at].shorter
+		at = r.states[at].fail
 	}
 }
 
-// Text returns a text without the secrets.
+// Text returns text with all secrets redacted.
 func (r *Redactor) Text(text string) string {
 	if r == nil || text == "" {
 		return text
@@ -158,39 +161,40 @@ func (r *Redactor) Text(text string) string {
 	return out.String()
 }
 
-// Outputs takes the secrets out of values that are JSON.
+// Outputs redacts JSON-encoded values in place.
 func (r *Redactor) Outputs(values map[string]string) {
 	if r == nil {
 		return
 	}
 	for name, value := range values {
 		hidden := r.Text(value)
-		if !json.Valid([]byte(hidden)) { // It was a number.
+		if !json.Valid([]byte(hidden)) { // The secret was part of a number.
 			hidden = `"` + Mark + `"`
 		}
 		values[name] = hidden
 	}
 }
 
-// Writer returns what writes to next without the secrets. It holds back what may be the beginning of one until more is written or it is
-// closed. Closing does not close next. One goroutine uses it at a time.
+// Writer returns a writer that redacts its input and writes the result to next. It buffers a possible prefix of a
+// secret until the next Write or Close. Close does not close next. The writer is not safe for concurrent use.
 func (r *Redactor) Writer(next io.Writer) io.WriteCloser {
 	if r == nil {
-		return open{next}
+		return nopCloser{next}
 	}
 	return &writer{redactor: r, next: next}
 }
 
-// open is the way to somebody without secrets.
-type open struct{ io.Writer }
+// nopCloser is the pass-through writer of a nil Redactor.
+type nopCloser struct{ io.Writer }
 
-func (open) Close() error { return nil }
+func (nopCloser) Close() error { return nil }
 
 type writer struct {
 	redactor *Redactor
 	next     io.Writer
 	at       int32
-	// held is what may belong to a secret; hidden says which of its bytes do. hiding is set if the byte before did.
+	// held buffers bytes that may belong to a secret, and hidden marks those that do. hiding is set if the last
+	// released byte was hidden.
 	held   []byte
 	hidden []bool
 	hiding bool
@@ -200,14 +204,14 @@ type writer struct {
 func (w *writer) Write(p []byte) (int, error) {
 	w.out = w.out[:0]
 	for i := 0; i < len(p); i++ {
-		if w.at == 0 && !w.redactor.begins[p[i]] { // as most bytes
+		if w.at == 0 && !w.redactor.firstBytes[p[i]] { // the common case
 			w.release(len(w.held))
 			w.out, w.hiding = append(w.out, p[i]), false
 			continue
 		}
-		w.take(p[i])
+		w.consume(p[i])
 	}
-	// The last depth bytes may begin a secret, not counting line ends.
+	// The last depth bytes, not counting line breaks, may be the start of a secret.
 	keep, depth := len(w.held), w.redactor.states[w.at].depth
 	for ; depth > 0; keep-- {
 		if !isLineEnd(rune(w.held[keep-1])) {
@@ -227,16 +231,16 @@ func (w *writer) flush() error {
 	return err
 }
 
-func (w *writer) take(b byte) {
+func (w *writer) consume(b byte) {
 	w.held, w.hidden = append(w.held, b), append(w.hidden, false)
 	if isLineEnd(rune(b)) {
-		if w.redactor.states[w.at].depth < evident {
+		if w.redactor.states[w.at].depth < minPrefixBeforeBreak {
 			w.at = 0
 		}
 		return
 	}
 	w.at = w.redactor.step(w.at, b)
-	for i, left := len(w.held)-1, w.redactor.states[w.at].found; left > 0; i-- {
+	for i, left := len(w.held)-1, w.redactor.states[w.at].matchLen; left > 0; i-- {
 		if !isLineEnd(rune(w.held[i])) {
 			w.hidden[i] = true
 			left--
@@ -244,7 +248,7 @@ func (w *writer) take(b byte) {
 	}
 }
 
-// release hands on the first bytes of what is held.
+// release moves the first count held bytes to the output, replacing each hidden run with Mark.
 func (w *writer) release(count int) {
 	if count == 0 {
 		return
@@ -260,7 +264,7 @@ func (w *writer) release(count int) {
 	w.held, w.hidden = append(w.held[:0], w.held[count:]...), append(w.hidden[:0], w.hidden[count:]...)
 }
 
-// Close hands on the rest.
+// Close flushes the buffered bytes.
 func (w *writer) Close() error {
 	w.at = 0
 	w.release(len(w.held))

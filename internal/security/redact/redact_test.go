@@ -16,21 +16,21 @@ import (
 
 const token = "hf_AbCdEfGhIjKlMnOp+/=q"
 
-func TestASecretIsNowhere(t *testing.T) {
+func TestSecretIsRedactedInAllEncodings(t *testing.T) {
 	r := redact.New([]byte(token), []byte("first line of a key\nsecond line of a key\n"))
 	for name, test := range map[string]struct{ written, want string }{
-		"as it is":                {"token=" + token + ".", "token=***."},
-		"twice":                   {token + token, "***"},
-		"over two lines":          {"x " + token[:9] + "\n" + token[9:] + " y\n", "x ***\n*** y\n"},
-		"as base64":               {base64.StdEncoding.EncodeToString([]byte("user:" + token + "!")), "dXNlcjp***SE="},
-		"in a URL":                {"https://x:" + url.QueryEscape(token) + "@host", "https://x:***@host"},
-		"as hexadecimal digits":   {hex.EncodeToString([]byte(token)), "***"},
-		"a line of it":            {"> second line of a key <", "> *** <"},
-		"in JSON":                 {`"first line of a key\nsecond line of a key"`, `"***"`},
-		"its beginning alone":     {token[:len(token)-1], token[:len(token)-1]},
-		"nothing of it":           {"épées\r\n\r\n", "épées\r\n\r\n"},
-		"another one before it":   {"hf_hf_" + token, "hf_hf_***"},
-		"an ending and a newline": {"hf_\nAbCd", "hf_\nAbCd"},
+		"verbatim":                        {"token=" + token + ".", "token=***."},
+		"twice":                           {token + token, "***"},
+		"over two lines":                  {"x " + token[:9] + "\n" + token[9:] + " y\n", "x ***\n*** y\n"},
+		"as base64":                       {base64.StdEncoding.EncodeToString([]byte("user:" + token + "!")), "dXNlcjp***SE="},
+		"in a URL":                        {"https://x:" + url.QueryEscape(token) + "@host", "https://x:***@host"},
+		"as hexadecimal digits":           {hex.EncodeToString([]byte(token)), "***"},
+		"one line of a multiline secret":  {"> second line of a key <", "> *** <"},
+		"in JSON":                         {`"first line of a key\nsecond line of a key"`, `"***"`},
+		"only a prefix":                   {token[:len(token)-1], token[:len(token)-1]},
+		"no secret":                       {"épées\r\n\r\n", "épées\r\n\r\n"},
+		"after partial matches":           {"hf_hf_" + token, "hf_hf_***"},
+		"a short prefix before a newline": {"hf_\nAbCd", "hf_\nAbCd"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := r.Text(test.written); got != test.want {
@@ -40,30 +40,30 @@ func TestASecretIsNowhere(t *testing.T) {
 	}
 }
 
-func TestNothingToHide(t *testing.T) {
+func TestShortSecretIsIgnored(t *testing.T) {
 	if r := redact.New([]byte("abc"), nil); r != nil || r.Text("abc") != "abc" {
-		t.Error("a text was changed for a secret that is too short")
+		t.Error("a secret below the minimum length was redacted")
 	}
 }
 
-// However a program divides what it writes, the result is that of the whole text, and what is no secret arrives.
+// The output does not depend on how the input is split into writes, and input without secrets is unchanged.
 func TestWritesOfAnySize(t *testing.T) {
 	seed := rand.Uint64()
-	draw := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
 		letters := func(n int) string {
 			text := make([]byte, n)
 			for i := range text {
-				text[i] = "ab\n"[draw.IntN(3)]
+				text[i] = "ab\n"[rng.IntN(3)]
 			}
 			return string(text)
 		}
-		secret, text := strings.ReplaceAll(letters(4+draw.IntN(5)), "\n", "a"), letters(draw.IntN(60))
+		secret, text := strings.ReplaceAll(letters(4+rng.IntN(5)), "\n", "a"), letters(rng.IntN(60))
 		r := redact.New([]byte(secret))
 		var pieces bytes.Buffer
 		w := r.Writer(&pieces)
 		for rest := text; rest != ""; {
-			n := 1 + draw.IntN(len(rest))
+			n := 1 + rng.IntN(len(rest))
 			fmt.Fprint(w, rest[:n])
 			rest = rest[n:]
 		}
@@ -71,7 +71,7 @@ func TestWritesOfAnySize(t *testing.T) {
 			t.Fatal(err)
 		}
 		if pieces.String() != r.Text(text) {
-			t.Fatalf("seed %d: %q without %q is %q in pieces and %q at once", seed, text, secret, pieces.String(), r.Text(text))
+			t.Fatalf("seed %d: redacting %q with secret %q: got %q in pieces and %q in one write", seed, text, secret, pieces.String(), r.Text(text))
 		}
 		if !strings.Contains(strings.ReplaceAll(text, "\n", ""), secret) && pieces.String() != text {
 			t.Fatalf("seed %d: %q has no %q and became %q", seed, text, secret, pieces.String())

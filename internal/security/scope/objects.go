@@ -13,14 +13,14 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// Equal content is stored once, so a digest does not say who may read it. A team owns an object when it has supplied the
-// content, by an upload or from a task; knowing the digest is not enough. Each owner is an empty blob, holders/DIGEST/TEAM.
+// Content is deduplicated across teams, so knowing a digest must not grant access. A team owns an object once it has
+// supplied the content, by an upload or from a task. Each ownership record is an empty blob, holders/DIGEST/TEAM.
 const (
-	// OwnersPrefix begins the keys of all ownership records.
+	// OwnersPrefix is the key prefix of ownership records.
 	OwnersPrefix = "holders/"
-	// OwnedByChunks takes the place of a team for an upload in chunks: every team that owns all chunks owns the object.
+	// OwnedByChunks is a pseudo-team for chunked uploads: any team that owns all chunks owns the object.
 	OwnedByChunks = "=chunks"
-	// Unowned takes the place of a team for an object that had no owner until another team supplied the same content.
+	// Unowned is a pseudo-team for an object that had no recorded owner until some team supplied the same content.
 	Unowned = "=unowned"
 	// DefaultTeam owns the objects that have no recorded owner.
 	DefaultTeam = "default"
@@ -28,10 +28,10 @@ const (
 	parallelLookups = 16
 )
 
-// Unguarded implements object.Guard.
+// Unguarded implements cas.Guard.
 func (s *Store) Unguarded() blob.Store { return s.blobs }
 
-// CheckRead implements object.Guard. The error for an object of another team is the one for a missing object.
+// CheckRead implements cas.Guard. Another team's object is indistinguishable from a missing one.
 func (s *Store) CheckRead(ctx context.Context, digest string) error {
 	if s.scope.OnlyTeam || s.isAllowed(digest) {
 		return nil
@@ -61,7 +61,7 @@ func (s *Store) owners(ctx context.Context, digest string) ([]string, error) {
 	return owners, err
 }
 
-// owns reports whether a team owns an object. With unowned, it also owns those that had no recorded owner.
+// owns reports whether a team owns an object. If unowned is set, objects without a recorded owner count as owned.
 func (s *Store) owns(ctx context.Context, team, digest string, unowned bool) (bool, error) {
 	isOwner := func(owners []string) bool {
 		return slices.Contains(owners, team) || (unowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned))
@@ -96,8 +96,8 @@ func ignoreUnreadable(err error) error {
 	return err
 }
 
-// isShared reports whether an object is reachable from shared ones. The sharing team must own it, because that team could
-// have written any digest into what it shares.
+// isShared reports whether an object is reachable from the shared objects. The sharing team must also own it, because
+// that team could have written any digest into the objects it shares.
 func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, digest string) (bool, error) {
 	seen := make(map[string]bool)
 	for queue := slices.Clone(shared.Digests); !slices.Contains(queue, digest); queue = queue[1:] {
@@ -116,7 +116,7 @@ func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, dige
 	return s.owns(ctx, shared.Team, digest, false)
 }
 
-// Record implements object.Guard.
+// Record implements cas.Guard.
 func (s *Store) Record(ctx context.Context, digest string, exists bool) error {
 	if s.scope.OnlyTeam {
 		return nil
@@ -127,7 +127,7 @@ func (s *Store) Record(ctx context.Context, digest string, exists bool) error {
 		if err != nil {
 			return err
 		}
-		if len(owners) == 0 { // The first record must not take the object away from those who could read it.
+		if len(owners) == 0 { // The first record must not revoke access from teams that could read the unowned object.
 			add = []string{Unowned, DefaultTeam, s.scope.Team}
 		}
 	}

@@ -17,8 +17,8 @@ const PrivateVariable = "WEIR_PRIVATE"
 // Private lists the local directories that hold the cluster's own files. Nothing in them may be read as input data.
 type Private []string
 
-// NewPrivate returns the given directories, that of the store if it has one, and /proc, which exposes the environment and
-// the open files of the reading process.
+// NewPrivate returns the given directories, the blob store's directory if it is local, and /proc, which exposes the
+// environment and the open files of the reading process.
 func NewPrivate(storeURL string, directories ...string) Private {
 	p := append(Private{"/proc"}, directories...)
 	if directory, ok := blob.DirectoryOf(storeURL); ok {
@@ -54,7 +54,7 @@ func (p Private) Contains(path string) bool {
 // ".." after a link refers to the parent of the link's target.
 func resolve(path string) string {
 	if !filepath.IsAbs(path) {
-		directory, _ := os.Getwd() // Without one, no relative path can be opened either.
+		directory, _ := os.Getwd() // If this fails, no relative path can be opened either.
 		path = directory + "/" + path
 	}
 	for ; path != ""; path = path[:strings.LastIndexByte(path, '/')] {
@@ -65,8 +65,8 @@ func resolve(path string) string {
 	return "/"
 }
 
-// Allows reports whether a file that was opened by this path lies outside the private directories. It is false if the path
-// has been redirected since.
+// Allows reports whether a file that was opened through path is outside the private directories. It returns false if
+// path no longer refers to that file, which defeats a symbolic link race.
 func (p Private) Allows(path string, opened os.FileInfo) bool {
 	if len(p) == 0 {
 		return true
@@ -76,7 +76,8 @@ func (p Private) Allows(path string, opened os.FileInfo) bool {
 	return err == nil && os.SameFile(info, opened) && !p.Contains(resolved)
 }
 
-// Buckets returns the bucket policy of a scope. A nil scope comes from a leader of an earlier release, whose cluster is open.
+// Buckets returns the bucket policy of a scope. A nil scope comes from a leader of an earlier release, and selects the
+// open mode.
 func Buckets(scope *weirv1.TaskScope, storeURL string) *bucket.Policy {
 	mode := scope.GetBuckets().GetMode()
 	policy := &bucket.Policy{

@@ -44,7 +44,7 @@ func TestKeysOutsideTheScopeDoNotExist(t *testing.T) {
 		_, createErr := store.Create(ctx, key, nil)
 		for _, err := range []error{createErr, store.Put(ctx, key, nil), store.PutUnsynced(ctx, key, nil), store.Delete(ctx, key)} {
 			if (err == nil) != want.write {
-				t.Errorf("%s: write gives %v; want writable %v", key, err, want.write)
+				t.Errorf("%s: write returned %v; want writable %v", key, err, want.write)
 			}
 		}
 	}
@@ -68,7 +68,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 	old, adopted := put(nil, []byte("old")), put(nil, []byte("adopted"))
 	put(team("b"), []byte("adopted"))
 
-	// An upload in chunks is owned through its chunks.
+	// A chunked upload is owned through its chunks.
 	tail := put(team("b"), []byte("b"))
 	head := put(team("b"), large[:cas.ChunkBytes])
 	uploaded := cas.Ref{Digest: cas.Digest(append(large[:cas.ChunkBytes:cas.ChunkBytes], 'b')), Bytes: cas.ChunkBytes + 1}
@@ -95,8 +95,8 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 		{"uploaded in chunks, of which one is owned", team("a"), uploaded.Digest, false},
 		{"supplied by two teams", team("b"), both, true},
 		{"shared", borrower, wrapper, true},
-		{"referenced by what is shared", borrower, ofA, true},
-		{"referenced by what is shared, but a third team's", borrower, ofC, false},
+		{"referenced by a shared object", borrower, ofA, true},
+		{"referenced by a shared object, but a third team's", borrower, ofC, false},
 		{"not shared", borrower, chunked, false},
 		{"unowned, for the default team", team(scope.DefaultTeam), old, true},
 		{"unowned, for a new team", team("c"), old, false},

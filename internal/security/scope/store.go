@@ -1,9 +1,10 @@
-// Package scope limits work that is done for a team to the data of that team.
+// Package scope restricts work done on behalf of a team to that team's data.
 //
-// Workers, parameter servers, agents and the leader hold the cluster's credentials, and follow references that a user can
-// write by hand, assemble in an expression, or emit from a command. No check of a spec can find all of those, so they are
-// checked where they are opened: keys and digests by Store, local paths by Private, and bucket URLs by the policy that
-// Buckets returns. The leader decides what a task may reach (weirv1.TaskScope); this package enforces it. Start with ForTask.
+// Workers, parameter servers, agents and the leader hold the cluster's credentials, and follow references that a user
+// can write by hand, assemble in an expression, or emit from a command. Validating a spec cannot find all of those
+// references, so each is checked when it is opened: keys and digests by Store, local paths by Private, and bucket URLs
+// by the policy that Buckets returns. The leader decides what a task may access (weirv1.TaskScope); this package
+// enforces it. Start with ForTask.
 package scope
 
 import (
@@ -18,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// Store is a blob store in which keys outside a scope do not exist. Objects are reachable only through object.In, which
-// uses it as an object.Guard. It is safe for concurrent use.
+// Store is a blob store that hides the keys outside a scope. Content-addressed objects are accessible only through
+// cas.New, which uses the Store as a cas.Guard. It is safe for concurrent use.
 type Store struct {
 	blobs blob.Store
 	scope *weirv1.TaskScope
@@ -59,7 +60,7 @@ func (s *Store) AllowFiles(files []*weirv1.InputFile) {
 	}
 }
 
-// CompleteTask is object.Store.CompleteTask, and makes the input files that it finds readable.
+// ResolveTask calls cas.Store.ResolveTask and makes the task's input files readable.
 func (s *Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 	if err := cas.In(s).CompleteTask(ctx, spec); err != nil {
 		return err
@@ -81,17 +82,18 @@ func (s *Store) isAllowed(digest string) bool {
 	return s.allowed[digest]
 }
 
-// within compares text only: the underlying store refuses keys with ".." segments.
-func within(key string, prefixes []string) bool {
+// hasAnyPrefix reports whether key starts with one of the prefixes. A string comparison suffices, because the
+// underlying store rejects keys with ".." segments.
+func hasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
 func (s *Store) mayRead(key string) bool {
-	return within(key, s.scope.Readable) || within(key, s.scope.Writable)
+	return hasAnyPrefix(key, s.scope.Readable) || hasAnyPrefix(key, s.scope.Writable)
 }
 
 func (s *Store) checkWrite(key string) error {
-	if !within(key, s.scope.Writable) {
+	if !hasAnyPrefix(key, s.scope.Writable) {
 		return fmt.Errorf("blob: write %s: the name does not belong to team %s; choose another name", key, s.scope.Team)
 	}
 	return nil
@@ -107,7 +109,7 @@ func (s *Store) Get(ctx context.Context, key string, limit int64) ([]byte, error
 	return s.blobs.Get(ctx, key, limit)
 }
 
-// List implements blob.Store. A prefix that reaches beyond the scope lists nothing.
+// List implements blob.Store. A prefix that extends beyond the scope lists nothing.
 func (s *Store) List(ctx context.Context, prefix string) ([]blob.Object, error) {
 	if !s.mayRead(prefix) {
 		return nil, nil
@@ -155,5 +157,5 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.blobs.Delete(ctx, key)
 }
 
-// Close does nothing: the underlying store stays with its owner.
+// Close does nothing, because s does not own the underlying store.
 func (s *Store) Close() error { return nil }

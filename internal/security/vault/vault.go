@@ -1,7 +1,8 @@
 // Package vault encrypts users' secrets with a key derived from the cluster secret.
 //
-// A sealed value belongs to a team and a name, and opens for these alone. While a cluster changes its secret, coordinators know both: what
-// the old one has sealed opens, and is sealed anew with the newest.
+// A sealed value is bound to a team and a name, and decrypts only for those. While a cluster rotates its secret,
+// coordinators hold both keys: they decrypt values sealed with the old key and reseal them with the new one. Start with
+// New.
 package vault
 
 import (
@@ -13,22 +14,22 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// ErrLost marks a value whose key is gone: the cluster was restored without its secret.
+// ErrLost is returned for a value whose key is gone, because the cluster was restored without its secret.
 var ErrLost = errors.New("its encryption key was lost when the cluster secret changed")
 
-// Vault seals and opens values.
+// Vault encrypts and decrypts values with AES-GCM.
 type Vault struct{ keys []key }
 
-// key follows from one secret of the cluster.
+// key is an encryption key derived from one cluster secret.
 type key struct {
-	name string // as long as keyNameLength
+	name string // keyNameLength bytes
 	gcm  cipher.AEAD
 }
 
-// A sealed value is the name of its key, then a nonce, then the encrypted value with its authentication code.
+// A sealed value consists of the key name, a nonce, the ciphertext and the authentication tag.
 const keyNameLength = 8
 
-// New returns the vault of a cluster with these authorities, newest first.
+// New returns a vault with one key per authority. The newest authority must come first.
 func New(authorities ...*pki.Authority) *Vault {
 	v := new(Vault)
 	for _, a := range authorities {
@@ -38,29 +39,30 @@ func New(authorities ...*pki.Authority) *Vault {
 			gcm, err = cipher.NewGCMWithRandomNonce(block)
 		}
 		if err != nil {
-			panic(fmt.Sprintf("vault: %v", err)) // only for a key of another length
+			panic(fmt.Sprintf("vault: %v", err)) // fails only for an invalid key length
 		}
 		v.keys = append(v.keys, key{string(a.Digest())[:keyNameLength], gcm})
 	}
 	return v
 }
 
-// owner is what a value is bound to. No name has a slash.
-func owner(team, name string) []byte { return []byte(team + "/" + name) }
+// additionalData returns the authenticated data that binds a value to its team and name. It is unambiguous because
+// names contain no slash.
+func additionalData(team, name string) []byte { return []byte(team + "/" + name) }
 
-// Seal encrypts a value for a name of a team.
+// Seal encrypts the value of a team's named secret with the newest key.
 func (v *Vault) Seal(team, name string, value []byte) []byte {
 	k := v.keys[0]
-	return k.gcm.Seal([]byte(k.name), nil, value, owner(team, name))
+	return k.gcm.Seal([]byte(k.name), nil, value, additionalData(team, name))
 }
 
-// Open returns the value. An error wraps ErrLost if this cluster has no key for it.
+// Open decrypts a sealed value. The error wraps ErrLost if the vault lacks its key.
 func (v *Vault) Open(team, name string, sealed []byte) ([]byte, error) {
 	for _, k := range v.keys {
 		if len(sealed) < keyNameLength || string(sealed[:keyNameLength]) != k.name {
 			continue
 		}
-		value, err := k.gcm.Open(nil, nil, sealed[keyNameLength:], owner(team, name))
+		value, err := k.gcm.Open(nil, nil, sealed[keyNameLength:], additionalData(team, name))
 		if err != nil {
 			return nil, fmt.Errorf("secret %s is damaged; set it again", name)
 		}
@@ -69,7 +71,7 @@ func (v *Vault) Open(team, name string, sealed []byte) ([]byte, error) {
 	return nil, fmt.Errorf("cannot decrypt secret %s: %w; set it again", name, ErrLost)
 }
 
-// Newest reports whether a value is sealed with the newest key.
+// UsesNewestKey reports whether a value was sealed with the newest key.
 func (v *Vault) Newest(sealed []byte) bool {
 	return len(sealed) >= keyNameLength && string(sealed[:keyNameLength]) == v.keys[0].name
 }

@@ -7,19 +7,20 @@ import (
 	"fmt"
 )
 
-// Wrap encrypts content that is kept in the blob store. The key has 32 bytes and must follow from this very content, so it never meets
-// another: that is why no nonce is needed, and equal content is stored once.
+// Wrap encrypts content for the blob store with convergent encryption. The 32-byte key must be derived from the
+// content, so that it never encrypts anything else. That makes a fixed nonce safe, and lets equal content be
+// deduplicated.
 func Wrap(key, content []byte) ([]byte, error) {
-	gcm, err := cipherOf(key)
+	gcm, err := newGCM(key)
 	if err != nil {
 		return nil, err
 	}
 	return gcm.Seal(nil, make([]byte, gcm.NonceSize()), content, nil), nil
 }
 
-// Unwrap is the reverse of Wrap.
+// Unwrap decrypts the output of Wrap.
 func Unwrap(key, wrapped []byte) ([]byte, error) {
-	gcm, err := cipherOf(key)
+	gcm, err := newGCM(key)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +31,7 @@ func Unwrap(key, wrapped []byte) ([]byte, error) {
 	return content, nil
 }
 
-func cipherOf(key []byte) (cipher.AEAD, error) {
+func newGCM(key []byte) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, fmt.Errorf("vault: %w", err)

@@ -7,57 +7,57 @@ import (
 	"math"
 )
 
-// A block is an object with values, in the order in which they came. It can be written on at its end, so a leader writes the last block of a
-// run again and again until it is full.
+// A block is an object that holds values in arrival order. The format is append-only, so the leader rewrites the last
+// block of a run until it is full.
 //
-//	magic              8 bytes: "weirhist" with a version that is part of it, see magic
+//	magic              8 bytes, including the format version
 //	for each value:
-//	  metric           uvarint: its place among those of this block. A new one has the next place, and is followed by
-//	                   its four names, each with its length as uvarint before it
-//	  step             varint: the distance from the last one of this metric in the block; the first from 0
-//	  time             varint: the distance from the last value of the block in milliseconds; the first from 0
-//	  value            float64, little endian
+//	  metric           uvarint: index among the metrics of this block. A new metric has the next index, and is
+//	                   followed by the four strings of its Key, each prefixed with its length as a uvarint
+//	  step             varint: delta from this metric's previous step in the block; the first from 0
+//	  time             varint: delta from the block's previous value in milliseconds; the first from 0
+//	  value            float64, little-endian
 const magic = "weirhis1"
 
-// maxNameBytes is more than a name has.
+// maxNameBytes is the longest name that the decoder accepts.
 const maxNameBytes = 1 << 20
 
-// block is one that is being written.
+// block is the encoder state of a block.
 type block struct {
 	content []byte
 	values  int
-	places  map[Key]int
-	steps   []int64 // by place
+	indexes map[Key]int
+	steps   []int64 // last step, by metric index
 	time    int64
 }
 
 func (b *block) add(t Told) {
-	if b.places == nil {
-		b.places, b.content = make(map[Key]int), []byte(magic)
+	if b.indexes == nil {
+		b.indexes, b.content = make(map[Key]int), []byte(magic)
 	}
-	place, known := b.places[t.Key]
+	index, known := b.indexes[t.Key]
 	if !known {
-		place = len(b.steps)
-		b.places[t.Key], b.steps = place, append(b.steps, 0)
+		index = len(b.steps)
+		b.indexes[t.Key], b.steps = index, append(b.steps, 0)
 	}
-	b.content = binary.AppendUvarint(b.content, uint64(place))
+	b.content = binary.AppendUvarint(b.content, uint64(index))
 	if !known {
 		for _, name := range []string{t.Metric, t.Model, t.Data, t.Digest} {
 			b.content = append(binary.AppendUvarint(b.content, uint64(len(name))), name...)
 		}
 	}
-	// Differences may overflow: reading turns them back in the same way.
-	b.content = binary.AppendVarint(b.content, t.Step-b.steps[place])
+	// The deltas may overflow; decoding wraps around in the same way.
+	b.content = binary.AppendVarint(b.content, t.Step-b.steps[index])
 	b.content = binary.AppendVarint(b.content, t.Time-b.time)
 	b.content = binary.LittleEndian.AppendUint64(b.content, math.Float64bits(t.Value.Value))
-	b.steps[place], b.time = t.Step, t.Time
+	b.steps[index], b.time = t.Step, t.Time
 	b.values++
 }
 
 var errDamaged = errors.New("the metric history block is damaged")
 
-// read calls f for each value of a block.
-func read(content []byte, f func(Told)) error {
+// decodeBlock calls f for each value of a block.
+func decodeBlock(content []byte, f func(Told)) error {
 	if len(content) < len(magic) || string(content[:len(magic)]) != magic {
 		return fmt.Errorf("%w or was written by a newer release", errDamaged)
 	}
@@ -85,11 +85,11 @@ func read(content []byte, f func(Told)) error {
 		return x
 	}
 	for len(content) > 0 {
-		place := uvarint()
-		if place > uint64(len(keys)) {
+		index := uvarint()
+		if index > uint64(len(keys)) {
 			return errDamaged
 		}
-		if place == uint64(len(keys)) {
+		if index == uint64(len(keys)) {
 			var key Key
 			for _, name := range []*string{&key.Metric, &key.Model, &key.Data, &key.Digest} {
 				length := uvarint()
@@ -100,12 +100,12 @@ func read(content []byte, f func(Told)) error {
 			}
 			keys, steps = append(keys, key), append(steps, 0)
 		}
-		steps[place] += varint()
+		steps[index] += varint()
 		time += varint()
 		if !ok || len(content) < 8 {
 			return errDamaged
 		}
-		f(Told{keys[place], Value{steps[place], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
+		f(Told{keys[index], Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
 		content = content[8:]
 	}
 	return nil

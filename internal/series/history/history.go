@@ -1,8 +1,8 @@
 // Package history stores every metric value that programs log, as reported: steps may repeat, decrease or be negative,
-// and values may be non-finite. Start with Shelf. Package points has what is drawn of it, see History.Series.
+// and values may be non-finite. Start with Store. History.Series converts a history for plotting with package series.
 //
-// A history is a set: a value that comes twice, since its sender has tried again, is there once. So blocks of it can be written by any number
-// of leaders, one after the other, and read in any order (block.go).
+// A history is a set, so a value that a client resends is deduplicated. Successive leaders can therefore each write
+// their own blocks, and readers can load them in any order (block.go).
 package history
 
 import (
@@ -14,53 +14,53 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-// Key names a metric. Programs may also say which model, and which data, it was measured on.
+// Key identifies a metric and, optionally, the model and dataset on which it was measured.
 type Key struct {
 	Metric, Model, Data, Digest string
 }
 
-// Value is one that was told.
+// Value is one logged value of a metric.
 type Value struct {
 	Step int64
-	// Time is in milliseconds since 1970.
+	// Time is in Unix milliseconds.
 	Time  int64
 	Value float64
 }
 
-// compare orders values as they were told, as far as their times say.
+// compare orders values by time, then step, then value.
 func compare(a, b Value) int {
 	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Step, b.Step), cmp.Compare(a.Value, b.Value))
 }
 
-// Told is a value with its metric.
+// Sample is a value together with its metric.
 type Told struct {
 	Key
 	Value
 }
 
-// History has all values of a run. One goroutine uses it at a time.
+// History holds all values of a run. It is not safe for concurrent use.
 type History struct {
-	told map[Key]*column
-	size int
+	columns map[Key]*column
+	size    int
 }
 
 type column struct {
 	values []Value
-	sorted bool // and each is there once
+	sorted bool // whether values is sorted and deduplicated
 	last   Value
 }
 
-// Len is the number of values, some of which may have come twice.
+// Len returns the number of values, which may include duplicates.
 func (h *History) Len() int { return h.size }
 
 func (h *History) add(t Told) {
-	if h.told == nil {
-		h.told = make(map[Key]*column)
+	if h.columns == nil {
+		h.columns = make(map[Key]*column)
 	}
-	c := h.told[t.Key]
+	c := h.columns[t.Key]
 	if c == nil {
 		c = &column{sorted: true, last: t.Value}
-		h.told[t.Key] = c
+		h.columns[t.Key] = c
 	}
 	if n := len(c.values); n > 0 && c.sorted {
 		order := compare(c.values[n-1], t.Value)
@@ -71,7 +71,7 @@ func (h *History) add(t Told) {
 	}
 	c.values = append(c.values, t.Value)
 	h.size++
-	// The one of the highest step counts as the last, then the newest, then the greatest.
+	// The last value is the one with the highest step, then the latest time, then the greatest value.
 	if cmp.Or(cmp.Compare(c.last.Step, t.Step), cmp.Compare(c.last.Time, t.Time), cmp.Compare(c.last.Value, t.Value.Value)) < 0 {
 		c.last = t.Value
 	}
@@ -86,10 +86,10 @@ func (h *History) sort(c *column) {
 	}
 }
 
-// Keys returns the metrics in order.
+// Keys returns the sorted keys of all metrics.
 func (h *History) Keys() []Key {
-	keys := make([]Key, 0, len(h.told))
-	for key := range h.told {
+	keys := make([]Key, 0, len(h.columns))
+	for key := range h.columns {
 		keys = append(keys, key)
 	}
 	slices.SortFunc(keys, func(a, b Key) int {
@@ -98,9 +98,9 @@ func (h *History) Keys() []Key {
 	return keys
 }
 
-// Of returns the values of a metric in the order in which they were told. They belong to the history.
+// Values returns the values of a metric in time order. The caller must not modify the result.
 func (h *History) Of(key Key) []Value {
-	c := h.told[key]
+	c := h.columns[key]
 	if c == nil {
 		return nil
 	}
@@ -108,11 +108,11 @@ func (h *History) Of(key Key) []Value {
 	return c.values
 }
 
-// Last returns the last value of each metric, whatever it was measured on.
+// Last returns the last value of each metric name, across all models and datasets.
 func (h *History) Last() map[string]Value {
 	last := make(map[string]Value)
 	for _, key := range h.Keys() {
-		value := h.told[key].last
+		value := h.columns[key].last
 		if before, has := last[key.Metric]; !has || cmp.Or(cmp.Compare(before.Step, value.Step), cmp.Compare(before.Time, value.Time)) < 0 {
 			last[key.Metric] = value
 		}
@@ -120,55 +120,55 @@ func (h *History) Last() map[string]Value {
 	return last
 }
 
-// Series returns what is drawn: a value for each step. Where a program does not count its steps, so that many values have one, or counts them
-// by something else, such as the clock, they are numbered in the order in which they came.
+// Series converts the history for plotting, with one value per step. If a program's steps are unusable, because many
+// values share a step or the steps are out of range, as timestamps are, the values are numbered in time order instead.
 func (h *History) Series() *series.Series {
 	columns := make(map[string]series.Column)
 	for _, key := range h.Keys() {
 		values := h.Of(key)
-		if len(columns[key.Metric].Steps) > len(values) { // of the same name, measured on something else
+		if len(columns[key.Metric].Steps) > len(values) { // Among metrics with the same name, the longest wins.
 			continue
 		}
-		columns[key.Metric] = drawn(values)
+		columns[key.Metric] = plotColumn(values)
 	}
 	return series.Gather(columns)
 }
 
-func drawn(values []Value) series.Column {
+func plotColumn(values []Value) series.Column {
 	var c series.Column
 	steps := make(map[int64]bool)
-	counted := true
+	useSteps := true
 	for _, v := range values {
 		steps[v.Step] = true
-		counted = counted && v.Step >= 0 && v.Step <= series.MaxStep
+		useSteps = useSteps && v.Step >= 0 && v.Step <= series.MaxStep
 	}
-	if counted = counted && 2*len(steps) > len(values); counted {
+	if useSteps = useSteps && 2*len(steps) > len(values); useSteps {
 		values = slices.Clone(values)
 		slices.SortStableFunc(values, func(a, b Value) int { return cmp.Compare(a.Step, b.Step) })
 	}
 	for i, v := range values {
 		step := uint64(i + 1)
-		if counted {
+		if useSteps {
 			step = uint64(v.Step)
 		}
 		if n := len(c.Steps); n > 0 && c.Steps[n-1] == step {
-			c.Times[n-1], c.Values[n-1] = dated(v.Time), finite(v.Value) // what was told last
+			c.Times[n-1], c.Values[n-1] = validTime(v.Time), infToNaN(v.Value) // The latest value of a step wins.
 			continue
 		}
-		c.Steps, c.Times, c.Values = append(c.Steps, step), append(c.Times, dated(v.Time)), append(c.Values, finite(v.Value))
+		c.Steps, c.Times, c.Values = append(c.Steps, step), append(c.Times, validTime(v.Time)), append(c.Values, infToNaN(v.Value))
 	}
 	return c
 }
 
-// dated returns a time, or 0 for one that no calendar has: some programs count in microseconds.
-func dated(milliseconds int64) int64 {
+// validTime returns milliseconds, or 0 if it is outside the years 1 to 9999. Some programs report microseconds.
+func validTime(milliseconds int64) int64 {
 	if year := time.UnixMilli(milliseconds).Year(); year < 1 || year > 9999 {
 		return 0
 	}
 	return milliseconds
 }
 
-func finite(x float64) float64 {
+func infToNaN(x float64) float64 {
 	if math.IsInf(x, 0) {
 		return math.NaN()
 	}

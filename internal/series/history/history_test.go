@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-func told(metric string, step, time int64, value float64) Told {
+func sample(metric string, step, time int64, value float64) Told {
 	return Told{Key{Metric: metric}, Value{step, time, value}}
 }
 
@@ -27,7 +27,7 @@ func openStore(t testing.TB) blob.Store {
 	return store
 }
 
-func all(t *testing.T, s *Shelf, run string) (list []Told) {
+func readAll(t *testing.T, s *Shelf, run string) (list []Told) {
 	t.Helper()
 	if err := s.Read(t.Context(), run, func(h *History) error {
 		for _, key := range h.Keys() {
@@ -42,8 +42,8 @@ func all(t *testing.T, s *Shelf, run string) (list []Told) {
 	return list
 }
 
-// Leaders come and go, and clients send again what they have no answer for: in the end each value is there once.
-func TestNoValueIsLostOrDouble(t *testing.T) {
+// Despite leader changes and client retries, each value appears exactly once.
+func TestEachValueAppearsExactlyOnce(t *testing.T) {
 	for seed := range uint64(20) {
 		random, store := rand.New(rand.NewPCG(seed, 1)), openStore(t)
 		leaders := []*Shelf{NewShelf(store, 1<<20), NewShelf(store, 1<<20), NewShelf(store, 10)}
@@ -51,7 +51,7 @@ func TestNoValueIsLostOrDouble(t *testing.T) {
 		for range 100 {
 			var batch []Told
 			for range 1 + random.IntN(40) {
-				v := told(fmt.Sprint("m", random.IntN(3)), random.Int64N(50)-10, random.Int64N(1000), float64(random.IntN(5)))
+				v := sample(fmt.Sprint("m", random.IntN(3)), random.Int64N(50)-10, random.Int64N(1000), float64(random.IntN(5)))
 				batch = append(batch, v)
 				want[fmt.Sprint(v)] = true
 			}
@@ -62,10 +62,10 @@ func TestNoValueIsLostOrDouble(t *testing.T) {
 			}
 		}
 		for i, leader := range append(leaders, NewShelf(store, 1<<20)) {
-			got := all(t, leader, "R")
+			got := readAll(t, leader, "R")
 			for _, v := range got {
 				if !want[fmt.Sprint(v)] {
-					t.Fatalf("seed %d: leader %d has %v, which nobody told", seed, i, v)
+					t.Fatalf("seed %d: leader %d has %v, which was never written", seed, i, v)
 				}
 			}
 			if len(got) != len(want) {
@@ -75,14 +75,14 @@ func TestNoValueIsLostOrDouble(t *testing.T) {
 	}
 }
 
-// failing refuses some writes, of which others have taken place all the same.
-type failing struct {
+// flakyStore fails some writes, in some cases after applying them.
+type flakyStore struct {
 	blob.Store
 	mu     sync.Mutex
 	random *rand.Rand
 }
 
-func (f *failing) Put(ctx context.Context, key string, content []byte) error {
+func (f *flakyStore) Put(ctx context.Context, key string, content []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch f.random.IntN(4) {
@@ -95,15 +95,15 @@ func (f *failing) Put(ctx context.Context, key string, content []byte) error {
 	return f.Store.Put(ctx, key, content)
 }
 
-func TestEveryProcessGetsItsAnswer(t *testing.T) {
-	store := &failing{Store: openStore(t), random: rand.New(rand.NewPCG(3, 3))}
+func TestConcurrentWritersSurviveStoreFailures(t *testing.T) {
+	store := &flakyStore{Store: openStore(t), random: rand.New(rand.NewPCG(3, 3))}
 	s := NewShelf(store, 1<<20)
 	var writers sync.WaitGroup
 	const processes, values = 16, 50
 	for p := range processes {
 		writers.Go(func() {
 			for step := range int64(values) {
-				v := []Told{told(fmt.Sprint("p", p), step, step, 1)}
+				v := []Told{sample(fmt.Sprint("p", p), step, step, 1)}
 				for s.Write(t.Context(), "R", v) != nil {
 					continue
 				}
@@ -112,38 +112,38 @@ func TestEveryProcessGetsItsAnswer(t *testing.T) {
 	}
 	writers.Wait()
 	for _, s := range []*Shelf{s, NewShelf(store, 1<<20)} {
-		if got := all(t, s, "R"); len(got) != processes*values {
-			t.Errorf("%d of %d values are there", len(got), processes*values)
+		if got := readAll(t, s, "R"); len(got) != processes*values {
+			t.Errorf("got %d values, want %d", len(got), processes*values)
 		}
 	}
 }
 
 func TestLastValues(t *testing.T) {
 	h := new(History)
-	for _, v := range []Told{told("a", 2, 1, 7), told("a", 1, 9, 8), told("b", 0, 5, 1), told("b", 0, 6, math.Inf(1)), told("b", 0, 4, 3)} {
+	for _, v := range []Told{sample("a", 2, 1, 7), sample("a", 1, 9, 8), sample("b", 0, 5, 1), sample("b", 0, 6, math.Inf(1)), sample("b", 0, 4, 3)} {
 		h.add(v)
 	}
 	if last := h.Last(); last["a"].Value != 7 || !math.IsInf(last["b"].Value, 1) {
-		t.Errorf("%v: the highest step counts, and of equal ones the newest", last)
+		t.Errorf("got %v; want the value with the highest step, then the latest time", last)
 	}
 }
 
-func TestWhatIsDrawn(t *testing.T) {
+func TestSeriesConversion(t *testing.T) {
 	const now = 1_700_000_000_000
 	for name, c := range map[string]struct {
-		told []Told
-		want string
+		samples []Told
+		want    string
 	}{
-		"steps are steps":                  {[]Told{told("m", 20, 2, 2), told("m", 10, 1, 1)}, "[10:1 20:2]"},
-		"the last value of a step counts":  {[]Told{told("m", 1, 1, 1), told("m", 1, 2, 5), told("m", 2, 3, 2), told("m", 3, 4, 3)}, "[1:5 2:2 3:3]"},
-		"a program that counts no steps":   {[]Told{told("m", 0, 3, 3), told("m", 0, 1, 1), told("m", 0, 2, 2)}, "[1:1 2:2 3:3]"},
-		"one that counts by the clock":     {[]Told{told("m", now, 1, 1), told("m", now+9, 2, 2)}, "[1:1 2:2]"},
-		"steps before the first":           {[]Told{told("m", -2, 1, 1), told("m", -1, 2, 2)}, "[1:1 2:2]"},
-		"what is not finite has no height": {[]Told{told("m", 1, 1, math.Inf(-1))}, "[1:NaN]"},
+		"steps are kept":                  {[]Told{sample("m", 20, 2, 2), sample("m", 10, 1, 1)}, "[10:1 20:2]"},
+		"the last value of a step counts": {[]Told{sample("m", 1, 1, 1), sample("m", 1, 2, 5), sample("m", 2, 3, 2), sample("m", 3, 4, 3)}, "[1:5 2:2 3:3]"},
+		"constant steps are renumbered":   {[]Told{sample("m", 0, 3, 3), sample("m", 0, 1, 1), sample("m", 0, 2, 2)}, "[1:1 2:2 3:3]"},
+		"timestamps are renumbered":       {[]Told{sample("m", now, 1, 1), sample("m", now+9, 2, 2)}, "[1:1 2:2]"},
+		"negative steps are renumbered":   {[]Told{sample("m", -2, 1, 1), sample("m", -1, 2, 2)}, "[1:1 2:2]"},
+		"infinity becomes NaN":            {[]Told{sample("m", 1, 1, math.Inf(-1))}, "[1:NaN]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := new(History)
-			for _, v := range c.told {
+			for _, v := range c.samples {
 				h.add(v)
 			}
 			var got []string
@@ -157,12 +157,12 @@ func TestWhatIsDrawn(t *testing.T) {
 	}
 }
 
-func TestMetricsOfDifferentStepsAreDrawnTogether(t *testing.T) {
+func TestSeriesMergesMetricsWithDifferentSteps(t *testing.T) {
 	h := new(History)
 	for step := range int64(10) {
-		h.add(told("loss", step, step, float64(step)))
+		h.add(sample("loss", step, step, float64(step)))
 		if step%5 == 0 {
-			h.add(told("auc", step, step, 1))
+			h.add(sample("auc", step, step, 1))
 		}
 	}
 	s := h.Series()
@@ -181,7 +181,7 @@ func BenchmarkWrite(b *testing.B) {
 	batch := make([]Told, 1000)
 	for step := int64(0); b.Loop(); step++ {
 		for i := range batch {
-			batch[i] = told("loss", step*1000+int64(i), step, float64(i))
+			batch[i] = sample("loss", step*1000+int64(i), step, float64(i))
 		}
 		if err := s.Write(b.Context(), "R", batch); err != nil {
 			b.Fatal(err)
@@ -190,29 +190,29 @@ func BenchmarkWrite(b *testing.B) {
 	b.ReportMetric(float64(b.N)*1000/b.Elapsed().Seconds(), "values/s")
 }
 
-// FuzzRead reads damaged blocks: it neither panics nor takes what their bytes do not bear out.
+// FuzzRead checks that corrupt blocks cause no panic, and that accepted ones survive a round trip.
 func FuzzRead(f *testing.F) {
 	var b block
 	b.add(Told{Key{"loss", "m", "d", "e"}, Value{-5, 1e12, math.NaN()}})
-	b.add(told("auc", math.MinInt64, math.MaxInt64, 1))
-	b.add(told("auc", math.MaxInt64, 0, 1))
+	b.add(sample("auc", math.MinInt64, math.MaxInt64, 1))
+	b.add(sample("auc", math.MaxInt64, 0, 1))
 	f.Add(b.content)
 	f.Fuzz(func(t *testing.T, content []byte) {
 		var again block
 		var first, second []string
-		if read(content, func(v Told) { first = append(first, fmt.Sprint(v)); again.add(v) }) != nil || len(first) == 0 {
+		if decodeBlock(content, func(v Told) { first = append(first, fmt.Sprint(v)); again.add(v) }) != nil || len(first) == 0 {
 			return
 		}
-		if err := read(again.content, func(v Told) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
+		if err := decodeBlock(again.content, func(v Told) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
 			t.Errorf("%v was written and read as %v, %v", first, second, err)
 		}
 	})
 }
 
-func TestTimesBeyondTheCalendarCountAsNone(t *testing.T) {
+func TestOutOfRangeTimesBecomeZero(t *testing.T) {
 	h := new(History)
-	h.add(told("a", 1, 946_684_800_000, 1))
-	h.add(told("a", 2, 946_684_800_000_000_000, 2)) // in nanoseconds
+	h.add(sample("a", 1, 946_684_800_000, 1))
+	h.add(sample("a", 2, 946_684_800_000_000_000, 2)) // in nanoseconds
 	if points, _ := h.Series().Points(0, 0); len(points) != 2 || points[0].Time.Year() != 2000 || !points[1].Time.IsZero() {
 		t.Errorf("got %v", points)
 	}

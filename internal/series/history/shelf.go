@@ -13,111 +13,112 @@ import (
 )
 
 const (
-	// root is the folder of all histories in a store.
+	// root is the key prefix of all histories in a store.
 	root = "history/"
-	// fullBlock is how many values a block has at least before another one begins. It grows with the history, up to greatestBlock.
-	fullBlock, greatestBlock = 1000, 20_000
-	// maxBlockBytes bounds what a reader takes: the values of one call more than a full block has.
+	// A block is closed once it has minBlockValues values. The threshold grows with the history, up to maxBlockValues.
+	minBlockValues, maxBlockValues = 1000, 20_000
+	// maxBlockBytes is the largest block that a reader accepts: a full block plus the values of one more call.
 	maxBlockBytes = 256 << 20
-	// storeTimeout bounds a write, which many callers may wait for.
+	// storeTimeout limits a write, which many callers may be waiting for.
 	storeTimeout = 30 * time.Second
-	// valueBytes is about what a value takes in memory.
+	// valueBytes approximates the memory of one value.
 	valueBytes = 24
 )
 
-// Folder returns where the history of a run is, for whoever deletes it.
+// Prefix returns the key prefix of a run's history, for garbage collection.
 func Folder(run string) string { return root + run + "/" }
 
-// Shelf writes and reads histories, and keeps those in memory that were used last. All methods may be called by many at once.
+// Store reads and writes histories, and keeps an LRU cache of them. It is safe for concurrent use.
 type Shelf struct {
 	store  blob.Store
 	values int
 
-	mu    sync.Mutex // guards what follows
-	books map[string]*book
-	turn  uint64 // counts uses
+	mu      sync.Mutex // guards the fields below
+	entries map[string]*entry
+	clock   uint64 // logical clock, incremented on every use
 }
 
-// NewShelf returns one that keeps about so many bytes.
+// NewStore returns a Store whose cache holds roughly the given number of bytes.
 func NewShelf(store blob.Store, bytes int) *Shelf {
-	return &Shelf{store: store, values: bytes / valueBytes, books: make(map[string]*book)}
+	return &Shelf{store: store, values: bytes / valueBytes, entries: make(map[string]*entry)}
 }
 
-// book is the history of one run.
-type book struct {
-	folder  string
-	used    uint64 // the turn of the last use; guarded by the shelf, as what follows
-	holders int
-	values  int
+// entry is the cached history and the write state of one run.
+type entry struct {
+	prefix string
+	used   uint64 // clock value of the last use; this, refs and values are guarded by Store.mu
+	refs   int
+	values int
 
-	waitingMu sync.Mutex // guards what follows
-	waiting   *flush     // what is written next
+	waitingMu sync.Mutex // guards waiting
+	waiting   *batch     // the batch to write next
 
-	// writing has room for whoever writes, and reads the store meanwhile.
+	// writing is a one-slot semaphore, held while accessing the blob store. It guards the fields up to known.
 	writing chan struct{}
-	writer  string // begins the names of the blocks that are written here: no other writer has them
+	writer  string // random prefix of the block names written through this entry
 	blocks  int
 	open    block
-	known   map[string]bool // keys of the blocks that are in the history
+	known   map[string]bool // keys of the blocks already in history
 
-	mu      sync.Mutex // guards what follows; never held while the store is asked
+	mu      sync.Mutex // guards the fields below; never held during blob store calls
 	history *History
-	series  *series.Series // of the history as it is; nil if that has changed
+	series  *series.Series // cached result of history.Series; nil if stale
 }
 
-// flush is what many callers write at once.
-type flush struct {
-	told []Told
-	done chan struct{} // closed when err says how it went
-	err  error
+// batch collects the samples of concurrent callers for one write (group commit).
+type batch struct {
+	samples []Told
+	done    chan struct{} // closed when err is set
+	err     error
 }
 
-// Write adds values to the history of a run. It returns when they are stored; what comes while others are being stored goes together.
-func (s *Shelf) Write(ctx context.Context, run string, told []Told) error {
-	b := s.take(run)
-	defer s.put(b)
+// Write adds samples to the history of a run, and returns when they are durable. Samples that arrive during another
+// write are batched into the next one.
+func (s *Shelf) Write(ctx context.Context, run string, samples []Told) error {
+	b := s.acquire(run)
+	defer s.release(b)
 	b.waitingMu.Lock()
 	if b.waiting == nil {
-		b.waiting = &flush{done: make(chan struct{})}
+		b.waiting = &batch{done: make(chan struct{})}
 	}
-	mine := b.waiting
-	mine.told = append(mine.told, told...)
+	pending := b.waiting
+	pending.samples = append(pending.samples, samples...)
 	b.waitingMu.Unlock()
 	select {
-	case <-mine.done:
-		return mine.err
+	case <-pending.done:
+		return pending.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case b.writing <- struct{}{}:
 	}
 	defer func() { <-b.writing }()
 	select {
-	case <-mine.done:
-		return mine.err
+	case <-pending.done:
+		return pending.err
 	default:
 	}
 	b.waitingMu.Lock()
 	b.waiting = nil
 	b.waitingMu.Unlock()
-	storing, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout) // Others wait for it too.
+	writeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout) // Other callers wait for this write, so ctx must not cancel it.
 	defer cancel()
-	mine.err = b.write(storing, s.store, mine.told)
-	close(mine.done)
-	return mine.err
+	pending.err = b.write(writeCtx, s.store, pending.samples)
+	close(pending.done)
+	return pending.err
 }
 
-// write stores values at the end of the open block. The caller holds the turn.
-func (b *book) write(ctx context.Context, store blob.Store, told []Told) error {
+// write appends samples to the open block and stores it. The caller holds b.writing.
+func (b *entry) write(ctx context.Context, store blob.Store, samples []Told) error {
 	if b.writer == "" {
 		b.writer = rand.Text()[:16]
 	}
 	before := b.open
-	for _, t := range told {
+	for _, t := range samples {
 		b.open.add(t)
 	}
-	key := fmt.Sprintf("%s%s-%06d", b.folder, b.writer, b.blocks)
+	key := fmt.Sprintf("%s%s-%06d", b.prefix, b.writer, b.blocks)
 	if err := store.Put(ctx, key, b.open.content); err != nil {
-		// Nobody knows what is stored: another block begins, and a value that is there twice counts once.
+		// The write may or may not have succeeded. Start a new block; readers deduplicate any values stored twice.
 		if b.blocks++; before.values > 0 {
 			b.known[key] = true
 		}
@@ -126,26 +127,26 @@ func (b *book) write(ctx context.Context, store blob.Store, told []Told) error {
 	}
 	b.known[key] = true
 	b.mu.Lock()
-	for _, t := range told {
+	for _, t := range samples {
 		b.history.add(t)
 	}
 	b.series = nil
 	total := b.history.Len()
 	b.mu.Unlock()
-	if b.open.values >= min(max(fullBlock, total/8), greatestBlock) {
+	if b.open.values >= min(max(minBlockValues, total/8), maxBlockValues) {
 		b.open, b.blocks = block{}, b.blocks+1
 	}
 	return nil
 }
 
-// Read calls f with the history of a run as it is now. f must not keep it.
+// Read calls f with the up-to-date history of a run. f must not retain it.
 func (s *Shelf) Read(ctx context.Context, run string, f func(*History) error) error {
-	return s.read(ctx, run, func(b *book) error { return f(b.history) })
+	return s.read(ctx, run, func(b *entry) error { return f(b.history) })
 }
 
-// ReadSeries calls f with what is drawn of it. f must not keep that.
+// ReadSeries is like Read, but passes the result of History.Series.
 func (s *Shelf) ReadSeries(ctx context.Context, run string, f func(*series.Series) error) error {
-	return s.read(ctx, run, func(b *book) error {
+	return s.read(ctx, run, func(b *entry) error {
 		if b.series == nil {
 			b.series = b.history.Series()
 		}
@@ -153,10 +154,10 @@ func (s *Shelf) ReadSeries(ctx context.Context, run string, f func(*series.Serie
 	})
 }
 
-func (s *Shelf) read(ctx context.Context, run string, f func(b *book) error) error {
-	b := s.take(run)
-	defer s.put(b)
-	if err := b.renew(ctx, s.store); err != nil {
+func (s *Shelf) read(ctx context.Context, run string, f func(b *entry) error) error {
+	b := s.acquire(run)
+	defer s.release(b)
+	if err := b.refresh(ctx, s.store); err != nil {
 		return err
 	}
 	b.mu.Lock()
@@ -164,15 +165,15 @@ func (s *Shelf) read(ctx context.Context, run string, f func(b *book) error) err
 	return f(b)
 }
 
-// renew reads the blocks that others have written.
-func (b *book) renew(ctx context.Context, store blob.Store) error {
+// refresh loads the blocks written by other writers.
+func (b *entry) refresh(ctx context.Context, store blob.Store) error {
 	select {
 	case b.writing <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	defer func() { <-b.writing }()
-	objects, err := store.List(ctx, b.folder)
+	objects, err := store.List(ctx, b.prefix)
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (b *book) renew(ctx context.Context, store blob.Store) error {
 			return err
 		}
 		b.mu.Lock()
-		err = read(content, b.history.add)
+		err = decodeBlock(content, b.history.add)
 		b.series = nil
 		b.mu.Unlock()
 		if err != nil {
@@ -199,44 +200,45 @@ func (b *book) renew(ctx context.Context, store blob.Store) error {
 	return nil
 }
 
-func (s *Shelf) take(run string) *book {
+func (s *Shelf) acquire(run string) *entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.turn++
-	b := s.books[run]
+	s.clock++
+	b := s.entries[run]
 	if b == nil {
-		b = &book{folder: Folder(run), writing: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
-		s.books[run] = b
+		b = &entry{prefix: Folder(run), writing: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
+		s.entries[run] = b
 	}
-	b.used = s.turn
-	b.holders++
+	b.used = s.clock
+	b.refs++
 	return b
 }
 
-// put counts what a book has become, and forgets those that were not used for longest.
-func (s *Shelf) put(b *book) {
+// release updates the size of an entry, and evicts the least recently used idle entries while the cache is over its
+// limit.
+func (s *Shelf) release(b *entry) {
 	b.mu.Lock()
 	values := b.history.Len()
 	b.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b.holders--
+	b.refs--
 	b.values = values + 100
 	total := 0
-	for _, b := range s.books {
+	for _, b := range s.entries {
 		total += b.values
 	}
 	for total > s.values {
 		oldest := ""
-		for run, b := range s.books {
-			if b.holders == 0 && (oldest == "" || b.used < s.books[oldest].used) {
+		for run, b := range s.entries {
+			if b.refs == 0 && (oldest == "" || b.used < s.entries[oldest].used) {
 				oldest = run
 			}
 		}
 		if oldest == "" {
 			return
 		}
-		total -= s.books[oldest].values
-		delete(s.books, oldest)
+		total -= s.entries[oldest].values
+		delete(s.entries, oldest)
 	}
 }

@@ -1,5 +1,5 @@
-// Package allocs measures heap allocations. Tests of decoders use it: what comes from a file or from the network must
-// not cost much more memory than it has bytes, whatever lengths it claims. Start with Limit.
+// Package allocs measures heap allocations. Decoder tests use it to check that memory use is proportional to the actual
+// size of untrusted input, regardless of the lengths that the input claims. Start with Limit.
 package allocs
 
 import (
@@ -7,22 +7,22 @@ import (
 	"testing"
 )
 
-// slack is what a small input may cost: buffers of a fixed size, and what other goroutines take meanwhile.
+// slack allows for fixed-size buffers and for allocations by other goroutines.
 const slack = 1 << 20
 
-// Limit runs a decoder and fails the test if it takes more than times the bytes of its input, and a mebibyte, from the heap. What is
-// freed meanwhile counts as well.
-func Limit(tb testing.TB, inputBytes, times int, decode func()) {
+// Limit calls decode and fails the test if it allocates more than factor times inputBytes, plus 1 MiB. Memory that is
+// freed again still counts.
+func Limit(tb testing.TB, inputBytes, factor int, decode func()) {
 	tb.Helper()
-	before := taken()
+	before := totalAllocated()
 	decode()
-	if got, most := taken()-before, uint64(inputBytes*times+slack); got > most {
-		tb.Errorf("%d bytes of input took %d bytes from the heap, at most %d are fair", inputBytes, got, most)
+	if got, limit := totalAllocated()-before, uint64(inputBytes*factor+slack); got > limit {
+		tb.Errorf("decoding %d bytes allocated %d bytes, want at most %d", inputBytes, got, limit)
 	}
 }
 
-// taken is the number of bytes that were allocated since the process began.
-func taken() uint64 {
+// totalAllocated returns the number of bytes allocated since the process started.
+func totalAllocated() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()

@@ -6,23 +6,23 @@ import (
 	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
-// judged is a test that may fail.
-type judged struct {
+// fakeTB records a failure instead of failing the test.
+type fakeTB struct {
 	testing.TB
 	failed bool
 }
 
-func (j *judged) Helper()               {}
-func (j *judged) Errorf(string, ...any) { j.failed = true }
+func (j *fakeTB) Helper()               {}
+func (j *fakeTB) Errorf(string, ...any) { j.failed = true }
 
-var kept []byte
+var sink []byte
 
 func TestLimit(t *testing.T) {
 	for _, size := range []int{1 << 10, 1 << 22} {
-		j := &judged{}
-		allocs.Limit(j, 100, 10, func() { kept = make([]byte, size) })
+		j := &fakeTB{}
+		allocs.Limit(j, 100, 10, func() { sink = make([]byte, size) })
 		if tooMuch := size > 1<<20; j.failed != tooMuch {
-			t.Errorf("%d bytes for 100 of input: failed is %v", len(kept), j.failed)
+			t.Errorf("allocating %d bytes for 100 bytes of input: failed = %v", len(sink), j.failed)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// maxBufferedBytes is how much one direction of a connection holds before writers wait.
+// maxBufferedBytes is how much one direction of a connection buffers before writers block.
 const maxBufferedBytes = 256 << 10
 
 // conn is one end of a connection.
@@ -21,62 +21,62 @@ type conn struct {
 	in, out               *stream
 	readDeadline          *deadline
 	writeDeadline         *deadline
-	dialler               *conn // the end that the network keeps a list of
+	dialer                *conn // the dialing end, which is the key in Network.conns
 }
 
 // connect returns the two ends of a new connection. The caller holds the network's lock.
-func connect(n *Network, from, to string, address addr) (near, far *conn) {
-	there, back := newStream(n.latency), newStream(n.latency)
+func connect(n *Network, from, to string, address addr) (client, server *conn) {
+	forward, backward := newStream(n.latency), newStream(n.latency)
 	source := addr(net.JoinHostPort(from, "0"))
-	near = &conn{
+	client = &conn{
 		network: n, localHost: from, remoteHost: to, local: source, remote: address,
-		in: back, out: there, readDeadline: newDeadline(), writeDeadline: newDeadline(),
+		in: backward, out: forward, readDeadline: newDeadline(), writeDeadline: newDeadline(),
 	}
-	far = &conn{
+	server = &conn{
 		network: n, localHost: to, remoteHost: from, local: address, remote: source,
-		in: there, out: back, readDeadline: newDeadline(), writeDeadline: newDeadline(),
+		in: forward, out: backward, readDeadline: newDeadline(), writeDeadline: newDeadline(),
 	}
-	near.dialler, far.dialler = near, near
-	return near, far
+	client.dialer, server.dialer = client, client
+	return client, server
 }
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.in.read(p, c.readDeadline, c.stall)
-	return n, c.describe("read", err)
+	return n, c.wrapError("read", err)
 }
 
 func (c *conn) Write(p []byte) (int, error) {
 	n, err := c.out.write(p, c.writeDeadline, c.stall)
-	return n, c.describe("write", err)
+	return n, c.wrapError("write", err)
 }
 
-// stall returns a channel that is closed when an end that hangs goes on, nil if none does.
+// stall returns a channel that is closed when the connection's stall ends, or nil if it is not stalled.
 func (c *conn) stall() (resumed <-chan struct{}) { return c.network.stall(c.localHost, c.remoteHost) }
 
-// describe wraps errors as package net does; io.EOF stays bare.
-func (c *conn) describe(op string, err error) error {
+// wrapError wraps errors as package net does. io.EOF is returned unwrapped.
+func (c *conn) wrapError(op string, err error) error {
 	if err == nil || err == io.EOF {
 		return err
 	}
 	return &net.OpError{Op: op, Net: "mem", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// Close lets the peer read what was written, and ends both directions here.
+// Close closes both directions. The peer can still read the data already written.
 func (c *conn) Close() error {
 	c.out.end(io.EOF, syscall.EPIPE)
 	c.in.end(net.ErrClosed, syscall.ECONNRESET)
 	c.in.discard()
-	c.network.forget(c.dialler)
+	c.network.forget(c.dialer)
 	return nil
 }
 
-// reset ends the connection for both sides at once; what is on the way is lost.
+// reset aborts the connection for both ends immediately. Data in flight is lost.
 func (c *conn) reset() {
 	for _, s := range []*stream{c.in, c.out} {
 		s.end(syscall.ECONNRESET, syscall.ECONNRESET)
 		s.discard()
 	}
-	c.network.forget(c.dialler)
+	c.network.forget(c.dialer)
 }
 
 func (c *conn) LocalAddr() net.Addr  { return c.local }
@@ -98,19 +98,19 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// stream is one direction: a bounded queue of bytes.
+// stream is one direction of a connection: a bounded queue of bytes.
 type stream struct {
 	latency time.Duration
 
 	mu       sync.Mutex // guards the fields below
-	packets  []packet   // in the order in which they were written
+	packets  []packet   // in write order
 	size     int        // bytes in all packets
-	readErr  error      // what readers get after the last byte; nil while the stream is open
-	writeErr error      // what writers get; nil while the stream is open
+	readErr  error      // returned to readers after the last byte; nil while the stream is open
+	writeErr error      // returned to writers; nil while the stream is open
 	changed  chan struct{}
 }
 
-// packet is what one write added, readable from its arrival on.
+// packet is the data of one write, which becomes readable at its arrival time.
 type packet struct {
 	data    []byte
 	arrival time.Time
@@ -120,7 +120,7 @@ func newStream(latency time.Duration) *stream {
 	return &stream{latency: latency, changed: make(chan struct{})}
 }
 
-// wake lets everybody who waits look again. The caller holds mu.
+// wake wakes all blocked readers and writers. The caller holds mu.
 func (s *stream) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -133,13 +133,13 @@ func (s *stream) read(p []byte, d *deadline, stall func() <-chan struct{}) (int,
 			return 0, os.ErrDeadlineExceeded
 		}
 		resumed := stall()
-		n, travel, changed, err := s.take(p, resumed != nil)
+		n, delay, changed, err := s.tryRead(p, resumed != nil)
 		if n > 0 || err != nil || len(p) == 0 {
 			return n, err
 		}
 		var arrived <-chan time.Time
-		if travel > 0 {
-			arrived = time.After(travel)
+		if delay > 0 {
+			arrived = time.After(delay)
 		}
 		select {
 		case <-changed:
@@ -150,9 +150,10 @@ func (s *stream) read(p []byte, d *deadline, stall func() <-chan struct{}) (int,
 	}
 }
 
-// take moves what has arrived to p. If that is nothing, travel says how long the next packet is still on its way, 0 if there
-// is none, and changed is closed when it is worth another look. A connection that is stalled gives nothing but its own end.
-func (s *stream) take(p []byte, stalled bool) (n int, travel time.Duration, changed <-chan struct{}, err error) {
+// tryRead copies the data that has arrived to p, without blocking. If there is none, delay is the time until the next
+// packet arrives, or 0 if none is in flight, and changed is closed on the next state change. A stalled connection
+// reports nothing except a local Close.
+func (s *stream) tryRead(p []byte, stalled bool) (n int, delay time.Duration, changed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if stalled && s.readErr != net.ErrClosed {
@@ -161,7 +162,7 @@ func (s *stream) take(p []byte, stalled bool) (n int, travel time.Duration, chan
 	for len(s.packets) > 0 && n < len(p) {
 		first := &s.packets[0]
 		if s.latency > 0 {
-			if travel = time.Until(first.arrival); travel > 0 {
+			if delay = time.Until(first.arrival); delay > 0 {
 				break
 			}
 		}
@@ -177,7 +178,7 @@ func (s *stream) take(p []byte, stalled bool) (n int, travel time.Duration, chan
 	} else if len(s.packets) == 0 {
 		err = s.readErr
 	}
-	return n, travel, s.changed, err
+	return n, delay, s.changed, err
 }
 
 func (s *stream) write(p []byte, d *deadline, stall func() <-chan struct{}) (written int, err error) {
@@ -189,7 +190,7 @@ func (s *stream) write(p []byte, d *deadline, stall func() <-chan struct{}) (wri
 		case isClosed(expired):
 			s.mu.Unlock()
 			return written, os.ErrDeadlineExceeded
-		case s.writeErr != nil && (resumed == nil || s.writeErr != syscall.ECONNRESET): // a stalled end learns later what the other did
+		case s.writeErr != nil && (resumed == nil || s.writeErr != syscall.ECONNRESET): // A stalled end sees the peer's reset only after it resumes.
 			defer s.mu.Unlock()
 			return written, s.writeErr
 		}
@@ -212,7 +213,7 @@ func (s *stream) write(p []byte, d *deadline, stall func() <-chan struct{}) (wri
 	}
 }
 
-// end closes the stream; the first errors given stay.
+// end closes the stream. The errors of the first call take precedence.
 func (s *stream) end(readErr, writeErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,19 +232,19 @@ func (s *stream) discard() {
 	s.packets, s.size = nil, 0
 }
 
-// deadline is a moment that can be moved while others wait for it.
+// deadline is a point in time that can be changed while goroutines wait for it.
 type deadline struct {
 	mu    sync.Mutex // guards the fields below
 	timer *time.Timer
-	gone  chan struct{} // closed when the deadline has passed
+	done  chan struct{} // closed when the deadline has passed
 }
 
-func newDeadline() *deadline { return &deadline{gone: make(chan struct{})} }
+func newDeadline() *deadline { return &deadline{done: make(chan struct{})} }
 
 func (d *deadline) expired() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.gone
+	return d.done
 }
 
 // set moves the deadline; the zero time means none.
@@ -254,25 +255,25 @@ func (d *deadline) set(t time.Time) {
 		d.timer.Stop()
 		d.timer = nil
 	}
-	if isClosed(d.gone) {
-		d.gone = make(chan struct{})
+	if isClosed(d.done) {
+		d.done = make(chan struct{})
 	}
 	if t.IsZero() {
 		return
 	}
-	gone := d.gone
+	done := d.done
 	wait := time.Until(t)
 	if wait <= 0 {
-		close(gone)
+		close(done)
 		return
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(wait, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		// A deadline that was moved meanwhile is not this timer's any more.
+		// Ignore a stale timer whose deadline has been changed.
 		if d.timer == timer {
-			close(gone)
+			close(done)
 			d.timer = nil
 		}
 	})

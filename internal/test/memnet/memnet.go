@@ -1,8 +1,8 @@
-// Package memnet is a network in memory: listeners and connections with the behaviour of TCP on a fast local network,
-// without ports or file descriptors. Every wait is one that testing/synctest can see, so a whole cluster runs on virtual
-// time. Start with New; a test that cuts hosts off gives each party its own Host.
+// Package memnet is an in-memory network whose listeners and connections behave like TCP on a fast LAN, without ports
+// or file descriptors. All blocking is visible to testing/synctest, so a whole cluster can run on virtual time. Start
+// with New. A test that isolates hosts gives each participant a separate Host.
 //
-// An address is host:port. Port 0 asks for a free one.
+// An address is host:port. Port 0 selects a free port.
 package memnet
 
 import (
@@ -16,17 +16,17 @@ import (
 	"time"
 )
 
-// backlog is how many connections may wait for Accept; further dials wait.
+// backlog is how many connections may wait for Accept before Dial blocks.
 const backlog = 64
 
 // firstFreePort is where the search for a free port begins.
 const firstFreePort = 20000
 
-// Network connects hosts by name. Its methods may be called from several goroutines at once.
+// Network connects hosts by name. It is safe for concurrent use.
 type Network struct {
 	mu        sync.Mutex // guards all fields below
 	listeners map[string]*listener
-	conns     map[*conn]struct{} // the dialling ends of all open connections
+	conns     map[*conn]struct{} // the dialing ends of all open connections
 	isolated  map[string]bool
 	stalled   map[string]chan struct{} // by host; closed by Resume
 	links     []*stalledLinks
@@ -45,15 +45,15 @@ func New() *Network {
 	}
 }
 
-// SetLatency sets the time that bytes take from one end to the other on connections that are made from now on. Zero is the
-// default; a test gives one to let virtual time pass while a cluster works.
+// SetLatency sets the one-way latency of connections created afterward. The default is zero. Tests set a latency so
+// that virtual time advances while a cluster works.
 func (n *Network) SetLatency(latency time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency = latency
 }
 
-// Listen announces an address such as "a:80" or "a:0".
+// Listen listens on an address such as "a:80" or "a:0".
 func (n *Network) Listen(address string) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -78,21 +78,21 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects to a listener from a host without a name.
+// Dial connects to a listener from an unnamed host.
 func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return n.Host("").Dial(ctx, address)
 }
 
-// Host is a party of the network, known by name so that it can be isolated.
+// Host is a named participant in the network, which can be isolated or stalled.
 type Host struct {
 	network *Network
 	name    string
 }
 
-// Host returns the party with this name; it need not exist before.
+// Host returns the host with the given name. Hosts need no registration.
 func (n *Network) Host(name string) *Host { return &Host{network: n, name: name} }
 
-// Dial connects this host to a listener. It waits while the listener's backlog is full.
+// Dial connects this host to a listener. It blocks while the listener's backlog is full.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	n := h.network
 	refused := &net.OpError{Op: "dial", Net: "mem", Addr: addr(address), Err: syscall.ECONNREFUSED}
@@ -107,14 +107,14 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		n.mu.Unlock()
 		return nil, refused
 	}
-	near, far := connect(n, h.name, host, l.address)
-	n.conns[near] = struct{}{}
+	client, server := connect(n, h.name, host, l.address)
+	n.conns[client] = struct{}{}
 	n.mu.Unlock()
 
 	select {
-	case l.queue <- far:
+	case l.queue <- server:
 		if !isClosed(l.closed) {
-			return near, nil
+			return client, nil
 		}
 		l.drain()
 		return nil, refused
@@ -123,11 +123,11 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	near.reset()
+	client.reset()
 	return nil, err
 }
 
-// Isolate cuts a host off: its connections are reset and it can open or accept none until Rejoin.
+// Isolate disconnects a host: its connections are reset, and it cannot open or accept new ones until Rejoin.
 func (n *Network) Isolate(host string) {
 	n.mu.Lock()
 	n.isolated[host] = true
@@ -150,8 +150,8 @@ func (n *Network) Rejoin(host string) {
 	delete(n.isolated, host)
 }
 
-// Stall lets a host hang, as a process does that was stopped: its connections stay, others can open new ones, and no byte
-// passes through them until Resume.
+// Stall makes a host hang like a stopped process: its connections stay open and others can open new ones, but no data
+// passes until Resume.
 func (n *Network) Stall(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -160,7 +160,7 @@ func (n *Network) Stall(host string) {
 	}
 }
 
-// Resume delivers everything that a stalled host has said and was told since.
+// Resume ends a stall, and delivers all data sent to or from the host in the meantime.
 func (n *Network) Resume(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -190,7 +190,7 @@ func (n *Network) StallLinks(between func(a, b string) bool) (resume func()) {
 	})
 }
 
-// stall returns a channel that is closed when a stall between two hosts ends, nil if there is none.
+// stall returns a channel that is closed when the stall between two hosts ends, or nil if there is none.
 func (n *Network) stall(a, b string) (resumed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -245,7 +245,7 @@ func (l *listener) closedError() error {
 	return &net.OpError{Op: "accept", Net: "mem", Addr: l.address, Err: net.ErrClosed}
 }
 
-// Close frees the address and resets the connections that nobody accepted.
+// Close frees the address and resets the connections that were not accepted.
 func (l *listener) Close() error {
 	err := net.ErrClosed
 	l.closeOnce.Do(func() {

@@ -16,74 +16,74 @@ import (
 )
 
 // pair returns the two ends of a connection from host "a" to a listener on host "b".
-func pair(t *testing.T, n *memnet.Network) (near, far net.Conn) {
+func pair(t *testing.T, n *memnet.Network) (client, server net.Conn) {
 	t.Helper()
 	l, err := n.Listen("b:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	near, err = n.Host("a").Dial(t.Context(), l.Addr().String())
+	client, err = n.Host("a").Dial(t.Context(), l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if far, err = l.Accept(); err != nil {
+	if server, err = l.Accept(); err != nil {
 		t.Fatal(err)
 	}
-	return near, far
+	return client, server
 }
 
-func TestBytesArriveInOrderAndThenTheEnd(t *testing.T) {
+func TestBytesArriveInOrderBeforeEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := pair(t, memnet.New())
-		sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16) // four times what the connection holds
+		client, server := pair(t, memnet.New())
+		sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16) // four times the connection's buffer
 		go func() {
-			if _, err := near.Write(sent); err != nil {
+			if _, err := client.Write(sent); err != nil {
 				t.Error(err)
 			}
-			near.Close()
+			client.Close()
 		}()
-		got, err := io.ReadAll(far)
+		got, err := io.ReadAll(server)
 		if err != nil || !bytes.Equal(got, sent) {
 			t.Fatalf("read %d bytes, %v; want %d", len(got), err, len(sent))
 		}
-		if _, err := far.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
+		if _, err := server.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
 			t.Fatalf("write to a closed peer: %v", err)
 		}
 	})
 }
 
-func TestDeadlineEndsWaitAndCanBeMoved(t *testing.T) {
+func TestDeadlineInterruptsReadAndCanBeReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := pair(t, memnet.New())
+		client, server := pair(t, memnet.New())
 		start := time.Now()
-		near.SetReadDeadline(start.Add(time.Second))
-		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		client.SetReadDeadline(start.Add(time.Second))
+		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("read: %v", err)
 		}
 		if waited := time.Since(start); waited != time.Second {
 			t.Fatalf("waited %v", waited)
 		}
-		near.SetReadDeadline(time.Time{})
-		time.AfterFunc(time.Hour, func() { far.Write([]byte("x")) })
-		if n, err := near.Read(make([]byte, 1)); n != 1 || err != nil {
+		client.SetReadDeadline(time.Time{})
+		time.AfterFunc(time.Hour, func() { server.Write([]byte("x")) })
+		if n, err := client.Read(make([]byte, 1)); n != 1 || err != nil {
 			t.Fatalf("read after the deadline was lifted: %d, %v", n, err)
 		}
 	})
 }
 
-func TestLatencyIsTheTimeOfTravel(t *testing.T) {
+func TestLatencyDelaysDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		n.SetLatency(30 * time.Millisecond)
-		near, far := pair(t, n)
+		client, server := pair(t, n)
 		start := time.Now()
-		for range 3 { // on the way at the same time
-			if _, err := near.Write([]byte("x")); err != nil {
+		for range 3 { // in flight at the same time
+			if _, err := client.Write([]byte("x")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		near.Close()
-		got, err := io.ReadAll(far)
+		client.Close()
+		got, err := io.ReadAll(server)
 		if err != nil || string(got) != "xxx" || time.Since(start) != 30*time.Millisecond {
 			t.Fatalf("read %q, %v after %v", got, err, time.Since(start))
 		}
@@ -93,45 +93,45 @@ func TestLatencyIsTheTimeOfTravel(t *testing.T) {
 func TestIsolatedHostIsCutOffUntilItRejoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		near, far := pair(t, n)
+		client, server := pair(t, n)
 		n.Isolate("b")
-		for _, c := range []net.Conn{near, far} {
+		for _, c := range []net.Conn{client, server} {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 				t.Fatalf("read on a cut connection: %v", err)
 			}
 		}
-		if _, err := n.Host("a").Dial(t.Context(), far.LocalAddr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := n.Host("a").Dial(t.Context(), server.LocalAddr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Fatalf("dial to an isolated host: %v", err)
 		}
 		n.Rejoin("b")
-		if _, err := n.Host("a").Dial(t.Context(), far.LocalAddr().String()); err != nil {
+		if _, err := n.Host("a").Dial(t.Context(), server.LocalAddr().String()); err != nil {
 			t.Fatalf("dial after rejoin: %v", err)
 		}
 	})
 }
 
-func TestStalledHostHearsEverythingLater(t *testing.T) {
+func TestStalledHostReceivesDataAfterResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		near, far := pair(t, n)
+		client, server := pair(t, n)
 		n.Stall("b")
-		if _, err := near.Write([]byte("x")); err != nil {
+		if _, err := client.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
-		near.SetReadDeadline(time.Now().Add(time.Minute))
-		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("a host that hangs answers: %v", err)
+		client.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("read from a stalled host: got %v, want a timeout", err)
 		}
-		began := time.Now()
+		start := time.Now()
 		time.AfterFunc(time.Hour, func() { n.Resume("b") })
-		if got, err := far.Read(make([]byte, 2)); got != 1 || err != nil || time.Since(began) != time.Hour {
-			t.Errorf("read %d bytes after %v: %v", got, time.Since(began), err)
+		if got, err := server.Read(make([]byte, 2)); got != 1 || err != nil || time.Since(start) != time.Hour {
+			t.Errorf("read %d bytes after %v: %v", got, time.Since(start), err)
 		}
-		near.SetReadDeadline(time.Time{})
+		client.SetReadDeadline(time.Time{})
 		n.Stall("b")
-		time.AfterFunc(time.Second, func() { near.Close() })
-		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read of a connection that was closed here: %v", err)
+		time.AfterFunc(time.Second, func() { client.Close() })
+		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("read after a local Close: %v", err)
 		}
 	})
 }

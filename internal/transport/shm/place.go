@@ -2,7 +2,7 @@ package shm
 
 import "unsafe"
 
-// Offset returns where a part of the memory lies in it. ok is false for bytes from elsewhere.
+// Offset returns the offset of part within the memory. ok is false if part is not within it.
 func (m *Memory) Offset(part []byte) (offset int, ok bool) {
 	if m == nil || len(part) == 0 || len(m.bytes) == 0 {
 		return 0, false

@@ -1,6 +1,6 @@
 // Package shm shares memory between two local processes: one creates it and passes it over a Unix socket, and the other
-// maps it. What one writes there before it writes to the socket, the other sees after it has read from it, without a
-// copy by the operating system.
+// maps it. A write to the memory before a write to the socket is visible to the peer after it reads from the socket,
+// without a copy through the kernel. Start with New.
 package shm
 
 import (
@@ -9,21 +9,22 @@ import (
 	"os"
 )
 
-// ErrUnsupported is returned where the operating system has no such memory. Callers then send bytes.
+// ErrUnsupported is returned on platforms without shared memory. Callers then send the data over the socket.
 var ErrUnsupported = errors.New("shared memory is not supported on this platform")
 
-// Memory is a piece of shared memory, mapped into this process until Close.
+// Memory is a shared memory segment, mapped into this process until Close.
 type Memory struct {
 	bytes []byte
-	file  *os.File // by which it is sent; nil where it was received
+	file  *os.File // the memfd; nil in the receiving process
 }
 
-// Bytes returns the memory. It must not be touched after Close. A page takes no room before it is written to, so the size may be
-// generous.
+// Bytes returns the mapped memory, which must not be accessed after Close. Pages are allocated on first write, so the
+// size may be generous.
 func (m *Memory) Bytes() []byte { return m.bytes }
 
-// File is by what a child process inherits the memory. It is nil where the memory was received.
+// File returns the file through which a child process inherits the memory. It is nil in the receiving process.
 func (m *Memory) File() *os.File { return m.file }
 
-// Path is what other processes of the same user open to map the memory, as long as this one has it.
+// Path returns a path that other processes of the same user can open to map the memory, while this process keeps it
+// open.
 func (m *Memory) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.file.Fd()) }

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxBytes bounds what a process maps because another one asks for it.
+// maxBytes limits the size of a segment received from another process.
 const maxBytes = 1 << 40
 
-// New makes memory. A page takes no room before it is written to, so size may be generous.
+// New creates a segment. Pages are allocated on first write, so size may be generous.
 func New(size int) (*Memory, error) {
 	file, err := newFile(size)
 	if err != nil {
@@ -26,8 +26,9 @@ func New(size int) (*Memory, error) {
 	return m, nil
 }
 
-// Renew leaves the memory to those who have mapped it and takes other memory in its place, at the same addresses and with the same content: what this
-// process does there from now on nobody else sees, and the other way round. Nobody may write there meanwhile. After an error nothing has changed.
+// Renew replaces the segment with a new one that has the same addresses and content. Processes that mapped the old
+// segment keep it, and no longer share writes with this process. The memory must not be written during the call. On
+// error, nothing has changed.
 func (m *Memory) Renew() error {
 	if len(m.bytes) == 0 {
 		return nil
@@ -48,7 +49,7 @@ func (m *Memory) Renew() error {
 	return old.Close()
 }
 
-// newFile makes memory that is not mapped yet.
+// newFile creates a sealed memfd of the given size.
 func newFile(size int) (*os.File, error) {
 	fd, err := unix.MemfdCreate("weir", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -56,7 +57,7 @@ func newFile(size int) (*os.File, error) {
 	}
 	file := os.NewFile(uintptr(fd), "weir")
 	if err = file.Truncate(int64(size)); err == nil {
-		// Memory that shrinks would end whoever touches it.
+		// Shrinking the file would crash any process that accesses the lost pages.
 		_, err = unix.FcntlInt(file.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SHRINK)
 	}
 	if err != nil {
@@ -73,7 +74,7 @@ func newMemory(file *os.File, size int) (*Memory, error) {
 	return m, err
 }
 
-// Send gives memory to the other end of a connection, with some bytes, which are at least one.
+// Send passes memories to the peer along with b, which must not be empty.
 func Send(conn *net.UnixConn, b []byte, memories ...*Memory) error {
 	files := make([]int, len(memories))
 	for i, m := range memories {
@@ -83,25 +84,25 @@ func Send(conn *net.UnixConn, b []byte, memories ...*Memory) error {
 	return err
 }
 
-// maxMemories is how many pieces may come with a message.
+// maxMemories is the maximum number of segments per message.
 const maxMemories = 2
 
-// Receiver reads from a Unix socket and keeps the memory that comes with the bytes.
+// Receiver reads from a Unix socket and collects the segments passed along with the data.
 type Receiver struct {
 	*net.UnixConn
 	files []int
 	done  bool
 }
 
-// Read reads bytes.
+// Read implements io.Reader.
 func (r *Receiver) Read(b []byte) (int, error) {
-	if r.done || len(b) == 0 { // A message takes a byte at least.
+	if r.done || len(b) == 0 { // ReadMsgUnix would consume a byte even for an empty b.
 		return r.UnixConn.Read(b)
 	}
 	rights := make([]byte, unix.CmsgSpace(4*maxMemories))
 	n, size, _, _, err := r.ReadMsgUnix(b, rights)
 	if err != nil {
-		return 0, err // It has the results of the system call, which are negative.
+		return 0, err // On error, n is the system call's negative result.
 	}
 	if messages, parseErr := unix.ParseSocketControlMessage(rights[:size]); parseErr == nil {
 		for i := range messages {
@@ -113,15 +114,15 @@ func (r *Receiver) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Drop closes what has come and was not taken. It may be called again.
+// Drop closes the received segments that Take has not returned. It is idempotent.
 func (r *Receiver) Drop() {
 	for _, fd := range r.files {
-		_ = unix.Close(fd) // nothing in it is needed
+		_ = unix.Close(fd) // The content is not needed.
 	}
 	r.files = nil
 }
 
-// Take maps the memory that has come so far, perhaps none. Later reads expect no more.
+// Take maps and returns the segments received so far, if any. Later reads accept no more segments.
 func (r *Receiver) Take() (memories []*Memory, err error) {
 	r.done = true
 	for _, fd := range r.files {
@@ -132,7 +133,7 @@ func (r *Receiver) Take() (memories []*Memory, err error) {
 				memories = append(memories, m)
 			}
 		}
-		_ = file.Close() // the mapping stays
+		_ = file.Close() // The mapping outlives the file.
 	}
 	r.files = nil
 	if err != nil {

@@ -29,7 +29,7 @@ func pair(t *testing.T) (dialed, accepted *net.UnixConn) {
 	return dialed, accepted
 }
 
-func TestWhatOneWritesTheOtherSees(t *testing.T) {
+func TestWritesAreVisibleToPeer(t *testing.T) {
 	dialed, accepted := pair(t)
 	first, err := New(4096)
 	if err != nil {
@@ -48,7 +48,7 @@ func TestWhatOneWritesTheOtherSees(t *testing.T) {
 	}
 	all, err := r.Take()
 	if err != nil || len(all) != 2 || len(all[0].Bytes()) != 4096 || len(all[1].Bytes()) != 1<<30 {
-		t.Fatalf("took %d pieces of memory, %v", len(all), err)
+		t.Fatalf("Take returned %d segments, %v", len(all), err)
 	}
 	theirs := all[1]
 	mine.Bytes()[1<<29] = 7
@@ -61,7 +61,7 @@ func TestWhatOneWritesTheOtherSees(t *testing.T) {
 	if err := errors.Join(theirs.Close(), all[0].Close(), first.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// Bytes go on as on any socket.
+	// The socket still carries ordinary data.
 	if _, err := dialed.Write([]byte("more")); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestWhatOneWritesTheOtherSees(t *testing.T) {
 	}
 }
 
-func TestNothingIsTakenWhereNothingCame(t *testing.T) {
+func TestTakeWithoutSegments(t *testing.T) {
 	dialed, accepted := pair(t)
 	if _, err := dialed.Write([]byte("hello")); err != nil {
 		t.Fatal(err)
@@ -80,11 +80,12 @@ func TestNothingIsTakenWhereNothingCame(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m, err := r.Take(); len(m) > 0 || err != nil {
-		t.Errorf("took %v, %v", m, err)
+		t.Errorf("Take = %v, %v; want no segments", m, err)
 	}
 }
 
-// TestBrokenConnectionsAreErrors resets a connection, which an end does that has not read all, and keeps no memory that came before.
+// A peer that closes with unread data resets the connection. Read must fail, and Drop must close the segments received
+// earlier.
 func TestBrokenConnectionsAreErrors(t *testing.T) {
 	dialed, accepted := pair(t)
 	memory, err := New(4096)
@@ -111,12 +112,12 @@ func TestBrokenConnectionsAreErrors(t *testing.T) {
 	fd := r.files[0]
 	r.Drop()
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); !errors.Is(err, unix.EBADF) {
-		t.Errorf("the memory that nobody took is still open: %v", err)
+		t.Errorf("the dropped segment is still open: %v", err)
 	}
 }
 
-// TestRenewedMemoryBelongsToOneProcess keeps the content and the addresses, and shares neither with who had the memory before.
-func TestRenewedMemoryBelongsToOneProcess(t *testing.T) {
+// Renew keeps the content and the addresses, but stops sharing with earlier peers.
+func TestRenewStopsSharing(t *testing.T) {
 	dialed, accepted := pair(t)
 	mine, err := New(10_000)
 	if err != nil {
@@ -146,9 +147,9 @@ func TestRenewedMemoryBelongsToOneProcess(t *testing.T) {
 	}
 	theirs.Bytes()[0], here[9_999] = 1, 8
 	if here[0] != 0 || theirs.Bytes()[9_999] != 7 {
-		t.Errorf("a process sees what the other one wrote after the renewal: %d and %d", here[0], theirs.Bytes()[9_999])
+		t.Errorf("writes are still shared after Renew: %d and %d", here[0], theirs.Bytes()[9_999])
 	}
 	if err := Send(dialed, []byte("h"), mine); err != nil {
-		t.Errorf("it cannot be sent again: %v", err)
+		t.Errorf("Send after Renew: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ func Send(*net.UnixConn, []byte, ...*Memory) error { return ErrUnsupported }
 // Receiver reads from a Unix socket.
 type Receiver struct{ *net.UnixConn }
 
-// Take returns nothing.
+// Take returns no segments.
 func (r *Receiver) Take() ([]*Memory, error) { return nil, nil }
 
 // Drop does nothing.

@@ -1,31 +1,31 @@
 // Package wire defines the frame format between workers and parameter servers: a fixed header followed by raw
-// little-endian values. What a frame means is said by package training, and how it travels by package link.
+// little-endian values. Package training defines the meaning of frames, and package transport carries them.
 //
-// The header, little-endian throughout:
+// The header is little-endian:
 //
 //	offset size type     field
 //	     0    4 uint32   magic, "WEIR"
 //	     4    1 uint8    format number, 3
-//	     5    1 uint8    type of the frame
+//	     5    1 uint8    frame type
 //	     6    2 uint16   flags
-//	     8    8 uint64   request id; an answer repeats it
+//	     8    8 uint64   request id, echoed in the response
 //	    16    8 uint64   fence: Raft index
 //	    24    4 uint32   fence: incarnation
 //	    28    4 uint32   lineage
 //	    32    8 uint64   version, or training step
 //	    40    4 uint32   partition
 //	    44    4 uint32   first replica of a subtree
-//	    48    4 uint32   replica after its last
+//	    48    4 uint32   end of the subtree's replicas (exclusive)
 //	    52    4 uint32   records
 //	    56    8 float64  loss, summed over the records, or a squared norm
 //	    64    8 uint64   digest of a contribution
-//	    72    4 uint32   bytes of payload, at most MaxPayloadBytes
-//	    76    8 uint64   place of the payload in shared memory, see package link; 0 if it follows the header
-//	    84    8 uint64   place that the answer's payload shall have there; 0 if it shall follow its header
-//	    92    4 uint32   crc32c of the 92 bytes above
+//	    72    4 uint32   payload size in bytes, at most MaxPayloadBytes
+//	    76    8 uint64   payload offset in shared memory (package transport); 0 if the payload follows the header
+//	    84    8 uint64   requested offset of the response's payload; 0 if it should follow its header
+//	    92    4 uint32   crc32c of the preceding 92 bytes
 //
-// The header has a checksum, so that no length is believed, and nothing allocated, before it was verified. The payload has none: it
-// travels through the memory of one machine, or through TLS, which lets no changed byte pass.
+// The header has a checksum so that no length is trusted, and nothing is allocated, before it is verified. The payload
+// has none, because it travels either within one machine or over TLS, which guarantees integrity.
 package wire
 
 import (
@@ -42,23 +42,23 @@ const (
 	// HeaderBytes is the size of an encoded header.
 	HeaderBytes = 96
 
-	// MaxPayloadBytes bounds a frame: a partition of 268 million float32.
+	// MaxPayloadBytes limits the size of a payload, to a partition of 268 million float32 values.
 	MaxPayloadBytes = 1 << 30
 )
 
-// ErrCorrupt is returned for bytes that are no frame of this format. The connection is of no further use.
+// ErrCorrupt is returned for data that is not a valid frame. The connection is then unusable.
 var ErrCorrupt = errors.New("corrupt frame")
 
-// Type says what a frame is for. Package training names them.
+// Type identifies the kind of a frame. Package training defines the values.
 type Type uint8
 
-// Challenge is the first frame on every connection, from whoever was called: its payload is a nonce.
+// Challenge is the first frame on every connection, sent by the server. Its payload is a nonce.
 const Challenge Type = 1
 
-// NonceBytes is the size of that.
+// NonceBytes is the size of the nonce in a Challenge.
 const NonceBytes = 32
 
-// Fence numbers an assignment; see the message of that name in package weirv1.
+// Fence is the fencing token of an assignment; see weirv1.Fence.
 type Fence struct {
 	Incarnation uint32
 	Index       uint64
@@ -74,7 +74,7 @@ func (f Fence) Less(g Fence) bool {
 
 func (f Fence) String() string { return fmt.Sprintf("%d.%d", f.Incarnation, f.Index) }
 
-// Header is the fixed part of a frame. Fields without meaning for a type are 0.
+// Header is the fixed part of a frame. Fields that a frame type does not use are 0.
 type Header struct {
 	Type      Type
 	Flags     uint16
@@ -88,17 +88,18 @@ type Header struct {
 	Loss      float64
 	Digest    uint64
 
-	// Room asks for the answer's payload in a place of shared memory, see Place; 0 asks for it behind its header.
+	// ResponseOffset is the shared memory offset at which the response's payload is requested, or 0 to request it
+	// inline.
 	Room uint64
 
 	PayloadBytes uint32
-	// Place is that of the payload in shared memory; 0 if it follows.
+	// Offset is the offset of the payload in shared memory, or 0 if the payload follows the header.
 	Place uint64
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Append adds the encoded header to b.
+// Append appends the encoded header to b.
 func (h *Header) Append(b []byte) []byte {
 	start := len(b)
 	le := binary.LittleEndian
@@ -122,7 +123,7 @@ func (h *Header) Append(b []byte) []byte {
 	return le.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// Decode reads a header from HeaderBytes bytes.
+// Decode parses a header from the first HeaderBytes bytes of b.
 func (h *Header) Decode(b []byte) error {
 	_ = b[HeaderBytes-1]
 	le := binary.LittleEndian
