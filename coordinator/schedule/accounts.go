@@ -10,74 +10,76 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// accounts know what teams and people may have, have, and have had.
+// accounts tracks the allowances, current usage and past usage of teams and users.
 type accounts struct {
 	teams   map[string]*team
-	people  map[string]*account
-	members map[[2]string]*member // by team and person
-	// queued are the members that have gangs in the pass under way, in any order.
+	users   map[string]*account
+	members map[[2]string]*member // keyed by team and user
+	// queued lists the members with waiting gangs in the current pass, in no particular order.
 	queued []*member
-	// capacity is that of all nodes, serving what lasting holders take of it, and guaranteed the sum of all quotas.
+	// capacity is the total of all nodes, serving is the part that serving allocations use, and guaranteed is the sum
+	// of all quotas.
 	capacity, serving, guaranteed amount
-	// accrued is the time up to which past use is known.
+	// accrued is the time up to which past usage has been accounted for.
 	accrued time.Time
 }
 
-// account is a team, or a person in all their teams.
+// account tracks the usage and limit of a team, or of a user across all teams.
 type account struct {
 	name      string
 	allowance *weirv1.Allowance
 	limit     amount
 	// preemptsOthers is set if an admin has permitted its gangs to preempt other teams by priority.
 	preemptsOthers bool
-	// used is what its holders have, and going what of that is UntilNeeded or Leaving.
-	used, going amount
-	spares      map[*holder]bool // those UntilNeeded
-	members     int
+	// used is the total of its allocations. reclaimable is the part of used that is UntilNeeded or Leaving.
+	used, reclaimable amount
+	spares            map[*alloc]bool // the UntilNeeded allocations
+	members           int
 
-	// The fields below belong to the pass under way.
-	planned amount            // for gangs that start or have a reservation
-	wanted  amount            // by gangs that wait for room
-	blocked [numMeasures]bool // a gang waits for its limit: later ones do not pass it
+	// The fields below are reset in every pass.
+	planned   amount            // needed by gangs that start or get a reservation
+	requested amount            // needed by gangs that wait for capacity
+	blocked   [numMeasures]bool // a gang is waiting for this limit, and later gangs must not overtake it
 }
 
-// team is the account of a team.
+// team is an account with a quota.
 type team struct {
 	account
 	quota amount
-	// promised is what its holders have that started within the quota. kept is what no other team can take back: that, and all that cannot
-	// be preempted.
-	kept, promised amount
-	// preemptible counts its holders that are UntilPreempted, by priority.
+	// withinQuota is the total of the allocations that started within the quota. protected is the total that other
+	// teams cannot reclaim: withinQuota plus all non-preemptible allocations.
+	protected, withinQuota amount
+	// preemptible counts the team's UntilPreempted allocations by priority.
 	preemptible [numLevels]int
-	// lately and now are the sums of those of its members.
-	lately, now float64
+	// recent and now are the sums over the team's members.
+	recent, now float64
 
-	// The fields below belong to the pass under way.
-	plannedKept amount
-	ahead       float64
+	// The fields below are reset in every pass.
+	plannedProtected amount
+	ahead            float64
 }
 
-// member is a person in a team: what fair share is about, and who has lines.
+// member is a user within one team. Fair share is computed per member, and each member has one line per priority.
 type member struct {
-	team   *team
-	person *account
-	// used is what their holders have. Spare workers are left out: room that would be idle costs nothing.
+	team *team
+	user *account
+	// used is the total of the member's allocations. It excludes spare workers, because they only use capacity that
+	// would otherwise be idle.
 	used amount
-	// now is the part of the cluster that used was in the last pass. lately is the mean of that over time, in which the past counts less.
-	now, lately    float64
-	lines          [numLevels]line
-	gangs, holders int
+	// now is used as a share of the cluster, as of the last pass. recent is the exponential moving average of now.
+	now, recent   float64
+	lines         [numLevels]line
+	gangs, allocs int
 
-	ahead float64 // the part of the cluster that their gangs so far in the pass under way need
+	ahead float64 // cluster share needed by the member's gangs that this pass has considered so far
 }
 
 func newAccounts() accounts {
-	return accounts{teams: make(map[string]*team), people: make(map[string]*account), members: make(map[[2]string]*member)}
+	return accounts{teams: make(map[string]*team), users: make(map[string]*account), members: make(map[[2]string]*member)}
 }
 
 func (a *account) beginPass() {
-	a.planned, a.wanted, a.blocked = amount{}, amount{}, [numMeasures]bool{}
+	a.planned, a.requested, a.blocked = amount{}, amount{}, [numMeasures]bool{}
 }
 
 func (a *account) configure(all map[string]*weirv1.Allowance) {
@@ -96,14 +98,14 @@ func (a *accounts) configure(s *settings) {
 	for _, t := range a.teams {
 		t.configure(s)
 	}
-	for _, person := range a.people {
-		person.configure(s.People)
+	for _, user := range a.users {
+		user.configure(s.People)
 	}
-	a.guaranteed = guaranteedBy(s.QueueSettings)
+	a.guaranteed = totalQuota(s.QueueSettings)
 }
 
-// guaranteedBy returns the sum of all quotas.
-func guaranteedBy(s *weirv1.QueueSettings) (sum amount) {
+// totalQuota returns the sum of all team quotas.
+func totalQuota(s *weirv1.QueueSettings) (sum amount) {
 	for name, allowance := range s.GetTeams() {
 		for m, n := range boundOf(allowance.GetQuota()) {
 			if n != unbounded && measure(m) != steps && name != Everybody {
@@ -114,44 +116,44 @@ func guaranteedBy(s *weirv1.QueueSettings) (sum amount) {
 	return sum
 }
 
-func (a *accounts) memberOf(teamName, person string, s *settings) *member {
-	if m := a.members[[2]string{teamName, person}]; m != nil {
+func (a *accounts) memberOf(teamName, user string, s *settings) *member {
+	if m := a.members[[2]string{teamName, user}]; m != nil {
 		return m
 	}
-	m := &member{team: a.teams[teamName], person: a.people[person]}
+	m := &member{team: a.teams[teamName], user: a.users[user]}
 	if m.team == nil {
-		m.team = &team{account: account{name: teamName, spares: make(map[*holder]bool)}}
+		m.team = &team{account: account{name: teamName, spares: make(map[*alloc]bool)}}
 		m.team.configure(s)
 	}
-	if m.person == nil {
-		m.person = &account{name: person, spares: make(map[*holder]bool)}
-		m.person.configure(s.People)
+	if m.user == nil {
+		m.user = &account{name: user, spares: make(map[*alloc]bool)}
+		m.user.configure(s.People)
 	}
 	m.team.members++
-	m.person.members++
-	a.teams[teamName], a.people[person], a.members[[2]string{teamName, person}] = m.team, m.person, m
+	m.user.members++
+	a.teams[teamName], a.users[user], a.members[[2]string{teamName, user}] = m.team, m.user, m
 	return m
 }
 
-// bound returns the priority that a member gets who asks for one.
-func (m *member) bound(asked weirv1.Priority) level {
-	return granted(asked, m.team.allowance, m.person.allowance)
+// capPriority returns the requested priority, lowered to the highest that the member may use.
+func (m *member) capPriority(requested weirv1.Priority) level {
+	return effectiveLevel(requested, m.team.allowance, m.user.allowance)
 }
 
-func (m *member) accounts() [2]*account { return [2]*account{m.person, &m.team.account} }
+func (m *member) accounts() [2]*account { return [2]*account{m.user, &m.team.account} }
 
-// count adds a holder, or takes it out.
-func (m *member) count(h *holder, sign int) {
+// count adds an allocation to the usage totals if sign is 1, and removes it if sign is -1.
+func (m *member) count(h *alloc, sign int) {
 	times := int64(sign)
-	m.holders += sign
+	m.allocs += sign
 	if h.Tenure == UntilPreempted {
 		m.team.preemptible[h.priority] += sign
 	}
-	going := h.Tenure == UntilNeeded || h.Tenure == Leaving
+	reclaimable := h.Tenure == UntilNeeded || h.Tenure == Leaving
 	for _, a := range m.accounts() {
-		a.used.add(h.has, times)
-		if going {
-			a.going.add(h.has, times)
+		a.used.add(h.total, times)
+		if reclaimable {
+			a.reclaimable.add(h.total, times)
 		}
 		if h.Tenure == UntilNeeded && sign > 0 {
 			a.spares[h] = true
@@ -159,95 +161,97 @@ func (m *member) count(h *holder, sign int) {
 			delete(a.spares, h)
 		}
 	}
-	if !going {
-		m.used.add(h.has, times)
+	if !reclaimable {
+		m.used.add(h.total, times)
 	}
-	if !going && (h.Tenure == UntilEnd || h.Guaranteed) {
-		m.team.kept.add(h.has, times)
+	if !reclaimable && (h.Tenure == UntilEnd || h.Guaranteed) {
+		m.team.protected.add(h.total, times)
 	}
-	if !going && h.Guaranteed {
-		m.team.promised.add(h.has, times)
+	if !reclaimable && h.Guaranteed {
+		m.team.withinQuota.add(h.total, times)
 	}
 }
 
-// forgotten is the past use below which an idle member is dropped: a second of a thousandth of the cluster, at the default half-life.
-const forgotten = 1e-9
+// minUsage is the past usage below which an idle member is dropped. At the default half-life, it corresponds to using
+// 0.1% of the cluster for one second.
+const minUsage = 1e-9
 
-// accrue books what members have had since the last call, and begins a pass.
+// accrue updates the members' past usage for the time since the last call, and resets the per-pass fields.
 func (a *accounts) accrue(now time.Time, halfLife time.Duration) {
-	faded := 0.0
+	decay := 0.0
 	if !a.accrued.IsZero() && now.After(a.accrued) {
-		faded = -math.Expm1(-math.Ln2 * float64(now.Sub(a.accrued)) / float64(halfLife))
+		decay = -math.Expm1(-math.Ln2 * float64(now.Sub(a.accrued)) / float64(halfLife))
 	}
 	if now.After(a.accrued) {
 		a.accrued = now
 	}
 	for _, t := range a.teams {
-		t.lately, t.now, t.ahead = 0, 0, 0
-		t.plannedKept = amount{}
+		t.recent, t.now, t.ahead = 0, 0, 0
+		t.plannedProtected = amount{}
 		t.beginPass()
 	}
 	a.queued = a.queued[:0]
 	for key, m := range a.members {
-		m.lately += faded * (m.now - m.lately)
-		m.now, m.ahead = min(m.used.partOf(a.capacity), 1), 0
-		m.person.beginPass()
-		m.team.lately += exact(m.lately)
-		m.team.now += exact(m.now)
+		m.recent += decay * (m.now - m.recent)
+		m.now, m.ahead = min(m.used.dominantShare(a.capacity), 1), 0
+		m.user.beginPass()
+		m.team.recent += quantize(m.recent)
+		m.team.now += quantize(m.now)
 		if m.gangs > 0 {
 			a.queued = append(a.queued, m)
-		} else if m.holders == 0 && m.lately < forgotten {
-			a.forget(key, m)
+		} else if m.allocs == 0 && m.recent < minUsage {
+			a.removeMember(key, m)
 		}
 	}
 }
 
-// exact rounds a part of the cluster so that sums of such do not depend on their order, and with it on that of a map.
-func exact(part float64) float64 { return math.Round(part*0x1p40) / 0x1p40 }
+// quantize rounds a cluster share to a multiple of 2^-40. Sums of such values are exact, so they do not depend on map
+// iteration order.
+func quantize(part float64) float64 { return math.Round(part*0x1p40) / 0x1p40 }
 
-func (a *accounts) forget(key [2]string, m *member) {
+func (a *accounts) removeMember(key [2]string, m *member) {
 	delete(a.members, key)
 	if m.team.members--; m.team.members == 0 {
 		delete(a.teams, m.team.name)
 	}
-	if m.person.members--; m.person.members == 0 {
-		delete(a.people, m.person.name)
+	if m.user.members--; m.user.members == 0 {
+		delete(a.users, m.user.name)
 	}
 }
 
-// score orders teams, and the members of one: the lowest goes first. What somebody has now counts as much as their past, or the first of two
-// newcomers would take an empty cluster whole.
-func score(lately, now, weight float64) float64 { return (lately + now) / 2 / weight }
+// score returns the fair-share score that orders teams, and the members within a team; the lowest goes first. Current
+// usage counts as much as past usage. Otherwise the first of two new users could take all of an empty cluster.
+func score(recent, now, weight float64) float64 { return (recent + now) / 2 / weight }
 
-func (t *team) score() float64 { return score(t.lately, t.now+t.ahead, t.allowance.Weight) }
+func (t *team) score() float64 { return score(t.recent, t.now+t.ahead, t.allowance.Weight) }
 
-func (m *member) score() float64 { return score(m.lately, m.now+m.ahead, m.person.allowance.Weight) }
+func (m *member) score() float64 { return score(m.recent, m.now+m.ahead, m.user.allowance.Weight) }
 
 func (a *accounts) sortedMembers() []*member {
 	return slices.SortedFunc(maps.Values(a.members), func(x, y *member) int {
-		return cmp.Or(cmp.Compare(x.team.name, y.team.name), cmp.Compare(x.person.name, y.person.name))
+		return cmp.Or(cmp.Compare(x.team.name, y.team.name), cmp.Compare(x.user.name, y.user.name))
 	})
 }
 
-// Shares returns each team, followed by its people, as of the last pass.
+// Shares returns the fair-share state as of the last pass: each team, followed by its users.
 func (q *Queue) Shares() (shares []*weirv1.Share) {
 	var whole *weirv1.Share
 	for _, m := range q.sortedMembers() {
 		if t := m.team; whole == nil || whole.Team != t.name {
 			whole = &weirv1.Share{
-				Team: t.name, Allowance: t.allowance, Lately: t.lately, Now: t.now, Score: score(t.lately, t.now, t.allowance.Weight), Used: t.used.proto(),
+				Team: t.name, Allowance: t.allowance, Lately: t.recent, Now: t.now, Score: score(t.recent, t.now, t.allowance.Weight), Used: t.used.proto(),
 			}
 			shares = append(shares, whole)
 		}
 		waiting := uint32(m.gangs - len(m.lines[spare].entries))
 		whole.Waiting += waiting
 		shares = append(shares, &weirv1.Share{
-			Team: m.team.name, Person: cmp.Or(m.person.name, Unknown), Allowance: m.person.allowance, Lately: m.lately, Now: m.now,
-			Score: score(m.lately, m.now, m.person.allowance.Weight), Used: m.used.proto(), Waiting: waiting,
+			Team: m.team.name, Person: cmp.Or(m.user.name, Unknown), Allowance: m.user.allowance, Lately: m.recent, Now: m.now,
+			Score: score(m.recent, m.now, m.user.allowance.Weight), Used: m.used.proto(), Waiting: waiting,
 		})
 	}
 	return shares
 }
 
-// Unknown is how the owner of runs is shown whose client has named none.
+// Unknown is the name displayed for the owner of runs that were submitted without a user name.
 const Unknown = "(unknown)"

@@ -7,16 +7,16 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// playQueue runs commands in the language of TestTranscripts and returns the queue's output.
-func playQueue(t *testing.T, commands ...string) string {
-	s := &stage{T: t, queue: schedule.New(), now: curtain, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
+// runCommands runs commands in the language of TestTranscripts and returns the queue's output.
+func runCommands(t *testing.T, commands ...string) string {
+	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
 	for _, command := range commands {
-		s.play(strings.Fields(command))
+		s.exec(strings.Fields(command))
 	}
-	return s.text.String()
+	return s.out.String()
 }
 
-func TestPreemptingAnotherTeamNeedsAPermission(t *testing.T) {
+func TestCrossTeamPreemptionNeedsPermission(t *testing.T) {
 	const restricted = "cross_team_preemption: CROSS_TEAM_PREEMPTION_RESTRICTED "
 	grant := func(section, name, priority string) string {
 		return section + ` {key: "` + name + `" value {highest_priority: PRIORITY_` + priority + `}} `
@@ -35,10 +35,10 @@ func TestPreemptingAnotherTeamNeedsAPermission(t *testing.T) {
 		"granted to another user":    {restricted + grant("people", "eve", "HIGH"), "normal", "blue/bob 1x4 high", false},
 		"normal for all, low victim": {restricted + grant("teams", "*", "NORMAL"), "low", "blue/bob 1x4 normal", true},
 		"normal for all":             {restricted + grant("teams", "*", "NORMAL"), "normal", "blue/bob 1x4 high", false},
-		"the lower grant holds":      {restricted + grant("teams", "blue", "NORMAL") + grant("people", "bob", "HIGH"), "normal", "blue/bob 1x4 high", false},
+		"the lower grant applies":    {restricted + grant("teams", "blue", "NORMAL") + grant("people", "bob", "HIGH"), "normal", "blue/bob 1x4 high", false},
 		"reclaiming a quota":         {restricted + `teams {key: "blue" value {quota {cpu_millis: 4000}}}`, "high", "blue/bob 1x4 low", true},
 	} {
-		out := playQueue(t, "nodes a=4", "settings "+c.settings, "submit victim red/ann 1x4 training "+c.victim, "pass", "submit claimant "+c.claimant, "pass")
+		out := runCommands(t, "nodes a=4", "settings "+c.settings, "submit victim red/ann 1x4 training "+c.victim, "pass", "submit claimant "+c.claimant, "pass")
 		if !strings.Contains(out, "victim starts") || strings.Contains(out, "victim is preempted") != c.preempts {
 			t.Errorf("%s: want preemption %v:\n%s", name, c.preempts, out)
 		}

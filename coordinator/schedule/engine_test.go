@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// engineNode stands for ten machines with four cores and 8 GiB each.
+// engineNode returns a node that represents ten machines with four CPUs and 8 GiB each.
 func engineNode(name string) schedule.Node {
 	n := node(name, 40000, 80*gib)
 	n.Record = &weirv1.Node{Name: name, Engine: "slurm", Largest: &weirv1.Resources{CpuMillis: 4000, MemoryBytes: 8 * gib}}
@@ -22,18 +22,18 @@ func TestProcessFitsOneMachineOfAnEngine(t *testing.T) {
 	}
 	plan := schedule.Make(machines, []schedule.Gang{gang("large", weirv1.Role_ROLE_WORKER, 1, 16*gib)})
 	if reason := reasons(plan)["large"]; !strings.Contains(reason, "needs 16 GiB of memory, but no eligible node has more than 8 GiB free") {
-		t.Errorf("a process that no machine holds: %q, %v", reason, plan.Placements)
+		t.Errorf("process larger than any machine: got reason %q, placements %v", reason, plan.Placements)
 	}
 }
 
-func TestReplicasPreferNodesOfTheirOwn(t *testing.T) {
+func TestReplicasAvoidEngines(t *testing.T) {
 	machines := []schedule.Node{node("a", 4000, 8*gib), engineNode("slurm")}
 	taken := schedule.Seat{Role: weirv1.Role_ROLE_SERVE, Node: "a"}
 	plan := schedule.Make(machines, []schedule.Gang{replica("r", taken, taken)})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "a" {
-		t.Errorf("a replica got %v", plan.Placements)
+		t.Errorf("got placements %v, want the replica on node a", plan.Placements)
 	}
 	if plan = schedule.Make(machines[1:], []schedule.Gang{replica("r")}); len(plan.Placements) != 1 {
-		t.Errorf("a replica without another node waits: %v", reasons(plan))
+		t.Errorf("replica was not placed on the engine as the only node: %v", reasons(plan))
 	}
 }

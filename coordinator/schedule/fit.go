@@ -7,62 +7,62 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// floor is the nodes and who has what of them. A node is known by its index.
-type floor struct {
-	// nodes are sorted by name. The slice is replaced and never changed, and so is each element of held.
+// cluster holds the nodes and the allocations on them. Nodes are identified by their index in nodes.
+type cluster struct {
+	// nodes is sorted by name. It and each element of held are copy-on-write, so snapshots can share them.
 	nodes []Node
-	held  [][]tenant
-	// repeats is set for a node that is built like the one before it.
-	repeats []bool
-	// free is what no holder has, lasting what those have that stay.
-	free, lasting []Resources
+	held  [][]nodeAlloc
+	// sameAsPrev[n] is set if nodes n and n-1 are ordinary machines with the same capacity.
+	sameAsPrev []bool
+	// free is the unallocated capacity of each node, and permanent is the part that Permanent allocations use.
+	free, permanent []Resources
 
-	// work counts looks at nodes and holders: it bounds a pass as a clock would, and is the same in every run.
+	// work counts visits to nodes and allocations. It bounds a pass like a timeout would, but deterministically.
 	work int
-	// candidates is memory that fit uses again.
+	// candidates is a scratch buffer for fit.
 	candidates []candidate
 }
 
-// tenant is a holder on one node.
-type tenant struct {
-	*holder
-	has Resources
+// nodeAlloc is the part of an allocation that is on one node.
+type nodeAlloc struct {
+	*alloc
+	resources Resources
 }
 
-func newFloor(nodes []Node) *floor {
-	f := &floor{nodes: slices.Clone(nodes), held: make([][]tenant, len(nodes)), free: make([]Resources, len(nodes)), lasting: make([]Resources, len(nodes))}
+func newCluster(nodes []Node) *cluster {
+	f := &cluster{nodes: slices.Clone(nodes), held: make([][]nodeAlloc, len(nodes)), free: make([]Resources, len(nodes)), permanent: make([]Resources, len(nodes))}
 	slices.SortFunc(f.nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 	for n := range f.nodes {
 		f.free[n] = f.nodes[n].Capacity
 		own := func(n int) bool { return f.nodes[n].Record.GetEngine() == "" && f.nodes[n].Record.GetLargest() == nil }
-		f.repeats = append(f.repeats, n > 0 && f.free[n] == f.free[n-1] && own(n) && own(n-1))
+		f.sameAsPrev = append(f.sameAsPrev, n > 0 && f.free[n] == f.free[n-1] && own(n) && own(n-1))
 	}
 	return f
 }
 
-// snapshot returns a floor that later changes of f leave alone.
-func (f *floor) snapshot() *floor {
-	return &floor{nodes: f.nodes, repeats: f.repeats, held: slices.Clone(f.held), free: slices.Clone(f.free), lasting: slices.Clone(f.lasting)}
+// snapshot returns a copy that is unaffected by later changes to f.
+func (f *cluster) snapshot() *cluster {
+	return &cluster{nodes: f.nodes, sameAsPrev: f.sameAsPrev, held: slices.Clone(f.held), free: slices.Clone(f.free), permanent: slices.Clone(f.permanent)}
 }
 
-func (f *floor) freeOn(n int32) Resources { return f.free[n] }
+func (f *cluster) freeOn(n int32) Resources { return f.free[n] }
 
-// emptyOn returns what is free on a node when all runs have ended.
-func (f *floor) emptyOn(n int32) Resources { return f.nodes[n].Capacity.Minus(f.lasting[n]) }
+// emptyOn returns the capacity that is free on a node once all runs have finished.
+func (f *cluster) emptyOn(n int32) Resources { return f.nodes[n].Capacity.Minus(f.permanent[n]) }
 
-// takes returns how many processes of a group fit into this room on a node.
-func (f *floor) takes(s *shape, g *group, n int32, room Resources) int64 {
-	count := room.times(g.each, g.count)
+// fitCount returns how many processes of group g fit on node n if it has the given free resources.
+func (f *cluster) fitCount(s *shape, g *group, n int32, avail Resources) int64 {
+	count := avail.times(g.each, g.count)
 	if count == 0 {
 		return 0
 	}
-	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node stands for many machines.
+	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node represents many machines.
 		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Hold(g.each) {
 			return 0
 		}
 		return count
 	}
-	if s.wholeNodes && !room.Hold(f.emptyOn(n)) {
+	if s.wholeNodes && !avail.Hold(f.emptyOn(n)) {
 		return 0
 	}
 	if s.perNode > 0 {
@@ -71,36 +71,36 @@ func (f *floor) takes(s *shape, g *group, n int32, room Resources) int64 {
 	return count
 }
 
-// seating is a node with some processes of one group. Seatings are in the order of largestFirst.
-type seating struct {
+// binding assigns count processes of one group to a node. A gang's bindings are in largestFirst order.
+type binding struct {
 	node  int32
 	count int64
-	// takes is what the processes hold there together.
-	takes Resources
+	// total is the resources that these processes hold together.
+	total Resources
 }
 
-// preference says which of the nodes with room are better for a gang. The zero value has none.
+// preference ranks the nodes on which a gang fits. The zero value expresses no preference.
 type preference struct {
-	// crowd counts the processes of its kin.
-	crowd map[Seat]int
+	// peers counts the processes of the gang's spread group, by role and node.
+	peers map[Seat]int
 	near  []string
 	avoid []string
-	// burden comes before all else: what it costs to get room for a process on a node.
-	burden func(n int32, process Resources) int64
+	// cost returns the cost of freeing resources for a process on node n. It outranks all other criteria.
+	cost func(n int32, process Resources) int64
 }
 
-// candidate is a node with room for count processes.
+// candidate is a node on which count processes fit.
 type candidate struct {
-	rank  [numRanks]int64 // the lowest first
+	rank  [numRanks]int64 // compared lexicographically; lower is better
 	node  int32
 	count int64
 }
 
-// What matters about a node, the weightiest first.
+// The criteria for ranking nodes, most significant first.
 const (
-	byBurden = iota
+	byCost = iota
 	byAvoidance
-	byCrowd
+	byPeers
 	byFitness
 	byCount
 	byGPUs
@@ -118,39 +118,43 @@ func better(a, b *candidate) bool {
 	return a.node < b.node
 }
 
-// lentFor is how many replicas share a node before one goes to the machines of an engine, which gives them out for a time.
-const lentFor = 1000
+// enginePenalty is the number of replicas that share a node before one is placed on an engine, whose machines are only
+// available for a limited time.
+const enginePenalty = 1000
 
-// fit finds room for a gang of a shape among some nodes. If there is none it returns nil, and how many processes did fit.
+// fit places a gang of shape s on the given nodes. If the gang does not fit, it returns nil and the number of processes
+// that did.
 //
-// Servers and serving replicas are spread over the nodes, so that the loss of one machine takes few of them. Other processes fill the fullest
-// node that has room, which keeps whole nodes free; workers go where their data is. The processes of a command share as few nodes as possible.
-// Nodes with devices are left to those who need some, as long as there are others.
+// Parameter servers and serving replicas are spread across nodes, so that one machine failure affects few of them.
+// Other processes are bin-packed onto the fullest node that fits, which keeps whole nodes free. Workers prefer nodes
+// that have their data, and the processes of a command use as few nodes as possible. Processes that need no devices
+// avoid nodes that have some.
 //
-// The search is greedy, largest process first: it may miss a fit that needs a process moved.
-func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer preference) (seats []seating, placed int64) {
-	var taken map[int32]seating // by the groups before
+// The search is greedy, largest process first, and does not backtrack, so it can miss a valid placement.
+func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, prefer preference) (bindings []binding, placed int64) {
+	var taken map[int32]binding // by earlier groups
 	for i := range s.groups {
 		g := &s.groups[i]
 		candidates, total := f.candidates[:0], int64(0)
-		// Of a row of equal nodes with equal room, the first ones are chosen. The others need no look.
-		plain := i == 0 && !s.wholeNodes && prefer.burden == nil && len(prefer.crowd) == 0 && len(prefer.near)+len(prefer.avoid) == 0
-		last, lastRoom, inRow := int32(-2), Resources{}, int64(0)
+		// In a run of identical nodes with the same free resources, only the first g.count can be chosen, so the rest
+		// are skipped.
+		plain := i == 0 && !s.wholeNodes && prefer.cost == nil && len(prefer.peers) == 0 && len(prefer.near)+len(prefer.avoid) == 0
+		last, lastAvail, inRow := int32(-2), Resources{}, int64(0)
 		for _, n := range nodes {
-			left := room(n)
+			left := avail(n)
 			if !left.Hold(g.each) {
 				continue
 			}
-			if inRow++; !plain || n != last+1 || !f.repeats[n] || left != lastRoom {
-				inRow, lastRoom = 1, left
+			if inRow++; !plain || n != last+1 || !f.sameAsPrev[n] || left != lastAvail {
+				inRow, lastAvail = 1, left
 			}
 			if last = n; inRow > g.count {
 				continue
 			}
 			if i > 0 {
-				left = left.Minus(taken[n].takes)
+				left = left.Minus(taken[n].total)
 			}
-			count := f.takes(s, g, n, left)
+			count := f.fitCount(s, g, n, left)
 			if i > 0 && s.perNode > 0 {
 				count = min(count, s.perNode-taken[n].count)
 			}
@@ -171,61 +175,61 @@ func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer 
 			return nil, placed + total
 		}
 		placed += g.count
-		for _, seat := range choose(g, candidates) {
+		for _, b := range choose(g, candidates) {
 			if s.wholeNodes {
-				seat.takes = f.emptyOn(seat.node)
+				b.total = f.emptyOn(b.node)
 			}
-			seats = append(seats, seat)
+			bindings = append(bindings, b)
 			if i+1 < len(s.groups) {
 				if taken == nil {
-					taken = make(map[int32]seating)
+					taken = make(map[int32]binding)
 				}
-				taken[seat.node] = seating{seat.node, taken[seat.node].count + seat.count, taken[seat.node].takes.Plus(seat.takes)}
+				taken[b.node] = binding{b.node, taken[b.node].count + b.count, taken[b.node].total.Plus(b.total)}
 			}
 		}
 	}
-	return seats, placed
+	return bindings, placed
 }
 
-func (f *floor) rank(g *group, n int32, room Resources, count int64, prefer *preference) candidate {
+func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *preference) candidate {
 	node := &f.nodes[n]
 	c := candidate{node: n, count: count}
-	c.rank[byMemory], c.rank[byCPU] = room.MemoryBytes, room.CPUMillis
-	if prefer.burden != nil {
-		c.rank[byBurden] = prefer.burden(n, g.each)
+	c.rank[byMemory], c.rank[byCPU] = avail.MemoryBytes, avail.CPUMillis
+	if prefer.cost != nil {
+		c.rank[byCost] = prefer.cost(n, g.each)
 	}
 	if i := slices.Index(prefer.avoid, node.Name); i >= 0 {
 		c.rank[byAvoidance] = int64(len(prefer.avoid) - i)
 	}
-	if spreads(g.role) && len(prefer.crowd) > 0 {
-		c.rank[byCrowd] = int64(prefer.crowd[Seat{g.role, node.Name}])
+	if spreads(g.role) && len(prefer.peers) > 0 {
+		c.rank[byPeers] = int64(prefer.peers[Seat{g.role, node.Name}])
 	}
 	switch {
 	case g.each.GPUs > 0:
-		c.rank[byGPUs] = room.GPUs
+		c.rank[byGPUs] = avail.GPUs
 	case !g.each.hasDevices() && node.Capacity.hasDevices():
-		c.rank[byFitness] = 2 // its cores feed its devices
+		c.rank[byFitness] = 2 // leave its CPUs for processes that use its devices
 	}
 	switch g.role {
 	case weirv1.Role_ROLE_SERVE:
 		if node.Record.GetEngine() != "" {
-			c.rank[byCrowd] += lentFor // others answer for as long as they are asked
+			c.rank[byPeers] += enginePenalty // prefer nodes without a time limit
 		}
 	case weirv1.Role_ROLE_WORKER:
 		if len(prefer.near) > 0 && !slices.Contains(prefer.near, node.Name) {
 			c.rank[byFitness]++
 		}
-	case weirv1.Role_ROLE_COMMAND: // They talk to each other all the time.
+	case weirv1.Role_ROLE_COMMAND: // Its processes communicate heavily, so use few nodes.
 		c.rank[byCount] = -count
 	}
 	return c
 }
 
-// choose seats a group on candidates that have room for all of it.
-func choose(g *group, candidates []candidate) (seats []seating) {
+// choose assigns the processes of a group to the best candidates. Together, the candidates must fit the whole group.
+func choose(g *group, candidates []candidate) (bindings []binding) {
 	best := newHeap(candidates, better)
 	for left := g.count; left > 0; {
-		if g.role == weirv1.Role_ROLE_COMMAND && best.top().count > left { // The rest goes to the fullest node that takes it.
+		if g.role == weirv1.Role_ROLE_COMMAND && best.top().count > left { // Put the remainder on the fullest node that fits it.
 			for i := range best.items {
 				best.items[i].rank[byCount] = -min(best.items[i].count, left)
 			}
@@ -236,86 +240,87 @@ func choose(g *group, candidates []candidate) (seats []seating) {
 		if spreads(g.role) {
 			count = 1
 		}
-		seats = append(seats, seating{c.node, count, Resources{}.plusTimes(g.each, count)})
+		bindings = append(bindings, binding{c.node, count, Resources{}.plusTimes(g.each, count)})
 		left -= count
 		if c.count -= count; c.count == 0 {
 			best.pop()
 			continue
 		}
-		c.rank[byCrowd]++
+		c.rank[byPeers]++
 		c.rank[byMemory] -= g.each.MemoryBytes
 		best.fix()
 	}
-	return seats
+	return bindings
 }
 
 func spreads(role weirv1.Role) bool {
 	return role == weirv1.Role_ROLE_PS || role == weirv1.Role_ROLE_SERVE
 }
 
-// vacancy is the room that some nodes would have if holders left. It knows at once when it cannot be enough for a shape.
-type vacancy struct {
-	*floor
-	room  []Resources // by node; only those of nodes count
-	among []bool
+// simulation tracks the resources that would be free on a set of nodes if some allocations were removed. It maintains a
+// count of missing processes, so that most hopeless searches can be skipped.
+type simulation struct {
+	*cluster
+	avail    []Resources // indexed by node; valid only for those in nodes
+	included []bool
 
 	shape   *shape
 	nodes   []int32
-	missing []int64 // processes of each group, if it were alone
+	missing []int64 // per group, the processes that do not fit, ignoring other groups
 }
 
-func newVacancy(f *floor) *vacancy {
-	return &vacancy{floor: f, room: make([]Resources, len(f.nodes)), among: make([]bool, len(f.nodes))}
+func newSimulation(f *cluster) *simulation {
+	return &simulation{cluster: f, avail: make([]Resources, len(f.nodes)), included: make([]bool, len(f.nodes))}
 }
 
-// open begins with what is free on these nodes.
-func (v *vacancy) open(nodes []int32) {
+// reset starts a new simulation from the currently free resources of nodes.
+func (v *simulation) reset(nodes []int32) {
 	for _, n := range v.nodes {
-		v.among[n] = false
+		v.included[n] = false
 	}
 	v.nodes = nodes
 	for _, n := range nodes {
-		v.room[n], v.among[n] = v.free[n], true
+		v.avail[n], v.included[n] = v.free[n], true
 	}
 }
 
-// want says for which shape the room is.
-func (v *vacancy) want(s *shape) {
+// setShape sets the shape that the simulation tries to fit.
+func (v *simulation) setShape(s *shape) {
 	v.shape, v.missing = s, v.missing[:0]
 	for i := range s.groups {
 		missing := s.groups[i].count
 		for _, n := range v.nodes {
-			missing -= v.takes(s, &s.groups[i], n, v.room[n])
+			missing -= v.fitCount(s, &s.groups[i], n, v.avail[n])
 		}
 		v.missing = append(v.missing, missing)
 		v.work += len(v.nodes)
 	}
 }
 
-// has reports whether a holder is on one of the nodes.
-func (v *vacancy) has(h *holder) bool {
-	return slices.ContainsFunc(h.nodes, func(n int32) bool { return n >= 0 && v.among[n] })
+// overlaps reports whether an allocation uses any of the simulated nodes.
+func (v *simulation) overlaps(h *alloc) bool {
+	return slices.ContainsFunc(h.nodes, func(n int32) bool { return n >= 0 && v.included[n] })
 }
 
-// add gives a node more room.
-func (v *vacancy) add(n int32, r Resources) {
-	if n < 0 || !v.among[n] {
+// add frees resources on node n, if it is part of the simulation.
+func (v *simulation) add(n int32, r Resources) {
+	if n < 0 || !v.included[n] {
 		return
 	}
-	before := v.room[n]
-	v.room[n] = before.Plus(r)
+	before := v.avail[n]
+	v.avail[n] = before.Plus(r)
 	for i := range v.shape.groups {
 		g := &v.shape.groups[i]
-		v.missing[i] -= v.takes(v.shape, g, n, v.room[n]) - v.takes(v.shape, g, n, before)
+		v.missing[i] -= v.fitCount(v.shape, g, n, v.avail[n]) - v.fitCount(v.shape, g, n, before)
 	}
 	v.work += 4
 }
 
-// seats returns nil if the room is not enough.
-func (v *vacancy) seats(prefer preference) []seating {
+// tryFit places the shape on the simulated free resources. It returns nil if the shape does not fit.
+func (v *simulation) tryFit(prefer preference) []binding {
 	if slices.Max(v.missing) > 0 {
 		return nil
 	}
-	seats, _ := v.fit(v.shape, v.nodes, func(n int32) Resources { return v.room[n] }, prefer)
-	return seats
+	bindings, _ := v.fit(v.shape, v.nodes, func(n int32) Resources { return v.avail[n] }, prefer)
+	return bindings
 }

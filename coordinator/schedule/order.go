@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// Standing is the part of the queue in which a gang stands. The parts come in this order.
+// Tier is a section of the queue. A pass considers the tiers in ascending order.
 type Standing int
 
-// The standings.
+// The tiers, in scheduling order.
 const (
-	// Urgent are serving replicas, and processes that running steps lack.
+	// Urgent gangs are serving replicas and the missing processes of running steps.
 	Urgent Standing = iota
-	// Guaranteed gangs are within the quota of their team. They go by priority, then by fair share.
+	// Guaranteed gangs are within their team's quota. They are ordered by priority, then by fair share.
 	Guaranteed
-	// Overdue gangs have been the next of their person for longer than the patience. They go by that time.
+	// Overdue gangs have been at the front of their line for longer than max_wait. They are ordered by age.
 	Overdue
-	// Ordinary gangs go by priority, then by fair share.
+	// Ordinary gangs are ordered by priority, then by fair share.
 	Ordinary
 )
 
-// line has the gangs of one member and priority, in the order of arrival.
+// line holds the gangs of one member and priority, in arrival order.
 type line struct {
 	entries []*entry
-	// front is the first one that waits only for its turn, and frontSince when it became that.
+	// front is the first eligible gang, and frontSince is when it became the front.
 	front      *entry
 	frontSince time.Time
 }
@@ -43,26 +43,27 @@ func (l *line) insert(e *entry) {
 
 func (l *line) remove(e *entry) {
 	i, _ := slices.BinarySearchFunc(l.entries, e, byArrival)
-	if i == 0 { // Most leave here, and the others need not move.
+	if i == 0 { // The common case needs no copying.
 		l.entries[0], l.entries = nil, l.entries[1:]
 		return
 	}
 	l.entries = slices.Delete(l.entries, i, i+1)
 }
 
-// age notes whether a gang of the line waits only for its turn. The first one that does is the front, and ages.
-func (l *line) age(e *entry, inTurn bool, now time.Time) {
-	if l.front != nil && (l.front.line != l || l.front == e && !inTurn) {
+// age updates the front of the line. eligible reports whether e is waiting only for its turn. The first eligible gang
+// is the front, and only the front ages.
+func (l *line) age(e *entry, eligible bool, now time.Time) {
+	if l.front != nil && (l.front.line != l || l.front == e && !eligible) {
 		l.front = nil
 	}
-	if inTurn && (l.front == nil || byArrival(e, l.front) < 0) {
+	if eligible && (l.front == nil || byArrival(e, l.front) < 0) {
 		l.front, l.frontSince = e, now
 	}
 }
 
-// walk considers all gangs in their order, until the pass has done enough.
+// walk considers the gangs in queue order until the pass runs out of budget.
 func (p *pass) walk() {
-	p.firm = slices.DeleteFunc(p.firm, func(e *entry) bool { return e.line == nil })
+	p.pinned = slices.DeleteFunc(p.pinned, func(e *entry) bool { return e.line == nil })
 	for _, e := range p.urgent.entries {
 		p.consider(e, Urgent)
 	}
@@ -79,13 +80,13 @@ func (p *pass) walk() {
 	}
 }
 
-// overdue returns the gangs that have waited too long, the longest first. Only the front of a line ages: otherwise the backlog of one person
-// would one day stand before everybody else.
+// overdue returns the gangs that have waited longer than max_wait, oldest first. Only the front of a line ages;
+// otherwise one user's whole backlog would eventually move ahead of everyone else.
 func (p *pass) overdue() (found []*entry) {
 	for _, m := range p.queued {
 		for priority := low; priority <= high; priority++ {
 			l := &m.lines[priority]
-			if l.front != nil && l.front.line == l && l.front.seen != p.passes && !l.frontSince.Add(p.settings.patience).After(p.now) {
+			if l.front != nil && l.front.line == l && l.front.seen != p.passes && !l.frontSince.Add(p.settings.maxWait).After(p.now) {
 				found = append(found, l.front)
 			}
 		}
@@ -94,14 +95,14 @@ func (p *pass) overdue() (found []*entry) {
 	return found
 }
 
-// turn is the rest of a member's line in a round.
+// turn holds the part of a member's line that a round has not yet considered.
 type turn struct {
 	member *member
 	rest   []*entry
 	score  float64
 }
 
-// teamTurn is the members of a team that have gangs left in a round.
+// teamTurn holds the members of a team that have gangs left in a round.
 type teamTurn struct {
 	members heap[turn]
 	score   float64
@@ -121,16 +122,17 @@ func earlierTeam(a, b *teamTurn) bool {
 	return byArrival(a.members.top().rest[0], b.members.top().rest[0]) < 0
 }
 
-// round considers the gangs of one standing and priority. Those for which room was kept come first. Then it is the turn of the team with the
-// lowest score, and in it of the person with the lowest. Each gang counts against their scores as if it ran, so owners take turns.
-func (p *pass) round(standing Standing, priority level) {
-	belongs := func(e *entry) bool { return standing != Guaranteed || p.isGuaranteed(e) }
-	for _, e := range p.firm {
+// round considers the gangs of one tier and priority. Pinned gangs come first. After that, it repeatedly picks the team
+// with the lowest fair-share score, and the user with the lowest score in that team. Each gang raises both scores as if
+// it were running, so owners alternate.
+func (p *pass) round(tier Standing, priority level) {
+	belongs := func(e *entry) bool { return tier != Guaranteed || p.isGuaranteed(e) }
+	for _, e := range p.pinned {
 		if e.seen != p.passes && e.priority == priority && belongs(e) {
-			p.consider(e, standing)
+			p.consider(e, tier)
 		}
 	}
-	teams := p.turns(standing, priority)
+	teams := p.turns(tier, priority)
 	for !teams.empty() && !p.plan.Partial {
 		team := teams.top()
 		next := team.members.top()
@@ -139,9 +141,9 @@ func (p *pass) round(standing Standing, priority level) {
 		case e.seen == p.passes:
 			next.rest = next.rest[1:]
 		case belongs(e):
-			p.consider(e, standing)
+			p.consider(e, tier)
 			next.rest = next.rest[1:]
-		case p.mayBeGuaranteed(e): // It waits for the quota, and the gangs behind it do not pass it there.
+		case p.mayBeGuaranteed(e): // It is waiting for quota, and the rest of its line must not overtake it in this tier.
 			next.rest = nil
 		case p.visit():
 			next.rest = next.rest[1:]
@@ -159,10 +161,10 @@ func (p *pass) round(standing Standing, priority level) {
 	}
 }
 
-func (p *pass) turns(standing Standing, priority level) heap[teamTurn] {
+func (p *pass) turns(tier Standing, priority level) heap[teamTurn] {
 	byTeam := make(map[*team][]turn)
 	for _, m := range p.queued {
-		if rest := m.lines[priority].entries; len(rest) > 0 && (standing != Guaranteed || m.team.allowance.Quota != nil) {
+		if rest := m.lines[priority].entries; len(rest) > 0 && (tier != Guaranteed || m.team.allowance.Quota != nil) {
 			score, _ := p.scores(m)
 			byTeam[m.team] = append(byTeam[m.team], turn{m, rest, score})
 		}

@@ -10,94 +10,98 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Depth says how far a pass looks.
+// Depth specifies how much of the queue a pass examines.
 type Depth int
 
 const (
-	// Quick is for the pass after a change. It looks for room for the first QuickGangs gangs that could start.
+	// Quick is the depth of the pass after a change. It tries to place the first QuickGangs eligible gangs.
 	Quick Depth = iota
-	// Full looks at the whole queue.
+	// Full examines the whole queue.
 	Full
 )
 
 const (
-	// QuickGangs is how deep a quick pass looks.
+	// QuickGangs is the number of gangs that a quick pass tries to place.
 	QuickGangs = 1000
-	// quickVisits is how many gangs it comes by at most, with those that wait for a limit or a time.
+	// quickVisits limits the gangs that a quick pass visits, including those that wait for a limit or a start time.
 	quickVisits = 20_000
-	// quickWork and fullWork are the looks at nodes and holders after which a pass ends, once it has a result, or searches no further for holders
-	// to preempt. A million take some 10 ms.
+	// quickWork and fullWork are budgets of visits to nodes and allocations. A pass that exceeds its budget ends if it
+	// has made a decision, and otherwise stops searching for victims. A million visits take about 10 ms.
 	quickWork, fullWork = 1_500_000, 30_000_000
-	// maxPlacements is where a plan ends, since it becomes one entry of the log. A larger gang is placed all the same.
+	// maxPlacements bounds a plan, which becomes a single log entry. A gang that is larger is still placed.
 	maxPlacements = 4096
-	// stallPatience is how long a step may hold room while it waits for more.
-	stallPatience = 2 * time.Second
+	// stallTimeout is how long a step may hold resources while it waits for more (QU5).
+	stallTimeout = 2 * time.Second
 )
 
-// Plan is what a pass has decided. It does not change, and neither does what it points to: any goroutine may read it.
+// Plan is the result of a pass. It is deeply immutable and safe for concurrent use.
 type Plan struct {
-	// Placements are those of the Started gangs, one gang after the other.
+	// Placements holds the placements of the Started gangs, in the same order.
 	Placements []*weirv1.Placement
 	Started    []*Gang
-	// Preemptions give room back, for gangs that start in a later plan.
+	// Preemptions free resources for gangs that start in a later plan.
 	Preemptions []Preemption
-	// Waiting are the gangs that do not start, in their order; spare workers are not among them.
+	// Waiting lists the gangs that do not start, in queue order. It omits spare workers.
 	Waiting []Waiting
-	// Changed has the keys of those that wait for another cause than before.
+	// Changed lists the keys of the gangs whose wait cause has changed.
 	Changed []string
-	// Partial is set if the pass has ended before the queue did, and Unsure also if it has left out a search. Another one may find more to do.
+	// Partial is set if the pass stopped before the end of the queue. Inconclusive is set in that case, and also if the
+	// pass skipped a search. Another pass may then find more to do.
 	Partial, Unsure bool
-	// Later is when time alone may change the plan; zero if never.
+	// WakeAt is the next time at which the plan may change without any event, or zero if there is none.
 	Later time.Time
 
-	now      time.Time
-	floor    *floor
-	unveiled bool
-	// quarantined is as in Queue.
+	now        time.Time
+	cluster    *cluster
+	unredacted bool
+	// quarantined is a copy of Queue.quarantined.
 	quarantined []Node
 }
 
-// Waiting is a gang that does not start.
+// Waiting describes a gang that does not start.
 type Waiting struct {
 	*Gang
 	Cause    weirv1.WaitCause
 	Standing Standing
-	// Priority is the one that it gets, which may be lower than the one that it asks for.
+	// Priority is the effective priority, which may be lower than the requested one.
 	Priority weirv1.Priority
-	// Firm is set if room was kept for it: then fair share puts no gang before it.
+	// Pinned is set if capacity has been held for the gang. Fair share then moves no other gang ahead of it.
 	Firm bool
-	// Reservation is its own, or with WAIT_CAUSE_TURN one that is in its way.
+	// Reservation is the gang's own reservation or, with WAIT_CAUSE_TURN, the one that blocks it.
 	Reservation *Reservation
 
-	bar   bar
-	shape *shape
-	nodes []int32 // of its class
-	// sparesOthers is set if it lacks the permission to preempt lower-priority work that other teams are running.
-	sparesOthers bool
+	violation violation
+	shape     *shape
+	nodes     []int32 // the nodes of its class
+	// deniedVictims is set if it lacks the permission to preempt lower-priority work that other teams are running.
+	deniedVictims bool
 }
 
-// pass is one look at the queue. It changes a snapshot of the floor, and the fields of accounts, shapes and classes that are meant for it.
+// pass is the state of one scheduling pass. It modifies only a snapshot of the cluster, and the per-pass fields of
+// accounts, shapes and classes.
 type pass struct {
 	*Queue
-	*floor
+	*cluster
 	plan *Plan
 	now  time.Time
-	// These bound it.
+	// The budgets of the pass.
 	gangsLeft, visitsLeft, maxWork int
 
-	holds   []*hold // by node; nil until there is a reservation
-	vacancy *vacancy
-	// roster has the holders from before the pass, settled those that it has started.
-	roster  roster
-	settled []card
-	crowds  map[string]map[Seat]int // by kin
-	// borrowed is what all teams have beyond their quotas in work that cannot be preempted. quotaBlocked is set where a gang waits for more of that.
+	reservations []*nodeReservation // indexed by node; nil until the first reservation
+	sim          *simulation
+	// existing holds the allocations that predate the pass, and added holds those that the pass has created.
+	existing allocSet
+	added    []sortKey
+	peers    map[string]map[Seat]int // keyed by spread group
+	// borrowed is the protected usage of all teams beyond their quotas. quotaBlocked marks the resources of which a
+	// gang is waiting to borrow more.
 	borrowed     amount
 	quotaBlocked [numMeasures]bool
-	preempted    map[*holder]bool
+	preempted    map[*alloc]bool
 }
 
-// Pass decides what happens now. It also books past use, so it is called after every change, also while no gang waits.
+// Pass runs one scheduling pass and returns its plan. It also accounts for past usage, so it must be called after every
+// change, even if no gang is waiting.
 func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	q.passes++
 	q.accrue(now, q.settings.halfLife)
@@ -106,8 +110,8 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	if len(q.shapes) == 0 {
 		return &Plan{now: now}
 	}
-	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, crowds: make(map[string]map[Seat]int)}
-	p.plan, p.roster.cards = &Plan{now: now, floor: p.floor, quarantined: q.quarantined}, q.cards
+	p := &pass{Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Seat]int)}
+	p.plan, p.existing.keys = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}, q.keys
 	if depth == Full {
 		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
 	}
@@ -117,7 +121,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	for _, s := range q.shapes {
 		s.refusedFrom, s.crowdedFrom, s.stuck, s.obstacleAt = -1, indefinitely, s.stuck[:0], -1
 		for _, g := range s.groups {
-			s.class.admit(g.each)
+			s.class.lowerLeast(g.each)
 		}
 	}
 	for _, t := range q.teams {
@@ -125,10 +129,10 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 			p.borrowed[m] += t.borrowed(m, 0)
 		}
 	}
-	p.closeSilent()
-	p.candidates = q.floor.candidates
+	p.blockUnresponsive()
+	p.candidates = q.cluster.candidates
 	p.walk()
-	q.floor.candidates, p.candidates = p.candidates, nil
+	q.cluster.candidates, p.candidates = p.candidates, nil
 	return p.plan
 }
 
@@ -138,7 +142,7 @@ func (p *pass) wake(at time.Time) {
 	}
 }
 
-// visit reports whether the pass goes on to another gang.
+// visit charges one gang to the budget and reports whether the pass may continue.
 func (p *pass) visit() bool {
 	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
 	if p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
@@ -149,14 +153,14 @@ func (p *pass) visit() bool {
 	return true
 }
 
-// consider starts a gang, or notes why it waits.
-func (p *pass) consider(e *entry, standing Standing) {
+// consider starts a gang or records why it waits.
+func (p *pass) consider(e *entry, tier Standing) {
 	if !p.visit() {
 		return
 	}
 	e.seen = p.passes
-	w := Waiting{Gang: e.Gang, Standing: standing, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
-	inLine := false // It will start one day, as things are.
+	w := Waiting{Gang: e.Gang, Standing: tier, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
+	eligible := false // whether it can eventually start with the current nodes and limits
 	switch {
 	case e.NotBefore.After(p.now):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_PAUSE
@@ -164,87 +168,89 @@ func (p *pass) consider(e *entry, standing Standing) {
 	case !p.isPossible(e):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
 	default:
-		w.bar = p.barred(e, e.needs)
-		if inLine = !w.bar.forGood; inLine && e.member != nil {
-			part := e.needs.partOf(p.capacity)
+		w.violation = p.checkLimits(e, e.needs)
+		if eligible = !w.violation.permanent; eligible && e.member != nil {
+			part := e.needs.dominantShare(p.capacity)
 			e.member.ahead += part
 			e.member.team.ahead += part
 		}
-		if w.bar.cause != 0 {
-			p.block(e, w.bar)
-		} else if p.contend(e, &w) {
+		if w.violation.cause != 0 {
+			p.block(e, w.violation)
+		} else if p.tryStart(e, &w) {
 			return
 		}
-		w.Cause = cmp.Or(w.bar.cause, w.Cause)
+		w.Cause = cmp.Or(w.violation.cause, w.Cause)
 	}
 	if e.Kind != Spare {
-		p.turnAway(e, w, inLine)
+		p.addWaiting(e, w, eligible)
 	}
 }
 
-// turnAway puts a gang that does not start into the plan.
-func (p *pass) turnAway(e *entry, w Waiting, inLine bool) {
-	// Time at a person's own limit is no injustice.
-	e.line.age(e, inLine && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, p.now)
-	if due := e.line.frontSince.Add(p.settings.patience); e.line.front == e && due.After(p.now) {
+// addWaiting records in the plan that a gang does not start.
+func (p *pass) addWaiting(e *entry, w Waiting, eligible bool) {
+	// A gang does not age while it waits for its own user's limit.
+	e.line.age(e, eligible && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, p.now)
+	if due := e.line.frontSince.Add(p.settings.maxWait); e.line.front == e && due.After(p.now) {
 		p.wake(due)
 	}
 	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM || w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
 		for _, a := range e.member.accounts() {
-			a.wanted.add(e.needs, 1)
+			a.requested.add(e.needs, 1)
 		}
 	}
 	if e.Kind == Stalled && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PAUSE {
-		p.dissolve(e)
+		p.preemptStalled(e)
 	}
 	if e.cause != w.Cause {
 		e.cause, p.plan.Changed = w.Cause, append(p.plan.Changed, e.Key)
 	}
-	w.Firm, w.sparesOthers = e.firm, p.sparesOthers(e, w.Standing)
+	w.Firm, w.deniedVictims = e.pinned, p.isDeniedVictims(e, w.Standing)
 	p.plan.Waiting = append(p.plan.Waiting, w)
 }
 
-// isPossible reports whether a gang fits when all runs have ended. One that wants whole nodes needs the smallest that would do from then on.
+// isPossible reports whether a gang fits once all runs have finished. For a gang that needs exclusive nodes, it also
+// sets e.needs to the size of the smallest suitable nodes.
 func (p *pass) isPossible(e *entry) bool {
 	s := e.shape
 	if s.layout != p.layout {
-		seats, _ := p.fit(s, s.class.nodes, p.emptyOn, preference{})
-		s.possible, s.takes, s.layout = seats != nil, takenBy(seats), p.layout
+		bindings, _ := p.fit(s, s.class.nodes, p.emptyOn, preference{})
+		s.possible, s.total, s.layout = bindings != nil, totalOf(bindings), p.layout
 	}
 	if s.possible && s.wholeNodes {
-		copy(e.needs[:steps], s.takes[:])
+		copy(e.needs[:steps], s.total[:])
 	}
 	return s.possible
 }
 
-// contend reports whether a gang starts. If not, it gets room made or reserved as far as it has a claim, and w says so.
-func (p *pass) contend(e *entry, w *Waiting) (started bool) {
+// tryStart tries to start a gang and reports whether it did. Otherwise it preempts or reserves as far as the gang is
+// entitled to, and records the outcome in w.
+func (p *pass) tryStart(e *entry, w *Waiting) (started bool) {
 	p.gangsLeft--
 	class := e.shape.class
 	if class.head != nil && p.settings.NoBackfill && e.Kind == Start {
 		w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_TURN, class.head
 		return false
 	}
-	// Its own nodes come first: others may be reserved for the next gang.
-	if seats, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); seats != nil {
-		return p.start(e, w, seats, false)
+	// Try its previously reserved nodes first, which leaves the others for the next reservation.
+	if bindings, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); bindings != nil {
+		return p.start(e, w, bindings, false)
 	}
-	if seats := p.findRoom(e, indefinitely); seats != nil {
-		return p.start(e, w, seats, false)
+	if bindings := p.findFree(e, indefinitely); bindings != nil {
+		return p.start(e, w, bindings, false)
 	}
-	if p.holds != nil && borrowsFor(e) != indefinitely {
-		if seats := p.findRoom(e, borrowsFor(e)); seats != nil {
-			return p.start(e, w, seats, true)
+	if p.reservations != nil && borrowTime(e) != indefinitely {
+		if bindings := p.findFree(e, borrowTime(e)); bindings != nil {
+			return p.start(e, w, bindings, true)
 		}
 	}
 	w.Cause = weirv1.WaitCause_WAIT_CAUSE_ROOM
 	if e.Kind == Spare {
 		return false
 	}
-	if seats := p.makeRoom(e, w); seats != nil {
-		return p.start(e, w, seats, false)
+	if bindings := p.preemptOrReserve(e, w); bindings != nil {
+		return p.start(e, w, bindings, false)
 	}
-	if w.Reservation == nil && w.bar.cause == 0 && p.holds != nil && !p.displaceSpares(e, w) {
+	if w.Reservation == nil && w.violation.cause == 0 && p.reservations != nil && !p.displaceSpares(e, w) {
 		w.Reservation = p.obstacle(e.shape)
 		if w.Reservation != nil {
 			w.Cause = weirv1.WaitCause_WAIT_CAUSE_TURN
@@ -253,25 +259,26 @@ func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 	return false
 }
 
-// findRoom returns where a gang fits now that may borrow reserved room for so long; nil if nowhere.
-func (p *pass) findRoom(e *entry, borrows time.Duration) []seating {
+// findFree places a gang on resources that are free now, including reserved ones that it may borrow for the given
+// duration. It returns nil if the gang does not fit.
+func (p *pass) findFree(e *entry, borrows time.Duration) []binding {
 	s := e.shape
 	if s.refusedFrom >= 0 && borrows >= s.refusedFrom {
 		return nil
 	}
-	room := p.freeOn
-	if p.holds != nil {
-		room = func(n int32) Resources { return p.roomFor(n, borrows) }
+	avail := p.freeOn
+	if p.reservations != nil {
+		avail = func(n int32) Resources { return p.availableOn(n, borrows) }
 	}
-	seats, _ := p.fit(s, p.openTo(s.class), room, p.preferenceOf(e))
-	if seats == nil {
+	bindings, _ := p.fit(s, p.openNodes(s.class), avail, p.preferenceOf(e))
+	if bindings == nil {
 		s.refusedFrom = borrows
 	}
-	return seats
+	return bindings
 }
 
-// openTo returns the nodes on which a process of a class may fit. On a busy cluster they are few.
-func (p *pass) openTo(c *class) []int32 {
+// openNodes returns the nodes on which a process of the class might fit. A busy cluster has few of them.
+func (p *pass) openNodes(c *class) []int32 {
 	if c.open == nil {
 		c.open = []int32{}
 		for _, n := range c.nodes {
@@ -284,18 +291,19 @@ func (p *pass) openTo(c *class) []int32 {
 	return c.open
 }
 
-// dissolve lets a stalled step that finds no room give back what it has. So no two steps wait for each other's room.
-func (p *pass) dissolve(e *entry) {
+// preemptStalled preempts a stalled step that has found no capacity for stallTimeout. This prevents a deadlock in which
+// two steps wait for each other's resources (QU5).
+func (p *pass) preemptStalled(e *entry) {
 	if e.stalledSince.IsZero() {
 		e.stalledSince = p.now
 	}
-	if due := e.stalledSince.Add(stallPatience); due.After(p.now) {
+	if due := e.stalledSince.Add(stallTimeout); due.After(p.now) {
 		p.wake(due)
 		return
 	}
-	// What it has on nodes that are away is of no use to others, and goes on if they come back.
-	answers := func(n int32) bool { return n >= 0 && !slices.Contains(p.silent, p.nodes[n].Name) }
-	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.ContainsFunc(h.nodes, answers) {
+	// Resources on unresponsive nodes are useless to other gangs, and the step can continue if the nodes return.
+	responsive := func(n int32) bool { return n >= 0 && !slices.Contains(p.unresponsive, p.nodes[n].Name) }
+	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.ContainsFunc(h.nodes, responsive) {
 		p.preempt(h, e, WhyStalled)
 	}
 }

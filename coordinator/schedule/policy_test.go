@@ -8,10 +8,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// A backfilled run yields to the gang that it passed. To all others it is an ordinary run of its priority.
+// A backfilled run yields to the gang that it overtook. For all other gangs, it is an ordinary run of its priority.
 func TestEqualPriorityNeverPreempts(t *testing.T) {
 	for priority, preempts := range map[string]bool{"normal": false, "high": true} {
-		out := playQueue(t, "nodes a=4", "submit command red/ann 1x2", "pass", "submit large red/ann 1x4", "pass",
+		out := runCommands(t, "nodes a=4", "submit command red/ann 1x2", "pass", "submit large red/ann 1x4", "pass",
 			"submit filler red/ann 1x2 training", "pass", "end large", "submit later red/bob 1x2 "+priority, "pass")
 		if !strings.Contains(out, "filler starts on a, backfilled") || strings.Contains(out, "filler is preempted") != preempts {
 			t.Errorf("priority %s: want preemption %v:\n%s", priority, preempts, out)
@@ -19,7 +19,7 @@ func TestEqualPriorityNeverPreempts(t *testing.T) {
 	}
 }
 
-// A quota of GPUs does not protect CPU-only work, so only the team decides whether that is preempted.
+// A GPU quota does not protect CPU-only work, so only its team determines whether it is preempted.
 func TestQuotaIsReclaimedOnlyFromOtherTeams(t *testing.T) {
 	for team, want := range map[string]int{"red": 0, "blue": 1} {
 		cpu, gpu := schedule.Resources{CPUMillis: 4000}, schedule.FromProto(&weirv1.Resources{CpuMillis: 4000, Gpus: 1})
@@ -27,10 +27,10 @@ func TestQuotaIsReclaimedOnlyFromOtherTeams(t *testing.T) {
 		queue.SetNodes([]schedule.Node{{Name: "a", Capacity: gpu}})
 		queue.Configure(&weirv1.QueueSettings{Teams: map[string]*weirv1.Allowance{"red": {Quota: &weirv1.Amount{Gpus: new(uint64(1))}}}})
 		queue.Put("running", nil, []schedule.Holder{{
-			Key: "running", Team: team, Tenure: schedule.UntilPreempted, Started: curtain, Saved: curtain, Held: []schedule.Holding{{Node: "a", Resources: cpu}},
+			Key: "running", Team: team, Tenure: schedule.UntilPreempted, Started: startTime, Saved: startTime, Held: []schedule.Holding{{Node: "a", Resources: cpu}},
 		}})
-		queue.Put("waiting", []schedule.Gang{{Key: "waiting", Team: "red", Since: curtain, Places: []schedule.Place{{Role: weirv1.Role_ROLE_WORKER, Resources: gpu}}}}, nil)
-		if plan := queue.Pass(curtain, schedule.Full); len(plan.Preemptions) != want {
+		queue.Put("waiting", []schedule.Gang{{Key: "waiting", Team: "red", Since: startTime, Places: []schedule.Place{{Role: weirv1.Role_ROLE_WORKER, Resources: gpu}}}}, nil)
+		if plan := queue.Pass(startTime, schedule.Full); len(plan.Preemptions) != want {
 			t.Errorf("running work of team %s: %d preemptions, want %d", team, len(plan.Preemptions), want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestLowerOfTwoHighestPrioritiesApplies(t *testing.T) {
 	}
 }
 
-func TestNamedLimitInheritsWhatItLeavesOut(t *testing.T) {
+func TestNamedLimitInheritsUnsetFields(t *testing.T) {
 	common := &weirv1.Amount{CpuMillis: new(uint64(1)), MemoryBytes: new(uint64(2)), Gpus: new(uint64(3)), Steps: new(uint64(4))}
 	all := map[string]*weirv1.Allowance{schedule.Everybody: {Limit: common}, "ann": {Limit: &weirv1.Amount{Steps: new(uint64(9))}}}
 	if got := schedule.AllowanceOf(all, "ann").Limit; got.GetCpuMillis() != 1 || got.GetMemoryBytes() != 2 || got.GetGpus() != 3 || got.GetSteps() != 9 {
@@ -61,7 +61,7 @@ func TestUsersShareATeamByWeight(t *testing.T) {
 	for _, n := range "12345678" {
 		commands = append(commands, "submit ann-"+string(n)+" red/ann 1x1", "submit bob-"+string(n)+" red/bob 1x1")
 	}
-	out := playQueue(t, append(commands, "pass")...)
+	out := runCommands(t, append(commands, "pass")...)
 	started := 0
 	for line := range strings.Lines(out) {
 		if strings.HasPrefix(line, "\tbob") && strings.Contains(line, " starts ") {

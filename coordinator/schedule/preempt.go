@@ -7,73 +7,73 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Preemption tells a holder to give its room back.
+// Preemption orders an allocation to release its resources for a gang.
 type Preemption struct {
 	Holder *Holder
 	For    *Gang
 	Why    Why
 }
 
-// Why is the claim that a gang has to the room of a holder.
+// Why is the reason for which a gang may preempt an allocation.
 type Why int
 
-// The claims.
+// The reasons for a preemption.
 const (
 	whyNot Why = iota
-	// WhyNeeded: the holder is a spare worker.
+	// WhyNeeded means that the victim is a spare worker.
 	WhyNeeded
-	// WhyBackfilled: it was started on room that was reserved for the gang.
+	// WhyBackfilled means that the victim was backfilled on capacity reserved for the gang.
 	WhyBackfilled
-	// WhyQuota: the gang is within the quota of its team, and the holder is not.
+	// WhyQuota means that the gang is within its team's quota, and the victim is not.
 	WhyQuota
-	// WhyPriority: the gang has a higher priority, and the holder is not within a quota.
+	// WhyPriority means that the gang has a higher priority, and the victim is not within a quota.
 	WhyPriority
-	// WhyStalled: the holder is the gang's own step, which cannot go on.
+	// WhyStalled means that the victim is the gang's own step, which cannot make progress.
 	WhyStalled
 )
 
-// claim is a gang that looks for room, with what it is entitled to.
+// claim is a gang that needs capacity, with the properties that determine what it may preempt.
 type claim struct {
 	*entry
-	standing Standing
-	// head is set if no gang of its class is waiting before it.
+	tier Standing
+	// head is set if no earlier gang of its class is waiting.
 	head bool
-	// mark is that of the gang, if it is a head.
+	// mark is the gang's Mark. It is set only for a head.
 	mark string
 	// confined is set if its priority preempts only work of its own team.
 	confined bool
 }
 
-// victim is a holder that a gang may preempt.
+// victim is an allocation that a gang may preempt.
 type victim struct {
-	*holder
+	*alloc
 	why Why
 }
 
-// mayPreempt reports whether there is any holder that a gang other than a head might preempt.
+// mayPreempt is a fast check of whether a gang that is not a head has any possible victim.
 func (p *pass) mayPreempt(c claim) bool {
 	if c.confined {
-		return p.takeable.atOnce > 0 || c.Kind == Start && c.member.team.hasBelow(c.priority)
+		return p.evictable.immediate > 0 || c.Kind == Start && c.member.team.hasBelow(c.priority)
 	}
 	below := c.priority
-	if c.standing == Guaranteed {
+	if c.tier == Guaranteed {
 		below = numLevels
 	}
-	return p.takeable.atOnce > 0 || c.Kind == Start && slices.Max(p.takeable.byPriority[:below]) > 0
+	return p.evictable.immediate > 0 || c.Kind == Start && slices.Max(p.evictable.byPriority[:below]) > 0
 }
 
-// why returns the claim of a gang to the room of a holder, quotas of the holder's team apart.
-func (c claim) why(h *holder) Why {
+// why returns the reason for which the claim may preempt h, or whyNot. It ignores the quota of h's team.
+func (c claim) why(h *alloc) Why {
 	switch {
 	case h.Tenure == UntilNeeded || h.Tenure == Leaving:
 		return WhyNeeded
 	case h.Tenure != UntilPreempted:
 		return whyNot
-	case len(h.BackfilledFor) > 0 && (c.priority >= h.priority || c.standing < Ordinary) && slices.Contains(h.BackfilledFor, c.mark):
+	case len(h.BackfilledFor) > 0 && (c.priority >= h.priority || c.tier < Ordinary) && slices.Contains(h.BackfilledFor, c.mark):
 		return WhyBackfilled
 	case c.Kind != Start || c.member == nil:
 		return whyNot
-	case c.standing == Guaranteed && h.member.team != c.member.team:
+	case c.tier == Guaranteed && h.member.team != c.member.team:
 		return WhyQuota
 	case c.confined && h.member.team != c.member.team:
 		return whyNot
@@ -83,134 +83,136 @@ func (c claim) why(h *holder) Why {
 	return whyNot
 }
 
-// byPreemption returns how a gang gets room on some nodes by preemption alone. If there is no such way, all holders that it may preempt have
-// left the vacancy.
+// byPreemption returns a way to fit a gang on nodes by preemption alone. If it returns nil, all possible victims have
+// been removed from the simulation.
 //
-// A team gives back no more than it has beyond its quota. Its cheapest holders may lie scattered, and use that up without making room. So the
-// first search does not count, and only its result is checked.
-func (p *pass) byPreemption(c claim, nodes []int32, victims *lineup, prefer preference) *way {
+// A team loses at most what it uses beyond its quota. Its cheapest allocations may be scattered across nodes, and could
+// use up that amount without freeing enough on any one node. The first search therefore ignores the running total, and
+// a second, strict search runs only if the first fails or violates a quota.
+func (p *pass) byPreemption(c claim, nodes []int32, victims *lazySort, prefer preference) *option {
 	w, overdrawn := p.evict(c, nodes, victims, prefer, false)
-	if overdrawn && (w == nil || !keepsQuotas(w.victims)) {
+	if overdrawn && (w == nil || !respectsQuotas(w.victims)) {
 		w, _ = p.evict(c, nodes, victims, prefer, true)
 	}
 	return w
 }
 
-// tally is what teams have given back.
-type tally map[*team]amount
+// reclaimed totals the resources taken from each team.
+type reclaimed map[*team]amount
 
-// take adds a victim, unless a quota protects it after those before.
-func (t tally) take(v victim) bool {
+// add counts a victim and returns true, unless its team's quota protects it, given the earlier victims.
+func (t reclaimed) add(v victim) bool {
 	if v.why != WhyQuota && v.why != WhyPriority {
 		return true
 	}
 	team := v.member.team
-	if team.protects(v.holder, t[team]) {
+	if team.protects(v.alloc, t[team]) {
 		return false
 	}
-	t[team] = t[team].plus(v.has, 1)
+	t[team] = t[team].plus(v.total, 1)
 	return true
 }
 
-func keepsQuotas(victims []victim) bool {
-	given := make(tally)
-	return !slices.ContainsFunc(victims, func(v victim) bool { return !given.take(v) })
+func respectsQuotas(victims []victim) bool {
+	taken := make(reclaimed)
+	return !slices.ContainsFunc(victims, func(v victim) bool { return !taken.add(v) })
 }
 
-// evict lets victims leave a new vacancy, the cheapest loss first, until the gang fits. overdrawn says that a quota would have protected some
-// of them if it had been counted.
-func (p *pass) evict(c claim, nodes []int32, victims *lineup, prefer preference, count bool) (w *way, overdrawn bool) {
-	v := p.vacancy
-	v.open(nodes)
-	v.want(c.shape)
+// evict removes victims from a new simulation, cheapest first, until the gang fits. If strict is set, it skips victims
+// once their team is down to its quota. Otherwise overdrawn reports whether it removed such a victim.
+func (p *pass) evict(c claim, nodes []int32, victims *lazySort, prefer preference, strict bool) (w *option, overdrawn bool) {
+	v := p.sim
+	v.reset(nodes)
+	v.setShape(c.shape)
 	p.searches++
-	var gone []victim
-	given := make(tally)
-	seats := v.seats(prefer)
-	for card := range victims.all() {
-		if seats != nil {
+	var removed []victim
+	taken := make(reclaimed)
+	bindings := v.tryFit(prefer)
+	for key := range victims.all() {
+		if bindings != nil {
 			break
 		}
 		p.work += 30
-		next := victim{card.holder, c.why(card.holder)}
-		if p.preempted[next.holder] {
+		next := victim{key.alloc, c.why(key.alloc)}
+		if p.preempted[next.alloc] {
 			next.why = WhyNeeded
 		}
-		if next.why == whyNot || !v.has(next.holder) {
+		if next.why == whyNot || !v.overlaps(next.alloc) {
 			continue
 		}
-		if !given.take(next) {
-			if count || next.member.team.protects(next.holder, amount{}) {
+		if !taken.add(next) {
+			if strict || next.member.team.protects(next.alloc, amount{}) {
 				continue
 			}
 			overdrawn = true
 		}
-		p.vacate(next.holder)
-		gone = append(gone, next)
-		seats = v.seats(prefer)
+		p.vacate(next.alloc)
+		removed = append(removed, next)
+		bindings = v.tryFit(prefer)
 	}
-	if seats == nil {
+	if bindings == nil {
 		return nil, overdrawn
 	}
-	w = &way{seats: seats, needs: needsOf(seats)}
-	for _, next := range slices.Backward(gone) { // Each that is not needed after all stays, the dearest first.
-		if w.needsRoomOf(next.holder, v) {
+	w = &option{bindings: bindings, needs: needsOf(bindings)}
+	for _, next := range slices.Backward(removed) { // Reprieve the victims that turn out to be unnecessary, most expensive first.
+		if w.needsResourcesOf(next.alloc, v) {
 			w.victims = append(w.victims, next)
 			continue
 		}
 		for i, n := range next.nodes {
-			if n >= 0 && v.among[n] {
-				v.room[n] = v.room[n].Minus(next.Held[i].Resources)
+			if n >= 0 && v.included[n] {
+				v.avail[n] = v.avail[n].Minus(next.Held[i].Resources)
 			}
 		}
 	}
 	return w, overdrawn
 }
 
-func (w *way) needsRoomOf(h *holder, v *vacancy) bool {
+func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
 	for i, n := range h.nodes {
-		if needs, seated := w.needs[n]; seated && !v.room[n].Minus(h.Held[i].Resources).Hold(needs) {
+		if needs, seated := w.needs[n]; seated && !v.avail[n].Minus(h.Held[i].Resources).Hold(needs) {
 			return true
 		}
 	}
 	return false
 }
 
-// displaceSpares ends spare workers on reserved nodes for a gang that may backfill there, and reports whether that makes room.
+// displaceSpares preempts spare workers on reserved nodes for a gang that may backfill there. It reports whether that
+// frees enough resources.
 func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
-	s, borrows := e.shape, borrowsFor(e)
-	if p.takeable.atOnce == 0 || borrows >= s.crowdedFrom || e.WholeNodes {
+	s, borrows := e.shape, borrowTime(e)
+	if p.evictable.immediate == 0 || borrows >= s.crowdedFrom || e.WholeNodes {
 		return false
 	}
-	going := func(t tenant) bool { return t.Tenure == UntilNeeded || t.Tenure == Leaving }
-	seats, _ := p.fit(s, s.class.nodes, func(n int32) Resources {
-		room := p.roomFor(n, borrows)
-		if p.holds[n] != nil && p.holds[n].lends(p.now, borrows) {
+	reclaimable := func(t nodeAlloc) bool { return t.Tenure == UntilNeeded || t.Tenure == Leaving }
+	bindings, _ := p.fit(s, s.class.nodes, func(n int32) Resources {
+		avail := p.availableOn(n, borrows)
+		if p.reservations[n] != nil && p.reservations[n].lends(p.now, borrows) {
 			for _, t := range p.held[n] {
-				if going(t) {
-					room = room.Plus(t.has)
+				if reclaimable(t) {
+					avail = avail.Plus(t.resources)
 				}
 			}
 		}
-		return room
+		return avail
 	}, p.preferenceOf(e))
-	if seats == nil {
+	if bindings == nil {
 		s.crowdedFrom = borrows
 		return false
 	}
 	w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION, &Reservation{For: e.Gang, Imminent: true}
 	p.charge(e, w.Standing, e.needs)
-	for _, seat := range seats {
-		p.take(seat, borrows)
+	for _, b := range bindings {
+		p.allocate(b, borrows)
 	}
-	for _, n := range slices.Sorted(maps.Keys(needsOf(seats))) {
+	for _, n := range slices.Sorted(maps.Keys(needsOf(bindings))) {
 		w.Reservation.Nodes = append(w.Reservation.Nodes, p.nodes[n].Name)
-		left := p.free[n] // below 0 by what has to go
-		for _, tenure := range [...]Tenure{Leaving, UntilNeeded} {
+		left := p.free[n] // negative by the amount that must be freed
+		for _, preemptibility := range [...]Tenure{Leaving, UntilNeeded} {
 			for _, t := range p.held[n] {
-				if t.Tenure == tenure && left.isOverdrawn() {
-					left = left.Plus(t.has)
-					p.preempt(t.holder, e, WhyNeeded)
+				if t.Tenure == preemptibility && left.isOverdrawn() {
+					left = left.Plus(t.resources)
+					p.preempt(t.alloc, e, WhyNeeded)
 				}
 			}
 		}
@@ -218,13 +220,13 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 	return true
 }
 
-// preempt tells a holder to leave, unless it does already.
-func (p *pass) preempt(h *holder, e *entry, why Why) {
+// preempt adds a preemption to the plan, unless the allocation is already leaving.
+func (p *pass) preempt(h *alloc, e *entry, why Why) {
 	if h.Tenure == Leaving || p.preempted[h] {
 		return
 	}
 	if p.preempted == nil {
-		p.preempted = make(map[*holder]bool)
+		p.preempted = make(map[*alloc]bool)
 	}
 	p.preempted[h] = true
 	p.plan.Preemptions = append(p.plan.Preemptions, Preemption{h.Holder, e.Gang, why})

@@ -6,11 +6,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// SetQuarantined names the nodes that SetNodes omits because of their faults. They only appear in reasons. The slice
-// must not change afterwards.
+// SetQuarantined sets the nodes that were omitted from SetNodes because of faults. They are used only in wait reasons.
+// The caller must not modify the slice afterwards.
 func (q *Queue) SetQuarantined(nodes []Node) { q.quarantined = nodes }
 
-// Reason says in a sentence why a gang of the plan waits, including the nodes that it cannot use because of a fault.
+// Reason explains why a gang of the plan waits, and mentions quarantined nodes that it could otherwise use.
 func (p *Plan) Reason(w *Waiting) string {
 	reason := p.cause(w)
 	switch w.Cause {
@@ -34,7 +34,7 @@ func (p *Plan) quarantineOf(gang *Gang) (text string) {
 	for i := range p.quarantined {
 		node := &p.quarantined[i]
 		switch {
-		case !node.isFor(gang) || !Meets(node.Record, gang.Where):
+		case !node.accepts(gang) || !Meets(node.Record, gang.Where):
 		case text == "":
 			text = fmt.Sprintf("node %s is quarantined: %s", node.Name, node.Record.GetFault().GetReason())
 		default:

@@ -8,44 +8,45 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Queue knows what waits and what runs, and what owners have used. A change costs as much with 100,000 gangs as with ten.
+// Queue tracks waiting gangs, running allocations and their owners' usage. The cost of a change is independent of the
+// queue length (QU1). A Queue is not safe for concurrent use.
 type Queue struct {
-	settings settings
-	floor    *floor
-	index    map[string]int32 // of nodes, by name
-	silent   []string
-	// quarantined are nodes that the floor lacks because of their faults.
+	settings     settings
+	cluster      *cluster
+	index        map[string]int32 // node index by name
+	unresponsive []string
+	// quarantined lists the nodes that are excluded from the cluster because of faults.
 	quarantined []Node
-	// layout grows whenever the nodes or their lasting holders change.
+	// layout is incremented whenever the nodes or their Permanent allocations change. It invalidates shape.possible.
 	layout uint64
 
 	sources map[string]*source
 	classes map[string]*class
 	shapes  map[string]*shape
-	waiting int // gangs
-	// running are the holders that are the gangs of steps, by key.
-	running map[string]*holder
+	waiting int // number of waiting gangs
+	// running holds the main allocation of each running step, by key.
+	running map[string]*alloc
 
 	accounts
-	// urgent are the gangs that go before all lines: replicas, and what running steps lack.
+	// urgent holds the gangs that precede all other lines: serving replicas and the missing processes of running steps.
 	urgent line
-	// firm are gangs for which room was kept, in the order in which that began.
-	firm []*entry
-	// takeable counts the holders that may give room back.
-	takeable struct {
-		atOnce     int // spare and leaving ones
+	// pinned lists the gangs for which capacity has been held, in the order in which they were pinned.
+	pinned []*entry
+	// evictable counts the allocations that can be preempted.
+	evictable struct {
+		immediate  int // spare and leaving allocations
 		byPriority [numLevels]int
 	}
-	// cards are those of all holders that end one day, in any order.
-	cards []card
-	// These count holders, passes and searches for room.
+	// keys holds the sort keys of all allocations except Permanent ones, in no particular order.
+	keys []sortKey
+	// Counters of allocations, passes and searches for capacity.
 	serial, passes, searches uint64
 }
 
-// source is a run or a deployment: what one call of Put has told.
+// source holds the gangs and allocations of one run or deployment, as passed to Put.
 type source struct {
 	entries []*entry
-	holders []*holder
+	allocs  []*alloc
 }
 
 // entry is a gang in the queue.
@@ -53,43 +54,43 @@ type entry struct {
 	*Gang
 	shape    *shape
 	needs    amount
-	member   *member // nil for replicas
+	member   *member // nil for serving replicas
 	line     *line   // nil once it has left the queue
 	priority level
 
-	// stalledSince is when a Stalled gang was first turned away.
+	// stalledSince is when a Stalled gang first failed to start.
 	stalledSince time.Time
-	// reserved names the nodes of its last reservation.
+	// reserved lists the nodes of the gang's last reservation.
 	reserved []string
-	firm     bool
-	cause    weirv1.WaitCause // in the last pass that looked at it
-	seen     uint64           // that pass
+	pinned   bool
+	cause    weirv1.WaitCause // as of the last pass that considered the gang
+	seen     uint64           // the number of that pass
 }
 
-// holder is a Holder with what the queue has derived from it.
-type holder struct {
+// alloc is an Allocation with the fields that the queue derives from it.
+type alloc struct {
 	*Holder
-	nodes    []int32 // of Held; -1 for a node that takes no new processes
-	has      amount
-	member   *member // nil for lasting ones
-	priority level
-	serial   uint64
-	slot     int    // of its card
-	met      uint64 // the last search for room in which it has left
+	nodes      []int32 // node indexes, parallel to Held; -1 for an unschedulable node
+	total      amount
+	member     *member // nil for Permanent allocations
+	priority   level
+	serial     uint64
+	slot       int    // index in Queue.keys
+	lastSearch uint64 // the last search that visited or removed it
 }
 
 // New returns a queue without nodes and with the default settings.
 func New() *Queue {
 	return &Queue{
-		settings: settingsOf(nil), floor: newFloor(nil), layout: 1, accounts: newAccounts(),
-		sources: make(map[string]*source), classes: make(map[string]*class), shapes: make(map[string]*shape), running: make(map[string]*holder),
+		settings: settingsOf(nil), cluster: newCluster(nil), layout: 1, accounts: newAccounts(),
+		sources: make(map[string]*source), classes: make(map[string]*class), shapes: make(map[string]*shape), running: make(map[string]*alloc),
 	}
 }
 
-// Wants reports whether any gang waits.
+// HasWaiting reports whether any gang is waiting.
 func (q *Queue) Wants() bool { return q.waiting > 0 }
 
-// InUse reports whether any team had room in the last pass.
+// InUse reports whether any team held resources in the last pass.
 func (q *Queue) InUse() bool {
 	for _, t := range q.teams {
 		if t.now > 0 {
@@ -99,52 +100,53 @@ func (q *Queue) InUse() bool {
 	return false
 }
 
-// SetNodes says which nodes take new processes.
+// SetNodes sets the nodes that accept new processes.
 func (q *Queue) SetNodes(nodes []Node) {
-	q.floor, q.index, q.capacity, q.serving = newFloor(nodes), make(map[string]int32, len(nodes)), amount{}, amount{}
+	q.cluster, q.index, q.capacity, q.serving = newCluster(nodes), make(map[string]int32, len(nodes)), amount{}, amount{}
 	q.layout++
-	for n, node := range q.floor.nodes {
+	for n, node := range q.cluster.nodes {
 		q.index[node.Name] = int32(n)
 		q.capacity.add(amountOf(node.Capacity), 1)
 	}
 	for _, s := range q.sources {
-		for _, h := range s.holders {
-			q.moveIn(h)
+		for _, h := range s.allocs {
+			q.attach(h)
 		}
 	}
 	for _, c := range q.classes {
-		c.survey(q.floor)
+		c.selectNodes(q.cluster)
 	}
 }
 
-// SetSilent names the nodes that have not been heard for a moment. Nothing starts there, but reservations count on them: most answer again at once.
-func (q *Queue) SetSilent(names []string) { q.silent = names }
+// SetUnresponsive sets the nodes that have missed recent heartbeats. Nothing starts on them, but reservations still
+// include them, because most recover quickly.
+func (q *Queue) SetSilent(names []string) { q.unresponsive = names }
 
-// Configure puts settings into force; nil are the defaults. They must not change afterwards.
+// Configure applies settings; nil selects the defaults. The caller must not modify s afterwards.
 func (q *Queue) Configure(s *weirv1.QueueSettings) {
 	q.settings = settingsOf(s)
 	q.accounts.configure(&q.settings)
-	for _, name := range slices.Sorted(maps.Keys(q.sources)) { // Priorities may have another bound.
+	for _, name := range slices.Sorted(maps.Keys(q.sources)) { // Add everything again, because priority caps may have changed.
 		var gangs []Gang
-		var holders []Holder
+		var allocs []Holder
 		for _, e := range q.sources[name].entries {
 			gangs = append(gangs, *e.Gang)
 		}
-		for _, h := range q.sources[name].holders {
-			holders = append(holders, *h.Holder)
+		for _, h := range q.sources[name].allocs {
+			allocs = append(allocs, *h.Holder)
 		}
-		q.Put(name, gangs, holders)
+		q.Put(name, gangs, allocs)
 	}
 }
 
-// Put says what a run or a deployment waits for and holds now, in the place of all that was said under this name. The queue keeps both slices,
-// and plans point into them: they must not change. A gang with the key of an earlier one inherits its reservation.
-func (q *Queue) Put(name string, gangs []Gang, holders []Holder) {
-	var now source
+// Put replaces the waiting gangs and the allocations of the named run or deployment. The queue and its plans retain
+// both slices, so the caller must not modify them. A gang with the same key as an earlier one inherits its reservation.
+func (q *Queue) Put(name string, gangs []Gang, allocs []Holder) {
+	var next source
 	known := make(map[string]*entry)
 	if before := q.sources[name]; before != nil {
-		for _, h := range before.holders {
-			q.release(h)
+		for _, h := range before.allocs {
+			q.removeAlloc(h)
 		}
 		for _, e := range before.entries {
 			q.dequeue(e)
@@ -162,15 +164,15 @@ func (q *Queue) Put(name string, gangs []Gang, holders []Holder) {
 		}
 		e.Gang = &gangs[i]
 		q.enqueue(e)
-		now.entries = append(now.entries, e)
+		next.entries = append(next.entries, e)
 	}
-	for i := range holders {
-		now.holders = append(now.holders, q.hold(&holders[i]))
+	for i := range allocs {
+		next.allocs = append(next.allocs, q.addAlloc(&allocs[i]))
 	}
-	if len(now.entries)+len(now.holders) == 0 {
+	if len(next.entries)+len(next.allocs) == 0 {
 		delete(q.sources, name)
 	} else {
-		q.sources[name] = &now
+		q.sources[name] = &next
 	}
 }
 
@@ -178,7 +180,7 @@ func (q *Queue) enqueue(e *entry) {
 	key := classKey(e.Gang)
 	c := q.classes[key]
 	if c == nil {
-		c = newClass(e.Gang, q.floor)
+		c = newClass(e.Gang, q.cluster)
 		q.classes[key] = c
 	}
 	e.shape = newShape(e.Gang, c)
@@ -193,7 +195,7 @@ func (q *Queue) enqueue(e *entry) {
 	if !e.serves() {
 		e.member = q.memberOf(e.Team, e.Person, &q.settings)
 		e.member.gangs++
-		e.priority = e.member.bound(e.Priority)
+		e.priority = e.member.capPriority(e.Priority)
 		switch e.Kind {
 		case Start:
 			e.needs[steps], e.line = 1, &e.member.lines[e.priority]
@@ -216,75 +218,75 @@ func (q *Queue) dequeue(e *entry) {
 	q.waiting--
 }
 
-func (q *Queue) hold(told *Holder) *holder {
+func (q *Queue) addAlloc(spec *Holder) *alloc {
 	q.serial++
-	h := &holder{Holder: told, serial: q.serial}
-	for _, holding := range h.Held {
-		h.has.add(amountOf(holding.Resources), 1)
+	h := &alloc{Holder: spec, serial: q.serial}
+	for _, usage := range h.Held {
+		h.total.add(amountOf(usage.Resources), 1)
 	}
 	if h.Tenure == UntilEnd || h.Tenure == UntilPreempted {
-		h.has[steps] = 1
+		h.total[steps] = 1
 	}
 	if h.Tenure != Lasting {
 		h.member = q.memberOf(h.Team, h.Person, &q.settings)
-		h.priority = h.member.bound(h.Priority)
-		h.slot, q.cards = len(q.cards), append(q.cards, cardOf(h))
+		h.priority = h.member.capPriority(h.Priority)
+		h.slot, q.keys = len(q.keys), append(q.keys, sortKeyOf(h))
 	}
 	q.count(h, 1)
-	q.moveIn(h)
+	q.attach(h)
 	return h
 }
 
-func (q *Queue) release(h *holder) {
+func (q *Queue) removeAlloc(h *alloc) {
 	q.count(h, -1)
-	if last := len(q.cards) - 1; h.Tenure != Lasting {
-		q.cards[last].slot = h.slot
-		q.cards[h.slot], q.cards[last] = q.cards[last], card{}
-		q.cards = q.cards[:last]
+	if last := len(q.keys) - 1; h.Tenure != Lasting {
+		q.keys[last].slot = h.slot
+		q.keys[h.slot], q.keys[last] = q.keys[last], sortKey{}
+		q.keys = q.keys[:last]
 	}
 	for i, n := range h.nodes {
 		if n >= 0 {
-			q.floor.held[n] = slices.DeleteFunc(slices.Clone(q.floor.held[n]), func(t tenant) bool { return t.holder == h })
-			q.book(h, n, h.Held[i].Resources, -1)
+			q.cluster.held[n] = slices.DeleteFunc(slices.Clone(q.cluster.held[n]), func(t nodeAlloc) bool { return t.alloc == h })
+			q.adjustFree(h, n, h.Held[i].Resources, -1)
 		}
 	}
 }
 
-// moveIn puts a holder on the floor.
-func (q *Queue) moveIn(h *holder) {
+// attach adds an allocation to its nodes.
+func (q *Queue) attach(h *alloc) {
 	h.nodes = h.nodes[:0]
-	for _, holding := range h.Held {
-		n, known := q.index[holding.Node]
+	for _, usage := range h.Held {
+		n, known := q.index[usage.Node]
 		if !known {
 			h.nodes = append(h.nodes, -1)
 			continue
 		}
 		h.nodes = append(h.nodes, n)
-		q.floor.held[n] = append(slices.Clip(q.floor.held[n]), tenant{h, holding.Resources})
-		q.book(h, n, holding.Resources, 1)
+		q.cluster.held[n] = append(slices.Clip(q.cluster.held[n]), nodeAlloc{h, usage.Resources})
+		q.adjustFree(h, n, usage.Resources, 1)
 	}
 }
 
-func (q *Queue) book(h *holder, n int32, r Resources, sign int64) {
-	q.floor.free[n] = q.floor.free[n].plusTimes(r, -sign)
+func (q *Queue) adjustFree(h *alloc, n int32, r Resources, sign int64) {
+	q.cluster.free[n] = q.cluster.free[n].plusTimes(r, -sign)
 	if h.Tenure == Lasting {
-		q.floor.lasting[n] = q.floor.lasting[n].plusTimes(r, sign)
+		q.cluster.permanent[n] = q.cluster.permanent[n].plusTimes(r, sign)
 		q.serving.add(amountOf(r), sign)
 		q.layout++
 	}
 }
 
-// count adds a holder to the tallies, or takes it out.
-func (q *Queue) count(h *holder, sign int) {
+// count adds an allocation to the totals if sign is 1, and removes it if sign is -1.
+func (q *Queue) count(h *alloc, sign int) {
 	switch h.Tenure {
 	case Lasting:
 		return
 	case UntilNeeded, Leaving:
-		q.takeable.atOnce += sign
+		q.evictable.immediate += sign
 	case UntilPreempted:
-		q.takeable.byPriority[h.priority] += sign
+		q.evictable.byPriority[h.priority] += sign
 	}
-	if h.has[steps] > 0 && sign > 0 {
+	if h.total[steps] > 0 && sign > 0 {
 		q.running[h.Key] = h
 	} else if q.running[h.Key] == h {
 		delete(q.running, h.Key)

@@ -18,19 +18,21 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the queue answers to testdata")
+var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts in testdata")
 
-// TestTranscripts plays the files of testdata. Lines that begin with a tab are the queue's answers; the others are comments (#) or one of
+// TestTranscripts runs the golden transcripts in testdata. Lines that start with a tab are the expected output. The
+// others are comments (#) or commands:
 //
-//	nodes NAME=CPU…                         all nodes
-//	settings TEXT                           a QueueSettings in the text format of protocol buffers
-//	submit NAME TEAM/PERSON NxCPU [WORD…]   a gang of N processes: low, high, training, timeout=D, grace=D, spare, repair, stalled
-//	end NAME…                               holders are gone, or gangs cancelled; a preempted gang is queued again
-//	silent [NAME…]                          nodes that do not answer
-//	leader                                  a new queue goes on from what this one has recorded
-//	after D                                 time passes
-//	pass                                    plans are carried out until the queue is at rest
-//	why NAME                                grounds, advice and the expected start
+//	nodes NAME=CPU…                       set the nodes
+//	settings TEXT                         apply a QueueSettings in protobuf text format
+//	submit NAME TEAM/USER NxCPU [WORD…]   add a gang of N processes; WORD is low, high, training,
+//	                                      timeout=D, grace=D, spare, repair or stalled
+//	end NAME…                             finish allocations or cancel gangs; requeues a preempted gang
+//	silent [NAME…]                        set the unresponsive nodes
+//	leader                                restore a new queue from this one, as after a failover
+//	after D                               advance the clock
+//	pass                                  apply plans until nothing changes
+//	why NAME                              print the position, advice and estimated start
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -42,27 +44,27 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := &stage{T: t, queue: schedule.New(), now: curtain, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
+			s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
 			for line := range strings.Lines(string(want)) {
 				if !strings.HasPrefix(line, "\t") {
-					s.text.WriteString(line)
-					s.play(strings.Fields(line))
+					s.out.WriteString(line)
+					s.exec(strings.Fields(line))
 				}
 			}
-			if got := s.text.String(); *rewrite {
+			if got := s.out.String(); *rewrite {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			} else if got != string(want) {
-				t.Errorf("the queue answers otherwise; -rewrite writes this:\n%s", got)
+				t.Errorf("output differs from the transcript; -rewrite would write:\n%s", got)
 			}
 		})
 	}
 }
 
-var curtain = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+var startTime = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-type stage struct {
+type harness struct {
 	*testing.T
 	queue    *schedule.Queue
 	plan     *schedule.Plan
@@ -71,12 +73,14 @@ type stage struct {
 	settings *weirv1.QueueSettings
 	gangs    map[string]schedule.Gang
 	holders  map[string]schedule.Holder
-	text     strings.Builder
+	out      strings.Builder
 }
 
-func (s *stage) say(format string, values ...any) { fmt.Fprintf(&s.text, "\t"+format+"\n", values...) }
+func (s *harness) printf(format string, values ...any) {
+	fmt.Fprintf(&s.out, "\t"+format+"\n", values...)
+}
 
-func (s *stage) cpu(text string) schedule.Resources {
+func (s *harness) cpu(text string) schedule.Resources {
 	cores, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		s.Fatal(err)
@@ -84,7 +88,7 @@ func (s *stage) cpu(text string) schedule.Resources {
 	return schedule.Resources{CPUMillis: int64(1000 * cores)}
 }
 
-func (s *stage) duration(text string) time.Duration {
+func (s *harness) duration(text string) time.Duration {
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		s.Fatal(err)
@@ -92,7 +96,7 @@ func (s *stage) duration(text string) time.Duration {
 	return d
 }
 
-func (s *stage) play(words []string) {
+func (s *harness) exec(words []string) {
 	if len(words) == 0 || words[0] == "#" {
 		return
 	}
@@ -111,7 +115,7 @@ func (s *stage) play(words []string) {
 			s.Fatal(err)
 		}
 		if err := schedule.CheckSettings(settings); err != nil {
-			s.say("refused: %v", err)
+			s.printf("refused: %v", err)
 		} else {
 			s.settings = settings
 			s.queue.Configure(settings)
@@ -148,17 +152,17 @@ func (s *stage) play(words []string) {
 	case "why":
 		i := slices.IndexFunc(s.plan.Waiting, func(w schedule.Waiting) bool { return w.Key == rest[0] })
 		for _, line := range append(s.plan.Grounds(i, s.queue.Shares()), s.plan.Advice(&s.plan.Waiting[i])...) {
-			s.say("%s", line)
+			s.printf("%s", line)
 		}
 		if at := s.plan.Expect(i+1, func(*schedule.Holder) time.Time { return time.Time{} })[i]; !at.IsZero() {
-			s.say("expected in %v", at.Sub(s.now))
+			s.printf("expected in %v", at.Sub(s.now))
 		}
 	default:
 		s.Fatalf("unknown command %q", command)
 	}
 }
 
-func (s *stage) submit(name, owner, size string, words []string) {
+func (s *harness) submit(name, owner, size string, words []string) {
 	g := schedule.Gang{Key: name, Name: name, Since: s.now, Arrival: schedule.Arrival{Run: uint64(len(s.gangs))}}
 	g.Team, g.Person, _ = strings.Cut(owner, "/")
 	count, cores, _ := strings.Cut(size, "x")
@@ -181,7 +185,7 @@ func (s *stage) submit(name, owner, size string, words []string) {
 	s.queue.Put(name, []schedule.Gang{g}, nil)
 }
 
-func (s *stage) pass() {
+func (s *harness) pass() {
 	for acted := true; acted; acted = len(s.plan.Started)+len(s.plan.Preemptions) > 0 {
 		s.plan = s.queue.Pass(s.now, schedule.Quick)
 		placements := s.plan.Placements
@@ -190,18 +194,18 @@ func (s *stage) pass() {
 			placements = placements[len(g.Places):]
 		}
 		for _, p := range s.plan.Preemptions {
-			s.say("%s is preempted %s", p.Holder.Name, p.Reason())
+			s.printf("%s is preempted %s", p.Holder.Name, p.Reason())
 			h := *p.Holder
 			h.Tenure = schedule.Leaving
 			s.hold(h)
 		}
 	}
 	for i, w := range s.plan.Waiting {
-		s.say("%s waits: %s", w.Name, s.plan.Reason(&s.plan.Waiting[i]))
+		s.printf("%s waits: %s", w.Name, s.plan.Reason(&s.plan.Waiting[i]))
 	}
 }
 
-func (s *stage) start(g *schedule.Gang, placements []*weirv1.Placement) {
+func (s *harness) start(g *schedule.Gang, placements []*weirv1.Placement) {
 	h := schedule.Holder{Key: g.Key, Name: g.Name, Team: g.Team, Person: g.Person, Priority: g.Priority, Started: s.now, Saved: s.now}
 	switch {
 	case g.Kind == schedule.Spare:
@@ -229,31 +233,31 @@ func (s *stage) start(g *schedule.Gang, placements []*weirv1.Placement) {
 			}
 		}
 	}
-	s.say("%s starts on %s%s", g.Name, strings.Join(nodes, " "), how)
+	s.printf("%s starts on %s%s", g.Name, strings.Join(nodes, " "), how)
 	s.hold(h)
 }
 
-func (s *stage) hold(h schedule.Holder) {
+func (s *harness) hold(h schedule.Holder) {
 	s.holders[h.Key] = h
 	s.queue.Put(h.Key, nil, []schedule.Holder{h})
 }
 
-func TestPastUseOutlivesTheQueue(t *testing.T) {
-	s := &stage{T: t, queue: schedule.New(), now: curtain, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
+func TestPastUsageIsRestored(t *testing.T) {
+	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
 	for _, line := range []string{"nodes a=4", "settings half_life {seconds: 3600}", "submit half red/ann 1x2", "pass", "after 1h", "pass"} {
-		s.play(strings.Fields(line))
+		s.exec(strings.Fields(line))
 	}
 	next := schedule.New()
 	next.Configure(nil)
 	next.Recall(s.queue.Usage(), nil)
 	next.Pass(s.now.Add(schedule.DefaultHalfLife), schedule.Quick)
-	// Half of the cluster for one half-life is a quarter, and after another one without use an eighth.
+	// Half of the cluster for one half-life averages to 1/4, which decays to 1/8 over an idle half-life.
 	if shares := next.Shares(); len(shares) != 2 || shares[1].Person != "ann" || fmt.Sprintf("%.6f", shares[1].Lately) != "0.125000" {
-		t.Errorf("the next queue knows %v", shares)
+		t.Errorf("restored shares = %v, want 0.125 for ann", shares)
 	}
 }
 
-func TestAQuickPassSaysThatItHasLeftGangsOut(t *testing.T) {
+func TestQuickPassReportsPartialPlan(t *testing.T) {
 	q := schedule.New()
 	q.SetNodes([]schedule.Node{node("a", 3000, 8*gib)})
 	busy := schedule.Holder{Held: []schedule.Holding{{Node: "a", Resources: schedule.Resources{CPUMillis: 2000}}}}
@@ -263,10 +267,10 @@ func TestAQuickPassSaysThatItHasLeftGangsOut(t *testing.T) {
 	}
 	gangs[schedule.QuickGangs].Places = gangs[schedule.QuickGangs].Places[:1]
 	q.Put("", gangs, []schedule.Holder{busy})
-	if plan := q.Pass(curtain, schedule.Quick); !plan.Partial || !plan.Unsure || len(plan.Started) > 0 {
+	if plan := q.Pass(startTime, schedule.Quick); !plan.Partial || !plan.Unsure || len(plan.Started) > 0 {
 		t.Errorf("a quick pass: partial %t, %d started", plan.Partial, len(plan.Started))
 	}
-	if plan := q.Pass(curtain, schedule.Full); plan.Partial || len(plan.Started) != 1 || len(plan.Waiting) != schedule.QuickGangs {
+	if plan := q.Pass(startTime, schedule.Full); plan.Partial || len(plan.Started) != 1 || len(plan.Waiting) != schedule.QuickGangs {
 		t.Errorf("a full pass: partial %t, %d started, %d wait", plan.Partial, len(plan.Started), len(plan.Waiting))
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Sentences are made when somebody asks, from the floor as the pass has left it. They name work of the gang's own team alone, unless the plan is
-// unveiled.
+// Wait reasons are computed on demand from the plan's snapshot of the cluster (QU7). Unless the plan is unredacted,
+// they name only work of the gang's own team.
 
-// Unveiled returns the plan for somebody who may know the work of all teams.
+// Unredacted returns a copy of the plan whose reasons name the work of all teams.
 func (p *Plan) Unveiled() *Plan {
 	open := *p
-	open.unveiled = true
+	open.unredacted = true
 	return &open
 }
 
-// viewer returns the team whose work the sentences about a gang may name.
+// viewer returns the team whose work may be named in explanations about w.
 func (p *Plan) viewer(w *Waiting) string {
-	if p.unveiled {
+	if p.unredacted {
 		return Everybody
 	}
 	return w.Team
@@ -49,8 +49,8 @@ func (p *Plan) cause(w *Waiting) string {
 	case weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
 		return w.limitReason("team " + w.Team)
 	case weirv1.WaitCause_WAIT_CAUSE_QUOTA:
-		bound := w.bar.measure.format(w.bar.bound)
-		if w.bar.forGood {
+		bound := w.violation.measure.format(w.violation.bound)
+		if w.violation.permanent {
 			return fmt.Sprintf("it is not preemptible and needs more than %s; the rest is guaranteed to other teams", bound)
 		}
 		return fmt.Sprintf("it is not preemptible, and the %s not guaranteed to other teams are in use", bound)
@@ -59,34 +59,34 @@ func (p *Plan) cause(w *Waiting) string {
 }
 
 func (w *Waiting) limitReason(who string) string {
-	limit := w.bar.measure.format(w.bar.bound)
-	if w.bar.forGood {
+	limit := w.violation.measure.format(w.violation.bound)
+	if w.violation.permanent {
 		return fmt.Sprintf("the request exceeds the limit of %s (%s)", who, limit)
 	}
 	return fmt.Sprintf("%s has a limit of %s, which is used up by work that is running or ahead in the queue", who, limit)
 }
 
-// Grounds says why the gang with this index stands where it does. shares are those of Queue.Shares.
-func (p *Plan) Grounds(index int, shares []*weirv1.Share) (grounds []string) {
+// ExplainPosition explains the queue position of p.Waiting[index]. shares is the result of Queue.Shares.
+func (p *Plan) Grounds(index int, shares []*weirv1.Share) (lines []string) {
 	w := &p.Waiting[index]
-	say := func(format string, values ...any) { grounds = append(grounds, fmt.Sprintf(format, values...)) }
+	addf := func(format string, values ...any) { lines = append(lines, fmt.Sprintf(format, values...)) }
 	switch w.Standing {
 	case Urgent:
-		say("It serves a model or replaces a task of a running step, so it is scheduled ahead of all new work.")
-		return grounds
+		addf("It serves a model or replaces a task of a running step, so it is scheduled ahead of all new work.")
+		return lines
 	case Guaranteed:
-		say("It is within the quota of team %s, so it is scheduled ahead of all work outside a quota.", w.Team)
+		addf("It is within the quota of team %s, so it is scheduled ahead of all work outside a quota.", w.Team)
 	case Overdue:
-		say("It has waited longer than the queue's max_wait, so it is scheduled ahead of all priorities.")
+		addf("It has waited longer than the queue's max_wait, so it is scheduled ahead of all priorities.")
 	}
 	if levelOf(w.Priority) < levelOf(w.Gang.Priority) {
-		say("It requests priority %s, but is limited to %s.", priorityName(w.Gang.Priority), priorityName(w.Priority))
+		addf("It requests priority %s, but is limited to %s.", priorityName(w.Gang.Priority), priorityName(w.Priority))
 	}
-	if w.sparesOthers {
-		say("It is not allowed to preempt other teams' work. An admin can allow this by setting highest_priority for its team or user.")
+	if w.deniedVictims {
+		addf("It is not allowed to preempt other teams' work. An admin can allow this by setting highest_priority for its team or user.")
 	}
 	if w.Firm {
-		say("It holds a reservation, so fair share cannot move other work ahead of it.")
+		addf("It holds a reservation, so fair share cannot move other work ahead of it.")
 	}
 	var counts [numPrecedences]int
 	for i := range p.Waiting[:index] {
@@ -99,40 +99,40 @@ func (p *Plan) Grounds(index int, shares []*weirv1.Share) (grounds []string) {
 		}
 	}
 	if index == 0 {
-		say("It is first in the queue, with priority %s.", priorityName(w.Priority))
+		addf("It is first in the queue, with priority %s.", priorityName(w.Priority))
 	} else {
-		say("It has priority %s. Ahead of it: %s.", priorityName(w.Priority), strings.Join(before, "; "))
+		addf("It has priority %s. Ahead of it: %s.", priorityName(w.Priority), strings.Join(before, "; "))
 	}
 	for _, s := range shares {
 		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.Person, Unknown)) {
-			say("%s uses %.0f%% of the cluster now and used %.1f%% recently. With weight %g, the "+
+			addf("%s uses %.0f%% of the cluster now and used %.1f%% recently. With weight %g, the "+
 				"fair-share score is %.4f; the lowest score goes first.",
 				cmp.Or(s.Person, "Team "+s.Team), 100*s.Now, 100*s.Lately, s.Allowance.GetWeight(), s.Score)
 		}
 	}
-	return grounds
+	return lines
 }
 
-// Why one gang is before another.
+// The reasons for which one gang is ahead of another.
 const (
 	forUrgency = iota
 	forQuota
 	forAge
 	forPriority
-	forRoomKept
+	forReservation
 	forOwnOrder
 	forShare
 	numPrecedences
 )
 
 var precedences = [numPrecedences]string{
-	forUrgency:  "for serving or for running steps",
-	forQuota:    "within a team's quota",
-	forAge:      "overdue",
-	forPriority: "with a higher priority",
-	forRoomKept: "with a reservation",
-	forOwnOrder: "from the same user, submitted earlier",
-	forShare:    "from other users, by fair share and submission order",
+	forUrgency:     "for serving or for running steps",
+	forQuota:       "within a team's quota",
+	forAge:         "overdue",
+	forPriority:    "with a higher priority",
+	forReservation: "with a reservation",
+	forOwnOrder:    "from the same user, submitted earlier",
+	forShare:       "from other users, by fair share and submission order",
 }
 
 func precedence(first, second *Waiting) int {
@@ -144,12 +144,12 @@ func precedence(first, second *Waiting) int {
 	case first.Team == second.Team && first.Person == second.Person:
 		return forOwnOrder
 	case first.Firm:
-		return forRoomKept
+		return forReservation
 	}
 	return forShare
 }
 
-// Advice says what would let a gang start sooner.
+// Advice suggests how a gang could start sooner.
 func (p *Plan) Advice(w *Waiting) (advice []string) {
 	const preemptible = "With 'preemptible: true' (sbatch --requeue), it could use those resources now and would restart if preempted."
 	switch w.Cause {
@@ -169,20 +169,20 @@ func (p *Plan) Advice(w *Waiting) (advice []string) {
 			"node ls' for drained, quarantined or disconnected nodes. It does not block other work.")
 	case weirv1.WaitCause_WAIT_CAUSE_RESERVATION:
 		if w.Reservation.Start.IsZero() {
-			advice = append(advice, "It is waiting for work that it cannot preempt and that has no timeout: "+p.endless(w)+".")
+			advice = append(advice, "It is waiting for work that it cannot preempt and that has no timeout: "+p.unlimitedBlockers(w)+".")
 		}
 	}
 	return advice
 }
 
-// endless names holders without a time limit on the nodes that are reserved for a gang.
-func (p *Plan) endless(w *Waiting) string {
+// unlimitedBlockers lists the allocations without a time limit on the nodes reserved for a gang.
+func (p *Plan) unlimitedBlockers(w *Waiting) string {
 	var names []string
 	for _, n := range w.nodes {
-		if _, reserved := slices.BinarySearch(w.Reservation.Nodes, p.floor.nodes[n].Name); !reserved {
+		if _, reserved := slices.BinarySearch(w.Reservation.Nodes, p.cluster.nodes[n].Name); !reserved {
 			continue
 		}
-		for _, t := range p.floor.held[n] {
+		for _, t := range p.cluster.held[n] {
 			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
 				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
 			}
@@ -195,7 +195,7 @@ func (p *Plan) endless(w *Waiting) string {
 	return enumerate(names)
 }
 
-// Reason continues a sentence about the holder, for its team: "run 3 train is preempted …".
+// Reason explains the preemption to the victim's team. It completes a sentence such as "run 3 train is preempted …".
 func (p Preemption) Reason() string {
 	name := nameFor(p.Holder.Team, p.For.Name, p.For.Team)
 	switch p.Why {

@@ -9,36 +9,39 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// The first gang of a class that finds no room gets a reservation: nodes on which it will fit once some holders have ended. A later gang may
-// use room that is free there only if that cannot delay the first: it can be preempted, its time limit ends before the start, or the room is
-// not needed. This is EASY backfilling (Lifka 1995), but no gang has to state a run time.
+// The first gang of a class that does not fit, the head, gets a reservation: a set of nodes on which it will fit once
+// some allocations finish. A later gang may use free resources on those nodes only if that cannot delay the head: it is
+// preemptible, its time limit expires before the reserved start, or the head does not need the resources. This is EASY
+// backfilling (Lifka 1995), except that time limits are optional.
 
-// Reservation is room that is kept for a gang.
+// Reservation is a set of nodes held for a gang.
 type Reservation struct {
 	For *Gang
-	// Nodes are sorted.
+	// Nodes is sorted.
 	Nodes []string
-	// Start is when the holders in its way are gone at the latest; zero if one of them has no time limit.
+	// Start is the latest time at which the blocking allocations finish, or zero if one of them has no time limit.
 	Start time.Time
-	// Imminent is set if they are leaving already.
+	// Imminent is set if the blocking allocations are already leaving.
 	Imminent bool
 }
 
-// hold is a reservation on one node.
-type hold struct {
+// nodeReservation is the part of a reservation on one node.
+type nodeReservation struct {
 	*Reservation
-	// extra is what the node has at the start beyond what is reserved.
+	// extra is the capacity that the node will have at the reserved start beyond the reservation's needs.
 	extra Resources
 }
 
-// indefinitely is how long a gang holds room that neither has a time limit nor can be preempted.
+// indefinitely is the borrow time of a gang that is not preemptible and has no time limit.
 const indefinitely = time.Duration(math.MaxInt64)
 
-// maxBackfillGrace is the longest that a head waits for a backfilled gang to leave.
+// maxBackfillGrace is the longest grace period of a gang that backfills as preemptible work. It bounds the head's
+// delay.
 const maxBackfillGrace = time.Minute
 
-// borrowsFor returns how long a gang would keep reserved room from the gang that it is for.
-func borrowsFor(e *entry) time.Duration {
+// borrowTime returns how long a gang would withhold reserved resources from their head. It is 0 if the gang can be
+// preempted quickly.
+func borrowTime(e *entry) time.Duration {
 	switch {
 	case e.Kind == Spare || e.Kind == Start && e.Preemptible && e.Grace <= maxBackfillGrace:
 		return 0
@@ -48,79 +51,80 @@ func borrowsFor(e *entry) time.Duration {
 	return indefinitely
 }
 
-// lends reports whether the reserved room may be used for so long.
+// lends reports whether the reserved resources may be borrowed for the given duration.
 func (r *Reservation) lends(now time.Time, borrows time.Duration) bool {
 	return !r.Imminent && (borrows == 0 || borrows != indefinitely && !r.Start.IsZero() && borrows <= r.Start.Sub(now))
 }
 
-// roomFor returns what a gang can have of a node now, if it borrows for so long.
-func (p *pass) roomFor(n int32, borrows time.Duration) Resources {
-	if h := p.holds[n]; h != nil && !h.lends(p.now, borrows) {
+// availableOn returns the resources of node n that are available now to a gang with the given borrow time.
+func (p *pass) availableOn(n int32, borrows time.Duration) Resources {
+	if h := p.reservations[n]; h != nil && !h.lends(p.now, borrows) {
 		return p.free[n].atMost(h.extra)
 	}
 	return p.free[n]
 }
 
-// take gives room away.
-func (p *pass) take(seat seating, borrows time.Duration) {
-	p.free[seat.node] = p.free[seat.node].Minus(seat.takes)
-	if p.holds == nil {
+// allocate subtracts a binding from the node's free resources and from the extra capacity of its reservation.
+func (p *pass) allocate(b binding, borrows time.Duration) {
+	p.free[b.node] = p.free[b.node].Minus(b.total)
+	if p.reservations == nil {
 		return
 	}
-	// A gang that could be preempted counts too, since it may not be marked as backfilled.
-	if h := p.holds[seat.node]; h != nil && (borrows == 0 || !h.lends(p.now, borrows)) {
-		h.extra = h.extra.Minus(seat.takes)
+	// Preemptible gangs also use up extra, because they may not be marked as backfilled.
+	if h := p.reservations[b.node]; h != nil && (borrows == 0 || !h.lends(p.now, borrows)) {
+		h.extra = h.extra.Minus(b.total)
 	}
 }
 
-// obstacle returns a reservation without which a gang of this shape would start now; nil if it would not.
+// obstacle returns a reservation that alone prevents a gang of this shape from starting now, or nil if there is none.
 func (p *pass) obstacle(s *shape) *Reservation {
-	// Room only shrinks, so a shape that did not fit never will in this pass.
+	// Free capacity only shrinks during a pass, so a shape that did not fit need not be tried again.
 	if s.obstacleAt < 0 || s.obstacle != nil && s.obstacleAt != len(p.plan.Started) && p.work < p.maxWork {
 		s.obstacle, s.obstacleAt = nil, len(p.plan.Started)
-		seats, _ := p.fit(s, p.openTo(s.class), p.freeOn, preference{})
-		if seats == nil {
+		bindings, _ := p.fit(s, p.openNodes(s.class), p.freeOn, preference{})
+		if bindings == nil {
 			s.refusedFrom = 0
 		}
-		if i := slices.IndexFunc(seats, func(seat seating) bool { return p.holds[seat.node] != nil }); i >= 0 {
-			s.obstacle = p.holds[seats[i].node].Reservation
+		if i := slices.IndexFunc(bindings, func(b binding) bool { return p.reservations[b.node] != nil }); i >= 0 {
+			s.obstacle = p.reservations[bindings[i].node].Reservation
 		}
 	}
 	return s.obstacle
 }
 
-// way is how a gang can get room.
-type way struct {
-	seats []seating
-	// needs is what they take of each node.
+// option is one way to free capacity for a gang.
+type option struct {
+	bindings []binding
+	// needs is the total of the bindings on each node.
 	needs map[int32]Resources
-	// victims are preempted when the other holders in the way have ended.
+	// victims are preempted only when no other allocation blocks the gang.
 	victims []victim
-	// waits is set if there are such others. start is when they have ended; zero if that is not known, and then burden says how much of the room
-	// they have.
-	waits  bool
-	start  time.Time
-	burden int64
+	// waits is set if the gang must wait for allocations that it cannot preempt. start is when they finish. If that is
+	// unknown, start is zero and cost measures how much of the needed capacity they hold.
+	waits bool
+	start time.Time
+	cost  int64
 }
 
-// beats reports whether a new way is so much better than the last one that what was kept for that is given up. This can happen only a few times.
-func (w *way) beats(last *way) bool {
+// beats reports whether w is enough of an improvement to abandon the capacity held for last. Requiring an earlier start
+// or half the cost ensures that a reservation cannot move forever (QU2).
+func (w *option) beats(last *option) bool {
 	switch {
 	case w == nil || last == nil:
 		return w != nil
 	case !w.waits || !last.waits:
 		return last.waits
 	case w.start.IsZero():
-		return last.start.IsZero() && 2*w.burden < last.burden
+		return last.start.IsZero() && 2*w.cost < last.cost
 	}
 	return last.start.IsZero() || w.start.Before(last.start)
 }
 
-// makeRoom preempts holders for a gang that does not fit, or reserves nodes if it is the head of its class. It returns seats in the rare case
-// that its search finds free room which the greedy one has missed.
-func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
+// preemptOrReserve preempts allocations for a gang that does not fit, or reserves nodes if the gang is the head of its
+// class. It returns bindings only in the rare case that it finds a free placement that the greedy search missed.
+func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 	s := e.shape
-	c := claim{entry: e, standing: w.Standing, head: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Standing)}
+	c := claim{entry: e, tier: w.Standing, head: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Standing)}
 	if c.head {
 		c.mark = e.Mark()
 	}
@@ -129,11 +133,11 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 		return nil
 	}
 	last := p.lastReserved(e)
-	best := p.findWay(c, last, p.rosterOn(last), nil)
+	best := p.findOption(c, last, p.allocsOn(last), nil)
 	switch {
 	case best != nil && !best.waits:
-	case p.work < p.maxWork || best == nil && c.head && p.holds == nil:
-		if other := p.findWay(c, p.unreserved(s.class.nodes), &p.roster, p.settled); other.beats(best) {
+	case p.work < p.maxWork || best == nil && c.head && p.reservations == nil:
+		if other := p.findOption(c, p.unreserved(s.class.nodes), &p.existing, p.added); other.beats(best) {
 			best = other
 		}
 	default:
@@ -143,15 +147,15 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 		if e.reserved = nil; !slices.Contains(s.stuck, c.reach()) {
 			s.stuck = append(s.stuck, c.reach())
 		}
-		if c.head && p.holds != nil { // Its nodes are reserved for the head of another class. No later gang becomes a head.
+		if c.head && p.reservations != nil { // Its nodes are reserved for the head of another class. Prevent a later gang from becoming the head.
 			s.class.head = p.anyReservation(s.class.nodes)
 		}
 		return nil
 	}
 	if !best.waits && len(best.victims) == 0 {
-		return best.seats
+		return best.bindings
 	}
-	if needs, allowed := p.allows(e, w, best.seats); allowed {
+	if needs, allowed := p.checkBindings(e, w, best.bindings); allowed {
 		p.charge(e, w.Standing, needs)
 		p.reserve(e, w, best)
 	}
@@ -160,14 +164,14 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 
 func (p *pass) anyReservation(nodes []int32) *Reservation {
 	for _, n := range nodes {
-		if p.holds[n] != nil {
-			return p.holds[n].Reservation
+		if p.reservations[n] != nil {
+			return p.reservations[n].Reservation
 		}
 	}
 	return nil
 }
 
-// lastReserved returns the nodes of a gang's last reservation that it can still have.
+// lastReserved returns the nodes of a gang's last reservation that are still eligible and unreserved.
 func (p *pass) lastReserved(e *entry) (nodes []int32) {
 	for _, name := range e.reserved {
 		if n, known := p.index[name]; known {
@@ -180,119 +184,120 @@ func (p *pass) lastReserved(e *entry) (nodes []int32) {
 }
 
 func (p *pass) unreserved(nodes []int32) []int32 {
-	if p.holds == nil {
+	if p.reservations == nil {
 		return nodes
 	}
-	return slices.DeleteFunc(slices.Clone(nodes), func(n int32) bool { return p.holds[n] != nil })
+	return slices.DeleteFunc(slices.Clone(nodes), func(n int32) bool { return p.reservations[n] != nil })
 }
 
-// reserve keeps the nodes of a way for a gang, and preempts its victims if no other holder is in the way.
-func (p *pass) reserve(e *entry, w *Waiting, way *way) {
-	r := &Reservation{For: e.Gang, Start: way.start, Imminent: !way.waits}
-	if p.holds == nil {
-		p.holds = make([]*hold, len(p.nodes))
+// reserve reserves the nodes of an option for a gang, and preempts the victims if nothing else blocks the gang.
+func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
+	r := &Reservation{For: e.Gang, Start: opt.start, Imminent: !opt.waits}
+	if p.reservations == nil {
+		p.reservations = make([]*nodeReservation, len(p.nodes))
 	}
 	kept := r.Imminent
-	for _, n := range slices.Sorted(maps.Keys(way.needs)) {
+	for _, n := range slices.Sorted(maps.Keys(opt.needs)) {
 		atStart := p.free[n]
 		for _, t := range p.held[n] {
-			if t.Tenure == Leaving || way.waits && !t.Ends.IsZero() && !t.Ends.After(way.start) {
-				atStart = atStart.Plus(t.has)
+			if t.Tenure == Leaving || opt.waits && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
+				atStart = atStart.Plus(t.resources)
 			}
 		}
-		p.holds[n] = &hold{r, atStart.Minus(way.needs[n])}
+		p.reservations[n] = &nodeReservation{r, atStart.Minus(opt.needs[n])}
 		r.Nodes = append(r.Nodes, p.nodes[n].Name)
-		kept = kept || p.free[n].lack(way.needs[n]) < 1000
+		kept = kept || p.free[n].shortfall(opt.needs[n]) < 1000
 	}
 	e.reserved, w.Reservation = r.Nodes, r
-	if kept && !e.firm && e.line != &p.urgent { // Room lies idle for it, which would be in vain if fair share put another gang before it now.
-		e.firm, p.firm = true, append(p.firm, e)
+	if kept && !e.pinned && e.line != &p.urgent { // Capacity is idling for this gang, which would be wasted if fair share moved another gang ahead of it.
+		e.pinned, p.pinned = true, append(p.pinned, e)
 	}
-	if way.waits {
+	if opt.waits {
 		w.Cause, e.shape.class.head = weirv1.WaitCause_WAIT_CAUSE_RESERVATION, r
 		return
 	}
 	w.Cause = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION
-	for _, v := range way.victims {
-		p.preempt(v.holder, e, v.why)
+	for _, v := range opt.victims {
+		p.preempt(v.alloc, e, v.why)
 	}
 }
 
-// findWay returns the best way for a gang to get room on these nodes; nil if there is none. Holders leave in the thought, until it fits: first
-// those that it may preempt, then, for a head, the others by their time limits, and last those without one. settled are holders that the roster lacks.
-func (p *pass) findWay(c claim, nodes []int32, holders *roster, settled []card) *way {
+// findOption returns the best option for fitting a gang on nodes, or nil if there is none. It removes allocations from
+// a simulation until the gang fits: first those that the gang may preempt, then, for a head, the others in order of
+// their time limits, and last those without a limit (QU2). added lists allocations that are not in allocs.
+func (p *pass) findOption(c claim, nodes []int32, allocs *allocSet, added []sortKey) *option {
 	if len(nodes) == 0 {
 		return nil
 	}
-	if p.vacancy == nil {
-		p.vacancy = newVacancy(p.floor)
+	if p.sim == nil {
+		p.sim = newSimulation(p.cluster)
 	}
-	v, prefer := p.vacancy, p.preferenceOf(c.entry)
-	if w := p.byPreemption(c, nodes, p.victims(holders, c), prefer); w != nil || !c.head {
+	v, prefer := p.sim, p.preferenceOf(c.entry)
+	if w := p.byPreemption(c, nodes, p.victims(allocs, c), prefer); w != nil || !c.head {
 		return w
 	}
 
-	bounded, endless := p.byEnd(holders.cards, settled)
+	bounded, unlimited := p.byEnd(allocs.keys, added)
 	var start time.Time
 	for next := range bounded.all() {
 		p.work += 30
-		if next.Ends.After(start) && !start.IsZero() { // All that end at once leave together.
-			if seats := v.seats(prefer); seats != nil {
-				return &way{seats: seats, needs: needsOf(seats), waits: true, start: start}
+		if next.Ends.After(start) && !start.IsZero() { // Remove all allocations that end at the same time before trying.
+			if bindings := v.tryFit(prefer); bindings != nil {
+				return &option{bindings: bindings, needs: needsOf(bindings), waits: true, start: start}
 			}
 		}
-		if v.has(next.holder) && p.vacate(next.holder) {
+		if v.overlaps(next.alloc) && p.vacate(next.alloc) {
 			start = next.Ends
 		}
 	}
-	if seats := v.seats(prefer); seats != nil {
-		return &way{seats: seats, needs: needsOf(seats), waits: true, start: start}
+	if bindings := v.tryFit(prefer); bindings != nil {
+		return &option{bindings: bindings, needs: needsOf(bindings), waits: true, start: start}
 	}
 
-	before, old := slices.Clone(v.room), make(map[int32]bool)
-	for _, h := range endless {
-		if p.vacate(h) && c.Since.Sub(h.Started) > p.settings.patience { // What has run for so long may never end.
+	before, old := slices.Clone(v.avail), make(map[int32]bool)
+	for _, h := range unlimited {
+		if p.vacate(h) && c.Since.Sub(h.Started) > p.settings.maxWait { // An allocation this old may never finish, so avoid its nodes.
 			for _, n := range h.nodes {
 				old[n] = true
 			}
 		}
 	}
-	prefer.burden = func(n int32, needs Resources) int64 {
-		lack := before[n].lack(needs)
+	prefer.cost = func(n int32, needs Resources) int64 {
+		lack := before[n].shortfall(needs)
 		if len(old) > 0 && old[n] {
 			return 1000 * lack
 		}
 		return lack
 	}
-	seats := v.seats(prefer)
-	if seats == nil { // The order of choice can matter, and isPossible has found one that does.
-		if seats = v.seats(preference{}); seats == nil {
+	bindings := v.tryFit(prefer)
+	if bindings == nil { // The greedy search depends on node order, and isPossible succeeded without preferences.
+		if bindings = v.tryFit(preference{}); bindings == nil {
 			return nil
 		}
 	}
-	w := &way{seats: seats, needs: needsOf(seats), waits: true}
+	w := &option{bindings: bindings, needs: needsOf(bindings), waits: true}
 	for n, needs := range w.needs {
-		w.burden += prefer.burden(n, needs)
+		w.cost += prefer.cost(n, needs)
 	}
 	return w
 }
 
-// vacate lets a holder leave the vacancy, and reports whether it was still there.
-func (p *pass) vacate(h *holder) bool {
-	if h.met == p.searches {
+// vacate removes an allocation from the simulation. It returns false if the allocation was already removed.
+func (p *pass) vacate(h *alloc) bool {
+	if h.lastSearch == p.searches {
 		return false
 	}
-	h.met, p.work = p.searches, p.work+20
+	h.lastSearch, p.work = p.searches, p.work+20
 	for i, n := range h.nodes {
-		p.vacancy.add(n, h.Held[i].Resources)
+		p.sim.add(n, h.Held[i].Resources)
 	}
 	return true
 }
 
-func needsOf(seats []seating) map[int32]Resources {
-	needs := make(map[int32]Resources, len(seats))
-	for _, seat := range seats {
-		needs[seat.node] = needs[seat.node].Plus(seat.takes)
+func needsOf(bindings []binding) map[int32]Resources {
+	needs := make(map[int32]Resources, len(bindings))
+	for _, b := range bindings {
+		needs[b.node] = needs[b.node].Plus(b.total)
 	}
 	return needs
 }

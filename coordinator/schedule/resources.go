@@ -12,7 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Resources are an amount of CPU, memory and devices. Equal amounts are equal values.
+// Resources is an amount of CPU, memory and devices. Values can be compared with ==.
 type Resources struct {
 	CPUMillis   int64
 	MemoryBytes int64
@@ -20,10 +20,10 @@ type Resources struct {
 	others      devices
 }
 
-// GPU is the kind of device that has a field of its own.
+// GPU is the device kind that is counted in Resources.GPUs.
 const GPU = "gpu"
 
-// FromProto converts resources; nil is none.
+// FromProto converts p to Resources. A nil p yields the zero value.
 func FromProto(p *weirv1.Resources) Resources {
 	r := Resources{CPUMillis: int64(p.GetCpuMillis()), MemoryBytes: int64(min(p.GetMemoryBytes(), 1<<62)), GPUs: int64(p.GetGpus())}
 	if len(p.GetDevices()) > 0 {
@@ -33,12 +33,12 @@ func FromProto(p *weirv1.Resources) Resources {
 		}
 		r.GPUs += counts[GPU]
 		delete(counts, GPU)
-		r.others = join(counts)
+		r.others = encodeDevices(counts)
 	}
 	return r
 }
 
-// Proto is the reverse of FromProto. What is below 0 is 0 there.
+// Proto is the inverse of FromProto. It clamps negative amounts to 0.
 func (r Resources) Proto() *weirv1.Resources {
 	narrow := func(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
 	p := &weirv1.Resources{CpuMillis: narrow(r.CPUMillis), MemoryBytes: uint64(max(r.MemoryBytes, 0)), Gpus: narrow(r.GPUs)}
@@ -53,10 +53,10 @@ func (r Resources) Proto() *weirv1.Resources {
 	return p
 }
 
-// Minus returns r without o; it may be negative.
+// Minus returns r - o, which may be negative.
 func (r Resources) Minus(o Resources) Resources { return r.plusTimes(o, -1) }
 
-// Plus returns r and o together.
+// Plus returns r + o.
 func (r Resources) Plus(o Resources) Resources { return r.plusTimes(o, 1) }
 
 func (r Resources) plusTimes(o Resources, n int64) Resources {
@@ -66,7 +66,7 @@ func (r Resources) plusTimes(o Resources, n int64) Resources {
 	return Resources{r.CPUMillis + n*o.CPUMillis, r.MemoryBytes + n*o.MemoryBytes, r.GPUs + n*o.GPUs, r.others}
 }
 
-// atMost returns the smaller amount of each resource, and none below 0.
+// atMost returns the element-wise minimum of r and o, clamped to 0.
 func (r Resources) atMost(o Resources) Resources {
 	least := func(a, b int64) int64 { return max(min(a, b), 0) }
 	if r.others != "" {
@@ -75,13 +75,13 @@ func (r Resources) atMost(o Resources) Resources {
 	return Resources{least(r.CPUMillis, o.CPUMillis), least(r.MemoryBytes, o.MemoryBytes), least(r.GPUs, o.GPUs), r.others}
 }
 
-// Hold reports whether o fits into r.
+// Covers reports whether o fits into r.
 func (r Resources) Hold(o Resources) bool {
 	return r.CPUMillis >= o.CPUMillis && r.MemoryBytes >= o.MemoryBytes && (o.GPUs <= 0 || r.GPUs >= o.GPUs) &&
 		(o.others == "" || r.others.times(o.others, 1) == 1)
 }
 
-// times returns how often o fits into r, at most so often.
+// times returns how many times o fits into r, up to most.
 func (r Resources) times(o Resources, most int64) int64 {
 	if !r.Hold(o) {
 		return 0
@@ -100,8 +100,8 @@ func (r Resources) times(o Resources, most int64) int64 {
 	return most
 }
 
-// lack returns how much of o is missing in r, in thousandths of the resource of which most is.
-func (r Resources) lack(o Resources) (most int64) {
+// shortfall returns the largest fraction of any resource of o that r lacks, in thousandths.
+func (r Resources) shortfall(o Resources) (most int64) {
 	note := func(has, needs int64) {
 		if needs > 0 {
 			most = max(most, int64(math.Ceil(1000*float64(needs-max(has, 0))/float64(needs))))
@@ -115,12 +115,12 @@ func (r Resources) lack(o Resources) (most int64) {
 	return most
 }
 
-// isOverdrawn reports whether some amount is below 0.
+// isOverdrawn reports whether any amount is negative.
 func (r Resources) isOverdrawn() bool { return r.atMost(r) != r }
 
 func (r Resources) hasDevices() bool { return r.GPUs != 0 || r.others != "" }
 
-// Devices yields the numbers of devices that are not 0: GPUs, then other kinds in their order.
+// Devices yields the nonzero device counts: GPUs first, then the other kinds in sorted order.
 func (r Resources) Devices() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		if (r.GPUs == 0 || yield(GPU, r.GPUs)) && r.others != "" {
@@ -129,7 +129,7 @@ func (r Resources) Devices() iter.Seq2[string, int64] {
 	}
 }
 
-// DevicesOf returns how many there are of a kind.
+// DevicesOf returns the number of devices of a kind.
 func (r Resources) DevicesOf(kind string) int64 {
 	if kind == GPU {
 		return r.GPUs
@@ -137,10 +137,11 @@ func (r Resources) DevicesOf(kind string) int64 {
 	return r.others.of(kind)
 }
 
-// devices are numbers of devices by kind, as text with the kinds in order: "fpga=1 tpu=2". None of them is 0.
+// devices encodes nonzero device counts, sorted by kind, as in "fpga=1 tpu=2". It is a string so that Resources is
+// comparable.
 type devices string
 
-func join(counts map[string]int64) devices {
+func encodeDevices(counts map[string]int64) devices {
 	var text []string
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		if counts[kind] != 0 {
@@ -154,7 +155,7 @@ func (d devices) all() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for device := range strings.FieldsSeq(string(d)) {
 			kind, text, _ := strings.Cut(device, "=")
-			n, _ := strconv.ParseInt(text, 10, 64) // join has written it
+			n, _ := strconv.ParseInt(text, 10, 64) // encodeDevices wrote a valid number
 			if !yield(kind, n) {
 				return
 			}
@@ -171,17 +172,17 @@ func (d devices) of(kind string) int64 {
 	return 0
 }
 
-// combine applies f to the numbers of each kind that d or o has.
+// combine applies f to the counts of every kind in d or o.
 func (d devices) combine(o devices, f func(a, b int64) int64) devices {
 	counts := maps.Collect(o.all())
 	maps.Insert(counts, d.all())
 	for kind := range counts {
 		counts[kind] = f(d.of(kind), o.of(kind))
 	}
-	return join(counts)
+	return encodeDevices(counts)
 }
 
-// times returns how often wanted fits into d, at most so often.
+// times returns how many times wanted fits into d, up to most.
 func (d devices) times(wanted devices, most int64) int64 {
 	for kind, n := range wanted.all() {
 		if n > 0 {

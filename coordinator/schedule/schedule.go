@@ -1,11 +1,14 @@
-// Package schedule decides which waiting gangs start on which nodes, and which running gangs are preempted. It reads no clock
-// and starts no goroutine: the caller serialises, and says what time it is. So the leader and the simulator run the same code.
+// Package schedule decides which waiting gangs start on which nodes, and which running gangs are preempted. A gang is a
+// set of processes that must start together. The package reads no clock and starts no goroutine: the caller serializes
+// calls and passes in the time, so the leader and the simulator run the same code.
 //
-// Start with Queue. It is told of nodes, of gangs that wait and of holders that run; Queue.Pass returns a Plan. A plan is a proposal: the
-// state machine checks it again, and the queue learns of what was done like of any other change.
+// Start with Queue, which tracks nodes, waiting gangs and running allocations. Queue.Pass returns a Plan. A plan is
+// only a proposal: the state machine validates it again, and the result reaches the queue through Put like any other
+// change.
 //
-// A pass takes the gangs in order (order.go). One that its owner's limits allow (limits.go) starts if it fits (fit.go). Otherwise it may
-// preempt others (preempt.go), and the first such gang gets a reservation (reserve.go). Later ones backfill where they cannot delay it.
+// A pass considers the gangs in order (order.go). A gang that is within its owner's limits (limits.go) starts if it
+// fits (fit.go). Otherwise it may preempt others (preempt.go), and the first such gang gets a reservation (reserve.go).
+// Later gangs backfill where they cannot delay it. DESIGN.md lists the invariants QU1 to QU8.
 package schedule
 
 import (
@@ -21,88 +24,93 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Node is a machine that can take processes.
+// Node is a machine that can run processes.
 type Node struct {
 	Name string
-	// Capacity is what the machine offers. Free is what no task uses; a Queue does not read it, since it knows the holders.
+	// Capacity is the machine's total, and Free is the part that no task uses. A Queue ignores Free and derives it from
+	// the allocations.
 	Capacity, Free Resources
-	// Numerics is the class of arithmetic that it provides.
+	// Numerics is the node's numerics class.
 	Numerics string
-	// Edition is the newest one that it knows.
+	// Edition is the newest edition that the node supports.
 	Edition edition.Edition
-	// Record is the node as the state has it, for its labels. It must not change.
+	// Record is the node's record in the replicated state, which has its labels. It must not be modified.
 	Record *weirv1.Node
 }
 
-// Place is a process that waits for a node.
+// Task is a process that needs a node.
 type Place struct {
 	TaskID    string
 	Role      weirv1.Role
 	Resources Resources
 }
 
-// Kind says what a gang is to its step.
+// Kind is the purpose of a gang within its step.
 type Kind int
 
-// The kinds.
+// The kinds of gangs.
 const (
-	// Start is a gang that has nothing yet, with its least size.
+	// Start is the minimal gang of a step that is not running yet.
 	Start Kind = iota
-	// Repair is a missing process of a training that goes on meanwhile.
+	// Repair is a missing process of a training job that is still making progress.
 	Repair
-	// Stalled is what a step needs at the least to go on, while it holds room and cannot.
+	// Stalled is the minimum that a step needs to continue, while it holds resources but cannot make progress.
 	Stalled
-	// Spare is a worker beyond the least number of a training, or a server that would be safer on another node. It gets only room that no other gang can use.
+	// Spare is a worker above a training job's minimum, or a parameter server that would be safer on another node. It
+	// gets only capacity that no other gang can use.
 	Spare
 )
 
 // Gang is a set of processes that are placed together or not at all.
 type Gang struct {
-	// Key names the gang: "<run>/<step>", with a suffix if the step has several, or "deployment/<name>/<index>".
+	// Key identifies the gang: "<run>/<step>", with a suffix if the step has several gangs, or
+	// "deployment/<name>/<index>".
 	Key string
-	// Name is for people: "run 7 train" or "deployment digits".
+	// Name is the display name, such as "run 7 train" or "deployment digits".
 	Name   string
 	Kind   Kind
 	Places []Place
-	// Moves is set if they are those of processes on nodes that are away, drained or crowded. Then it adds nothing to what its owner has.
+	// Moves is set if the tasks replace processes on nodes that are disconnected, drained or shared with their peers.
+	// Such a gang does not count against limits and quotas.
 	Moves bool
-	// Kin names those who share the work of the gang, such as the replicas of one deployment: servers and replicas keep apart from their
-	// kin. By default the gang has none but itself.
+	// SpreadGroup names the gangs that share this gang's work, such as the replicas of a deployment. Parameter servers
+	// and replicas of one group are spread across nodes. It defaults to Work().
 	Kin string
-	// Seated are processes of its kin that have their nodes already.
+	// Peers lists the processes of the spread group that are already placed.
 	Seated []Seat
-	// Near are nodes that probably have its data. Workers prefer them.
+	// Near lists nodes that probably have the gang's data. Workers prefer them.
 	Near []string
-	// Avoid are nodes that it gets only if no other has room, the worst one first.
+	// Avoid lists nodes to use only as a last resort, worst first.
 	Avoid []string
-	// Numerics is the class that its nodes must provide; empty for any.
+	// Numerics is the required numerics class, or empty for any.
 	Numerics string
-	// Edition is the one that its nodes must know.
+	// Edition is the edition that the nodes must support.
 	Edition edition.Edition
-	// Where has the labels that its nodes must have.
+	// Where is the node selector.
 	Where []*weirv1.Where
-	// Note is appended to the reason for which it waits.
+	// Note is appended to the wait reason.
 	Note string
-	// PerNode is how many of its processes may share a node; 0 for any number. With WholeNodes no other run shares them.
+	// PerNode limits the gang's processes per node; 0 means no limit. WholeNodes requests nodes that no other run
+	// shares.
 	PerNode    int
 	WholeNodes bool
 
-	// Team and Person own it. Its reasons name no work of another team.
+	// Team and User own the gang. Its wait reasons do not name other teams' work.
 	Team, Person string
 	Priority     weirv1.Priority
-	// Arrival orders the gangs of one person and priority.
+	// Arrival orders the gangs of one user and priority.
 	Arrival Arrival
-	// Since is when it began to wait. It does not start before NotBefore.
+	// Since is when the gang began to wait. It does not start before NotBefore.
 	Since, NotBefore time.Time
-	// Takes is the longest that it can hold its room; 0 if there is no bound.
+	// TimeLimit is the longest time that the gang can hold its resources, or 0 if there is no limit.
 	Takes time.Duration
-	// Preemptible is set if it can give its room back before its end.
+	// Preemptible is set if the gang may be stopped and requeued.
 	Preemptible bool
-	// Grace is how long it may take for that, if its step says so.
+	// Grace is the time that the gang may take to stop when preempted, if its step specifies one.
 	Grace time.Duration
 }
 
-// Arrival is when a gang counts as submitted. Of those that arrive at once, the number of the run and the index of the step decide.
+// Arrival is the effective submission time of a gang. The run number and the step index break ties.
 type Arrival struct {
 	UnixNano int64
 	Run      uint64
@@ -116,61 +124,61 @@ func (a Arrival) compare(b Arrival) int {
 	return cmp.Or(cmp.Compare(a.Run, b.Run), cmp.Compare(a.Step, b.Step))
 }
 
-// Work returns the key of the step, deployment or pool that the gang is for: the first two parts of its own.
+// Work returns the key of the step, deployment or pool that the gang belongs to: the first two segments of Key.
 func (g *Gang) Work() string {
 	first, rest, _ := strings.Cut(g.Key, "/")
 	second, _, _ := strings.Cut(rest, "/")
 	return g.Key[:min(len(first)+1+len(second), len(g.Key))]
 }
 
-// Mark stands for its work in the records of others, who must not learn what that is.
+// Mark returns an opaque hash of Work. Other teams' records use it to refer to the gang without revealing its name.
 func (g *Gang) Mark() string {
 	sum := sha256.Sum256([]byte(g.Work()))
 	return hex.EncodeToString(sum[:8])
 }
 
-func (g *Gang) kin() string { return cmp.Or(g.Kin, g.Work()) }
+func (g *Gang) spreadGroup() string { return cmp.Or(g.Kin, g.Work()) }
 
 func (g *Gang) serves() bool { return len(g.Places) > 0 && g.Places[0].Role == weirv1.Role_ROLE_SERVE }
 
-// Needs returns what all its processes need together.
+// Needs returns the total resources of the gang's tasks.
 func (g *Gang) Needs() (sum Resources) {
-	for _, place := range g.Places {
-		sum = sum.Plus(place.Resources)
+	for _, task := range g.Places {
+		sum = sum.Plus(task.Resources)
 	}
 	return sum
 }
 
-// Seat is a node that has a process of this role.
+// Location is the role and node of a placed process.
 type Seat struct {
 	Role weirv1.Role
 	Node string
 }
 
-// Holder is a set of processes that have room and give it back together.
+// Allocation is a set of running processes that release their resources together.
 type Holder struct {
-	// Key is "<run>/<step>" for the gang of a step, and any other text that no other holder has for the rest.
+	// Key is "<run>/<step>" for the main gang of a step, and any unique string otherwise.
 	Key string
-	// Name is for people, as that of a Gang. TaskID is that of one of its processes.
+	// Name is the display name, as in Gang. TaskID identifies one of the processes.
 	Name, TaskID string
 	// Team is empty for processes that all teams share.
 	Team, Person string
 	Priority     weirv1.Priority
 	Tenure       Tenure
-	// Held names each node once.
+	// Held has one element per node.
 	Held []Holding
-	// Started is when it got its room, and Saved when the work began that a preemption would lose.
+	// Started is when the allocation was placed. A preemption would lose the work since Saved.
 	Started, Saved time.Time
-	// Worked is how long it ran before it was preempted.
+	// Worked is the run time before the last preemption.
 	Worked time.Duration
-	// Ends is when it is gone at the latest; zero if there is no bound.
+	// Ends is the latest time at which the resources are released, or zero if there is no time limit.
 	Ends time.Time
-	// BackfilledFor, Overdue and Guaranteed are what any placement of its processes has said.
+	// BackfilledFor, Overdue and Guaranteed are the union of these marks over the placements of its processes (QU4).
 	BackfilledFor       []string
 	Overdue, Guaranteed bool
 }
 
-// Note takes in what the placement of one of its processes has said.
+// AddMarks merges in the marks from the placement of one of the allocation's processes.
 func (h *Holder) Note(backfilledFor []string, overdue, guaranteed bool) {
 	for _, work := range backfilledFor {
 		if !slices.Contains(h.BackfilledFor, work) {
@@ -180,30 +188,31 @@ func (h *Holder) Note(backfilledFor []string, overdue, guaranteed bool) {
 	h.Overdue, h.Guaranteed = h.Overdue || overdue, h.Guaranteed || guaranteed
 }
 
-// Holding is what a holder has of a node.
+// NodeUsage is the resources that an allocation holds on one node.
 type Holding struct {
 	Node      string
 	Resources Resources
 }
 
-// Tenure says when a holder gives its room back.
+// Preemptibility specifies when an allocation releases its resources.
 type Tenure int
 
-// The tenures.
+// The levels of preemptibility.
 const (
-	// UntilEnd holders keep it until their work is done.
+	// UntilEnd allocations are never preempted.
 	UntilEnd Tenure = iota
-	// UntilPreempted holders also give it to gangs with a better claim.
+	// UntilPreempted allocations yield to gangs with a stronger claim.
 	UntilPreempted
-	// UntilNeeded holders are spare workers: they give it to any gang that can use it.
+	// UntilNeeded allocations are spare workers, which yield to any gang that can use their resources.
 	UntilNeeded
-	// Leaving holders were told to end.
+	// Leaving allocations have been ordered to stop.
 	Leaving
-	// Lasting holders serve models. They count for no team and no person.
+	// Permanent allocations serve models. They are not charged to any team or user.
 	Lasting
 )
 
-// Make places gangs on what is free of the nodes, as if all other processes stayed for ever. So it neither reserves nor preempts.
+// PlaceOnFree places gangs on the nodes' free resources, treating all running processes as permanent. It never
+// preempts.
 func Make(nodes []Node, gangs []Gang) *Plan {
 	q := New()
 	q.SetNodes(nodes)
@@ -219,11 +228,11 @@ func Make(nodes []Node, gangs []Gang) *Plan {
 	return q.Pass(time.Time{}, Full)
 }
 
-// Possible returns nil if the gang fits the nodes when nothing else runs on them, else the reason why it never will.
+// CheckFeasible returns an error that explains why the gang would not fit even on idle nodes, or nil if it would.
 func Possible(nodes []Node, gang Gang) error {
-	f := newFloor(nodes)
+	f := newCluster(nodes)
 	s := newShape(&gang, newClass(&gang, f))
-	if seats, _ := f.fit(s, s.class.nodes, f.freeOn, preference{}); seats == nil {
+	if bindings, _ := f.fit(s, s.class.nodes, f.freeOn, preference{}); bindings == nil {
 		return fmt.Errorf("%s, even on an idle cluster", f.explain(s, s.class.nodes, &gang, gang.Team))
 	}
 	return nil

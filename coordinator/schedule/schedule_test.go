@@ -18,15 +18,15 @@ func node(name string, cpu, memory int64) schedule.Node {
 	return schedule.Node{Name: name, Capacity: r, Free: r}
 }
 
-// cores returns holders with one core of a node each.
-func cores(node string, names ...string) (holders []schedule.Holder) {
+// cores returns one allocation of one CPU on node for each name.
+func cores(node string, names ...string) (allocs []schedule.Holder) {
 	for _, name := range names {
-		holders = append(holders, schedule.Holder{Name: name, Tenure: schedule.Lasting, Held: []schedule.Holding{{Node: node, Resources: schedule.Resources{CPUMillis: 1000}}}})
+		allocs = append(allocs, schedule.Holder{Name: name, Tenure: schedule.Lasting, Held: []schedule.Holding{{Node: node, Resources: schedule.Resources{CPUMillis: 1000}}}})
 	}
-	return holders
+	return allocs
 }
 
-// reasons returns why the gangs of a plan wait, by key.
+// reasons returns the wait reasons of a plan by gang key.
 func reasons(plan *schedule.Plan) map[string]string {
 	all := make(map[string]string)
 	for i, w := range plan.Waiting {
@@ -35,7 +35,7 @@ func reasons(plan *schedule.Plan) map[string]string {
 	return all
 }
 
-func TestReasonNamesWhoHasWhatIsMissing(t *testing.T) {
+func TestReasonNamesBlockingAllocations(t *testing.T) {
 	q := schedule.New()
 	q.SetNodes([]schedule.Node{node("a", 3000, 8*gib), node("b", 2000, 8*gib)})
 	q.Put("", []schedule.Gang{gang("g", weirv1.Role_ROLE_WORKER, 1, gib)},
@@ -46,7 +46,7 @@ func TestReasonNamesWhoHasWhatIsMissing(t *testing.T) {
 	}
 }
 
-// gang returns count processes of one role that need one core and this much memory each.
+// gang returns a gang of count processes that each need one CPU and the given memory.
 func gang(key string, role weirv1.Role, count int, memory int64) schedule.Gang {
 	g := schedule.Gang{Key: key, Name: key}
 	for i := range count {
@@ -75,20 +75,20 @@ func onGPUs(g schedule.Gang, gpus uint32) schedule.Gang {
 	return g
 }
 
-// replica returns a gang of one that serves what others serve too, which have these seats.
+// replica returns the gang of one serving replica whose peers are at the given locations.
 func replica(key string, others ...schedule.Seat) schedule.Gang {
 	g := gang(key, weirv1.Role_ROLE_SERVE, 1, gib)
 	g.Kin, g.Seated = "deployment", others
 	return g
 }
 
-func TestMake(t *testing.T) {
+func TestPlaceOnFree(t *testing.T) {
 	const worker, server, command = weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_COMMAND
 	for _, test := range []struct {
 		name  string
 		nodes []schedule.Node
 		gangs []schedule.Gang
-		// want has "task on node" for placements and "gang: reason" for those that wait.
+		// want lists "task on node" for placements and "gang: reason" for waiting gangs.
 		want []string
 	}{
 		{
@@ -98,13 +98,13 @@ func TestMake(t *testing.T) {
 			[]string{"g/0 on b", "g/1 on b", "g/2 on b"},
 		},
 		{
-			"or few, with ranks in a row",
+			"a command uses few nodes, with consecutive ranks together",
 			[]schedule.Node{withGPUs(node("a", 8000, 8*gib), 1), withGPUs(node("b", 8000, 16*gib), 3), withGPUs(node("c", 8000, 32*gib), 2)},
 			[]schedule.Gang{onGPUs(gang("g", command, 5, gib), 1)},
 			[]string{"g/0 on b", "g/1 on b", "g/2 on b", "g/3 on c", "g/4 on c"},
 		},
 		{
-			"those without need leave GPUs alone",
+			"CPU-only processes avoid GPU nodes",
 			[]schedule.Node{withGPUs(node("a", 1000, gib), 1), node("b", 8000, 8*gib)},
 			[]schedule.Gang{gang("w", worker, 1, gib)},
 			[]string{"w/0 on b"},
@@ -128,25 +128,25 @@ func TestMake(t *testing.T) {
 			[]string{"s/0 on a", "s/1 on b", "w/0 on a", "w/1 on a"},
 		},
 		{
-			"the largest process comes first, wherever it stands in its gang",
+			"the largest process is placed first",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 2*gib)},
 			[]schedule.Gang{{Key: "s", Places: append(gang("s", server, 2, gib).Places, gang("large", server, 1, 8*gib).Places...)}},
 			[]string{"large/0 on a", "s/0 on b", "s/1 on b"},
 		},
 		{
-			"replicas keep apart, though each is a gang",
+			"replicas are spread across gangs",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib), node("c", 8000, 8*gib)},
 			[]schedule.Gang{replica("r0"), replica("r1"), replica("r2")},
 			[]string{"r0/0 on a", "r1/0 on b", "r2/0 on c"},
 		},
 		{
-			"a successor keeps apart from those who are there",
+			"a replacement replica avoids its peers",
 			[]schedule.Node{node("a", 2000, 8*gib), node("b", 8000, 8*gib)},
 			[]schedule.Gang{replica("r1", schedule.Seat{Role: weirv1.Role_ROLE_SERVE, Node: "a"})},
 			[]string{"r1/0 on b"},
 		},
 		{
-			"replicas share a node where there is no other",
+			"replicas share a node if there is no other",
 			[]schedule.Node{node("a", 8000, 8*gib)},
 			[]schedule.Gang{replica("r0"), replica("r1")},
 			[]string{"r0/0 on a", "r1/0 on a"},
@@ -164,7 +164,7 @@ func TestMake(t *testing.T) {
 			[]string{"g: needs 6 GiB of memory, but no eligible node has more than 4 GiB free"},
 		},
 		{
-			"workers go where their data is",
+			"workers prefer nodes with their data",
 			[]schedule.Node{node("a", 8000, 4*gib), node("b", 8000, 8*gib)},
 			[]schedule.Gang{with(gang("g", worker, 1, gib), func(g *schedule.Gang) { g.Near = []string{"b"} })},
 			[]string{"g/0 on b"},
@@ -179,7 +179,7 @@ func TestMake(t *testing.T) {
 			[]string{"g/0 on a", "g/1 on b", "h: 2 of 3 tasks fit; the next needs 1 CPU and 1 GiB on a node that has fewer than 1 of these tasks"},
 		},
 		{
-			"also if they differ in size",
+			"one process on each node, with different sizes",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
 			[]schedule.Gang{{Key: "g", PerNode: 1, Places: append(gang("large", command, 1, 2*gib).Places, gang("small", command, 1, gib).Places...)}},
 			[]string{"large/0 on a", "small/0 on b"},
@@ -230,7 +230,7 @@ func TestNumericsClassBindsAGangToItsNodes(t *testing.T) {
 	}
 }
 
-func TestGangsOfANewEditionWaitForANodeThatKnowsIt(t *testing.T) {
+func TestGangWaitsForNodeWithItsEdition(t *testing.T) {
 	released, upgraded := node("released", 4000, gib), node("upgraded", 4000, gib)
 	upgraded.Edition = 2
 	g := gang("run/step", weirv1.Role_ROLE_WORKER, 1, gib/2)
@@ -243,12 +243,12 @@ func TestGangsOfANewEditionWaitForANodeThatKnowsIt(t *testing.T) {
 	}
 	g.Edition = 0
 	if plan := schedule.Make([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) != 1 {
-		t.Errorf("a run without an edition found no place: %v", plan)
+		t.Errorf("gang without an edition was not placed: %v", plan)
 	}
 }
 
-// Whatever waits, no node gets more than it has free, and every gang is placed whole with no reason or not at all with one.
-func TestPlansHold(t *testing.T) {
+// No node is overcommitted, and every gang is either placed completely or waits with a reason.
+func TestPlanInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amount := rapid.Int64Range(0, 8)
 		var nodes []schedule.Node

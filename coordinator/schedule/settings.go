@@ -18,13 +18,13 @@ const (
 	DefaultPatience = 24 * time.Hour
 )
 
-// Everybody stands for each team or person that the settings do not name.
+// Everybody is the wildcard name whose settings are the defaults for all teams or all users.
 const Everybody = "*"
 
-// settings are those of a cluster, with the defaults filled in.
+// settings is a cluster's queue settings with the defaults filled in.
 type settings struct {
 	*weirv1.QueueSettings
-	halfLife, patience time.Duration
+	halfLife, maxWait time.Duration
 }
 
 func settingsOf(s *weirv1.QueueSettings) settings {
@@ -34,7 +34,8 @@ func settingsOf(s *weirv1.QueueSettings) settings {
 	return settings{s, cmp.Or(max(s.HalfLife.AsDuration(), 0), DefaultHalfLife), cmp.Or(max(s.Patience.AsDuration(), 0), DefaultPatience)}
 }
 
-// AllowanceOf returns what a team or a person may have: what is said of them, and for the rest what is said of everybody.
+// AllowanceOf returns the effective allowance of a team or user. Unset fields other than the quota are inherited from
+// Everybody.
 func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowance {
 	own, common := all[name], all[Everybody]
 	a := &weirv1.Allowance{
@@ -50,7 +51,7 @@ func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowanc
 	return a
 }
 
-// level is a priority as an index. Spare workers have a line below all others.
+// level is a priority as an array index. Spare workers have an extra level below all priorities.
 type level int
 
 const (
@@ -75,7 +76,8 @@ func (l level) priority() weirv1.Priority {
 	return weirv1.Priority_PRIORITY_LOW + weirv1.Priority(max(l, low)-low)
 }
 
-// amount is what quotas and limits count. In a bound, what is not bounded is unbounded.
+// amount is a vector of the quantities that quotas and limits apply to. In a quota or limit, unset elements are
+// unbounded.
 type amount [numMeasures]int64
 
 // measure is an index into an amount.
@@ -123,9 +125,9 @@ func (a amount) plus(b amount, times int64) amount {
 	return a
 }
 
-// partOf returns the largest part that a has of any resource of the whole: its dominant share.
-// Source: Ghodsi et al. 2011, Dominant Resource Fairness.
-func (a amount) partOf(whole amount) (part float64) {
+// dominantShare returns the largest fraction that a has of any resource of whole. Source: Ghodsi et al. 2011, Dominant
+// Resource Fairness.
+func (a amount) dominantShare(whole amount) (part float64) {
 	for m := range steps {
 		if whole[m] > 0 {
 			part = max(part, float64(a[m])/float64(whole[m]))
@@ -134,10 +136,10 @@ func (a amount) partOf(whole amount) (part float64) {
 	return part
 }
 
-// maxAllowances is for how many teams, and how many people, settings may say something.
+// maxAllowances limits the number of teams, and the number of users, in the settings.
 const maxAllowances = 10_000
 
-// CheckSettings returns an error that names the first setting which makes no sense.
+// CheckSettings returns an error that names the first invalid setting.
 func CheckSettings(s *weirv1.QueueSettings) error {
 	if value := s.GetCrossTeamPreemption(); weirv1.CrossTeamPreemption_name[int32(value)] == "" {
 		return fmt.Errorf("cross_team_preemption must be 'restricted' or 'open', got %d", value)
@@ -181,13 +183,13 @@ func checkAllowance(a *weirv1.Allowance, limit *weirv1.Amount, mayHaveQuota bool
 	return ""
 }
 
-// Overcommitted warns of quotas that the nodes cannot keep all at once.
+// Overcommitted returns warnings about quotas that add up to the nodes' capacity or more.
 func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
 	var capacity amount
 	for _, node := range nodes {
 		capacity.add(amountOf(node.Capacity), 1)
 	}
-	for m, n := range guaranteedBy(s) {
+	for m, n := range totalQuota(s) {
 		switch m := measure(m); {
 		case n > capacity[m]:
 			warnings = append(warnings, fmt.Sprintf("the quotas add up to %s, but the connected nodes have %s, so not all quotas can be met at the same time", m.format(n), m.format(capacity[m])))
@@ -198,23 +200,23 @@ func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
 	return warnings
 }
 
-// Granted returns the priority that a person in a team gets who asks for one.
-func Granted(s *weirv1.QueueSettings, team, person string, asked weirv1.Priority) weirv1.Priority {
-	return granted(asked, AllowanceOf(s.GetTeams(), team), AllowanceOf(s.GetPeople(), person)).priority()
+// EffectivePriority returns the requested priority, lowered to the highest that the team and the user may use.
+func Granted(s *weirv1.QueueSettings, team, user string, requested weirv1.Priority) weirv1.Priority {
+	return effectiveLevel(requested, AllowanceOf(s.GetTeams(), team), AllowanceOf(s.GetPeople(), user)).priority()
 }
 
-func granted(asked weirv1.Priority, team, person *weirv1.Allowance) level {
-	return min(levelOf(asked), levelOf(team.HighestPriority), levelOf(person.HighestPriority))
+func effectiveLevel(requested weirv1.Priority, team, user *weirv1.Allowance) level {
+	return min(levelOf(requested), levelOf(team.HighestPriority), levelOf(user.HighestPriority))
 }
 
-// BeyondLimit says which limit a gang exceeds by itself; empty if none.
+// ExceededLimit describes a limit that the gang exceeds on its own, or returns "".
 func BeyondLimit(s *weirv1.QueueSettings, gang *Gang) string {
 	needs := amountOf(gang.Needs())
 	needs[steps] = 1
 	for i, allowance := range []*weirv1.Allowance{AllowanceOf(s.GetPeople(), gang.Person), AllowanceOf(s.GetTeams(), gang.Team)} {
 		for m, limit := range boundOf(allowance.Limit) {
 			if needs[m] > limit {
-				w := Waiting{bar: bar{measure: measure(m), bound: limit, forGood: true}}
+				w := Waiting{violation: violation{measure: measure(m), bound: limit, permanent: true}}
 				return w.limitReason([...]string{cmp.Or(gang.Person, "its owner"), "team " + gang.Team}[i])
 			}
 		}

@@ -9,20 +9,21 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A queue of 100,000 gangs has some hundred shapes and a few classes. What is found out for one gang holds for all that are like it.
+// A queue of 100,000 gangs typically has a few hundred shapes and a few classes. Results are cached per shape and
+// class, and apply to all of their gangs (QU1).
 
-// class is what gangs have in common that compete for the same nodes. Each class has its own head of the queue.
+// class groups the gangs that compete for the same nodes. Each class has its own head.
 type class struct {
 	// sample is any gang of the class.
 	sample *Gang
-	// nodes are those that provide what it asks for, ascending. The slice is replaced and never changed.
+	// nodes lists the eligible nodes in ascending order. It is copy-on-write.
 	nodes []int32
-	gangs int // how many wait
+	gangs int // number of waiting gangs
 
-	// The fields below belong to the pass under way.
-	least []Resources  // what its processes with GPUs need at the least, and those without
-	open  []int32      // nodes that have one of these free; nil until it is asked for
-	head  *Reservation // of its first gang that has to wait
+	// The fields below are reset in every pass.
+	least []Resources  // minimum needs of its processes, with and without GPUs
+	open  []int32      // nodes on which an element of least fits; computed lazily
+	head  *Reservation // the reservation of the first gang that must wait
 }
 
 func classKey(g *Gang) string {
@@ -39,18 +40,18 @@ func classKey(g *Gang) string {
 	return string(key)
 }
 
-func newClass(g *Gang, f *floor) *class {
+func newClass(g *Gang, f *cluster) *class {
 	c := &class{sample: g}
-	c.survey(f)
+	c.selectNodes(f)
 	return c
 }
 
-// survey finds the nodes of the class.
-func (c *class) survey(f *floor) {
+// selectNodes computes the eligible nodes of the class.
+func (c *class) selectNodes(f *cluster) {
 	g, nodes := c.sample, []int32(nil)
 	for n := range f.nodes {
 		node := &f.nodes[n]
-		if node.isFor(g) && Meets(node.Record, g.Where) && node.Edition.Has(g.Edition) &&
+		if node.accepts(g) && Meets(node.Record, g.Where) && node.Edition.Has(g.Edition) &&
 			(g.Numerics == "" || node.Numerics == "" || node.Numerics == g.Numerics) {
 			nodes = append(nodes, int32(n))
 		}
@@ -58,8 +59,8 @@ func (c *class) survey(f *floor) {
 	c.nodes = nodes
 }
 
-// admit lowers what the class needs at the least to what a process does.
-func (c *class) admit(process Resources) {
+// lowerLeast lowers c.least so that it is a lower bound for process too.
+func (c *class) lowerLeast(process Resources) {
 	for i, least := range c.least {
 		if (least.GPUs > 0) == (process.GPUs > 0) {
 			c.least[i] = least.atMost(process)
@@ -69,61 +70,61 @@ func (c *class) admit(process Resources) {
 	c.least = append(c.least, process)
 }
 
-// shape is all that decides whether a gang fits.
+// shape holds the properties of a gang that determine whether it fits.
 type shape struct {
 	class      *class
 	groups     []group // largest process first
 	perNode    int64
 	wholeNodes bool
-	gangs      int // how many wait
+	gangs      int // number of waiting gangs
 
-	// possible says whether it fits when all runs have ended; it was found out for this layout of the floor.
+	// possible caches whether the shape fits once all runs have finished. It is valid while layout equals Queue.layout.
 	possible bool
-	// takes is what it holds then, which is more than it needs if it has whole nodes.
-	takes  amount
+	// total is what the shape then holds, which exceeds its needs if it has exclusive nodes.
+	total  amount
 	layout uint64
 
-	// The fields below belong to the pass under way, in which room only shrinks.
-	refusedFrom time.Duration // gangs that borrow reserved room for so long or longer do not fit; negative if none was refused
-	crowdedFrom time.Duration // nor do those from this time on if spare workers leave
-	stuck       []reach       // of the claims for which preemption made no room
-	obstacle    *Reservation  // has room that it would fit into; see pass.obstacle
-	obstacleAt  int           // how many gangs had started when that was found; negative if it was not
+	// The fields below cache results within one pass, during which free capacity only shrinks.
+	refusedFrom time.Duration // gangs with at least this borrow time do not fit; negative if none has failed
+	crowdedFrom time.Duration // the same, even after displacing spare workers
+	stuck       []reach       // claims for which preemption failed
+	obstacle    *Reservation  // see pass.obstacle
+	obstacleAt  int           // len(Plan.Started) when obstacle was computed; negative if it was not
 }
 
-// group is a number of equal processes.
+// group is a set of identical processes.
 type group struct {
 	role  weirv1.Role
 	each  Resources
 	count int64
 }
 
-// largestFirst returns places in the order in which they choose nodes.
-func largestFirst(places []Place) []Place {
+// largestFirst returns tasks in placement order. It does not modify its argument.
+func largestFirst(tasks []Place) []Place {
 	order := func(a, b Place) int {
 		x, y := &a.Resources, &b.Resources
 		return cmp.Or(cmp.Compare(y.GPUs, x.GPUs), cmp.Compare(len(y.others), len(x.others)),
 			cmp.Compare(y.MemoryBytes, x.MemoryBytes), cmp.Compare(y.CPUMillis, x.CPUMillis))
 	}
-	if !slices.IsSortedFunc(places, order) {
-		places = slices.Clone(places)
-		slices.SortStableFunc(places, order)
+	if !slices.IsSortedFunc(tasks, order) {
+		tasks = slices.Clone(tasks)
+		slices.SortStableFunc(tasks, order)
 	}
-	return places
+	return tasks
 }
 
 func newShape(g *Gang, c *class) *shape {
 	s := &shape{class: c, perNode: int64(g.PerNode), wholeNodes: g.WholeNodes}
-	for _, place := range largestFirst(g.Places) {
-		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != place.Role || s.groups[last].each != place.Resources {
-			s.groups = append(s.groups, group{role: place.Role, each: place.Resources})
+	for _, task := range largestFirst(g.Places) {
+		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != task.Role || s.groups[last].each != task.Resources {
+			s.groups = append(s.groups, group{role: task.Role, each: task.Resources})
 		}
 		s.groups[len(s.groups)-1].count++
 	}
 	return s
 }
 
-// key tells shapes apart, given the key of their class.
+// key returns a string that identifies the shape, given the key of its class.
 func (s *shape) key(class string) string {
 	key := strconv.AppendBool(append(make([]byte, 0, 128), class...), s.wholeNodes)
 	number := func(n int64) { key = strconv.AppendInt(append(key, ' '), n, 10) }

@@ -10,38 +10,39 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// explain says why a gang does not fit on the nodes of its class, and who has what it lacks. It is empty if the gang fits.
-func (f *floor) explain(s *shape, nodes []int32, gang *Gang, viewer string) string {
+// explain describes why a gang does not fit on the nodes of its class, and which work holds the missing resources. It
+// returns "" if the gang fits.
+func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) string {
 	if len(nodes) == 0 {
 		return f.explainNoNode(gang)
 	}
-	seats, placed := f.fit(s, nodes, f.freeOn, preference{})
-	if seats != nil {
+	bindings, placed := f.fit(s, nodes, f.freeOn, preference{})
+	if bindings != nil {
 		return ""
 	}
-	// The processes before the one that does not fit take their room first.
-	places, before := largestFirst(gang.Places), *gang
-	before.Places = places[:placed]
-	seats, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
-	taken := needsOf(seats)
-	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, places[placed].Resources, gang, viewer)
-	if len(places) > 1 {
-		reason = fmt.Sprintf("%d of %d tasks fit; the next %s", placed, len(places), reason)
+	// Place the processes that do fit, so that the message shows what is left for the next one.
+	tasks, before := largestFirst(gang.Places), *gang
+	before.Places = tasks[:placed]
+	bindings, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
+	taken := needsOf(bindings)
+	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, tasks[placed].Resources, gang, viewer)
+	if len(tasks) > 1 {
+		reason = fmt.Sprintf("%d of %d tasks fit; the next %s", placed, len(tasks), reason)
 	}
 	return reason
 }
 
-func (f *floor) explainNoNode(gang *Gang) string {
-	where := stated(gang.Where)
+func (f *cluster) explainNoNode(gang *Gang) string {
+	where := withoutImplicit(gang.Where)
 	anyMeets := func(where []*weirv1.Where) bool {
-		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) && Meets(n.Record, where) })
+		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) && Meets(n.Record, where) })
 	}
 	switch {
 	case len(f.nodes) == 0:
 		return "no node is connected, or all are drained"
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.Edition.Has(gang.Edition) }):
 		return fmt.Sprintf("no connected node supports edition %d; upgrade the agents", gang.Edition)
-	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) }):
+	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) }):
 		return "every connected node is reserved for serving (label only=serving)"
 	case anyMeets(where) && slices.Contains(gang.Where, EnforcesDiskLimits) && !anyMeets(gang.Where):
 		return "the eligible nodes are too old to enforce resources.disk; upgrade their agents"
@@ -53,14 +54,14 @@ func (f *floor) explainNoNode(gang *Gang) string {
 	return "no connected node supports numerics class " + gang.Numerics
 }
 
-// shortage says what one process lacks.
-func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resources, gang *Gang, viewer string) string {
+// shortage describes the resource that one process lacks.
+func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Resources, gang *Gang, viewer string) string {
 	for kind, count := range need.Devices() {
 		most := slices.MaxFunc(nodes, func(a, b int32) int {
-			return cmp.Or(cmp.Compare(room(a).DevicesOf(kind), room(b).DevicesOf(kind)),
+			return cmp.Or(cmp.Compare(avail(a).DevicesOf(kind), avail(b).DevicesOf(kind)),
 				cmp.Compare(f.nodes[a].Capacity.DevicesOf(kind), f.nodes[b].Capacity.DevicesOf(kind)))
 		})
-		has := room(most).DevicesOf(kind)
+		has := avail(most).DevicesOf(kind)
 		if has >= count {
 			continue
 		}
@@ -69,11 +70,11 @@ func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resourc
 			free = "no node has one"
 		}
 		format := func(n int64) string { return FormatDevices(kind, n) }
-		return fmt.Sprintf("needs %s, but %s", format(count), free) + f.holders(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+		return fmt.Sprintf("needs %s, but %s", format(count), free) + f.describeHolders(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
 	}
-	var largest Resources // that one process could get
+	var largest Resources // the most that one process could get
 	for _, n := range nodes {
-		left := room(n)
+		left := avail(n)
 		if machine := f.nodes[n].Record.GetLargest(); machine != nil {
 			left = left.atMost(FromProto(machine))
 		}
@@ -83,12 +84,12 @@ func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resourc
 	switch {
 	case need.MemoryBytes > largest.MemoryBytes:
 		return fmt.Sprintf("needs %s of memory, but no eligible node has more than %s free", formatBytes(need.MemoryBytes), formatBytes(largest.MemoryBytes)) +
-			f.holders(nodes, viewer, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
+			f.describeHolders(nodes, viewer, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
 	case need.CPUMillis > largest.CPUMillis:
 		return fmt.Sprintf("needs %s, but no eligible node has more than %s free", formatCPU(need.CPUMillis), formatCPU(largest.CPUMillis)) +
-			f.holders(nodes, viewer, cpuOf, formatCPU)
+			f.describeHolders(nodes, viewer, cpuOf, formatCPU)
 	case gang.WholeNodes:
-		return "needs an exclusive node, with no tasks of other runs" + f.holders(nodes, viewer, cpuOf, formatCPU)
+		return "needs an exclusive node, with no tasks of other runs" + f.describeHolders(nodes, viewer, cpuOf, formatCPU)
 	case gang.PerNode > 0:
 		return fmt.Sprintf("needs %s on a node that has fewer than %d of these tasks", need, gang.PerNode)
 	}
@@ -96,14 +97,15 @@ func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resourc
 }
 
 const (
-	// maxHolders is how many a reason names, and maxHolderNodes of how many nodes: on a large cluster no single holder is the cause.
+	// maxHolders limits the allocations that a reason names. It names none if there are more than maxHolderNodes
+	// eligible nodes, because on a large cluster no single allocation is the cause.
 	maxHolders, maxHolderNodes = 3, 100
 
-	// OthersWork is how the work of other teams is called where it has to be told that there is some.
+	// OthersWork replaces the name of work that belongs to another team.
 	OthersWork = "another team's work"
 )
 
-// nameFor returns how work is called before a team.
+// nameFor returns the name of owner's work as team may see it.
 func nameFor(team, name, owner string) string {
 	if owner != team && owner != "" && team != Everybody {
 		return OthersWork
@@ -111,15 +113,16 @@ func nameFor(team, name, owner string) string {
 	return name
 }
 
-// holders continues a reason for a team with those who have most of what is scarce.
-func (f *floor) holders(nodes []int32, team string, scarce func(Resources) int64, format func(int64) string) string {
+// describeHolders returns a suffix for a reason that lists the largest users of a scarce resource, as team may see
+// them.
+func (f *cluster) describeHolders(nodes []int32, team string, scarce func(Resources) int64, format func(int64) string) string {
 	if len(nodes) > maxHolderNodes {
 		return ""
 	}
 	held := make(map[string]int64)
 	for _, n := range nodes {
 		for _, t := range f.held[n] {
-			if amount := scarce(t.has); amount > 0 {
+			if amount := scarce(t.resources); amount > 0 {
 				held[nameFor(team, t.Name, t.Team)] += amount
 			}
 		}

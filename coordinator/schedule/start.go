@@ -7,56 +7,58 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// allows returns what a gang takes with these seats. Whole nodes may be larger than the smallest that would do: if a limit or quota forbids that, w says so.
-func (p *pass) allows(e *entry, w *Waiting, seats []seating) (needs amount, allowed bool) {
+// checkBindings returns the amount that a gang holds with these bindings, and whether its limits and quota allow that.
+// Exclusive nodes may be larger than the ones that were checked before. A violation is recorded in w.
+func (p *pass) checkBindings(e *entry, w *Waiting, bindings []binding) (needs amount, allowed bool) {
 	if !e.WholeNodes {
 		return e.needs, true
 	}
-	needs = takenBy(seats)
+	needs = totalOf(bindings)
 	needs[steps] = e.needs[steps]
-	w.bar = p.barred(e, needs)
-	return needs, w.bar.cause == 0
+	w.violation = p.checkLimits(e, needs)
+	return needs, w.violation.cause == 0
 }
 
-func takenBy(seats []seating) (sum amount) {
-	for _, seat := range seats {
-		sum.add(amountOf(seat.takes), 1)
+func totalOf(bindings []binding) (sum amount) {
+	for _, b := range bindings {
+		sum.add(amountOf(b.total), 1)
 	}
 	return sum
 }
 
-// start gives a gang its seats, and reports whether it was allowed to.
-func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) bool {
-	needs, allowed := p.allows(e, w, seats)
+// start adds the gang's placements to the plan. It returns false if they would violate a limit or quota.
+func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) bool {
+	needs, allowed := p.checkBindings(e, w, bindings)
 	if !allowed {
 		return false
 	}
 	p.charge(e, w.Standing, needs)
-	p.settle(e, seats)
-	places := largestFirst(e.Places)
-	for _, seat := range seats {
-		rest := seat.takes.plusTimes(places[0].Resources, -seat.count)
-		for i, place := range places[:seat.count] {
-			placement := &weirv1.Placement{TaskId: place.TaskID, Node: p.nodes[seat.node].Name, Overdue: w.Standing == Overdue, Guaranteed: w.Standing == Guaranteed}
-			if backfilled && e.Kind == Start && p.holds[seat.node] != nil {
-				placement.BackfilledFor = []string{p.holds[seat.node].For.Mark()}
+	p.addStarted(e, bindings)
+	tasks := largestFirst(e.Places)
+	for _, b := range bindings {
+		rest := b.total.plusTimes(tasks[0].Resources, -b.count)
+		for i, task := range tasks[:b.count] {
+			placement := &weirv1.Placement{TaskId: task.TaskID, Node: p.nodes[b.node].Name, Overdue: w.Standing == Overdue, Guaranteed: w.Standing == Guaranteed}
+			if backfilled && e.Kind == Start && p.reservations[b.node] != nil {
+				placement.BackfilledFor = []string{p.reservations[b.node].For.Mark()}
 			}
 			if i == 0 && rest != (Resources{}) {
 				placement.Rest = rest.Proto()
 			}
 			p.plan.Placements = append(p.plan.Placements, placement)
-			if spreads(place.Role) && e.line == &p.urgent { // More of its kin may follow.
-				p.crowdOf(e)[Seat{place.Role, placement.Node}]++
+			if spreads(task.Role) && e.line == &p.urgent { // More gangs of its spread group may follow.
+				p.peersOf(e)[Seat{task.Role, placement.Node}]++
 			}
 		}
-		places = places[seat.count:]
+		tasks = tasks[b.count:]
 	}
 	p.plan.Started = append(p.plan.Started, e.Gang)
 	return true
 }
 
-// settle makes a gang a holder for the rest of the pass, so that reservations count on its end.
-func (p *pass) settle(e *entry, seats []seating) {
+// addStarted records a started gang as an allocation for the rest of the pass, so that reservations account for its
+// end.
+func (p *pass) addStarted(e *entry, bindings []binding) {
 	h := &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
 	if e.Takes > 0 {
 		h.Ends = p.now.Add(e.Takes)
@@ -64,52 +66,52 @@ func (p *pass) settle(e *entry, seats []seating) {
 	if e.serves() {
 		h.Tenure = Lasting
 	}
-	p.occupy(h, seats, borrowsFor(e))
+	p.occupy(h, bindings, borrowTime(e))
 }
 
-// closeSilent gives what is free on silent nodes to a holder whose end is not known.
-func (p *pass) closeSilent() {
-	var seats []seating
-	for _, name := range p.silent {
+// blockUnresponsive assigns the free resources of unresponsive nodes to a placeholder allocation without a time limit.
+func (p *pass) blockUnresponsive() {
+	var bindings []binding
+	for _, name := range p.unresponsive {
 		if n, known := p.index[name]; known {
-			seats = append(seats, seating{node: n, takes: p.free[n].atMost(p.free[n])})
+			bindings = append(bindings, binding{node: n, total: p.free[n].atMost(p.free[n])})
 		}
 	}
-	if len(seats) > 0 {
-		p.occupy(&Holder{Name: "an unresponsive node", Started: p.now}, seats, indefinitely)
+	if len(bindings) > 0 {
+		p.occupy(&Holder{Name: "an unresponsive node", Started: p.now}, bindings, indefinitely)
 	}
 }
 
-// occupy adds a holder to the floor of the pass.
-func (p *pass) occupy(told *Holder, seats []seating, borrows time.Duration) {
+// occupy adds an allocation to the pass's snapshot of the cluster.
+func (p *pass) occupy(spec *Holder, bindings []binding, borrows time.Duration) {
 	p.serial++
-	h := &holder{Holder: told, serial: p.serial}
-	for _, seat := range seats {
-		p.take(seat, borrows)
-		h.nodes, h.Held = append(h.nodes, seat.node), append(h.Held, Holding{p.nodes[seat.node].Name, seat.takes})
-		p.held[seat.node] = append(slices.Clip(p.held[seat.node]), tenant{h, seat.takes})
+	h := &alloc{Holder: spec, serial: p.serial}
+	for _, b := range bindings {
+		p.allocate(b, borrows)
+		h.nodes, h.Held = append(h.nodes, b.node), append(h.Held, Holding{p.nodes[b.node].Name, b.total})
+		p.held[b.node] = append(slices.Clip(p.held[b.node]), nodeAlloc{h, b.total})
 	}
 	if h.Tenure != Lasting {
-		p.settled = append(p.settled, cardOf(h))
+		p.added = append(p.added, sortKeyOf(h))
 	}
 }
 
-// crowdOf returns where the kin of a gang are. What the caller adds counts for the rest of the pass.
-func (p *pass) crowdOf(e *entry) map[Seat]int {
-	crowd := p.crowds[e.kin()]
-	if crowd == nil {
-		crowd = make(map[Seat]int)
-		for _, seat := range e.Seated {
-			crowd[seat]++
+// peersOf returns the process counts of a gang's spread group. Changes to the map last for the rest of the pass.
+func (p *pass) peersOf(e *entry) map[Seat]int {
+	peers := p.peers[e.spreadGroup()]
+	if peers == nil {
+		peers = make(map[Seat]int)
+		for _, b := range e.Seated {
+			peers[b]++
 		}
-		p.crowds[e.kin()] = crowd
+		p.peers[e.spreadGroup()] = peers
 	}
-	return crowd
+	return peers
 }
 
 func (p *pass) preferenceOf(e *entry) preference {
-	if e.line != &p.urgent { // It has no servers yet, or asks for none.
+	if e.line != &p.urgent { // It has no parameter servers yet, or requests none.
 		return preference{near: e.Near, avoid: e.Avoid}
 	}
-	return preference{near: e.Near, avoid: e.Avoid, crowd: p.crowdOf(e)}
+	return preference{near: e.Near, avoid: e.Avoid, peers: p.peersOf(e)}
 }

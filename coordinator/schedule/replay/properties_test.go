@@ -16,16 +16,17 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
 )
 
-// What the queue promises, each as a property of random clusters and queues. The checkers know only what jobs hold, and what plans say.
+// These tests check the queue's guarantees as properties of random clusters and workloads. The checks use only
+// allocations and plans, not the queue's internals.
 
 var (
-	oneSeed  = flag.Uint64("seed", 0, "try this seed alone")
-	numSeeds = flag.Uint64("seeds", 10, "try so many seeds for each property")
+	oneSeed  = flag.Uint64("seed", 0, "run only this seed")
+	numSeeds = flag.Uint64("seeds", 10, "number of seeds for each property")
 )
 
 const gib = 1 << 30
 
-func forSeeds(t *testing.T, property func(t *testing.T, w *world)) {
+func forSeeds(t *testing.T, property func(t *testing.T, w *scenario)) {
 	first, last := uint64(1), *numSeeds
 	if *oneSeed > 0 {
 		first, last = *oneSeed, *oneSeed
@@ -34,21 +35,21 @@ func forSeeds(t *testing.T, property func(t *testing.T, w *world)) {
 		last *= 200
 	}
 	for seed := first; seed <= last && !t.Failed(); seed++ {
-		t.Run(fmt.Sprintf("-seed=%d", seed), func(t *testing.T) { property(t, newWorld(seed)) })
+		t.Run(fmt.Sprintf("-seed=%d", seed), func(t *testing.T) { property(t, newScenario(seed)) })
 	}
 }
 
-// world is a random cluster with jobs.
-type world struct {
+// scenario is a random cluster with jobs.
+type scenario struct {
 	*rand.Rand
 	replay.Setup
 	jobs []replay.Job
-	// capacity is that of all nodes.
+	// capacity is the total of all nodes.
 	capacity schedule.Resources
 }
 
-func newWorld(seed uint64) *world {
-	w := &world{Rand: rand.New(rand.NewPCG(seed, 0))}
+func newScenario(seed uint64) *scenario {
+	w := &scenario{Rand: rand.New(rand.NewPCG(seed, 0))}
 	w.Settings = &weirv1.QueueSettings{HalfLife: durationpb.New(time.Duration(1+w.IntN(600)) * time.Minute)}
 	for i := range 2 + w.IntN(5) {
 		r := schedule.Resources{CPUMillis: int64(4+4*w.IntN(2)) * 1000, MemoryBytes: int64(8+8*w.IntN(3)) * gib, GPUs: int64(4 * w.IntN(2))}
@@ -59,8 +60,8 @@ func newWorld(seed uint64) *world {
 
 var teams = []string{"red", "green", "blue"}
 
-// job returns one that takes up to an hour, and half of a node or a few nodes.
-func (w *world) job(submitted time.Duration) replay.Job {
+// job returns a random job that runs for up to an hour and needs up to a few nodes.
+func (w *scenario) job(submitted time.Duration) replay.Job {
 	j := replay.Job{
 		Team: teams[w.IntN(len(teams))], Person: fmt.Sprint("p", w.IntN(5)), Submitted: submitted, Runs: time.Duration(1+w.IntN(60)) * time.Minute,
 		Groups: []replay.Group{{
@@ -80,8 +81,8 @@ func (w *world) job(submitted time.Duration) replay.Job {
 	return j
 }
 
-// fill adds more jobs than the cluster can keep up with, for some hours.
-func (w *world) fill(hours int, change func(*replay.Job)) {
+// fill submits jobs for the given number of hours, faster than the cluster can run them.
+func (w *scenario) fill(hours int, change func(*replay.Job)) {
 	for at := time.Duration(0); at < time.Duration(hours)*time.Hour; at += time.Duration(w.IntN(720)) * time.Second {
 		j := w.job(at)
 		change(&j)
@@ -89,12 +90,12 @@ func (w *world) fill(hours int, change func(*replay.Job)) {
 	}
 }
 
-func (w *world) anyPriority(j *replay.Job) { j.Priority = weirv1.Priority(w.IntN(4)) }
+func (w *scenario) anyPriority(j *replay.Job) { j.Priority = weirv1.Priority(w.IntN(4)) }
 
-func (w *world) run(t *testing.T) []replay.Outcome {
+func (w *scenario) run(t *testing.T) []replay.Outcome {
 	t.Helper()
 	setup, preemptions := w.Setup, 0
-	setup.Watch = func(now time.Duration, plan *schedule.Plan, holders map[int]*schedule.Holder) {
+	setup.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
 		if *oneSeed > 0 {
 			t.Log(now, describe(plan))
 		}
@@ -102,7 +103,7 @@ func (w *world) run(t *testing.T) []replay.Outcome {
 			t.Fatal("gangs keep preempting each other")
 		}
 		if w.Watch != nil {
-			w.Watch(now, plan, holders)
+			w.Watch(now, plan, allocs)
 		}
 	}
 	outcomes, err := replay.Run(t.Context(), setup, w.jobs)
@@ -112,7 +113,7 @@ func (w *world) run(t *testing.T) []replay.Outcome {
 	return outcomes
 }
 
-// describe says what a plan does, and for whom it keeps room.
+// describe lists the starts, preemptions and reservations of a plan.
 func describe(plan *schedule.Plan) (lines string) {
 	for _, g := range plan.Started {
 		lines += fmt.Sprintf("\n%s of %s/%s starts: %v, %v, for %v", g.Name, g.Team, g.Person, g.Priority, g.Needs(), g.Takes)
@@ -122,21 +123,21 @@ func describe(plan *schedule.Plan) (lines string) {
 	}
 	for _, w := range plan.Waiting {
 		if r := w.Reservation; r != nil && r.For == w.Gang {
-			lines += fmt.Sprintf("\n%s of %s/%s (standing %d, %v, firm %t) needs %v and has %v from %v", w.Name, w.Team, w.Person, w.Standing, w.Priority, w.Firm, w.Needs(), r.Nodes, r.Start.Sub(time.Unix(0, 0)))
+			lines += fmt.Sprintf("\n%s of %s/%s (tier %d, %v, pinned %t) needs %v and has %v from %v", w.Name, w.Team, w.Person, w.Standing, w.Priority, w.Firm, w.Needs(), r.Nodes, r.Start.Sub(time.Unix(0, 0)))
 		}
 	}
 	return lines
 }
 
 // fitsAlone reports whether a job runs on the empty cluster.
-func (w *world) fitsAlone(t *testing.T, j replay.Job) bool {
-	alone := world{Setup: replay.Setup{Nodes: w.Nodes, Settings: w.Settings}, jobs: []replay.Job{j}}
+func (w *scenario) fitsAlone(t *testing.T, j replay.Job) bool {
+	alone := scenario{Setup: replay.Setup{Nodes: w.Nodes, Settings: w.Settings}, jobs: []replay.Job{j}}
 	return alone.run(t)[0].Done
 }
 
-// sum adds up what some holders have.
-func sum(holders map[int]*schedule.Holder, counts func(*schedule.Holder) bool) (all schedule.Resources, n int) {
-	for _, h := range holders {
+// sum returns the total resources and the number of the allocations that satisfy counts.
+func sum(allocs map[int]*schedule.Holder, counts func(*schedule.Holder) bool) (all schedule.Resources, n int) {
+	for _, h := range allocs {
 		if counts(h) {
 			for _, held := range h.Held {
 				all = all.Plus(held.Resources)
@@ -147,14 +148,14 @@ func sum(holders map[int]*schedule.Holder, counts func(*schedule.Holder) bool) (
 	return all, n
 }
 
-func TestAllWorkIsDoneAndNoNodeGivesTooMuch(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
+func TestAllJobsFinishWithoutOvercommit(t *testing.T) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		w.Handover, w.Restart = time.Duration(w.IntN(30))*time.Second, time.Duration(w.IntN(30))*time.Second
 		w.Settings.NoBackfill, w.Settings.ByArrival = w.IntN(5) == 0, w.IntN(5) == 0
 		w.fill(6, w.anyPriority)
-		w.Watch = func(now time.Duration, plan *schedule.Plan, holders map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
 			used := make(map[string]schedule.Resources)
-			for i, h := range holders {
+			for i, h := range allocs {
 				for _, held := range h.Held {
 					used[held.Node] = used[held.Node].Plus(held.Resources)
 				}
@@ -164,7 +165,7 @@ func TestAllWorkIsDoneAndNoNodeGivesTooMuch(t *testing.T) {
 			}
 			for _, node := range w.Nodes {
 				if !node.Capacity.Hold(used[node.Name]) {
-					t.Fatalf("at %v node %s of %v gives %v", now, node.Name, node.Capacity, used[node.Name])
+					t.Fatalf("at %v node %s with capacity %v has %v allocated", now, node.Name, node.Capacity, used[node.Name])
 				}
 			}
 			for _, p := range plan.Preemptions {
@@ -180,17 +181,18 @@ func TestAllWorkIsDoneAndNoNodeGivesTooMuch(t *testing.T) {
 		}
 		for i, outcome := range w.run(t) {
 			if outcome.Done != w.fitsAlone(t, w.jobs[i]) {
-				t.Errorf("job %d: %+v, though alone it is otherwise: %+v", i, outcome, w.jobs[i])
+				t.Errorf("job %d: outcome %+v differs from running it alone: %+v", i, outcome, w.jobs[i])
 			}
 		}
 	})
 }
 
-// The others are small, keep coming for days, and have every advantage: no past use, and in half of the worlds a higher priority.
-func TestNobodyWaitsForEver(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
-		const patience, longest = 2 * time.Hour, time.Hour
-		w.Settings.Patience = durationpb.New(patience)
+// A large job competes with a steady stream of small jobs that have no past usage and, for half of the seeds, a higher
+// priority.
+func TestLargeJobDoesNotStarve(t *testing.T) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
+		const maxWait, longest = 2 * time.Hour, time.Hour
+		w.Settings.Patience = durationpb.New(maxWait)
 		w.Nodes, w.capacity = w.Nodes[:2], w.Nodes[0].Capacity.Plus(w.Nodes[1].Capacity)
 		whole := replay.Job{
 			Team: "red", Person: "large", Runs: time.Hour, PerNode: 1,
@@ -208,20 +210,21 @@ func TestNobodyWaitsForEver(t *testing.T) {
 			}
 			w.jobs = append(w.jobs, j)
 		}
-		// Once it is overdue, those who became so before it start, and end. A job that is backfilled may take up to three times the longest.
-		if outcome := w.run(t)[1]; !outcome.Done || outcome.Waited > patience+4*longest {
+		// Once overdue, it waits only for gangs that became overdue earlier. A backfilled job may have a limit of three
+		// times the longest run time.
+		if outcome := w.run(t)[1]; !outcome.Done || outcome.Waited > maxWait+4*longest {
 			t.Errorf("the large job: %+v", outcome)
 		}
 	})
 }
 
-// The first gang, once room is kept for it, starts when its reservation says, or sooner. Nothing stands before it here: priorities and quotas are equal.
+// A pinned head starts no later than its reservation. Priorities and quotas are equal, so nothing can move ahead of it.
 func TestBackfillNeverMovesAReservedStart(t *testing.T) {
 	backfilled := 0
-	forSeeds(t, func(t *testing.T, w *world) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		w.Settings.Patience = durationpb.New(1000 * time.Hour)
 		w.fill(8, func(j *replay.Job) {
-			j.Groups[0].Each.GPUs = 0 // They are of one class.
+			j.Groups[0].Each.GPUs = 0 // Put all jobs in one class.
 			if j.Limit == 0 && w.IntN(4) > 0 {
 				j.Limit = j.Runs
 			}
@@ -250,9 +253,10 @@ func TestBackfillNeverMovesAReservedStart(t *testing.T) {
 	}
 }
 
-// Without any time limits nothing can be promised. Still the head starts at the very moment at which it would if nothing had come after it.
+// Without time limits a reservation has no start time, but the head must still start exactly when it would without the
+// later jobs.
 func TestLaterWorkDoesNotDelayTheHead(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		w.Settings.ByArrival, w.Nodes = true, w.Nodes[:1+w.IntN(len(w.Nodes))]
 		for range 2 * len(w.Nodes) {
 			j := w.job(0)
@@ -277,23 +281,23 @@ func TestLaterWorkDoesNotDelayTheHead(t *testing.T) {
 	})
 }
 
-func TestNoLimitIsBroken(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
+func TestLimitsAreEnforced(t *testing.T) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		ofPerson := &weirv1.Amount{CpuMillis: new(uint64(4+w.IntN(12)) * 1000), Steps: new(uint64(1 + w.IntN(3)))}
 		ofTeam := &weirv1.Amount{Gpus: new(uint64(w.IntN(5))), MemoryBytes: new(uint64(8+w.IntN(24)) * gib)}
 		w.Settings.People = map[string]*weirv1.Allowance{schedule.Everybody: {Limit: ofPerson}}
 		w.Settings.Teams = map[string]*weirv1.Allowance{"red": {Limit: ofTeam}}
 		w.Handover = time.Minute
 		w.fill(6, w.anyPriority)
-		w.Watch = func(now time.Duration, _ *schedule.Plan, holders map[int]*schedule.Holder) {
-			for _, one := range holders {
-				has, _ := sum(holders, func(h *schedule.Holder) bool { return h.Person == one.Person })
-				_, steps := sum(holders, func(h *schedule.Holder) bool { return h.Person == one.Person && h.Tenure != schedule.Leaving })
+		w.Watch = func(now time.Duration, _ *schedule.Plan, allocs map[int]*schedule.Holder) {
+			for _, one := range allocs {
+				has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person })
+				_, steps := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person && h.Tenure != schedule.Leaving })
 				if has.CPUMillis > int64(*ofPerson.CpuMillis) || steps > int(*ofPerson.Steps) {
 					t.Fatalf("at %v %s has %v in %d steps, with a limit of %v", now, one.Person, has, steps, ofPerson)
 				}
 			}
-			if has, _ := sum(holders, func(h *schedule.Holder) bool { return h.Team == "red" }); has.GPUs > int64(*ofTeam.Gpus) || has.MemoryBytes > int64(*ofTeam.MemoryBytes) {
+			if has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Team == "red" }); has.GPUs > int64(*ofTeam.Gpus) || has.MemoryBytes > int64(*ofTeam.MemoryBytes) {
 				t.Fatalf("at %v the team has %v, with a limit of %v", now, has, ofTeam)
 			}
 		}
@@ -305,10 +309,10 @@ func TestNoLimitIsBroken(t *testing.T) {
 	})
 }
 
-// Jobs have processes of one size here, so that an amount that is free is also room that fits.
-func TestNoQuotaIsBroken(t *testing.T) {
+// All processes have the same size, so free capacity is never too fragmented to use.
+func TestQuotasAreGuaranteed(t *testing.T) {
 	lent := 0
-	forSeeds(t, func(t *testing.T, w *world) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		quotas := map[string]int64{"red": w.capacity.CPUMillis / 2000 * 1000, "green": int64(w.IntN(int(w.capacity.CPUMillis/2000)+1)) * 1000}
 		w.Settings.Teams = make(map[string]*weirv1.Allowance)
 		for team, quota := range quotas {
@@ -319,9 +323,9 @@ func TestNoQuotaIsBroken(t *testing.T) {
 			j.Preemptible, j.Groups, j.PerNode, j.WholeNodes = w.IntN(2) == 0, j.Groups[:1], 0, false
 			j.Groups[0].Each = schedule.Resources{CPUMillis: 1000, MemoryBytes: gib}
 		})
-		w.Watch = func(now time.Duration, plan *schedule.Plan, holders map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
 			used := func(team string) int64 {
-				has, _ := sum(holders, func(h *schedule.Holder) bool { return h.Team == team && h.Tenure != schedule.Leaving })
+				has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Team == team && h.Tenure != schedule.Leaving })
 				return has.CPUMillis
 			}
 			for _, p := range plan.Preemptions {
@@ -332,14 +336,14 @@ func TestNoQuotaIsBroken(t *testing.T) {
 					lent++
 				}
 			}
-			if _, leaving := sum(holders, func(h *schedule.Holder) bool { return h.Tenure == schedule.Leaving }); leaving+len(plan.Started)+len(plan.Preemptions) > 0 {
-				return // It has not come to rest.
+			if _, leaving := sum(allocs, func(h *schedule.Holder) bool { return h.Tenure == schedule.Leaving }); leaving+len(plan.Started)+len(plan.Preemptions) > 0 {
+				return // The queue has not settled yet.
 			}
-			passed := make(map[string]bool) // lines whose next gang was looked at
+			passed := make(map[string]bool) // lines whose first gang was checked
 			for _, g := range plan.Waiting {
 				line := fmt.Sprint(g.Team, g.Person, g.Priority)
 				if !passed[line] && !g.Firm && used(g.Team)+g.Needs().CPUMillis <= quotas[g.Team] && g.Standing != schedule.Guaranteed {
-					t.Errorf("at %v %s of team %s is not taken to be within the quota", now, g.Name, g.Team)
+					t.Errorf("at %v %s of team %s is within the quota but not Guaranteed", now, g.Name, g.Team)
 				}
 				if passed[line] = true; g.Standing == schedule.Guaranteed {
 					t.Fatalf("at %v %s waits within the quota of team %s: %s", now, g.Name, g.Team, plan.Reason(&g))
@@ -349,13 +353,14 @@ func TestNoQuotaIsBroken(t *testing.T) {
 		w.run(t)
 	})
 	if lent == 0 && *oneSeed == 0 {
-		t.Error("no lent room was ever taken back")
+		t.Error("no borrowed capacity was ever reclaimed")
 	}
 }
 
-// Teams that always have work get the cluster in proportion to their weights, however many people and jobs each brings.
+// Teams with a permanent backlog share the cluster in proportion to their weights, regardless of their numbers of users
+// and jobs.
 func TestSharesFollowWeights(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		const span = 12 * time.Hour
 		w.Settings.HalfLife, w.Nodes = durationpb.New(3*time.Hour), w.Nodes[:2]
 		w.Settings.Teams = make(map[string]*weirv1.Allowance)
@@ -377,16 +382,16 @@ func TestSharesFollowWeights(t *testing.T) {
 			had[w.jobs[i].Team], total = had[w.jobs[i].Team]+hours, total+hours
 		}
 		for _, team := range teams {
-			// A slot is an eighth of the smallest cluster, so shares come no nearer than some hundredths.
+			// One job uses an eighth of the smallest cluster, so shares are accurate only to a few hundredths.
 			if got, want := had[team]/total, w.Settings.Teams[team].Weight/all; got < want-0.08 || got > want+0.08 {
-				t.Errorf("team %s had %.2f of the cluster, and is entitled to %.2f", team, got, want)
+				t.Errorf("team %s got %.2f of the cluster, want %.2f", team, got, want)
 			}
 		}
 	})
 }
 
-func TestEqualQueuesGiveEqualPlans(t *testing.T) {
-	forSeeds(t, func(t *testing.T, w *world) {
+func TestReplayIsDeterministic(t *testing.T) {
+	forSeeds(t, func(t *testing.T, w *scenario) {
 		w.Settings.Teams = map[string]*weirv1.Allowance{"red": {Quota: &weirv1.Amount{CpuMillis: new(uint64(4000))}}}
 		w.fill(4, w.anyPriority)
 		if !slices.Equal(w.run(t), w.run(t)) {

@@ -1,5 +1,6 @@
-// Package replay runs jobs through the scheduler on virtual time, to evaluate queue settings. The scheduler is the
-// leader's own: only nodes and processes are imagined. They start at once, never fail, and take as long as the jobs say.
+// Package replay runs jobs through the scheduler on virtual time, to evaluate queue settings. It uses the same
+// scheduler as the leader, and simulates only nodes and processes. Processes start instantly, never fail, and run for
+// the time that their job specifies.
 //
 // Start with Run.
 package replay
@@ -17,22 +18,22 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// Job is a gang with its whole life. Times count from the beginning of the replay.
+// Job describes a gang and its run time. Times are relative to the start of the replay.
 type Job struct {
 	Team, Person string
 	Priority     weirv1.Priority
 	Submitted    time.Duration
-	// Runs is how long it works. Limit is its time limit, at which it is ended; 0 for none.
+	// RunTime is the time that the job needs to finish. Limit is the time limit at which it is killed, or 0 for none.
 	Runs, Limit time.Duration
 	Groups      []Group
 	// PerNode and WholeNodes are as in schedule.Gang.
 	PerNode    int
 	WholeNodes bool
-	// Preemptible jobs save their work when they are preempted, as trainings do.
+	// Preemptible jobs checkpoint their work when they are preempted, like training jobs.
 	Preemptible bool
 }
 
-// Group is a number of equal processes.
+// Group is a set of identical processes.
 type Group struct {
 	Role  weirv1.Role
 	Count int
@@ -43,35 +44,37 @@ type Group struct {
 type Setup struct {
 	Nodes    []schedule.Node
 	Settings *weirv1.QueueSettings
-	// Handover is how long a preempted job keeps its room to save its work, and Restart how long it needs to begin again. It works in neither.
+	// Handover is how long a preempted job keeps its resources to write a checkpoint, and Restart is how long it takes
+	// to resume. The job makes no progress during either.
 	Handover, Restart time.Duration
-	// Watch is called with each plan, before it is carried out, and with the holders by the indices of their jobs. It may be nil.
-	Watch func(now time.Duration, plan *schedule.Plan, holders map[int]*schedule.Holder)
+	// Watch, if not nil, is called with each plan before it is applied, and with the allocations by job index.
+	Watch func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder)
 }
 
-// Outcome is what became of a job.
+// Outcome is the result of a job.
 type Outcome struct {
-	// Done is false for a job that could never start: it is too large for the nodes, or for its limits.
+	// Done is false for a job that never started because it exceeds the nodes or its owner's limits.
 	Done bool
-	// Started is when it got room first, and Ended when it was done. Waited is all time between its submission and its end in which it had none.
+	// Started is when the job first started, and Ended is when it finished. Waited is its total time in the queue.
 	Started, Ended, Waited time.Duration
 	Preemptions            int
 }
 
-// epoch is the beginning of each replay for the scheduler, to which the zero time means never.
+// epoch is the scheduler's time at the start of a replay. It cannot be the zero time, which means "never".
 var epoch = time.Unix(0, 0)
 
-// Index returns that of the job which a gang or holder of a replay stands for.
+// Index returns the job index for the key of a gang or allocation in a replay.
 func Index(key string) int {
-	i, _ := strconv.Atoi(key) // Run has written it
+	i, _ := strconv.Atoi(key) // Run wrote a valid number
 	return i
 }
 
-// Run replays jobs until all are done that can be, and returns their outcomes in their order. It ends early only with ctx.
+// Run replays jobs until all that can run have finished, and returns their outcomes in the same order. It returns early
+// only if ctx is canceled.
 func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 	r := &replay{
-		Setup: setup, jobs: jobs, queue: schedule.New(), outcomes: make([]Outcome, len(jobs)), lives: make([]life, len(jobs)),
-		holders: make(map[int]*schedule.Holder),
+		Setup: setup, jobs: jobs, queue: schedule.New(), outcomes: make([]Outcome, len(jobs)), states: make([]jobState, len(jobs)),
+		allocs: make(map[int]*schedule.Holder),
 	}
 	r.queue.SetNodes(setup.Nodes)
 	r.queue.Configure(setup.Settings)
@@ -81,21 +84,21 @@ func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 	}
 	slices.SortStableFunc(arrivals, func(a, b int) int { return cmp.Compare(jobs[a].Submitted, jobs[b].Submitted) })
 	for number, i := range arrivals {
-		r.lives[i] = life{number: uint64(number), left: jobs[i].Runs}
+		r.states[i] = jobState{number: uint64(number), left: jobs[i].Runs}
 		if jobs[i].Limit > 0 {
-			r.lives[i].left = min(jobs[i].Runs, jobs[i].Limit)
+			r.states[i].left = min(jobs[i].Runs, jobs[i].Limit)
 		}
-		r.events = append(r.events, event{at: jobs[i].Submitted, job: i}) // sorted, and so a heap
+		r.events = append(r.events, event{at: jobs[i].Submitted, job: i}) // a sorted slice is a valid heap
 	}
-	for alarm := time.Duration(-1); len(r.events) > 0; alarm = r.schedule() {
+	for wakeAt := time.Duration(-1); len(r.events) > 0; wakeAt = r.schedule() {
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("replay: %w", err)
 		}
-		if r.now = r.events[0].at; alarm >= 0 {
-			r.now = min(r.now, alarm)
+		if r.now = r.events[0].at; wakeAt >= 0 {
+			r.now = min(r.now, wakeAt)
 		}
 		for len(r.events) > 0 && r.events[0].at == r.now {
-			r.happen(heap.Pop(&r.events).(event))
+			r.handle(heap.Pop(&r.events).(event))
 		}
 	}
 	return r.outcomes, nil
@@ -107,26 +110,26 @@ type replay struct {
 	queue    *schedule.Queue
 	now      time.Duration
 	events   events
-	lives    []life
+	states   []jobState
 	outcomes []Outcome
-	holders  map[int]*schedule.Holder
+	allocs   map[int]*schedule.Holder
 }
 
-// life is where a job stands.
-type life struct {
+// jobState is the progress of a job.
+type jobState struct {
 	number uint64
-	// since is when it was queued, or began to work.
+	// since is when the job was queued or began to work.
 	since time.Duration
-	// left is the work that it has to do, worked what it has done, as of since.
+	// left is the remaining work and worked is the completed work, as of since.
 	left, worked time.Duration
-	// turn counts its starts and preemptions. An event of an earlier turn is void.
-	turn int
+	// generation counts the job's starts and preemptions. Events of earlier generations are ignored.
+	generation int
 }
 
-// event is a submission, or the moment at which a job gives its room back.
+// event is the submission of a job, or the release of its resources.
 type event struct {
-	at        time.Duration
-	job, turn int
+	at              time.Duration
+	job, generation int
 }
 
 type events []event
@@ -142,12 +145,12 @@ func (e *events) Pop() any {
 	return last
 }
 
-func (r *replay) happen(e event) {
-	if e.turn != r.lives[e.job].turn {
+func (r *replay) handle(e event) {
+	if e.generation != r.states[e.job].generation {
 		return
 	}
-	h := r.holders[e.job]
-	delete(r.holders, e.job)
+	h := r.allocs[e.job]
+	delete(r.allocs, e.job)
 	if h == nil || h.Tenure == schedule.Leaving {
 		r.enqueue(e.job)
 		return
@@ -157,14 +160,14 @@ func (r *replay) happen(e event) {
 }
 
 func (r *replay) enqueue(i int) {
-	job, life, key := &r.jobs[i], &r.lives[i], strconv.Itoa(i)
-	life.since = r.now
+	job, state, key := &r.jobs[i], &r.states[i], strconv.Itoa(i)
+	state.since = r.now
 	gang := schedule.Gang{
-		Key: key, Name: "job " + key, Team: job.Team, Person: job.Person, Priority: job.Priority, Arrival: schedule.Arrival{Run: life.number},
+		Key: key, Name: "job " + key, Team: job.Team, Person: job.Person, Priority: job.Priority, Arrival: schedule.Arrival{Run: state.number},
 		Since: epoch.Add(r.now), PerNode: job.PerNode, WholeNodes: job.WholeNodes, Preemptible: job.Preemptible,
 	}
 	if job.Limit > 0 {
-		gang.Takes = job.Limit - life.worked + r.restartOf(i)
+		gang.Takes = job.Limit - state.worked + r.restartOf(i)
 	}
 	for g, group := range job.Groups {
 		for range group.Count {
@@ -181,12 +184,13 @@ func (r *replay) restartOf(i int) time.Duration {
 	return r.Restart
 }
 
-// schedule carries out plans until one changes nothing. It returns when time alone may change the next; negative if never.
-func (r *replay) schedule() (alarm time.Duration) {
+// schedule applies plans until one changes nothing. It returns the time at which to run the next pass, or a negative
+// value if none is needed.
+func (r *replay) schedule() (wakeAt time.Duration) {
 	for {
 		plan := r.queue.Pass(epoch.Add(r.now), schedule.Full)
 		if r.Watch != nil {
-			r.Watch(r.now, plan, r.holders)
+			r.Watch(r.now, plan, r.allocs)
 		}
 		placements := plan.Placements
 		for _, gang := range plan.Started {
@@ -217,7 +221,7 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 	if gang.Takes > 0 {
 		h.Ends = now.Add(gang.Takes)
 	}
-	at := make(map[string]int) // in Held, by node
+	at := make(map[string]int) // index in Held, by node
 	for _, p := range placements {
 		if _, known := at[p.Node]; !known {
 			at[p.Node], h.Held = len(h.Held), append(h.Held, schedule.Holding{Node: p.Node})
@@ -226,28 +230,28 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 		held := &h.Held[at[p.Node]].Resources
 		*held = held.Plus(r.jobs[i].Groups[Index(p.TaskId)].Each).Plus(schedule.FromProto(p.Rest))
 	}
-	life, outcome := &r.lives[i], &r.outcomes[i]
-	if outcome.Waited += r.now - life.since; outcome.Preemptions == 0 {
+	state, outcome := &r.states[i], &r.outcomes[i]
+	if outcome.Waited += r.now - state.since; outcome.Preemptions == 0 {
 		outcome.Started = r.now
 	}
-	life.since = r.now + r.restartOf(i)
-	r.hold(i, h, life.since+life.left)
+	state.since = r.now + r.restartOf(i)
+	r.hold(i, h, state.since+state.left)
 }
 
 func (r *replay) preempt(h schedule.Holder) {
 	i := Index(h.Key)
-	life, done := &r.lives[i], max(r.now-r.lives[i].since, 0)
-	life.left, life.worked = life.left-done, life.worked+done
+	state, done := &r.states[i], max(r.now-r.states[i].since, 0)
+	state.left, state.worked = state.left-done, state.worked+done
 	r.outcomes[i].Preemptions++
 	h.Tenure = schedule.Leaving
 	r.hold(i, h, r.now+r.Handover)
 }
 
-// hold lets a job have its room until a time.
+// hold gives job i an allocation until the given time.
 func (r *replay) hold(i int, h schedule.Holder, until time.Duration) {
-	holders := []schedule.Holder{h}
-	r.holders[i] = &holders[0]
-	r.queue.Put(h.Key, nil, holders)
-	r.lives[i].turn++
-	heap.Push(&r.events, event{until, i, r.lives[i].turn})
+	allocs := []schedule.Holder{h}
+	r.allocs[i] = &allocs[0]
+	r.queue.Put(h.Key, nil, allocs)
+	r.states[i].generation++
+	heap.Push(&r.events, event{until, i, r.states[i].generation})
 }

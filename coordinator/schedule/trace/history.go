@@ -12,20 +12,20 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// History makes a trace of a cluster's own runs. Each step with processes is a job, which arrives when the step was queued. The zero value
-// is empty.
+// History builds a trace from a Weir cluster's runs. Each step with processes becomes a job that is submitted when the
+// step was queued. The zero value is ready to use.
 type History struct{ c collector }
 
-// Add takes the steps of a run. Of a step that was preempted or tried again the run knows only the last wait.
+// Add adds the steps of a run. For a step that was preempted or retried, the run records only the last wait.
 func (h *History) Add(run *weirv1.Run) error {
 	for _, step := range run.GetSteps() {
 		switch {
-		case len(step.Groups) == 0 || step.Children != nil || step.ReusedFrom != "" || step.QueuedAt == nil: // It has never asked for room.
+		case len(step.Groups) == 0 || step.Children != nil || step.ReusedFrom != "" || step.QueuedAt == nil: // It never requested resources.
 		case step.EndedAt == nil:
-			h.c.leaveOut(NotEnded)
+			h.c.skip(NotEnded)
 		case step.StartedAt == nil:
-			h.c.leaveOut(NeverStarted)
-		case len(step.Tasks) == 0: // Others have done its work: the replicas of a deployment, or the tasks of an array.
+			h.c.skip(NeverStarted)
+		case len(step.Tasks) == 0: // Its work was done by a deployment's replicas or an array's tasks.
 		default:
 			if err := h.c.add(jobOf(run, step)); err != nil {
 				return err
@@ -35,12 +35,12 @@ func (h *History) Add(run *weirv1.Run) error {
 	return nil
 }
 
-// Trace returns all that was added.
+// Trace returns the trace of the added runs.
 func (h *History) Trace() *Trace { return h.c.finish("history") }
 
 func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Duration) {
 	queued, placed, gone := step.QueuedAt.AsTime(), step.StartedAt.AsTime(), step.EndedAt.AsTime()
-	for _, task := range step.Tasks { // It has its room before its processes run, and until they are gone.
+	for _, task := range step.Tasks { // A step holds resources from its first placement until its last process exits.
 		if at := task.EndedAt.AsTime(); at.After(gone) {
 			gone = at
 		}

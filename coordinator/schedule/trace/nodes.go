@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxCPUs bounds the CPUs of a node, and its GPUs.
+// maxCPUs limits the number of CPUs, and of GPUs, per node.
 const maxCPUs = 1 << 20
 
-// ParseNodes makes a cluster of kinds of nodes, such as "128x32cpu,256GiB,8gpu". Memory and GPUs may be left out.
+// ParseNodes builds a cluster from node types such as "128x32cpu,256GiB,8gpu". Memory and GPUs are optional.
 func ParseNodes(kinds []string) ([]schedule.Node, error) {
 	var nodes []schedule.Node
 	withMemory := 0
@@ -55,7 +55,7 @@ func parseKind(kind string) (count int, each schedule.Resources, err error) {
 		case unit == "gpu" && isCount:
 			each.GPUs = n
 		default:
-			if len(unit) == 1 && unit != "b" { // as Slurm writes it
+			if len(unit) == 1 && unit != "b" { // Slurm's notation, such as 4G
 				part = number + strings.ToUpper(unit) + "iB"
 			}
 			bytes, ok := workflow.ParseSize(part)
@@ -75,7 +75,7 @@ func node(index int, capacity schedule.Resources) schedule.Node {
 	return schedule.Node{Name: fmt.Sprintf("node%06d", index+1), Capacity: capacity, Free: capacity}
 }
 
-// Capacity returns what the nodes have together.
+// Capacity returns the total capacity of nodes.
 func Capacity(nodes []schedule.Node) (sum schedule.Resources) {
 	for _, n := range nodes {
 		sum = sum.Plus(n.Capacity)
@@ -83,7 +83,7 @@ func Capacity(nodes []schedule.Node) (sum schedule.Resources) {
 	return sum
 }
 
-// portion returns what the one with this index gets when a total is divided among several. The first ones get the remainder.
+// portion divides total into among near-equal parts and returns the part at index. The first parts get the remainder.
 func portion(total int64, among, index int) int64 {
 	return (total + int64(among-1-index)) / int64(among)
 }

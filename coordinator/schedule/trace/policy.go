@@ -13,17 +13,17 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
 )
 
-// Policy is a way to order a queue.
+// Policy is a named scheduling policy.
 type Policy struct {
 	Name string
 	// Settings may be nil, for the defaults.
 	Settings *weirv1.QueueSettings
-	// Plain policies know no priorities, and preempt no job.
+	// Plain policies ignore priorities and never preempt.
 	Plain bool
 }
 
-// Baselines returns the two policies of the textbooks: first come first served, and EASY backfilling (Lifka 1995). In neither does a job
-// move up by waiting.
+// Baselines returns the two textbook policies: first come, first served, and EASY backfilling (Lifka 1995). Neither
+// ages jobs.
 func Baselines() []Policy {
 	never := durationpb.New(horizon)
 	return []Policy{
@@ -32,13 +32,13 @@ func Baselines() []Policy {
 	}
 }
 
-// Costs are those of a preemption, as in replay.Setup.
+// Costs holds the overheads of a preemption, as in replay.Setup.
 type Costs struct{ Handover, Restart time.Duration }
 
 var errHorizon = errors.New("the jobs would take more than 100 years on these nodes; use more nodes or a shorter trace")
 
-// Replay runs the jobs of a trace on its nodes, and leaves the trace as it is. It calls progress with changes of the number of jobs that have
-// got room.
+// Replay runs the jobs of a trace on its nodes without modifying the trace. It calls progress with each change in the
+// number of started jobs.
 func (p Policy) Replay(ctx context.Context, t *Trace, costs Costs, progress func(more int)) ([]replay.Outcome, error) {
 	jobs := t.Jobs
 	if p.Plain {

@@ -22,7 +22,7 @@ func mustNodes(t *testing.T, kind string) []schedule.Node {
 	return nodes
 }
 
-// job has processes of one CPU, and its run time as its limit.
+// job returns a job with one CPU per process, whose time limit equals its run time.
 func job(person string, processes int, submitted, runs time.Duration) replay.Job {
 	return replay.Job{
 		Team: "all", Person: person, Submitted: submitted, Runs: runs, Limit: runs,
@@ -39,13 +39,13 @@ func mustReplay(t *testing.T, p Policy, trace *Trace) []replay.Outcome {
 	return outcomes
 }
 
-func TestBaselinesArePlain(t *testing.T) {
+func TestBaselinesIgnorePriorityAndFairShare(t *testing.T) {
 	const day = 24 * time.Hour
 	trace := &Trace{Nodes: mustNodes(t, "4x1cpu"), Jobs: []replay.Job{
 		job("a", 3, 0, 10*day),
 		job("a", 4, 1*day, day),
 		job("a", 4, 2*day, day),
-		job("b", 4, 3*day, day), // Priority, patience and fair share would each put it before the last.
+		job("b", 4, 3*day, day), // Priority, aging and fair share would each move it ahead of the previous job.
 		job("c", 1, 4*day, day), // It fits into the gap.
 	}}
 	trace.MakePreemptible(1)
@@ -60,11 +60,11 @@ func TestBaselinesArePlain(t *testing.T) {
 		}
 	}
 	if outcomes := mustReplay(t, Policy{}, trace); outcomes[3].Started > outcomes[2].Started {
-		t.Errorf("the defaults keep the order of arrival too, so this trace shows nothing: %+v", outcomes)
+		t.Errorf("the default policy also keeps arrival order, so the trace does not test the baselines: %+v", outcomes)
 	}
 }
 
-func TestFiguresOfASmallQueue(t *testing.T) {
+func TestMeasure(t *testing.T) {
 	const s = time.Second
 	trace := &Trace{Nodes: mustNodes(t, "2x1cpu"), Jobs: []replay.Job{
 		job("a", 1, 0, 100*s), // runs until 100
@@ -84,22 +84,22 @@ func TestFiguresOfASmallQueue(t *testing.T) {
 		"makespan": {f.Makespan, 250}, "CPU": {f.CPU, 355. / 500}, "GPUs": {f.GPUs, 0}, "demand of a": {f.People[0].Demand, 300. / 356},
 		"people": {f.AmongPeople, (a + b) * (a + b) / (2 * (a*a + b*b))}, "teams": {f.AmongTeams, 1},
 	} {
-		if !(math.Abs(pair[0]-pair[1]) < 1e-9) { // a few roundings
+		if !(math.Abs(pair[0]-pair[1]) < 1e-9) { // allow for rounding errors
 			t.Errorf("%s: %g, want %g", name, pair[0], pair[1])
 		}
 	}
 }
 
-func TestJobsOfSeveralNodesKeepApart(t *testing.T) {
+func TestMultiNodeJobNeedsDistinctNodes(t *testing.T) {
 	trace := mustRead(t, "JobID|Submit|Elapsed|AllocTRES\n1|0|01:00|cpu=4,mem=1G,node=2")
-	for kind, fits := range map[string]bool{"1x8cpu": false, "2x2cpu": true} { // Their memory is not stated, and does not count.
+	for kind, fits := range map[string]bool{"1x8cpu": false, "2x2cpu": true} { // The nodes specify no memory, so memory is ignored.
 		if trace.MoveTo(mustNodes(t, kind)); mustReplay(t, Policy{}, trace)[0].Done != fits {
 			t.Errorf("on %s the job should run: %t", kind, fits)
 		}
 	}
 }
 
-func TestAReplayEnds(t *testing.T) {
+func TestReplayStopsAtHorizonOrCancellation(t *testing.T) {
 	trace := &Trace{Nodes: mustNodes(t, "1x1cpu"), Jobs: slices.Repeat([]replay.Job{job("a", 1, 0, maxTime)}, 40)}
 	for _, p := range append(Baselines(), Policy{}) {
 		if _, err := p.Replay(t.Context(), trace, Costs{}, func(int) {}); !errors.Is(err, errHorizon) {

@@ -17,37 +17,37 @@ import (
 
 const (
 	maxLineBytes = 1 << 20
-	// maxLines leaves room for the steps of each job.
+	// maxLines allows for the lines of each job's steps.
 	maxLines = 25 * MaxJobs
 )
 
-// A format reads the lines of a trace that are not blank.
-type format interface {
-	line(text string) error
+// A parser consumes the nonblank lines of a trace in one format.
+type parser interface {
+	parseLine(text string) error
 	end() (*Trace, error)
 }
 
-// Read reads a trace in the Standard Workload Format or from Slurm's sacct, which may be compressed by gzip. The content tells which it is.
-// Errors begin with name, and with the number of the line if one is at fault.
+// Read parses a trace in the Standard Workload Format or the output of Slurm's sacct, optionally gzipped. It detects
+// the format from the content. Errors start with name and, where applicable, the line number.
 func Read(name string, content io.Reader) (*Trace, error) {
-	text, err := textOf(content)
+	text, err := decodeText(content)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	lines := bufio.NewScanner(text)
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
 	lines.Split(splitLines)
-	var f format
+	var f parser
 	number := 1
-	for ; lines.Scan() && lines.Err() == nil; number++ { // The last line before an error is cut short.
+	for ; lines.Scan() && lines.Err() == nil; number++ { // The last line before an error is truncated.
 		switch line := strings.Trim(lines.Text(), " \ufeff"); {
 		case number > maxLines:
 			err = fmt.Errorf("the trace has more than %s lines; export a shorter period", humanize.Count(maxLines))
 		case strings.TrimSpace(line) == "":
 		case f == nil:
-			f, err = begin(line)
+			f, err = newParser(line)
 		default:
-			err = f.line(line)
+			err = f.parseLine(line)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", name, number, err)
@@ -70,12 +70,12 @@ func Read(name string, content io.Reader) (*Trace, error) {
 	return t, nil
 }
 
-// begin recognises a format by its first line, and reads that.
-func begin(line string) (format, error) {
+// newParser detects the format from the first line, and consumes that line.
+func newParser(line string) (parser, error) {
 	switch first := strings.TrimSpace(line)[0]; {
 	case first == ';' || first >= '0' && first <= '9' && !strings.Contains(line, "|") && len(strings.Fields(line)) > 1:
 		f := new(swf)
-		return f, f.line(line)
+		return f, f.parseLine(line)
 	case strings.Contains(strings.ToLower(line), "jobid"):
 		return newSacct(line)
 	}
@@ -83,11 +83,11 @@ func begin(line string) (format, error) {
 		"header and a JobID column; export a trace with: %s", SacctCommand)
 }
 
-// textOf returns content in UTF-8, unpacked, and without a byte order mark.
-func textOf(content io.Reader) (io.Reader, error) {
+// decodeText returns content decompressed, converted to UTF-8, and without a byte order mark.
+func decodeText(content io.Reader) (io.Reader, error) {
 	stored := bufio.NewReader(content)
 	content = stored
-	if head, _ := stored.Peek(2); bytes.Equal(head, []byte{0x1f, 0x8b}) { // The next read gets any error.
+	if head, _ := stored.Peek(2); bytes.Equal(head, []byte{0x1f, 0x8b}) { // The next read returns any error.
 		var err error
 		if content, err = gzip.NewReader(stored); err != nil {
 			return nil, fmt.Errorf("decompress: %w", err)
@@ -96,7 +96,7 @@ func textOf(content io.Reader) (io.Reader, error) {
 	return transform.NewReader(content, unicode.BOMOverride(transform.Nop)), nil
 }
 
-// splitLines ends lines at LF, CRLF or CR.
+// splitLines is a bufio.SplitFunc for lines that end in LF, CRLF or CR.
 func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	end := bytes.IndexAny(data, "\r\n")
 	switch {
@@ -110,12 +110,12 @@ func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	return end + 1, data[:end], nil
 }
 
-// names keeps one copy of each name, so that a job does not keep its whole line alive.
-type names map[string]string
+// interner keeps one copy of each name, so that a job does not retain its whole input line.
+type interner map[string]string
 
-func (n *names) of(name string) string {
+func (n *interner) intern(name string) string {
 	if *n == nil {
-		*n = make(names)
+		*n = make(interner)
 	}
 	if _, known := (*n)[name]; !known {
 		name = strings.Clone(name)

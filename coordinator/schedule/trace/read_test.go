@@ -40,7 +40,7 @@ const sacctSample = `JobID|JobName|User|Account|QOS|Submit|Eligible|Start|End|El
 13|x|sweeps|ads|normal|2026-03-02T08:00:00|2026-03-02T08:00:00|2026-03-02T08:00:00|Unknown|00:03:00|UNLIMITED|RUNNING|cpu=1,node=1
 `
 
-// describe writes a line for each job.
+// describe formats each job as one line.
 func describe(t *Trace) (lines []string) {
 	for i, job := range t.Jobs {
 		line := fmt.Sprintf("%s/%s at %s runs %s of %s", job.Team, job.Person, job.Submitted, job.Runs, job.Limit)
@@ -73,13 +73,13 @@ func mustRead(t *testing.T, content string) *Trace {
 	return trace
 }
 
-func expectJobs(t *testing.T, trace *Trace, jobs []string, leftOut map[Omission]int) {
+func expectJobs(t *testing.T, trace *Trace, jobs []string, skipped map[Omission]int) {
 	t.Helper()
 	if got := describe(trace); !slices.Equal(got, jobs) {
 		t.Errorf("jobs:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(jobs, "\n"))
 	}
-	if !maps.Equal(trace.LeftOut, leftOut) {
-		t.Errorf("left out %v, want %v", trace.LeftOut, leftOut)
+	if !maps.Equal(trace.LeftOut, skipped) {
+		t.Errorf("left out %v, want %v", trace.LeftOut, skipped)
 	}
 }
 
@@ -126,7 +126,7 @@ JobIDRaw;Submit;Start;End;TimelimitRaw;AllocCPUS
 	}
 }
 
-func TestTheHeaderGivesTheCluster(t *testing.T) {
+func TestSWFHeaderDefinesCluster(t *testing.T) {
 	for header, want := range map[string][]int64{
 		"; MaxNodes: 3 (or so)\n; MaxProcs: 8": {3, 3, 2},
 		";MaxNodes: 2":                         {1, 1},
@@ -143,7 +143,7 @@ func TestTheHeaderGivesTheCluster(t *testing.T) {
 	}
 }
 
-func packed(text string) string {
+func gzipped(text string) string {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
 	fmt.Fprint(w, text)
@@ -151,7 +151,7 @@ func packed(text string) string {
 	return b.String()
 }
 
-func TestHowAFileIsSavedChangesNothing(t *testing.T) {
+func TestReadIgnoresEncodingAndLineEndings(t *testing.T) {
 	for _, sample := range []string{swfSample, sacctSample} {
 		wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(sample)
 		if err != nil {
@@ -161,7 +161,7 @@ func TestHowAFileIsSavedChangesNothing(t *testing.T) {
 		for name, content := range map[string]string{
 			"BOM": "\ufeff" + sample, "CRLF": strings.ReplaceAll(sample, "\n", "\r\n"), "CR": strings.ReplaceAll(sample, "\n", "\r"),
 			"blank lines": "\n \t\n" + strings.ReplaceAll(sample, "\n", " \n\n"), "no last newline": strings.TrimSpace(sample),
-			"UTF-16": wide, "gzip": packed("\ufeff" + sample),
+			"UTF-16": wide, "gzip": gzipped("\ufeff" + sample),
 		} {
 			if got := mustRead(t, content); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s with %s: %q", want.Format, name, describe(got))
@@ -170,7 +170,7 @@ func TestHowAFileIsSavedChangesNothing(t *testing.T) {
 	}
 }
 
-func TestMistakesHavePlaceCauseAndFix(t *testing.T) {
+func TestReadErrors(t *testing.T) {
 	const header = "JobID|Submit|Elapsed|AllocTRES\r\n"
 	for content, want := range map[string]string{
 		"\n":                      "t is empty",
@@ -189,7 +189,7 @@ func TestMistakesHavePlaceCauseAndFix(t *testing.T) {
 		header + "1|2026-03-02T08:00:00|00:01|billing+":  `t:2: invalid AllocTRES "billing+"`,
 		header + "1|2026-03-02T08:00:00|00:01|mem=a lot": `t:2: invalid AllocTRES "mem=a lot": expected a memory size`,
 		header + strings.Repeat("x", 2*maxLineBytes):     "t:2: the line is longer than 1 MiB",
-		packed(swfSample)[:150]:                          "t: the compressed file is truncated",
+		gzipped(swfSample)[:150]:                         "t: the compressed file is truncated",
 	} {
 		if _, err := Read("t", strings.NewReader(content)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%.60q: %v, want %s", content, err, want)
@@ -215,9 +215,9 @@ func TestNodesAreRead(t *testing.T) {
 	}
 }
 
-// FuzzRead wants of each trace that is accepted that it can be replayed, and that its figures are in their ranges.
+// FuzzRead checks that every accepted trace can be replayed and that its metrics are in range.
 func FuzzRead(f *testing.F) {
-	for _, seed := range []string{swfSample, sacctSample, packed(swfSample), "JobID,Submit,ElapsedRaw,NCPUS,ReqMem,AllocGRES\n1,5,9,2K,1Gc,gpu:2"} {
+	for _, seed := range []string{swfSample, sacctSample, gzipped(swfSample), "JobID,Submit,ElapsedRaw,NCPUS,ReqMem,AllocGRES\n1,5,9,2K,1Gc,gpu:2"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, content string) {

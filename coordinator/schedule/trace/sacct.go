@@ -15,11 +15,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
 )
 
-// SacctCommand writes a trace with all columns that are of use.
+// SacctCommand is the command that exports a trace with all useful columns.
 const SacctCommand = "sacct -aXP -S now-30days -o JobID,User,Account,QOS,Submit,Eligible,Start,End,Elapsed,Timelimit,State,AllocTRES"
 
-// sacctNeeds lists the columns of which a trace needs one each.
-var sacctNeeds = [][]string{
+// requiredColumns lists sets of alternative columns. A trace needs one column from each set.
+var requiredColumns = [][]string{
 	{"JobID", "JobIDRaw"},
 	{"Submit", "Eligible"},
 	{"Elapsed", "ElapsedRaw", "End"},
@@ -27,27 +27,28 @@ var sacctNeeds = [][]string{
 	{"AllocTRES", "AllocCPUS", "NCPUS", "ReqTRES", "ReqCPUS"},
 }
 
-// freeTexts are the columns in which people may write the delimiter. sacct does not escape it.
-var freeTexts = []string{"jobname", "comment", "constraints", "submitline", "workdir", "admincomment", "extra"}
+// freeTextColumns may contain the delimiter, which sacct does not escape.
+var freeTextColumns = []string{"jobname", "comment", "constraints", "submitline", "workdir", "admincomment", "extra"}
 
-// sacct reads what Slurm's sacct prints with -P or -p: a header, and a line for each job and each of its steps.
+// sacct parses the output of Slurm's sacct -P or -p: a header, then one line per job and per job step.
 type sacct struct {
 	collector
-	names             names
+	names             interner
 	header, delimiter string
-	// columns has the indices by names in lower case. freeText is that of the only one with free text; -1 if there are none or several.
+	// columns maps lowercase names to indexes. freeText is the index of the free-text column, or -1 unless there is
+	// exactly one.
 	columns              map[string]int
 	numColumns, freeText int
 	seen                 map[execution]bool
 }
 
-// execution tells lines apart: ids wrap around, and a job that was requeued has a line for each start.
+// execution identifies a line. The id alone does not: ids wrap around, and a requeued job has one line per start.
 type execution struct {
 	id                 string
 	submitted, started time.Duration
 }
 
-func newSacct(header string) (format, error) {
+func newSacct(header string) (parser, error) {
 	s := &sacct{header: header, delimiter: "|", columns: make(map[string]int), freeText: -1, seen: make(map[execution]bool)}
 	if !strings.Contains(header, "|") { // --delimiter
 		i := strings.IndexFunc(header, func(r rune) bool { return r < unicode.MaxASCII && r != ' ' && r != '"' && !unicode.IsLetter(r) })
@@ -59,15 +60,15 @@ func newSacct(header string) (format, error) {
 	var free []int
 	for _, name := range s.split(strings.ToLower(header)) {
 		name = strings.TrimSpace(name)
-		if s.columns[name] = s.numColumns; slices.Contains(freeTexts, name) {
+		if s.columns[name] = s.numColumns; slices.Contains(freeTextColumns, name) {
 			free = append(free, s.numColumns)
 		}
 		s.numColumns++
 	}
-	if len(free) == 1 && s.delimiter == "|" { // Other delimiters may be in any list.
+	if len(free) == 1 && s.delimiter == "|" { // Other delimiters may also occur in list columns.
 		s.freeText = free[0]
 	}
-	for _, choice := range sacctNeeds {
+	for _, choice := range requiredColumns {
 		if !slices.ContainsFunc(choice, s.has) {
 			return nil, fmt.Errorf("missing column %s; export all required columns with: %s", strings.Join(choice, " or "), SacctCommand)
 		}
@@ -75,7 +76,7 @@ func newSacct(header string) (format, error) {
 	return s, nil
 }
 
-// split divides a line into values. sacct quotes none, but programs that have saved its table again do.
+// split splits a line into values. sacct never quotes values, but programs that re-export its output do.
 func (s *sacct) split(line string) []string {
 	if strings.Contains(line, `"`) && (s.delimiter != "|" || s.header[0] == '"') {
 		quoted := csv.NewReader(strings.NewReader(line))
@@ -94,8 +95,8 @@ func (s *sacct) has(column string) bool {
 
 func (s *sacct) end() (*Trace, error) { return s.finish("sacct"), nil }
 
-func (s *sacct) line(text string) error {
-	if text == s.header { // Several periods were put into one file.
+func (s *sacct) parseLine(text string) error {
+	if text == s.header { // Several exports were concatenated.
 		return nil
 	}
 	r := &row{columns: s.columns, values: s.split(text)}
@@ -105,63 +106,63 @@ func (s *sacct) line(text string) error {
 	if len(r.values) != s.numColumns {
 		return fmt.Errorf("the header has %d columns, but this line has %d; omit columns such as JobName and SubmitLine, which may contain %q or line breaks", s.numColumns, len(r.values), s.delimiter)
 	}
-	id := cmp.Or(r.text("JobID"), r.text("JobIDRaw"))
+	id := cmp.Or(r.value("JobID"), r.value("JobIDRaw"))
 	switch {
 	case strings.Contains(id, ".") || !slices.ContainsFunc(r.values, func(value string) bool { return value != "" }): // a step, or an empty row
 		return nil
 	case id == "" || id[0] < '0' || id[0] > '9':
 		return fmt.Errorf("invalid job id %.40q; remove lines that are not sacct output", id)
 	}
-	// A job that is held or depends on others joins the queue when it becomes eligible.
-	submitted, started, ended := max(r.moment("Submit"), r.moment("Eligible")), r.moment("Start"), r.moment("End")
+	// A job with a hold or dependencies enters the queue when it becomes eligible.
+	submitted, started, ended := max(r.timestamp("Submit"), r.timestamp("Eligible")), r.timestamp("Start"), r.timestamp("End")
 	runs := r.elapsed()
 	if runs == unknown && started != unknown && ended >= started {
 		runs = min(ended-started, maxTime)
 	}
-	limit, asks, key := r.limit(), r.allocation(), execution{id, submitted, started}
+	limit, resources, key := r.limit(), r.allocation(), execution{id, submitted, started}
 	if r.err != nil {
 		return r.err
 	}
-	switch state, _, _ := strings.Cut(strings.ToUpper(r.text("State")), " "); {
+	switch state, _, _ := strings.Cut(strings.ToUpper(r.value("State")), " "); {
 	case state == "PENDING" || s.has("Start") && started == unknown,
-		runs == 0 && (state == "CANCELLED" || r.text("NodeList") == "None assigned" || s.has("AllocTRES") && r.text("AllocTRES") == ""):
-		s.leaveOut(NeverStarted)
+		runs == 0 && (state == "CANCELLED" || r.value("NodeList") == "None assigned" || s.has("AllocTRES") && r.value("AllocTRES") == ""):
+		s.skip(NeverStarted)
 	case state == "RUNNING" || state == "SUSPENDED" || s.has("End") && ended == unknown:
-		s.leaveOut(NotEnded)
+		s.skip(NotEnded)
 	case submitted == unknown || runs == unknown:
-		s.leaveOut(NoTimes)
-	case asks.cpus == 0:
-		s.leaveOut(NoProcessors)
+		s.skip(NoTimes)
+	case resources.cpus == 0:
+		s.skip(NoProcessors)
 	case s.seen[key]:
-		s.leaveOut(Repeated)
+		s.skip(Repeated)
 	default:
 		key.id = strings.Clone(id)
 		s.seen[key] = true
 		job := replay.Job{
-			Team:     s.names.of(cmp.Or(r.text("Account"), r.text("Group"), anonymous)),
-			Person:   s.names.of(cmp.Or(r.text("User"), r.text("UID"), anonymous)),
-			Priority: priorities[strings.ToLower(r.text("QOS"))], Submitted: submitted, Runs: runs, Limit: limit,
+			Team:     s.names.intern(cmp.Or(r.value("Account"), r.value("Group"), anonymous)),
+			Person:   s.names.intern(cmp.Or(r.value("User"), r.value("UID"), anonymous)),
+			Priority: priorities[strings.ToLower(r.value("QOS"))], Submitted: submitted, Runs: runs, Limit: limit,
 		}
-		job.Groups, job.PerNode = asks.groups()
+		job.Groups, job.PerNode = resources.groups()
 		if started == unknown {
 			return s.add(job, unknown)
 		}
 		if started-submitted > maxTime {
 			return errors.New("the job starts more than ten years after its submission; correct Submit or Start")
 		}
-		return s.add(job, max(started-submitted, 0)) // Local times go back in autumn.
+		return s.add(job, max(started-submitted, 0)) // Local time jumps back when daylight saving time ends.
 	}
 	return nil
 }
 
-// priorities are those of the qualities of service that Weir's own commands of Slurm know. All others are normal.
+// priorities maps the QOS names that Weir's Slurm commands support. All others have normal priority.
 var priorities = map[string]weirv1.Priority{"low": weirv1.Priority_PRIORITY_LOW, "high": weirv1.Priority_PRIORITY_HIGH}
 
-// allocation is what a job has on all its nodes together. nodes is 0 if it is not known.
+// allocation is a job's total resources across its nodes. nodes is 0 if unknown.
 type allocation struct{ nodes, cpus, gpus, memoryBytes int64 }
 
-// groups divides it evenly among its nodes, since sacct does not say what it has of each. Without a number of nodes each CPU is a process,
-// or with GPUs each GPU.
+// groups divides the allocation evenly among its nodes, because sacct reports only totals. If the node count is
+// unknown, there is one process per GPU or, without GPUs, per CPU.
 func (a allocation) groups() (groups []replay.Group, perNode int) {
 	count := int(cmp.Or(a.nodes, a.gpus, a.cpus))
 	bounds := []int{0, int(a.cpus) % count, int(a.gpus) % count, count}

@@ -18,33 +18,33 @@ import (
 
 const swfFields = 18
 
-// The fields that are read, from 0.
+// The zero-based indexes of the fields that are used.
 const (
-	swfJob             = 0
-	swfSubmit          = 1
-	swfWait            = 2
-	swfRun             = 3
-	swfProcessors      = 4
-	swfAskedProcessors = 7
-	swfAskedTime       = 8
-	swfAskedMemory     = 9
-	swfStatus          = 10
-	swfUser            = 11
-	swfGroup           = 12
+	swfJob                 = 0
+	swfSubmit              = 1
+	swfWait                = 2
+	swfRun                 = 3
+	swfProcessors          = 4
+	swfRequestedProcessors = 7
+	swfRequestedTime       = 8
+	swfRequestedMemory     = 9
+	swfStatus              = 10
+	swfUser                = 11
+	swfGroup               = 12
 )
 
-// swfBounds names these fields, and has their largest values. Times are in seconds, memory in kilobytes for each processor.
+// swfBounds has the name and maximum of each used field. Times are in seconds, and memory is in kilobytes per CPU.
 var swfBounds = [swfFields]struct {
 	name string
 	most float64
 }{
 	swfJob: {"job number", 1e15}, swfSubmit: {"submit time", horizon.Seconds()}, swfWait: {"wait time", maxTime.Seconds()},
 	swfRun: {"run time", maxTime.Seconds()}, swfProcessors: {"allocated processors", MaxProcesses},
-	swfAskedProcessors: {"requested processors", MaxProcesses}, swfAskedTime: {"requested time", 1e15},
-	swfAskedMemory: {"requested memory", 1 << 32}, swfStatus: {"status", 1e15}, swfUser: {"user", 1e15}, swfGroup: {"group", 1e15},
+	swfRequestedProcessors: {"requested processors", MaxProcesses}, swfRequestedTime: {"requested time", 1e15},
+	swfRequestedMemory: {"requested memory", 1 << 32}, swfStatus: {"status", 1e15}, swfUser: {"user", 1e15}, swfGroup: {"group", 1e15},
 }
 
-// Values of the status. Those from swfContinued to swfLastFailed mark a part of a job that ran in several.
+// Status values. swfContinued through swfLastFailed mark one part of a job that ran in several parts.
 const (
 	swfContinued  = 2
 	swfLastFailed = 4
@@ -53,13 +53,14 @@ const (
 
 type swf struct {
 	collector
-	names                   names
+	names                   interner
 	numNodes, numProcessors int
-	// seen has the numbers of the jobs so far. For one that is put together from its parts it has the index in the trace, else -1.
+	// seen has the job numbers read so far. The value is the index in the trace for a job that is assembled from parts,
+	// and -1 otherwise.
 	seen map[float64]int
 }
 
-func (s *swf) line(text string) error {
+func (s *swf) parseLine(text string) error {
 	if comment, found := strings.CutPrefix(strings.TrimSpace(text), ";"); found {
 		s.header(comment)
 		return nil
@@ -81,7 +82,7 @@ func (s *swf) line(text string) error {
 	return s.job(&f)
 }
 
-// header reads the size of the machine. Some logs add words after the number.
+// header parses the machine size from a comment line. Some logs add words after the number.
 func (s *swf) header(comment string) {
 	key, value, _ := strings.Cut(comment, ":")
 	var n int
@@ -102,7 +103,7 @@ func (s *swf) job(f *[swfFields]float64) error {
 	}
 	isPart := f[swfStatus] >= swfContinued && f[swfStatus] <= swfLastFailed
 	if i, known := s.seen[f[swfJob]]; known && isPart {
-		if i >= 0 { // Otherwise a line before has summed it up.
+		if i >= 0 { // Otherwise an earlier line has the job's totals.
 			s.trace.Jobs[i].Runs = min(s.trace.Jobs[i].Runs+max(seconds(f[swfRun]), 0), maxTime)
 		}
 		return nil
@@ -110,23 +111,23 @@ func (s *swf) job(f *[swfFields]float64) error {
 	s.seen[f[swfJob]] = -1
 	processors := f[swfProcessors]
 	if processors < 1 {
-		processors = f[swfAskedProcessors]
+		processors = f[swfRequestedProcessors]
 	}
 	switch {
 	case f[swfStatus] == swfCancelled && f[swfRun] <= 0:
-		s.leaveOut(NeverStarted)
+		s.skip(NeverStarted)
 	case f[swfSubmit] < 0 || f[swfRun] < 0:
-		s.leaveOut(NoTimes)
+		s.skip(NoTimes)
 	case processors < 1:
-		s.leaveOut(NoProcessors)
+		s.skip(NoProcessors)
 	default:
 		if isPart {
 			s.seen[f[swfJob]] = len(s.trace.Jobs)
 		}
-		each := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfAskedMemory], 0)) << 10}
+		each := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfRequestedMemory], 0)) << 10}
 		return s.add(replay.Job{
 			Team: s.owner(f[swfGroup]), Person: s.owner(f[swfUser]), Submitted: seconds(f[swfSubmit]), Runs: seconds(f[swfRun]),
-			Limit:  max(seconds(min(f[swfAskedTime], horizon.Seconds())), 0),
+			Limit:  max(seconds(min(f[swfRequestedTime], horizon.Seconds())), 0),
 			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: int(math.Ceil(processors)), Each: each}},
 		}, seconds(f[swfWait]))
 	}
@@ -137,7 +138,7 @@ func (s *swf) owner(id float64) string {
 	if id < 0 {
 		return anonymous
 	}
-	return s.names.of(strconv.FormatFloat(id, 'f', -1, 64))
+	return s.names.intern(strconv.FormatFloat(id, 'f', -1, 64))
 }
 
 func seconds(x float64) time.Duration {
@@ -147,7 +148,8 @@ func seconds(x float64) time.Duration {
 	return time.Duration(math.Round(x*1000)) * time.Millisecond
 }
 
-// end spreads the processors evenly over the nodes. A machine that has only one of the two numbers has one processor in each node.
+// end distributes the CPUs evenly over the nodes. If the header has only one of the two counts, each node has one
+// CPU.
 func (s *swf) end() (*Trace, error) {
 	numNodes, numProcessors := s.numNodes, s.numProcessors
 	if numProcessors == 0 {

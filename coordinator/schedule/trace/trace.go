@@ -1,7 +1,7 @@
 // Package trace reads job traces, replays them under several policies and measures the outcomes. It opens no file,
 // reads no clock and starts no goroutine.
 //
-// Start with Read or History for a Trace. Then Policy.Replay gives outcomes, and Measure their Figures.
+// Start with Read or History, which build a Trace. Policy.Replay simulates it, and Measure summarizes the outcomes.
 package trace
 
 import (
@@ -22,32 +22,33 @@ const (
 	MaxProcesses, MaxNodes = 1 << 20, 200_000
 
 	year = 365 * 24 * time.Hour
-	// maxTime bounds a wait or a run; a longer time limit counts as none. horizon bounds a replay. Sums of them fit into a time.Duration.
+	// maxTime bounds a wait or run time; a longer time limit counts as none. horizon bounds a replay. Their sums fit in
+	// a time.Duration.
 	maxTime, horizon = 10 * year, 100 * year
 	// maxBytes bounds the memory of a job or a node, so that sums over a cluster fit into an int64.
 	maxBytes = 1 << 45
 )
 
-// Trace is the jobs that a cluster has run.
+// Trace is a record of the jobs that a cluster has run.
 type Trace struct {
 	// Format is "swf", "sacct" or "history".
 	Format string
-	// Jobs are in the order of the source. The first submission is at 0. None runs longer than its limit.
+	// Jobs is in source order. The first submission is at time 0, and no job runs longer than its limit.
 	Jobs []replay.Job
-	// Recorded has what really became of each job. It is nil unless the source has all their waits.
+	// Recorded has the actual outcome of each job. It is nil unless the source has the wait time of every job.
 	Recorded []replay.Outcome
-	// Nodes are nil if the source does not describe its cluster.
+	// Nodes is nil if the source does not describe its cluster.
 	Nodes []schedule.Node
-	// LeftOut counts the jobs of the source that are not among Jobs.
+	// Skipped counts the jobs in the source that are not in Jobs, by reason.
 	LeftOut map[Omission]int
-	// Overran counts the jobs that ran beyond their time limits. Here they end at the limit.
+	// Overran counts the jobs that exceeded their time limits. The trace truncates them to the limit.
 	Overran int
 }
 
-// Omission is why a job is left out.
+// Omission is the reason for which a job is skipped.
 type Omission string
 
-// The omissions.
+// The reasons for skipping a job.
 const (
 	NeverStarted Omission = "never started"
 	NotEnded     Omission = "not ended"
@@ -56,13 +57,13 @@ const (
 	Repeated     Omission = "listed twice"
 )
 
-// anonymous is the team or person of jobs whose source names none.
+// anonymous is the team or user of jobs for which the source has none.
 const anonymous = "unknown"
 
-// unknown is a time that a source does not have.
+// unknown marks a time that is missing from the source.
 const unknown = time.Duration(-1)
 
-// collector gathers the jobs of any format. Their submissions count from any moment.
+// collector accumulates jobs from any format. Submission times may have any origin; finish shifts them to start at 0.
 type collector struct {
 	trace Trace
 	waits []time.Duration
@@ -79,7 +80,7 @@ func (c *collector) add(job replay.Job, waited time.Duration) error {
 	return nil
 }
 
-func (c *collector) leaveOut(why Omission) {
+func (c *collector) skip(why Omission) {
 	if c.trace.LeftOut == nil {
 		c.trace.LeftOut = make(map[Omission]int)
 	}
@@ -106,21 +107,22 @@ func (c *collector) finish(format string) *Trace {
 	return t
 }
 
-// MakePreemptible lets a part of the jobs, from 0 to 1, save their work and give way as trainings do. They are spread evenly over the trace.
+// MakePreemptible makes a fraction of the jobs, from 0 to 1, preemptible like training jobs. They are spread evenly
+// over the trace.
 func (t *Trace) MakePreemptible(part float64) {
 	for i := range t.Jobs {
 		t.Jobs[i].Preemptible = int(float64(i+1)*part) > int(float64(i)*part)
 	}
 }
 
-// DropLimits lets no job state a time limit. Each runs as long as before.
+// DropLimits removes all time limits without changing run times.
 func (t *Trace) DropLimits() {
 	for i := range t.Jobs {
 		t.Jobs[i].Limit = 0
 	}
 }
 
-// MoveTo puts the trace on these nodes. If none of them states its memory, the jobs need none.
+// SetNodes sets the trace's cluster. If no node specifies memory, it also removes the jobs' memory requirements.
 func (t *Trace) MoveTo(nodes []schedule.Node) {
 	if t.Nodes = nodes; Capacity(nodes).MemoryBytes > 0 {
 		return

@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// String says how much it is: "2 CPU, 4 GiB and 1 GPU".
+// String formats r, as in "2 CPU, 4 GiB and 1 GPU".
 func (r Resources) String() string {
 	parts := []string{formatCPU(r.CPUMillis), formatBytes(r.MemoryBytes)}
 	for kind, n := range r.Devices() {
@@ -17,7 +17,7 @@ func (r Resources) String() string {
 	return enumerate(parts)
 }
 
-// DescribeAmount says what a quota or a limit is: "16 CPU, 8 GPUs"; empty if it bounds nothing.
+// DescribeAmount formats a quota or limit, as in "16 CPU, 8 GPUs". It returns "" if a is unbounded.
 func DescribeAmount(a *weirv1.Amount) string {
 	var parts []string
 	for m, n := range boundOf(a) {
@@ -40,7 +40,7 @@ func (m measure) format(n int64) string {
 	return FormatDevices("step", n)
 }
 
-// FormatDevices says how many devices of a kind these are, for people.
+// FormatDevices formats a device count, as in "2 GPUs".
 func FormatDevices(kind string, n int64) string {
 	if kind == GPU {
 		kind = "GPU"
@@ -65,7 +65,7 @@ func formatBytes(n int64) string {
 
 func formatCPU(millis int64) string { return threeDigits(float64(max(millis, 0))/1000) + " CPU" }
 
-// threeDigits rounds to three digits, but keeps all before the point.
+// threeDigits formats x with three significant digits, but never rounds away integer digits.
 func threeDigits(x float64) string {
 	if x >= 100 {
 		return strconv.FormatFloat(x, 'f', 0, 64)
@@ -73,7 +73,7 @@ func threeDigits(x float64) string {
 	return strconv.FormatFloat(x, 'g', 3, 64)
 }
 
-// enumerate joins parts as a sentence does: "a, b and c".
+// enumerate joins parts as an English list: "a, b and c".
 func enumerate(parts []string) string {
 	if len(parts) < 2 {
 		return strings.Join(parts, "")
@@ -81,7 +81,8 @@ func enumerate(parts []string) string {
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }
 
-// describeNodes names a few nodes, or says how many they are.
+// describeNodes returns the subject and verb of a sentence about nodes. It names up to three, and otherwise counts
+// them.
 func describeNodes(names []string) string {
 	switch {
 	case len(names) == 1:

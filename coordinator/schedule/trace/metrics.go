@@ -11,34 +11,36 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
 )
 
-// Figures say how the jobs of a trace fared. All but NeverRan are about the jobs that ran.
+// Metrics summarizes the outcomes of a trace's jobs. All fields except NeverRan cover only the jobs that ran.
 type Figures struct {
-	// Waits are those of all jobs. Small has the smaller half and Large the largest tenth, by their dominant share of the cluster. Jobs of one
-	// size stay together, and none is in both.
+	// Waits covers all jobs, Small the smaller half, and Large the largest tenth, by dominant share of the cluster.
+	// Jobs of equal size are in the same group, and no job is both small and large.
 	Waits Waits `json:"waits"`
 	Small Waits `json:"small_jobs"`
 	Large Waits `json:"large_jobs"`
-	// Slowdown is the mean bounded slowdown: the time from submission to end over the run time, which counts as 10 s at least. No job has less
-	// than 1. Source: Feitelson et al. 1997, Theory and Practice in Parallel Job Scheduling.
+	// Slowdown is the mean bounded slowdown: the time from submission to completion divided by the run time, which
+	// counts as at least 10 s. It is at least 1. Source: Feitelson et al. 1997, Theory and Practice in Parallel Job
+	// Scheduling.
 	Slowdown float64 `json:"bounded_slowdown"`
-	// Makespan is the time from the first submission to the last end.
+	// Makespan is the time from the first submission to the last completion.
 	Makespan float64 `json:"makespan_seconds"`
-	// CPU and GPUs are the parts of the cluster that worked in that time, from 0 to 1. Saving and restarting are no work.
+	// CPU and GPUs are the utilization during the makespan, from 0 to 1. Checkpointing and restarting do not count as
+	// use.
 	CPU  float64 `json:"cpu_use"`
 	GPUs float64 `json:"gpu_use"`
-	// AmongPeople and AmongTeams are Jain's index of their Pace: 1 if all have the same, and 1/n if one of n is served far better than the rest.
-	// Source: Jain, Chiu and Hawe 1984.
+	// UserFairness and TeamFairness are Jain's fairness index over Owner.Pace: 1 if all paces are equal, and 1/n if one
+	// of n owners is served far better than the rest. Source: Jain, Chiu and Hawe 1984.
 	AmongPeople float64 `json:"fairness_among_people"`
 	AmongTeams  float64 `json:"fairness_among_teams"`
 	Preemptions int     `json:"preemptions"`
-	// NeverRan counts jobs that are too large for the nodes, or for the limits of their owners.
+	// NeverRan counts the jobs that exceed the nodes or their owners' limits.
 	NeverRan int `json:"never_ran"`
-	// People and Teams have all owners of the trace: first who asks for most. So their order is the same under each policy.
+	// People and Teams list all owners by descending demand, so their order is the same under every policy.
 	People []Owner `json:"people"`
 	Teams  []Owner `json:"teams"`
 }
 
-// Waits sum up all time that some jobs spent in the queue, also after preemptions. Quantiles are by nearest rank.
+// Waits summarizes the time that jobs spent in the queue, including after preemptions. Quantiles use the nearest rank.
 type Waits struct {
 	Jobs    int     `json:"jobs"`
 	Mean    float64 `json:"mean_seconds"`
@@ -47,21 +49,22 @@ type Waits struct {
 	Longest float64 `json:"longest_seconds"`
 }
 
-// Owner is a person or a team.
+// Owner holds the metrics of one user or team.
 type Owner struct {
 	Name string `json:"name"`
-	// Jobs and Demand include those that never ran. Demand is its part of all work, from 0 to 1: dominant share times run time.
+	// Jobs and Demand include jobs that never ran. Demand is the owner's fraction of all work, measured as dominant
+	// share times run time.
 	Jobs   int     `json:"jobs"`
 	Demand float64 `json:"demand"`
 	Waits  Waits   `json:"waits"`
-	// Pace is the run time of its jobs over their time from submission to end: 1 if none has waited.
+	// Pace is the run time of the owner's jobs divided by their turnaround time. It is 1 if no job waited.
 	Pace float64 `json:"pace"`
 }
 
-// shortRun keeps jobs of a few seconds from ruling slowdowns and paces.
+// shortRun is the minimum run time in slowdowns and paces, so that very short jobs do not dominate them.
 const shortRun = 10 * time.Second
 
-// Measure returns the figures of outcomes, which are in the order of the jobs of the trace.
+// Measure computes the metrics of a replay. outcomes is parallel to t.Jobs.
 func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 	var f Figures
 	capacity := Capacity(t.Nodes)
@@ -87,8 +90,8 @@ func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 		} else if sizes[i] >= largeFrom {
 			large = append(large, waited)
 		}
-		works, takes := boundedTimes(job, outcome)
-		f.Slowdown += takes / works
+		runTime, turnaround := boundedTimes(job, outcome)
+		f.Slowdown += turnaround / runTime
 		f.Makespan = max(f.Makespan, outcome.Ended.Seconds())
 		f.CPU += shareOf(job, capacity, cpuOf) * job.Runs.Seconds()
 		f.GPUs += shareOf(job, capacity, gpusOf) * job.Runs.Seconds()
@@ -105,7 +108,7 @@ func cpuOf(r schedule.Resources) int64    { return r.CPUMillis }
 func memoryOf(r schedule.Resources) int64 { return r.MemoryBytes }
 func gpusOf(r schedule.Resources) int64   { return r.GPUs }
 
-// shareOf returns the part that a job needs of one resource of the cluster; 0 if the cluster has none.
+// shareOf returns the fraction of one cluster resource that a job needs, or 0 if the cluster has none of it.
 func shareOf(job replay.Job, capacity schedule.Resources, resource func(schedule.Resources) int64) float64 {
 	var needs float64
 	for _, g := range job.Groups {
@@ -114,8 +117,8 @@ func shareOf(job replay.Job, capacity schedule.Resources, resource func(schedule
 	return ratio(needs, float64(resource(capacity)))
 }
 
-// boundedTimes returns the seconds that a job works, and those from its submission to its end. Each is shortRun at least.
-func boundedTimes(job replay.Job, outcome replay.Outcome) (works, takes float64) {
+// boundedTimes returns a job's run time and turnaround time in seconds. Each is at least shortRun.
+func boundedTimes(job replay.Job, outcome replay.Outcome) (runTime, turnaround float64) {
 	return max(job.Runs, shortRun).Seconds(), max(outcome.Ended-job.Submitted, shortRun).Seconds()
 }
 
@@ -133,7 +136,7 @@ func quantile(sorted []float64, q float64) float64 {
 	return sorted[int(math.Ceil(q*float64(len(sorted))))-1]
 }
 
-// waitsOf sorts its argument.
+// waitsOf summarizes waits, which it sorts in place.
 func waitsOf(waits []float64) Waits {
 	slices.Sort(waits)
 	var sum float64
@@ -143,11 +146,11 @@ func waitsOf(waits []float64) Waits {
 	return Waits{len(waits), ratio(sum, float64(len(waits))), quantile(waits, 0.5), quantile(waits, 0.95), quantile(waits, 1)}
 }
 
-// tally is the sums of an owner.
+// tally accumulates the totals of one owner.
 type tally struct {
-	jobs                 int
-	demand, works, takes float64
-	waits                []float64
+	jobs                        int
+	demand, runTime, turnaround float64
+	waits                       []float64
 }
 
 type tallies map[string]*tally
@@ -158,8 +161,8 @@ func (all tallies) add(name string, job replay.Job, size float64, outcome replay
 	}
 	t := all[name]
 	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.Runs.Seconds(); outcome.Done {
-		works, takes := boundedTimes(job, outcome)
-		t.works, t.takes, t.waits = t.works+works, t.takes+takes, append(t.waits, outcome.Waited.Seconds())
+		runTime, turnaround := boundedTimes(job, outcome)
+		t.runTime, t.turnaround, t.waits = t.runTime+runTime, t.turnaround+turnaround, append(t.waits, outcome.Waited.Seconds())
 	}
 }
 
@@ -167,7 +170,7 @@ func (all tallies) owners() (owners []Owner) {
 	var demand float64
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		t := all[name]
-		owners = append(owners, Owner{name, t.jobs, t.demand, waitsOf(t.waits), ratio(t.works, t.takes)})
+		owners = append(owners, Owner{name, t.jobs, t.demand, waitsOf(t.waits), ratio(t.runTime, t.turnaround)})
 		demand += t.demand
 	}
 	for i := range owners {
@@ -177,7 +180,7 @@ func (all tallies) owners() (owners []Owner) {
 	return owners
 }
 
-// jain leaves out owners of whom no job ran.
+// jain returns Jain's fairness index over the paces of the owners that ran at least one job.
 func jain(owners []Owner) float64 {
 	var n, sum, squares float64
 	for _, o := range owners {

@@ -8,14 +8,15 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// What a queue has learned over time does not follow from what waits and runs. The leader records it for the next one.
+// Past usage, ages and heads cannot be derived from the current gangs and allocations, so the leader replicates them
+// for its successor (QU7).
 
-// Usage returns past use and the ages of lines, as of the last pass.
+// Usage returns past usage and the age of each line, as of the last pass.
 func (q *Queue) Usage() *weirv1.Usage {
 	usage := &weirv1.Usage{Time: timestamppb.New(q.accrued)}
 	for _, m := range q.sortedMembers() {
-		if m.lately >= forgotten {
-			usage.People = append(usage.People, &weirv1.PersonUsage{Team: m.team.name, Person: m.person.name, Part: m.lately})
+		if m.recent >= minUsage {
+			usage.People = append(usage.People, &weirv1.PersonUsage{Team: m.team.name, Person: m.user.name, Part: m.recent})
 		}
 		for priority := low; priority <= high; priority++ {
 			if l := &m.lines[priority]; l.front != nil && l.front.line == l {
@@ -26,10 +27,10 @@ func (q *Queue) Usage() *weirv1.Usage {
 	return usage
 }
 
-// Heads returns the waiting gangs for which room has been kept, in the order in which that began.
+// Heads returns the waiting gangs for which capacity has been held, in the order in which they were pinned.
 func (q *Queue) Heads() *weirv1.Heads {
 	heads := new(weirv1.Heads)
-	for _, e := range q.firm {
+	for _, e := range q.pinned {
 		if e.line != nil && e.cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION {
 			heads.Gangs = append(heads.Gangs, e.Key)
 		}
@@ -37,11 +38,12 @@ func (q *Queue) Heads() *weirv1.Heads {
 	return heads
 }
 
-// Recall gives a new queue what another one has recorded, once it knows the gangs. It knows of no use since then. Both may be nil.
+// Restore loads the usage and heads that another queue recorded. It must be called after the gangs have been added. No
+// usage is charged for the time since the recording. Either argument may be nil.
 func (q *Queue) Recall(usage *weirv1.Usage, heads *weirv1.Heads) {
 	for _, u := range usage.GetPeople() {
 		if u.GetPart() > 0 && u.GetPart() <= 1 {
-			q.memberOf(u.Team, u.Person, &q.settings).lately, q.accrued = u.Part, usage.Time.AsTime()
+			q.memberOf(u.Team, u.Person, &q.settings).recent, q.accrued = u.Part, usage.Time.AsTime()
 		}
 	}
 	if len(usage.GetFronts())+len(heads.GetGangs()) == 0 {
@@ -56,13 +58,13 @@ func (q *Queue) Recall(usage *weirv1.Usage, heads *weirv1.Heads) {
 		}
 	}
 	for _, front := range usage.GetFronts() {
-		if e := byKey[front.GetGang()]; e != nil && !front.GetSince().AsTime().Before(e.Since) { // It has not run in between.
+		if e := byKey[front.GetGang()]; e != nil && !front.GetSince().AsTime().Before(e.Since) { // The gang has not run since the recording.
 			e.line.front, e.line.frontSince = e, front.Since.AsTime()
 		}
 	}
 	for _, key := range heads.GetGangs() {
-		if e := byKey[key]; e != nil && !slices.Contains(q.firm, e) {
-			e.firm, q.firm = true, append(q.firm, e)
+		if e := byKey[key]; e != nil && !slices.Contains(q.pinned, e) {
+			e.pinned, q.pinned = true, append(q.pinned, e)
 		}
 	}
 }

@@ -9,21 +9,21 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-func TestNodeForServingAlone(t *testing.T) {
+func TestServingOnlyNodeRejectsSteps(t *testing.T) {
 	kept := node("kept", 4000, 8*gib)
 	kept.Record = &weirv1.Node{Name: "kept", Labels: map[string]string{"only": "serving"}}
 	training := gang("training", weirv1.Role_ROLE_WORKER, 1, gib)
 	plan := schedule.Make([]schedule.Node{kept}, []schedule.Gang{training, replica("model")})
 	if len(plan.Placements) != 1 || !strings.HasPrefix(plan.Placements[0].TaskId, "model") || !strings.Contains(reasons(plan)["training"], "only=serving") {
-		t.Errorf("the node got %v, and the training hears %q", plan.Placements, reasons(plan)["training"])
+		t.Errorf("got placements %v and wait reason %q, want only the replica placed", plan.Placements, reasons(plan)["training"])
 	}
 	plan = schedule.Make([]schedule.Node{kept, node("free", 4000, 8*gib)}, []schedule.Gang{training})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "free" {
-		t.Errorf("the training got %v", plan.Placements)
+		t.Errorf("got placements %v, want the training job on the other node", plan.Placements)
 	}
 }
 
-func TestJobHearsOfOlderNodes(t *testing.T) {
+func TestJobReasonMentionsOldAgents(t *testing.T) {
 	older, newer := node("older", 4000, 8*gib), node("newer", 4000, 8*gib)
 	older.Record = &weirv1.Node{Name: "older", Labels: map[string]string{"zone": "a"}}
 	newer.Record = &weirv1.Node{Name: "newer", Labels: map[string]string{"zone": "b", slurm.JobsLabel: "yes"}}
@@ -31,10 +31,10 @@ func TestJobHearsOfOlderNodes(t *testing.T) {
 		job := gang("job", weirv1.Role_ROLE_COMMAND, 1, gib)
 		job.Where = schedule.WhereOf(&weirv1.Step{Job: new(weirv1.JobSpec), Where: []*weirv1.Where{{Label: "zone", Values: []string{zone}}}})
 		if got := reasons(schedule.Make([]schedule.Node{newer, older}, []schedule.Gang{job}))["job"]; !strings.Contains(got, want) {
-			t.Errorf("a job for zone %s hears %q, want %q", zone, got, want)
+			t.Errorf("zone %s: got reason %q, want %q", zone, got, want)
 		}
 	}
 	if labels := schedule.Labels(newer.Record); len(labels) != 2 {
-		t.Errorf("people see the labels %v", labels)
+		t.Errorf("got labels %v, want 2", labels)
 	}
 }
