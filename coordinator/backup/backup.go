@@ -1,12 +1,12 @@
 // Package backup reads and writes backup files, which hold a point-in-time copy of the cluster state.
 //
-// It is a tar archive compressed by zstd, which also notices damage:
+// A backup is a tar archive compressed with zstd, whose checksum also detects corruption:
 //
-//	about.json  type About, at most maxAbout bytes
-//	secret      the secret of the cluster, if whoever asked for the backup wanted it
+//	about.json  an About, at most maxAbout bytes
+//	secret      the cluster secret, if it was requested
 //	state       an encoded weirv1.ClusterState
 //
-// Models, checkpoints, logs and files of runs are in the blob store, and no part of it. Start with Write and Open.
+// Models, checkpoints, logs and files of runs are in the blob store and are not included. Start with Write and Open.
 package backup
 
 import (
@@ -20,20 +20,20 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Format is the number of the layout that Write writes. Older ones stay readable.
+// Format is the version of the file format that Write produces. Older versions stay readable.
 const Format = 1
 
-// About says where a backup comes from.
+// About is the metadata of a backup.
 type About struct {
 	Format int       `json:"format"`
 	Made   time.Time `json:"made"`
-	// Version is that of the program that has written it.
+	// Version is the release of Weir that wrote the backup.
 	Version string `json:"version"`
-	// Cluster is the digest of the key by which others know the cluster.
+	// Cluster is the digest of the key that identifies the cluster.
 	Cluster string `json:"cluster"`
 	// Storage is the URL of the blob store.
 	Storage string `json:"storage"`
-	// Term is that of the last entry of the log that the state has.
+	// Term is the Raft term of the last entry in the state.
 	Term uint64 `json:"term"`
 }
 
@@ -48,7 +48,7 @@ const (
 	stateName  = "state"
 )
 
-// Write writes a backup. The state is written twice, to find out its size. An empty secret is left out.
+// Write writes a backup to w. It calls state.WriteTo twice, first to measure the size. An empty secret is omitted.
 func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 	about.Format = Format
 	description, err := json.Marshal(about)
@@ -66,12 +66,12 @@ func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 		}
 		return write()
 	}
-	text := func(name, content string) error {
+	addString := func(name, content string) error {
 		return add(name, int64(len(content)), func() error { _, err := io.WriteString(archive, content); return err })
 	}
-	err = text(aboutName, string(description))
+	err = addString(aboutName, string(description))
 	if err == nil && secret != "" {
-		err = text(secretName, secret)
+		err = addString(secretName, secret)
 	}
 	if err == nil {
 		var size int64
@@ -85,28 +85,27 @@ func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 	return errors.Join(archive.Close(), compressed.Close())
 }
 
-// Backup is one that is read.
+// Backup is a backup file that is open for reading.
 type Backup struct {
 	About About
-	// Secret is that of the cluster, empty if the backup does not have it.
+	// Secret is the cluster secret, or empty if the backup does not include it.
 	Secret string
-	// State is the encoded state. Reading it to its end verifies the whole file.
+	// State is the encoded state. Reading it to EOF verifies the whole file.
 	State io.Reader
 
 	compressed *zstd.Decoder
 }
 
-// Close ends the reading.
+// Close releases the decompressor.
 func (b *Backup) Close() { b.compressed.Close() }
 
-// errNone says that a file is no backup.
-var errNone = errors.New("not a cluster backup, or the file is truncated")
+var errNotBackup = errors.New("not a cluster backup, or the file is truncated")
 
-// Open reads a backup up to its state. The caller closes it.
+// Open reads a backup's metadata and secret, and positions State for reading. The caller must close the result.
 func Open(r io.Reader) (*Backup, error) {
 	compressed, err := zstd.NewReader(r)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNone, err)
+		return nil, fmt.Errorf("%w: %w", errNotBackup, err)
 	}
 	b := &Backup{compressed: compressed}
 	if err := b.open(); err != nil {
@@ -121,7 +120,7 @@ func (b *Backup) open() error {
 	for {
 		header, err := archive.Next()
 		if err != nil {
-			return fmt.Errorf("%w: %w", errNone, err)
+			return fmt.Errorf("%w: %w", errNotBackup, err)
 		}
 		switch header.Name {
 		case aboutName:
@@ -130,7 +129,7 @@ func (b *Backup) open() error {
 				err = json.Unmarshal(content, &b.About)
 			}
 			if err != nil {
-				return fmt.Errorf("%w: %w", errNone, err)
+				return fmt.Errorf("%w: %w", errNotBackup, err)
 			}
 			if b.About.Format > Format {
 				return errors.New("the backup was written by a newer release of Weir; install that release first")
@@ -138,26 +137,26 @@ func (b *Backup) open() error {
 		case secretName:
 			content, err := io.ReadAll(io.LimitReader(archive, maxSecret))
 			if err != nil {
-				return fmt.Errorf("%w: %w", errNone, err)
+				return fmt.Errorf("%w: %w", errNotBackup, err)
 			}
 			b.Secret = string(content)
 		case stateName:
 			if b.About.Format == 0 {
-				return errNone
+				return errNotBackup
 			}
-			b.State = &verified{archive, b.compressed}
+			b.State = &verifyingReader{archive, b.compressed}
 			return nil
 		}
 	}
 }
 
-// verified reads the state, and then what is behind it, so that a file that was cut short does not pass.
-type verified struct {
+// verifyingReader reads the state and, at its end, drains the rest of the file to detect truncation and corruption.
+type verifyingReader struct {
 	state io.Reader
 	rest  io.Reader
 }
 
-func (v *verified) Read(p []byte) (int, error) {
+func (v *verifyingReader) Read(p []byte) (int, error) {
 	n, err := v.state.Read(p)
 	if !errors.Is(err, io.EOF) {
 		return n, err

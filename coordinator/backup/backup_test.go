@@ -9,18 +9,18 @@ import (
 	"github.com/weir-ml/weir/coordinator/backup"
 )
 
-// again is a state that can be written more than once.
-type again struct{ content []byte }
+// fakeState is an io.WriterTo that can be written repeatedly.
+type fakeState struct{ content []byte }
 
-func (a again) WriteTo(w io.Writer) (int64, error) {
+func (a fakeState) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(a.content)
 	return int64(n), err
 }
 
-func TestABackupComesBackWhole(t *testing.T) {
+func TestRoundTrip(t *testing.T) {
 	for _, secret := range []string{"", "of the cluster"} {
 		var file bytes.Buffer
-		if err := backup.Write(&file, backup.About{Term: 7}, secret, again{[]byte("all that is known")}); err != nil {
+		if err := backup.Write(&file, backup.About{Term: 7}, secret, fakeState{[]byte("all that is known")}); err != nil {
 			t.Fatal(err)
 		}
 		b, err := backup.Open(&file)
@@ -30,14 +30,14 @@ func TestABackupComesBackWhole(t *testing.T) {
 		defer b.Close()
 		state, err := io.ReadAll(b.State)
 		if err != nil || string(state) != "all that is known" || b.Secret != secret || b.About.Term != 7 {
-			t.Errorf("it has %q, the secret %q and %+v (%v)", state, b.Secret, b.About, err)
+			t.Errorf("got state %q, secret %q and %+v (%v)", state, b.Secret, b.About, err)
 		}
 	}
 }
 
-func TestDamageIsNoticed(t *testing.T) {
+func TestTruncatedOrInvalidFileIsRejected(t *testing.T) {
 	var file bytes.Buffer
-	if err := backup.Write(&file, backup.About{}, "", again{[]byte(strings.Repeat("all that is known ", 10_000))}); err != nil {
+	if err := backup.Write(&file, backup.About{}, "", fakeState{[]byte(strings.Repeat("all that is known ", 10_000))}); err != nil {
 		t.Fatal(err)
 	}
 	whole := file.Bytes()
@@ -55,10 +55,10 @@ func TestDamageIsNoticed(t *testing.T) {
 	}
 	for length := range len(whole) {
 		if read(whole[:length]) == nil {
-			t.Errorf("%d of %d bytes pass for a backup", length, len(whole))
+			t.Errorf("a backup truncated to %d of %d bytes was accepted", length, len(whole))
 		}
 	}
 	if read([]byte("no backup")) == nil {
-		t.Error("some text passes for a backup")
+		t.Error("arbitrary text was accepted as a backup")
 	}
 }

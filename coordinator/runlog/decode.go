@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// Line is what a process wrote up to an end of line.
+// Line is one line of a process's output.
 type Line struct {
 	Time time.Time
 	// Stream is "stdout" or "stderr".
@@ -16,7 +16,7 @@ type Line struct {
 	Text   string
 }
 
-// Decode reads a chunk, which has a JSON object in each line. A damaged one is shown as it is.
+// Decode parses a chunk, which has one JSON object per line. A corrupt line is returned verbatim as stderr output.
 func Decode(chunk []byte) []Line {
 	lines := make([]Line, 0, min(bytes.Count(chunk, newline)+1, len(chunk)/minLineBytes+1))
 	var last time.Time
@@ -28,9 +28,9 @@ func Decode(chunk []byte) []Line {
 	return lines
 }
 
-// decodePart returns some lines of a chunk, from one up to another, which is not among them. It passes over those before.
+// decodePart returns lines [from, to) of a chunk without decoding the whole chunk.
 func decodePart(chunk []byte, from, to int) []Line {
-	before := max(from-1, 0) // A damaged line has the time of the one before.
+	before := max(from-1, 0) // A corrupt line inherits the time of its predecessor.
 	for range before {
 		chunk = chunk[bytes.IndexByte(chunk, '\n')+1:]
 	}
@@ -47,12 +47,12 @@ func decodePart(chunk []byte, from, to int) []Line {
 	return lines[min(from-before, len(lines)):]
 }
 
-// minLineBytes is the least that a line of a sound chunk has.
+// minLineBytes is the minimum size of a well-formed line.
 const minLineBytes = 40
 
 var newline = []byte{'\n'}
 
-// decodeLine reads one line. last is the time of the one before, which a damaged one gets.
+// decodeLine parses one line. A corrupt line gets the time last, which is that of the previous line.
 func decodeLine(raw []byte, last time.Time) Line {
 	if at, stream, text, ok := split(raw); ok && bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
 		return Line{Time: at, Stream: stream, Text: string(text)}
@@ -62,16 +62,17 @@ func decodeLine(raw []byte, last time.Time) Line {
 		Stream string    `json:"s"`
 		Text   string    `json:"m"`
 	}
-	if err := json.Unmarshal(raw, &line); err != nil || !told(line.Time) {
+	if err := json.Unmarshal(raw, &line); err != nil || !isValidTime(line.Time) {
 		return Line{last, "stderr", strings.ToValidUTF8(string(bytes.TrimSpace(raw)), "\uFFFD")}
 	}
 	return Line{line.Time, line.Stream, line.Text}
 }
 
-// told reports whether a time can be passed on: the years of messages are 1 to 9999.
-func told(t time.Time) bool { return t.Year() >= 1 && t.Year() <= 9999 }
+// isValidTime reports whether t is in the range of a protobuf Timestamp, the years 1 to 9999.
+func isValidTime(t time.Time) bool { return t.Year() >= 1 && t.Year() <= 9999 }
 
-// split takes a line apart that is written exactly as agents do. The text is still encoded. It is many times faster than package json.
+// split is a fast path for lines in exactly the format that agents write, and is many times faster than package json.
+// The returned text is still JSON-escaped.
 func split(raw []byte) (at time.Time, stream string, text []byte, ok bool) {
 	rest, ok := bytes.CutPrefix(raw, []byte(`{"t":"`))
 	end := bytes.IndexByte(rest, '"')
@@ -79,7 +80,7 @@ func split(raw []byte) (at time.Time, stream string, text []byte, ok bool) {
 		return at, "", nil, false
 	}
 	at, err := time.Parse(time.RFC3339Nano, string(rest[:end]))
-	if err != nil || !told(at) {
+	if err != nil || !isValidTime(at) {
 		return at, "", nil, false
 	}
 	rest = rest[end:]
@@ -92,7 +93,7 @@ func split(raw []byte) (at time.Time, stream string, text []byte, ok bool) {
 	if text, ok = bytes.CutSuffix(bytes.TrimSuffix(text, newline), []byte(`"}`)); !ok {
 		return at, "", nil, false
 	}
-	for i := bytes.IndexByte(text, '"'); i >= 0; { // Only an escaped one may stand in a text.
+	for i := bytes.IndexByte(text, '"'); i >= 0; { // Every quote in the text must be escaped.
 		if i == 0 || text[i-1] != '\\' {
 			return at, "", nil, false
 		}

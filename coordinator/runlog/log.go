@@ -16,81 +16,82 @@ import (
 )
 
 const (
-	// maxChunkBytes bounds a chunk that is read; agents write smaller ones.
+	// maxChunkBytes limits the size of a chunk that is read. Agents write smaller ones.
 	maxChunkBytes = 8 << 20
-	// lookPause is the least time between two looks for new chunks of a log.
-	lookPause = 250 * time.Millisecond
-	// settleTime is how old a line has to be to get a place that stays: agents store what was written after up to two seconds.
+	// minPollInterval is the minimum time between two listings of a log's chunks.
+	minPollInterval = 250 * time.Millisecond
+	// settleTime is the age at which a line's number becomes final. Agents upload output with a delay of up to two
+	// seconds.
 	settleTime = 5 * time.Second
-	// atOnce is how many chunks are read at once, and listedAtOnce how many folders are listed.
-	atOnce       = 8
-	listedAtOnce = 32
+	// maxParallelReads and maxParallelLists limit concurrent requests to the blob store.
+	maxParallelReads = 8
+	maxParallelLists = 32
 )
 
-// Source says where the log of a run lies.
+// Source specifies where the log of a run is stored.
 type Source struct {
 	Run string
-	// Prefixes are folders below which each task has one. More may come from one look to the next.
+	// Prefixes are the key prefixes that contain one directory per task. Later calls may add prefixes.
 	Prefixes []string
-	// Ended is when the run ended, if none of its processes is left to write anything. Else it is zero.
+	// Ended is when the run ended, once none of its processes can write any more. Until then it is zero.
 	Ended time.Time
 }
 
-// log is the index of one run. It belongs to whoever holds turn.
+// log is the index of one run's log. Its fields are guarded by lock, a channel so that waiting can be canceled.
 type log struct {
 	store blob.Store
-	turn  chan struct{}
-	known map[string]bool // keys of all chunks that were found
-	// read has chunks that somebody has read who did not wait for the others.
-	read  map[string]scanned
-	byID  map[string]uint32
-	tasks []task  // in the order in which they were found first; then of their first lines
-	queue []queue // by task
-	// settled only grows, so others may go on reading what it was.
+	lock  chan struct{}
+	known map[string]bool // keys of all indexed chunks
+	// partial holds the chunks that an interrupted refresh had already scanned.
+	partial map[string]scanned
+	byID    map[string]uint32
+	tasks   []task  // ordered by discovery, then by the time of their first line
+	queue   []queue // indexed by task
+	// settled is append-only, so views can share it.
 	settled []span
-	lines   uint32 // in settled
+	lines   uint32 // number of lines in settled
 
-	last   *View
-	looked time.Time
+	last      *View
+	refreshed time.Time
 }
 
-// task is what is known of the lines of one process.
+// task is the index of one process's lines.
 type task struct {
 	id     string
-	chunks []chunk // only grows
+	chunks []chunk // append-only
 	lines  uint32
-	// alarm is the first line that looks like an error, noAlarm if there is none.
-	alarm uint32
+	// firstError is the first line that looks like an error, or noError.
+	firstError uint32
 }
 
-const noAlarm = math.MaxUint32
+const noError = math.MaxUint32
 
 type chunk struct {
 	key   string
-	first uint32 // its first line among those of the task
+	first uint32 // index of its first line within the task
 }
 
 func newLog(store blob.Store) *log {
-	return &log{store: store, turn: make(chan struct{}, 1), known: make(map[string]bool), byID: make(map[string]uint32)}
+	return &log{store: store, lock: make(chan struct{}, 1), known: make(map[string]bool), byID: make(map[string]uint32)}
 }
 
-// look returns the log as it is now, and about what its index takes in memory.
-func (l *log) look(ctx context.Context, from Source, now time.Time) (view *View, size int, err error) {
+// view returns a current view of the log and the approximate memory size of its index.
+func (l *log) view(ctx context.Context, from Source, now time.Time) (view *View, size int, err error) {
 	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
+	case l.lock <- struct{}{}:
+		defer func() { <-l.lock }()
 	case <-ctx.Done():
 		return nil, 0, context.Cause(ctx)
 	}
 	if l.last != nil {
-		if !from.Ended.IsZero() && l.last.ended.Equal(from.Ended) || from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.looked) < lookPause {
+		if !from.Ended.IsZero() && l.last.ended.Equal(from.Ended) || from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.refreshed) < minPollInterval {
 			return l.last, l.size(), nil
 		}
 	}
-	if err := l.renew(ctx, from.Prefixes); err != nil {
+	if err := l.refresh(ctx, from.Prefixes); err != nil {
 		return nil, l.size(), err
 	}
-	l.looked = now
+	l.refreshed = now
 	until := now.Add(-settleTime).UnixNano()
 	if !from.Ended.IsZero() {
 		until = math.MaxInt64
@@ -101,7 +102,8 @@ func (l *log) look(ctx context.Context, from Source, now time.Time) (view *View,
 	return l.last, l.size(), nil
 }
 
-// settle gives lines up to a moment their places for good. One that comes later stands where it came.
+// settle assigns final numbers to the lines up to the given time. A line that arrives later is appended, even if it is
+// older.
 func (l *log) settle(until int64) {
 	grain := int64(0)
 	if len(l.settled) > manySpans {
@@ -110,71 +112,71 @@ func (l *log) settle(until int64) {
 	spans, lines := merge(l.queue, until, l.lines, grain)
 	if len(spans) > 0 && len(l.settled) > 0 {
 		if last := l.settled[len(l.settled)-1]; last.task == spans[0].task && last.first+spans[0].number-last.number == spans[0].first {
-			spans = spans[1:] // It is the same piece, which has grown.
+			spans = spans[1:] // It extends the last span.
 		}
 	}
 	l.settled = append(l.settled, spans...)
 	l.lines += lines
 	for i := range l.queue {
 		if len(l.queue[i].times) == 0 {
-			l.queue[i].times = nil // and the memory that those before have left
+			l.queue[i].times = nil // Release the backing array.
 		}
 	}
 }
 
-// scanned is what the index keeps of a chunk.
+// scanned is the information that the index extracts from a chunk.
 type scanned struct {
-	key   string
-	task  string
-	times []int64
-	alarm uint32 // as in task, counted from the beginning of the chunk
+	key        string
+	task       string
+	times      []int64
+	firstError uint32 // as in task, but relative to the chunk
 }
 
-// renew looks for chunks that are new and reads them. What was read stays if ctx ends: whoever comes back goes on there.
-func (l *log) renew(ctx context.Context, prefixes []string) error {
-	news, err := l.list(ctx, prefixes)
+// refresh finds and indexes new chunks. If it fails or ctx is canceled, the next call reuses the chunks scanned so far.
+func (l *log) refresh(ctx context.Context, prefixes []string) error {
+	chunks, err := l.list(ctx, prefixes)
 	if err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
-	for i := range news {
-		if before, has := l.read[news[i].key]; has {
-			news[i] = before
+	group.SetLimit(maxParallelReads)
+	for i := range chunks {
+		if before, has := l.partial[chunks[i].key]; has {
+			chunks[i] = before
 			continue
 		}
 		group.Go(func() error {
-			content, err := l.store.Get(ctx, news[i].key, maxChunkBytes)
+			content, err := l.store.Get(ctx, chunks[i].key, maxChunkBytes)
 			if err != nil {
 				return fmt.Errorf("read logs: %w", err)
 			}
-			news[i].times, news[i].alarm = scan(content)
+			chunks[i].times, chunks[i].firstError = scan(content)
 			return nil
 		})
 	}
 	err = group.Wait()
-	l.read = nil
+	l.partial = nil
 	if err != nil {
-		l.read = make(map[string]scanned)
-		for _, n := range news {
+		l.partial = make(map[string]scanned)
+		for _, n := range chunks {
 			if n.times != nil {
-				l.read[n.key] = n
+				l.partial[n.key] = n
 			}
 		}
 		return err
 	}
-	l.number(news)
-	for _, n := range news {
+	l.addTasks(chunks)
+	for _, n := range chunks {
 		l.add(n)
 	}
 	return nil
 }
 
-// list returns the chunks that are new, in the order of their keys below each prefix.
-func (l *log) list(ctx context.Context, prefixes []string) (news []scanned, err error) {
-	found := make([][]blob.Object, len(prefixes)) // A step may have started thousands of runs, and a store be far away.
+// list returns the new chunks, in key order within each prefix.
+func (l *log) list(ctx context.Context, prefixes []string) (chunks []scanned, err error) {
+	found := make([][]blob.Object, len(prefixes)) // List in parallel: there may be thousands of child runs and a slow store.
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(listedAtOnce)
+	group.SetLimit(maxParallelLists)
 	for i, prefix := range prefixes {
 		group.Go(func() (err error) {
 			if found[i], err = l.store.List(ctx, prefix); err != nil {
@@ -188,33 +190,33 @@ func (l *log) list(ctx context.Context, prefixes []string) (news []scanned, err 
 	}
 	for _, object := range slices.Concat(found...) {
 		if end := strings.LastIndexByte(object.Key, '/'); !l.known[object.Key] && end > len(root) {
-			news = append(news, scanned{key: object.Key, task: object.Key[len(root):end]})
+			chunks = append(chunks, scanned{key: object.Key, task: object.Key[len(root):end]})
 		}
 	}
-	return news, nil
+	return chunks, nil
 }
 
-// root begins the keys of all logs.
+// root is the key prefix of all logs.
 const root = "logs/"
 
-// number gives new tasks their places, in the order in which they began to write.
-func (l *log) number(news []scanned) {
-	var begun []scanned
-	for _, n := range news {
+// addTasks assigns indexes to new tasks, in the order of their first lines.
+func (l *log) addTasks(chunks []scanned) {
+	var added []scanned
+	for _, n := range chunks {
 		if _, known := l.byID[n.task]; !known && len(n.times) > 0 {
 			l.byID[n.task] = 0
-			begun = append(begun, n)
+			added = append(added, n)
 		}
 	}
-	slices.SortStableFunc(begun, func(a, b scanned) int { return int(min(max(a.times[0]-b.times[0], -1), 1)) })
-	for _, n := range begun {
+	slices.SortStableFunc(added, func(a, b scanned) int { return int(min(max(a.times[0]-b.times[0], -1), 1)) })
+	for _, n := range added {
 		l.byID[n.task] = uint32(len(l.tasks))
 		l.queue = append(l.queue, queue{task: uint32(len(l.tasks))})
-		l.tasks = append(l.tasks, task{id: n.task, alarm: noAlarm})
+		l.tasks = append(l.tasks, task{id: n.task, firstError: noError})
 	}
 }
 
-// add appends the lines of a chunk to those of its task.
+// add appends the lines of a chunk to its task.
 func (l *log) add(n scanned) {
 	l.known[n.key] = true
 	if len(n.times) == 0 {
@@ -223,55 +225,55 @@ func (l *log) add(n scanned) {
 	i := l.byID[n.task]
 	t := &l.tasks[i]
 	t.chunks = append(t.chunks, chunk{key: n.key, first: t.lines})
-	if t.alarm == noAlarm && n.alarm != noAlarm {
-		t.alarm = t.lines + n.alarm
+	if t.firstError == noError && n.firstError != noError {
+		t.firstError = t.lines + n.firstError
 	}
 	t.lines += uint32(len(n.times))
 	l.queue[i].times = append(l.queue[i].times, n.times...)
 }
 
-// size is about what the index takes in memory.
+// size returns the approximate memory size of the index in bytes.
 func (l *log) size() int {
 	n := 12*len(l.settled) + 200*len(l.known)
 	for _, q := range l.queue {
 		n += 8 * len(q.times)
 	}
-	for _, r := range l.read {
+	for _, r := range l.partial {
 		n += 8 * len(r.times)
 	}
 	return n
 }
 
-// scan returns the times of the lines of a chunk, and the first line that looks like an error.
-func scan(content []byte) (times []int64, alarm uint32) {
-	times, alarm = make([]int64, 0, bytes.Count(content, newline)+1), noAlarm
+// scan returns the timestamps of a chunk's lines, and the index of the first line that looks like an error.
+func scan(content []byte) (times []int64, firstError uint32) {
+	times, firstError = make([]int64, 0, bytes.Count(content, newline)+1), noError
 	suspicious := explain.MayAlarm(content)
-	var c clock
+	var c timeParser
 	for raw := range bytes.Lines(content) {
-		at, ok := c.read(raw)
+		at, ok := c.parse(raw)
 		if !ok {
 			at = decodeLine(raw, time.Unix(0, c.last)).Time.UnixNano()
 		}
 		c.last = at
-		if suspicious && alarm == noAlarm && explain.MayAlarm(raw) && explain.Alarms(decodeLine(raw, time.Time{}).Text) {
-			alarm = uint32(len(times))
+		if suspicious && firstError == noError && explain.MayAlarm(raw) && explain.Alarms(decodeLine(raw, time.Time{}).Text) {
+			firstError = uint32(len(times))
 		}
 		times = append(times, at)
 	}
-	return times, alarm
+	return times, firstError
 }
 
-// clock reads the times of lines, which mostly are of the same minute as the one before.
-type clock struct {
+// timeParser parses line timestamps quickly by caching the minute, which consecutive lines usually share.
+type timeParser struct {
 	minute []byte // such as {"t":"2026-03-01T12:00:
-	begin  int64  // of the minute
-	last   int64  // of the last line
+	begin  int64  // start of that minute
+	last   int64  // time of the previous line
 }
 
 const minuteBytes = len(`{"t":"2026-03-01T12:00:`)
 
-// read returns the time of a line that is written exactly as agents do.
-func (c *clock) read(raw []byte) (at int64, ok bool) {
+// parse returns the time of a line in exactly the format that agents write.
+func (c *timeParser) parse(raw []byte) (at int64, ok bool) {
 	if len(raw) < minuteBytes+len(`00Z"`) {
 		return 0, false
 	}

@@ -1,12 +1,12 @@
 // Package runlog merges the logs of a run's processes into one sequence with stable line numbers, and reads and
 // searches it. Start with Logs.
 //
-// Agents store what each process writes as chunks below "logs/<task id>/". A log is read once, for the times of its lines; what the index
-// keeps is which task wrote how many lines before another one did. The texts stay in the blob store: a page of lines costs the chunks that
-// it stands in.
+// Agents store each process's output as chunks under "logs/<task id>/". A log is scanned once for its timestamps, and
+// the index keeps only how the tasks' lines interleave. The text stays in the blob store, so reading a page fetches the
+// chunks that contain it.
 //
-// While a run goes on, lines have a place for good when they are some seconds old, since agents store them with a delay. One that comes
-// even later stands where it came.
+// Agents upload with a delay, so while a run is active, a line's number becomes final only when the line is a few
+// seconds old. A line that arrives even later is appended out of time order.
 package runlog
 
 import (
@@ -18,23 +18,23 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Logs keeps the indices of those logs that were read lately.
+// Logs is an LRU cache of log indexes. It is safe for concurrent use.
 type Logs struct {
-	store blob.Store
-	most  int // bytes that they may take
+	store    blob.Store
+	maxBytes int // memory budget in bytes
 
 	mu   sync.Mutex // guards the fields below
 	logs map[string]*log
-	used []string // by run, the one that was used last at the end
+	used []string // run ids, most recently used last
 	size map[string]int
 }
 
-// New returns an empty one whose indices take at most about so many bytes, and at least one log.
-func New(store blob.Store, most int) *Logs {
-	return &Logs{store: store, most: most, logs: make(map[string]*log), size: make(map[string]int)}
+// New returns an empty cache that uses about maxBytes of memory at most, but always keeps at least one index.
+func New(store blob.Store, maxBytes int) *Logs {
+	return &Logs{store: store, maxBytes: maxBytes, logs: make(map[string]*log), size: make(map[string]int)}
 }
 
-// Look returns the log of a run as it is now.
+// View returns a current view of a run's log.
 func (l *Logs) Look(ctx context.Context, from Source) (*View, error) {
 	l.mu.Lock()
 	index := l.logs[from.Run]
@@ -43,7 +43,7 @@ func (l *Logs) Look(ctx context.Context, from Source) (*View, error) {
 		l.logs[from.Run] = index
 	}
 	l.mu.Unlock()
-	view, size, err := index.look(ctx, from, time.Now())
+	view, size, err := index.view(ctx, from, time.Now())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.logs[from.Run] == index {
@@ -54,22 +54,22 @@ func (l *Logs) Look(ctx context.Context, from Source) (*View, error) {
 	return view, err
 }
 
-// trim forgets the logs that nobody has used for longest. The caller holds mu.
+// trim evicts the least recently used indexes. The caller must hold mu.
 func (l *Logs) trim() {
 	total := 0
 	for _, size := range l.size {
 		total += size
 	}
-	for len(l.used) > 1 && (total > l.most || len(l.used) > maxLogs) {
+	for len(l.used) > 1 && (total > l.maxBytes || len(l.used) > maxLogs) {
 		total -= l.size[l.used[0]]
 		l.forget(l.used[0])
 	}
 }
 
-// maxLogs bounds the number of indices, small ones included.
+// maxLogs limits the number of indexes, however small they are.
 const maxLogs = 1000
 
-// Forget drops the index of a log, some of whose chunks are gone.
+// Forget drops a run's index. It must be called after chunks of the log are deleted.
 func (l *Logs) Forget(run string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

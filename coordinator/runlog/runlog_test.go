@@ -17,24 +17,24 @@ import (
 
 var begin = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// written is a log in the making.
-type written struct {
+// logWriter writes test logs to a store.
+type logWriter struct {
 	t      testing.TB
 	store  blob.Store
 	chunks map[string]int
 }
 
-func newWritten(t testing.TB) *written {
+func newLogWriter(t testing.TB) *logWriter {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	return &written{t, store, make(map[string]int)}
+	return &logWriter{t, store, make(map[string]int)}
 }
 
 // write stores a chunk of a task as an agent does.
-func (w *written) write(task string, lines ...Line) {
+func (w *logWriter) write(task string, lines ...Line) {
 	w.t.Helper()
 	var chunk []byte
 	for _, line := range lines {
@@ -54,16 +54,16 @@ func (w *written) write(task string, lines ...Line) {
 	}
 }
 
-func said(second int, text string) Line {
+func lineAt(second int, text string) Line {
 	return Line{begin.Add(time.Duration(second) * time.Second), "stdout", text}
 }
 
-func ended(run string) Source {
+func endedSource(run string) Source {
 	return Source{Run: run, Prefixes: []string{"logs/" + run + "/"}, Ended: begin.Add(time.Hour)}
 }
 
-// texts are all lines of a selection from a position on.
-func texts(t testing.TB, s *Selection, from uint64) string {
+// readAll formats the lines of a selection, starting at position from.
+func readAll(t testing.TB, s *Selection, from uint64) string {
 	t.Helper()
 	lines, err := s.Read(t.Context(), from, 1000)
 	if err != nil {
@@ -76,24 +76,24 @@ func texts(t testing.TB, s *Selection, from uint64) string {
 	return strings.Join(all, " ")
 }
 
-func TestLinesOfAllProcessesHaveNumbersByTime(t *testing.T) {
-	w := newWritten(t)
-	w.write("R/train/1/ps/0/1", said(2, "b"), said(5, "Error: e"))
-	w.write("R/train/1/worker/0/1", said(1, "a"), said(3, "c"))
-	w.write("R/train/1/worker/0/1", said(4, "d"), said(6, "f"))
-	view, err := New(w.store, 1<<20).Look(t.Context(), ended("R"))
+func TestLinesAreMergedByTime(t *testing.T) {
+	w := newLogWriter(t)
+	w.write("R/train/1/ps/0/1", lineAt(2, "b"), lineAt(5, "Error: e"))
+	w.write("R/train/1/worker/0/1", lineAt(1, "a"), lineAt(3, "c"))
+	w.write("R/train/1/worker/0/1", lineAt(4, "d"), lineAt(6, "f"))
+	view, err := New(w.store, 1<<20).Look(t.Context(), endedSource("R"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	all := view.Select(nil)
-	if got := texts(t, all, 1); got != "1:a 2:b 3:c 4:d 5:Error: e 6:f" {
+	if got := readAll(t, all, 1); got != "1:a 2:b 3:c 4:d 5:Error: e 6:f" {
 		t.Errorf("got %s", got)
 	}
-	if got := texts(t, all, 5); got != "5:Error: e 6:f" {
+	if got := readAll(t, all, 5); got != "5:Error: e 6:f" {
 		t.Errorf("from 5: got %s", got)
 	}
 	ps := view.Select(func(id string) bool { return strings.Contains(id, "/ps/") })
-	if got := texts(t, ps, 1); got != "2:b 5:Error: e" || ps.Total != 2 || ps.Settled != 2 {
+	if got := readAll(t, ps, 1); got != "2:b 5:Error: e" || ps.Total != 2 || ps.Settled != 2 {
 		t.Errorf("got %s, %d lines, %d settled", got, ps.Total, ps.Settled)
 	}
 	for number, want := range map[uint64]uint64{0: 1, 1: 1, 2: 1, 3: 2, 5: 2, 6: 3, 99: 3} {
@@ -104,14 +104,14 @@ func TestLinesOfAllProcessesHaveNumbersByTime(t *testing.T) {
 	if all.FirstAlarm() != 5 || ps.FirstAlarm() != 2 || all.PositionIn("R/train/1/worker/0/1", 3) != 6 {
 		t.Errorf("errors at %d and %d, the last line at %d", all.FirstAlarm(), ps.FirstAlarm(), all.PositionIn("R/train/1/worker/0/1", 3))
 	}
-	for most, want := range []string{"", "f", "df", "cdf", "acdf", "acdf"} {
-		lines, first, err := view.Last(t.Context(), "R/train/1/worker/0/1", most)
+	for limit, want := range []string{"", "f", "df", "cdf", "acdf", "acdf"} {
+		lines, first, err := view.Last(t.Context(), "R/train/1/worker/0/1", limit)
 		got := ""
 		for _, line := range lines {
 			got += line.Text
 		}
 		if err != nil || got != want || first != uint64(4-len(want)) {
-			t.Errorf("the last %d lines are %q from %d, want %q: %v", most, got, first, want, err)
+			t.Errorf("the last %d lines are %q from %d, want %q: %v", limit, got, first, want, err)
 		}
 	}
 	if p := view.Processes(); p[0].TaskID != "R/train/1/worker/0/1" || p[0].Lines != 4 {
@@ -119,14 +119,14 @@ func TestLinesOfAllProcessesHaveNumbersByTime(t *testing.T) {
 	}
 }
 
-func TestNumbersStayWhileARunGoesOn(t *testing.T) {
+func TestSettledNumbersAreStable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWritten(t)
+		w := newLogWriter(t)
 		logs := New(w.store, 1<<20)
-		going := Source{Run: "R", Prefixes: []string{"logs/R/"}}
-		look := func() *Selection {
-			time.Sleep(lookPause)
-			view, err := logs.Look(t.Context(), going)
+		source := Source{Run: "R", Prefixes: []string{"logs/R/"}}
+		current := func() *Selection {
+			time.Sleep(minPollInterval)
+			view, err := logs.Look(t.Context(), source)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -136,36 +136,36 @@ func TestNumbersStayWhileARunGoesOn(t *testing.T) {
 		late := now("late")
 		time.Sleep(time.Millisecond)
 		w.write("R/a/1/command/0/1", now("first"))
-		if got := look(); texts(t, got, 1) != "1:first" || got.Settled != 0 {
-			t.Errorf("got %s, %d settled", texts(t, got, 1), got.Settled)
+		if got := current(); readAll(t, got, 1) != "1:first" || got.Settled != 0 {
+			t.Errorf("got %s, %d settled", readAll(t, got, 1), got.Settled)
 		}
 		w.write("R/b/1/command/0/1", late)
-		if got := look(); texts(t, got, 1) != "1:late 2:first" {
-			t.Errorf("what comes soon takes its place by time: got %s", texts(t, got, 1))
+		if got := current(); readAll(t, got, 1) != "1:late 2:first" {
+			t.Errorf("a slightly late line must be ordered by time: got %s", readAll(t, got, 1))
 		}
 		very := now("very late")
 		time.Sleep(time.Millisecond)
 		w.write("R/a/1/command/0/1", now("second"))
 		time.Sleep(settleTime)
-		if got := look(); got.Settled != 3 {
+		if got := current(); got.Settled != 3 {
 			t.Errorf("%d lines are settled, want 3", got.Settled)
 		}
 		w.write("R/b/1/command/0/1", very)
-		if got := texts(t, look(), 1); got != "1:late 2:first 3:second 4:very late" {
-			t.Errorf("what comes after others have their numbers stands behind them: got %s", got)
+		if got := readAll(t, current(), 1); got != "1:late 2:first 3:second 4:very late" {
+			t.Errorf("a line that arrives after others have settled must be appended: got %s", got)
 		}
-		going.Ended = time.Now()
-		if got := look(); got.Settled != 4 {
+		source.Ended = time.Now()
+		if got := current(); got.Settled != 4 {
 			t.Errorf("%d lines are settled at the end, want 4", got.Settled)
 		}
 	})
 }
 
-// A simple model knows all lines. The index must say the same, whatever is asked.
-func TestAnIndexIsTheSameAsASortedList(t *testing.T) {
+// The index must answer every query like a sorted list of all lines.
+func TestIndexMatchesSortedList(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 7))
-		w := newWritten(t)
+		w := newLogWriter(t)
 		type line struct {
 			Line
 			task string
@@ -180,7 +180,7 @@ func TestAnIndexIsTheSameAsASortedList(t *testing.T) {
 				var chunk []Line
 				for range 1 + random.IntN(40) {
 					now += random.IntN(3)
-					l := said(now, []string{"plain", "with \"quotes\"\n", "Grüße", "<b> ÄRGER", "x\\n"}[random.IntN(5)])
+					l := lineAt(now, []string{"plain", "with \"quotes\"\n", "Grüße", "<b> ÄRGER", "x\\n"}[random.IntN(5)])
 					chunk = append(chunk, l)
 					all = append(all, line{l, id, n})
 					n++
@@ -188,7 +188,7 @@ func TestAnIndexIsTheSameAsASortedList(t *testing.T) {
 				w.write(id, chunk...)
 			}
 		}
-		view, err := New(w.store, 1<<20).Look(t.Context(), ended("R"))
+		view, err := New(w.store, 1<<20).Look(t.Context(), endedSource("R"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,56 +198,56 @@ func TestAnIndexIsTheSameAsASortedList(t *testing.T) {
 		}
 		slices.SortStableFunc(all, func(a, b line) int { return cmp.Or(a.Time.Compare(b.Time), order[a.task]-order[b.task], a.at-b.at) })
 		chosen := func(id string) bool { return strings.HasSuffix(id, fmt.Sprintf("/%d/1", seed%uint64(numTasks))) }
-		for _, fits := range []func(string) bool{nil, chosen} {
+		for _, match := range []func(string) bool{nil, chosen} {
 			want, numbers := all, make(map[int]int)
-			if fits != nil {
+			if match != nil {
 				want = nil
 			}
 			for i, l := range all {
-				if fits != nil && fits(l.task) {
+				if match != nil && match(l.task) {
 					numbers[len(want)] = i + 1
 					want = append(want, l)
 				}
 			}
-			s := view.Select(fits)
-			from, most := random.IntN(len(want)+2), random.IntN(50)
-			got, err := s.Read(t.Context(), uint64(from), most)
+			s := view.Select(match)
+			from, limit := random.IntN(len(want)+2), random.IntN(50)
+			got, err := s.Read(t.Context(), uint64(from), limit)
 			if err != nil || s.Total != uint64(len(want)) {
 				t.Fatalf("seed %d: %d lines, want %d: %v", seed, s.Total, len(want), err)
 			}
 			first := max(from-1, 0)
-			if len(got) != min(most, max(len(want)-first, 0)) {
-				t.Fatalf("seed %d: %d lines from %d of %d, want at most %d", seed, len(got), from, len(want), most)
+			if len(got) != min(limit, max(len(want)-first, 0)) {
+				t.Fatalf("seed %d: %d lines from %d of %d, want at most %d", seed, len(got), from, len(want), limit)
 			}
 			for i, l := range got {
 				w := want[first+i]
-				if l.Line != w.Line || l.TaskID != w.task || fits != nil && int(l.Number) != numbers[first+i] || s.PositionOf(l.Number) != uint64(first+i+1) || s.PositionIn(w.task, uint64(w.at)) != uint64(first+i+1) {
+				if l.Line != w.Line || l.TaskID != w.task || match != nil && int(l.Number) != numbers[first+i] || s.PositionOf(l.Number) != uint64(first+i+1) || s.PositionIn(w.task, uint64(w.at)) != uint64(first+i+1) {
 					t.Fatalf("seed %d: line %d is %+v, want %+v", seed, first+i, l, w)
 				}
 			}
 			for _, text := range []string{"n", "quotes", "\"", "\n", "ärger", "Ä", "\\n", "<", "P"} {
-				var places []uint64
+				var wantPositions []uint64
 				for i, l := range want {
 					if strings.Contains(l.Text, text) || strings.ToLower(text) == text && strings.Contains(strings.ToLower(l.Text), text) {
-						places = append(places, uint64(i+1))
+						wantPositions = append(wantPositions, uint64(i+1))
 					}
 				}
 				total, positions, err := s.Search(t.Context(), text, 20)
-				if err != nil || total != uint64(len(places)) || !slices.Equal(positions, places[:min(len(places), 20)]) {
-					t.Fatalf("seed %d: %q stands in %d lines, %v; want %d, %v: %v", seed, text, total, positions, len(places), places, err)
+				if err != nil || total != uint64(len(wantPositions)) || !slices.Equal(positions, wantPositions[:min(len(wantPositions), 20)]) {
+					t.Fatalf("seed %d: %q matches %d lines, %v; want %d, %v: %v", seed, text, total, positions, len(wantPositions), wantPositions, err)
 				}
 			}
 		}
 	}
 }
 
-func TestLogsForgetWhatIsNotUsed(t *testing.T) {
-	w := newWritten(t)
+func TestLogsEvictLeastRecentlyUsed(t *testing.T) {
+	w := newLogWriter(t)
 	logs := New(w.store, 1000)
 	for i := range 20 {
 		run := fmt.Sprintf("R%d", i)
-		w.write(run+"/a/1/command/0/1", said(1, "x"))
-		if _, err := logs.Look(t.Context(), ended(run)); err != nil {
+		w.write(run+"/a/1/command/0/1", lineAt(1, "x"))
+		if _, err := logs.Look(t.Context(), endedSource(run)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -266,9 +266,9 @@ func FuzzDecode(f *testing.F) {
 		if len(times) != len(lines) {
 			t.Fatalf("%d times of %d lines", len(times), len(lines))
 		}
-		newNeedle("x").in(chunk, 0)
+		newNeedle("x").matchLines(chunk, 0)
 		for _, from := range []int{0, len(lines) / 2, max(len(lines)-1, 0)} {
-			// Of several damaged lines in a row only the first one is sure to have its time.
+			// In a run of corrupt lines, only the first is guaranteed to get the same time.
 			same := func(a, b Line) bool { return a.Text == b.Text && a.Stream == b.Stream }
 			if part := decodePart(chunk, from, len(lines)); !slices.EqualFunc(part, lines[from:], same) {
 				t.Errorf("from line %d there are %v, want %v", from, part, lines[from:])
@@ -277,14 +277,14 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// A page and a search of a log with a million lines.
+// BenchmarkMillionLines measures indexing, paging and searching a log with a million lines.
 func BenchmarkMillionLines(b *testing.B) {
 	store, err := blob.Open(b.Context(), "file://"+b.TempDir())
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer store.Close()
-	w := &written{b, store, make(map[string]int)}
+	w := &logWriter{b, store, make(map[string]int)}
 	for chunk := range 1000 {
 		lines := make([]Line, 1000)
 		for i := range lines {
@@ -294,12 +294,12 @@ func BenchmarkMillionLines(b *testing.B) {
 	}
 	b.Run("index", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := New(store, 1<<30).Look(b.Context(), ended("R")); err != nil {
+			if _, err := New(store, 1<<30).Look(b.Context(), endedSource("R")); err != nil {
 				b.Fatal(err)
 			}
 		}
 	})
-	view, err := New(store, 1<<30).Look(b.Context(), ended("R"))
+	view, err := New(store, 1<<30).Look(b.Context(), endedSource("R"))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -14,18 +14,18 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Search returns how many lines have a text, and the positions of the first of them. Capital and small letters are the same, unless the text
-// has capital ones.
-func (s *Selection) Search(ctx context.Context, text string, most int) (total uint64, positions []uint64, err error) {
+// Search returns the number of lines that contain text, and the positions of the first limit of them. It ignores case
+// unless text contains an uppercase letter.
+func (s *Selection) Search(ctx context.Context, text string, limit int) (total uint64, positions []uint64, err error) {
 	if text == "" {
 		return 0, nil, nil
 	}
-	looking := newNeedle(text)
-	hits := make([][][]uint32, len(s.tasks)) // by task and chunk: lines of the task
+	pattern := newNeedle(text)
+	hits := make([][][]uint32, len(s.tasks)) // matching line indexes, by task and chunk
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
+	group.SetLimit(maxParallelReads)
 	for i, t := range s.tasks {
-		if s.with != nil && !s.with[i] {
+		if s.selected != nil && !s.selected[i] {
 			continue
 		}
 		hits[i] = make([][]uint32, len(t.chunks))
@@ -35,7 +35,7 @@ func (s *Selection) Search(ctx context.Context, text string, most int) (total ui
 				if err != nil {
 					return fmt.Errorf("read logs: %w", err)
 				}
-				hits[i][n] = looking.in(content, chunk.first)
+				hits[i][n] = pattern.matchLines(content, chunk.first)
 				return nil
 			})
 		}
@@ -43,7 +43,7 @@ func (s *Selection) Search(ctx context.Context, text string, most int) (total ui
 	if err := group.Wait(); err != nil {
 		return 0, nil, err
 	}
-	found := make([][]uint64, len(s.tasks)) // a bit for each line of a task
+	found := make([][]uint64, len(s.tasks)) // a bitmap of matching lines per task
 	for i := range hits {
 		for _, line := range slices.Concat(hits[i]...) {
 			if found[i] == nil {
@@ -55,10 +55,10 @@ func (s *Selection) Search(ctx context.Context, text string, most int) (total ui
 	}
 	s.each(1, func(p piece) bool {
 		words := found[p.task]
-		for n := uint32(0); words != nil && n < p.lines && len(positions) < most; n++ {
+		for n := uint32(0); words != nil && n < p.lines && len(positions) < limit; n++ {
 			line := p.first + n
 			rest := words[line/64] >> (line % 64)
-			if rest == 0 { // nothing up to the end of the word
+			if rest == 0 { // Skip the rest of this word.
 				n += 63 - line%64
 				continue
 			}
@@ -66,16 +66,16 @@ func (s *Selection) Search(ctx context.Context, text string, most int) (total ui
 				positions = append(positions, p.position+uint64(n))
 			}
 		}
-		return len(positions) < most
+		return len(positions) < limit
 	})
 	return total, positions, nil
 }
 
-// needle is a text that is looked for.
+// needle is a search string.
 type needle struct {
 	text  string
 	exact bool
-	// encoded is the text as it stands in chunks; nil if capital and small letters make that unclear.
+	// encoded is the JSON-escaped text, for searching raw chunks. It is nil if the search needs non-ASCII case folding.
 	encoded []byte
 }
 
@@ -89,14 +89,14 @@ func newNeedle(text string) needle {
 	return n
 }
 
-// in returns the lines of a chunk that have the text, counted from first.
-func (n needle) in(chunk []byte, first uint32) (lines []uint32) {
+// matchLines returns the indexes of the chunk's lines that contain the text, offset by first.
+func (n needle) matchLines(chunk []byte, first uint32) (lines []uint32) {
 	folded := chunk
 	if !n.exact {
 		folded = lowerASCII(chunk)
 	}
 	for line, offset := first, 0; offset < len(chunk); line++ {
-		if n.encoded != nil { // Most lines are passed over at once.
+		if n.encoded != nil { // Skip to the next candidate line without decoding.
 			hit := bytes.Index(folded[offset:], n.encoded)
 			if hit < 0 {
 				break
@@ -108,7 +108,7 @@ func (n needle) in(chunk []byte, first uint32) (lines []uint32) {
 		if i := bytes.IndexByte(chunk[offset:], '\n'); i >= 0 {
 			end = offset + i + 1
 		}
-		// What is encoded may have the text by chance, as "\n" has an n.
+		// A match in the raw bytes may be a false positive, such as the n in "\n".
 		text := decodeLine(chunk[offset:end], time.Time{}).Text
 		if !n.exact {
 			text = strings.ToLower(text)
@@ -121,7 +121,7 @@ func (n needle) in(chunk []byte, first uint32) (lines []uint32) {
 	return lines
 }
 
-// lowerASCII returns a copy with small letters in place of capital ones, of those that ASCII has. It keeps its length.
+// lowerASCII returns a copy of text with ASCII letters lowercased. Unlike bytes.ToLower, it preserves offsets.
 func lowerASCII(text []byte) []byte {
 	lower := make([]byte, len(text))
 	for i, c := range text {

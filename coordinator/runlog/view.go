@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// View is a log as it was at a moment. It never changes.
+// View is an immutable snapshot of a log.
 type View struct {
 	store                blob.Store
 	settled, tail        []span
@@ -22,13 +22,13 @@ type View struct {
 	ended                time.Time
 }
 
-// Process is a task that has written something.
+// Process is a task that has written output.
 type Process struct {
 	TaskID string
 	Lines  uint64
 }
 
-// Processes returns those of the log. They keep their order.
+// Processes returns the tasks in the log. Their order is stable across views.
 func (v *View) Processes() []Process {
 	list := make([]Process, len(v.tasks))
 	for i, t := range v.tasks {
@@ -37,7 +37,7 @@ func (v *View) Processes() []Process {
 	return list
 }
 
-// span returns piece i and how many lines it has.
+// span returns span i and its number of lines.
 func (v *View) span(i int) (s span, lines uint32) {
 	end := v.numLines
 	if i+1 < v.numSpans() {
@@ -56,29 +56,30 @@ func (v *View) rawSpan(i int) span {
 
 func (v *View) numSpans() int { return len(v.settled) + len(v.tail) }
 
-// Selection is a part of a log: the lines of some of its tasks. Lines have positions in it, from 1, beside their numbers in the whole log.
+// Selection is a log filtered to some of its tasks. A line's position is its 1-based index in the selection; its number
+// is that in the whole log.
 type Selection struct {
 	*View
-	with []bool // by task; nil for all
-	// Total is the number of lines, and Settled how many of them keep their positions.
+	selected []bool // indexed by task; nil selects all
+	// Total is the number of lines, and Settled is the number of lines whose positions are final.
 	Total, Settled uint64
 }
 
-// Select returns the lines of those tasks that fit; nil stands for all.
-func (v *View) Select(fits func(taskID string) bool) *Selection {
+// Select returns the lines of the tasks for which match returns true. A nil match selects all.
+func (v *View) Select(match func(taskID string) bool) *Selection {
 	s := &Selection{View: v, Total: uint64(v.numLines), Settled: uint64(v.numSettled)}
-	if fits == nil {
+	if match == nil {
 		return s
 	}
-	s.with, s.Total = make([]bool, len(v.tasks)), 0
+	s.selected, s.Total = make([]bool, len(v.tasks)), 0
 	for i, t := range v.tasks {
-		if s.with[i] = fits(t.id); s.with[i] {
+		if s.selected[i] = match(t.id); s.selected[i] {
 			s.Total += uint64(t.lines)
 		}
 	}
 	s.Settled = s.Total
 	for i := len(v.settled); i < v.numSpans(); i++ {
-		if p, lines := v.span(i); s.with[p.task] {
+		if p, lines := v.span(i); s.selected[p.task] {
 			s.Settled -= uint64(lines)
 		}
 	}
@@ -92,10 +93,10 @@ type piece struct {
 	position uint64 // of its first line
 }
 
-// each calls yield for the selected pieces with lines at or behind a position, until it returns false.
+// each calls yield for the selected pieces that have lines at or after position from, until yield returns false.
 func (s *Selection) each(from uint64, yield func(piece) bool) {
 	i, position := 0, uint64(1)
-	if s.with == nil && from > 1 { // Position and number are the same.
+	if s.selected == nil && from > 1 { // Positions equal numbers, so binary search applies.
 		i = max(sort.Search(s.numSpans(), func(i int) bool { return uint64(s.rawSpan(i).number) >= from })-1, 0)
 		if s.numSpans() > 0 {
 			position = uint64(s.rawSpan(i).number) + 1
@@ -103,7 +104,7 @@ func (s *Selection) each(from uint64, yield func(piece) bool) {
 	}
 	for ; i < s.numSpans(); i++ {
 		p, lines := s.span(i)
-		if s.with != nil && !s.with[p.task] {
+		if s.selected != nil && !s.selected[p.task] {
 			continue
 		}
 		if position+uint64(lines) > from && !yield(piece{p, lines, position}) {
@@ -113,9 +114,10 @@ func (s *Selection) each(from uint64, yield func(piece) bool) {
 	}
 }
 
-// PositionOf returns the position of the line with a number or, if that is not selected, of the next one. It is Total+1 if there is none.
+// PositionOf returns the position of the first selected line whose number is at least number, or Total+1 if there is
+// none.
 func (s *Selection) PositionOf(number uint64) uint64 {
-	if s.with == nil {
+	if s.selected == nil {
 		return min(max(number, 1), s.Total+1)
 	}
 	position := s.Total + 1
@@ -129,7 +131,8 @@ func (s *Selection) PositionOf(number uint64) uint64 {
 	return position
 }
 
-// PositionIn returns the position of a line of a task, from 0 among all that it wrote; 0 if it is not selected.
+// PositionIn returns the position of a task's line, given its 0-based index within the task, or 0 if it is not
+// selected.
 func (s *Selection) PositionIn(taskID string, line uint64) (position uint64) {
 	task := slices.IndexFunc(s.tasks, func(t task) bool { return t.id == taskID })
 	s.each(1, func(p piece) bool {
@@ -141,18 +144,18 @@ func (s *Selection) PositionIn(taskID string, line uint64) (position uint64) {
 	return position
 }
 
-// FirstAlarm returns the position of the first line that looks like an error; 0 if there is none.
+// FirstError returns the position of the first line that looks like an error, or 0 if there is none.
 func (s *Selection) FirstAlarm() (position uint64) {
 	s.each(1, func(p piece) bool {
-		if alarm := s.tasks[p.task].alarm; p.first <= alarm && uint64(alarm) < uint64(p.first)+uint64(p.lines) {
-			position = p.position + uint64(alarm-p.first)
+		if firstError := s.tasks[p.task].firstError; p.first <= firstError && uint64(firstError) < uint64(p.first)+uint64(p.lines) {
+			position = p.position + uint64(firstError-p.first)
 		}
 		return position == 0
 	})
 	return position
 }
 
-// Placed is a line with its places.
+// NumberedLine is a line with its number and its task.
 type Placed struct {
 	Line
 	Number  uint64 // in the whole log, from 1
@@ -160,37 +163,37 @@ type Placed struct {
 	TaskID  string
 }
 
-// Read returns at most so many lines from a position on.
-func (s *Selection) Read(ctx context.Context, from uint64, most int) ([]Placed, error) {
+// Read returns up to limit lines, starting at position from.
+func (s *Selection) Read(ctx context.Context, from uint64, limit int) ([]Placed, error) {
 	from = max(from, 1)
-	if from > s.Total || most <= 0 {
+	if from > s.Total || limit <= 0 {
 		return nil, nil
 	}
-	positions := make([]uint64, min(uint64(most), s.Total-from+1))
+	positions := make([]uint64, min(uint64(limit), s.Total-from+1))
 	for i := range positions {
 		positions[i] = from + uint64(i)
 	}
 	return s.ReadAt(ctx, positions)
 }
 
-// ReadAt returns the lines at some positions, which are ascending and in the selection.
+// ReadAt returns the lines at the given positions, which must be ascending and within the selection.
 func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]Placed, error) {
 	if len(positions) == 0 {
 		return nil, nil
 	}
-	placed := make([]Placed, 0, len(positions))
-	wanted := make(map[place][]want)
+	result := make([]Placed, 0, len(positions))
+	wanted := make(map[chunkID][]lineRequest)
 	s.each(positions[0], func(p piece) bool {
-		for len(placed) < len(positions) && positions[len(placed)] < p.position+uint64(p.lines) {
-			n := uint32(positions[len(placed)] - p.position)
+		for len(result) < len(positions) && positions[len(result)] < p.position+uint64(p.lines) {
+			n := uint32(positions[len(result)] - p.position)
 			where, line := s.find(p.task, p.first+n)
-			wanted[where] = append(wanted[where], want{line, len(placed)})
-			placed = append(placed, Placed{Number: uint64(p.number+n) + 1, Process: int(p.task), TaskID: s.tasks[p.task].id})
+			wanted[where] = append(wanted[where], lineRequest{line, len(result)})
+			result = append(result, Placed{Number: uint64(p.number+n) + 1, Process: int(p.task), TaskID: s.tasks[p.task].id})
 		}
-		return len(placed) < len(positions)
+		return len(result) < len(positions)
 	})
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
+	group.SetLimit(maxParallelReads)
 	for where, lines := range wanted {
 		group.Go(func() error {
 			chunk := s.tasks[where.task].chunks[where.chunk]
@@ -202,18 +205,18 @@ func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]Placed, e
 			decoded := decodePart(content, int(first), int(lines[len(lines)-1].line)+1)
 			for _, w := range lines {
 				if at := int(w.line - first); at < len(decoded) {
-					placed[w.into].Line = decoded[at]
+					result[w.into].Line = decoded[at]
 				}
 			}
 			return nil
 		})
 	}
-	return placed, group.Wait()
+	return result, group.Wait()
 }
 
-// Last returns the last lines of a task, at most so many, and which line of the task the first of them is, from 0. If the task has written
-// nothing there are none.
-func (v *View) Last(ctx context.Context, taskID string, most int) (lines []Line, first uint64, err error) {
+// Last returns up to limit last lines of a task, and the 0-based index of the first of them within the task. It returns
+// no lines for an unknown task.
+func (v *View) Last(ctx context.Context, taskID string, limit int) (lines []Line, first uint64, err error) {
 	i := slices.IndexFunc(v.tasks, func(t task) bool { return t.id == taskID })
 	if i < 0 {
 		return nil, 0, nil
@@ -223,12 +226,12 @@ func (v *View) Last(ctx context.Context, taskID string, most int) (lines []Line,
 	for i, chunk := range chunks {
 		keys[i] = chunk.key
 	}
-	lines, err = last(ctx, v.store, keys, most)
+	lines, err = last(ctx, v.store, keys, limit)
 	return lines, uint64(v.tasks[i].lines) - uint64(len(lines)), err
 }
 
-// Last returns the last lines of a task without looking at the log of its run.
-func Last(ctx context.Context, store blob.Store, taskID string, most int) ([]Line, error) {
+// Last returns up to limit last lines of a task, without indexing the log of its run.
+func Last(ctx context.Context, store blob.Store, taskID string, limit int) ([]Line, error) {
 	objects, err := store.List(ctx, root+taskID+"/")
 	if err != nil {
 		return nil, fmt.Errorf("list logs: %w", err)
@@ -237,11 +240,11 @@ func Last(ctx context.Context, store blob.Store, taskID string, most int) ([]Lin
 	for i, object := range objects {
 		keys[i] = object.Key
 	}
-	return last(ctx, store, keys, most)
+	return last(ctx, store, keys, limit)
 }
 
-// last reads chunks from behind.
-func last(ctx context.Context, store blob.Store, keys []string, most int) (lines []Line, err error) {
+// last reads chunks backwards until it has limit lines.
+func last(ctx context.Context, store blob.Store, keys []string, limit int) (lines []Line, err error) {
 	for _, key := range slices.Backward(keys) {
 		content, err := store.Get(ctx, key, maxChunkBytes)
 		if err != nil {
@@ -251,28 +254,28 @@ func last(ctx context.Context, store blob.Store, keys []string, most int) (lines
 		if len(content) > 0 && content[len(content)-1] != '\n' {
 			count++
 		}
-		if lines = append(decodePart(content, max(count-most+len(lines), 0), count), lines...); len(lines) >= most {
+		if lines = append(decodePart(content, max(count-limit+len(lines), 0), count), lines...); len(lines) >= limit {
 			return lines, nil
 		}
 	}
 	return lines, nil
 }
 
-// place is a chunk of a task.
-type place struct {
+// chunkID identifies a chunk of a task.
+type chunkID struct {
 	task  uint32
 	chunk int
 }
 
-// want asks for a line of a chunk.
-type want struct {
+// lineRequest is a line of a chunk and its index in the result.
+type lineRequest struct {
 	line uint32
 	into int
 }
 
-// find returns the chunk that has a line of a task, and which one it is there.
-func (v *View) find(task, line uint32) (place, uint32) {
+// find returns the chunk that contains a task's line, and the line's index in that chunk.
+func (v *View) find(task, line uint32) (chunkID, uint32) {
 	chunks := v.tasks[task].chunks
 	i := sort.Search(len(chunks), func(i int) bool { return chunks[i].first > line }) - 1
-	return place{task, i}, line - chunks[i].first
+	return chunkID{task, i}, line - chunks[i].first
 }

@@ -1,15 +1,15 @@
 // Package runs archives finished runs until they are removed: records in the blob store, and an index on each
 // coordinator's disk.
 //
-// A leader writes records in batches (Write), and the replicated state names the last one. Every coordinator follows it (Follow): it adds
-// the rows of each batch to its index in one transaction, together with the name of the batch. So an index that is missing, damaged or
-// behind is made from the store, and equals the others.
+// The leader writes records in batches (Write), and the replicated state references the last batch. Every coordinator
+// follows that reference (Follow) and adds each batch's rows and name to its SQLite index in one transaction. An index
+// that is missing, corrupt or behind can therefore be rebuilt from the store, and then equals the others.
 //
-// The index also has rows of the runs in the state (Reflect), so that one query finds all. They are written when somebody asks for a
-// list, and replaced when those runs leave.
+// The index also has rows for the runs that are still in the state (SyncLive), so that one query covers all runs. These
+// rows are written when a list is requested, and replaced when the runs are archived.
 //
-// Start with Open. All methods may be called from several goroutines at once. Package filter reads what people ask for, package summary
-// says what of a run is indexed.
+// Start with Open. All methods are safe for concurrent use. Package filter parses queries, and package summary
+// determines which parts of a run are indexed.
 package runs
 
 import (
@@ -29,42 +29,44 @@ import (
 	"modernc.org/sqlite"
 )
 
-// Archive is that of one cluster, as one coordinator sees it, with the runs of some teams or of all.
+// Archive is one coordinator's view of the run archive, optionally restricted to some teams.
 type Archive struct {
 	*archive
 	teams rbac.Teams
 }
 
-// For returns the archive as those see it who may know what some teams have. Others have no runs there.
+// For returns a view of the archive that contains only the runs of the given teams.
 func (a *Archive) For(teams rbac.Teams) *Archive { return &Archive{a.archive, teams} }
 
-// archive is what all who read it share.
+// archive is the state that all views of an Archive share.
 type archive struct {
 	store  blob.Store
-	path   string // of the index; empty for one in memory
+	path   string // path of the index; empty if it is in memory
 	logger *slog.Logger
 
-	// following is held by whoever adds batches, and turn by whoever changes rows, which is never for long. Each has room for one.
-	following, turn chan struct{}
+	// followLock serializes Follow, and writeLock serializes changes to rows; the latter is held only briefly. Both are
+	// channels of capacity 1, so that waiting can be canceled.
+	followLock, writeLock chan struct{}
 
-	mu        sync.RWMutex // guards db, which is another one after damage, and what belongs to it
+	mu        sync.RWMutex // guards db and byRequest, which are replaced when the index is rebuilt
 	db        *sql.DB
-	requested *sql.Stmt   // of the request; every submission asks
-	broken    atomic.Bool // a reader has met damage
+	byRequest *sql.Stmt   // looks up a request id; prepared because every submission runs it
+	corrupt   atomic.Bool // set when a read has detected corruption
 
-	recent readRecords // what was read of batches
+	cache recordCache // recently read records
 
-	head  Head              // of the index; guarded by turn, as what follows
-	seen  map[string]uint64 // revisions of the runs in the state whose rows are there, by id
-	names map[name]nameID   // all of the index
+	head  Head              // last batch in the index; this and the fields below are guarded by writeLock
+	seen  map[string]uint64 // revisions of the live runs that have rows, by id
+	names map[name]nameID   // copy of the name table
 }
 
-// version is that of the tables and of the summaries in them. An index of another one is made anew.
-const version = 10
+// schemaVersion identifies the format of the tables and summaries. An index with another version is rebuilt.
+const schemaVersion = 10
 
-// Open opens the index at a path, or a new one in memory if it is empty. One that cannot be read is made anew.
+// Open opens the index at path, or an in-memory index if path is empty. An unreadable index is deleted, and Follow
+// rebuilds it.
 func Open(path string, store blob.Store, logger *slog.Logger) (*Archive, error) {
-	a := &Archive{archive: &archive{store: store, path: path, logger: logger, following: make(chan struct{}, 1), turn: make(chan struct{}, 1)}}
+	a := &Archive{archive: &archive{store: store, path: path, logger: logger, followLock: make(chan struct{}, 1), writeLock: make(chan struct{}, 1)}}
 	err := a.open()
 	if err != nil && path != "" {
 		logger.Warn("rebuilding the index of finished runs", "path", path, "reason", err)
@@ -76,24 +78,25 @@ func Open(path string, store blob.Store, logger *slog.Logger) (*Archive, error) 
 	return a, nil
 }
 
-// readers is how many lists are made at once.
-const readers = 4
+// maxConns limits the number of concurrent queries.
+const maxConns = 4
 
 func (a *Archive) open() error {
-	// A writer takes the lock before it reads: SQLite lets only those wait for it that have read nothing, and refuses others at once.
+	// Write transactions take the lock up front. SQLite applies busy_timeout only to transactions that have not read
+	// yet, and fails the others immediately.
 	pragmas := url.Values{"_txlock": {"immediate"}, "_pragma": {
 		"busy_timeout(10000)", "journal_mode(WAL)", "synchronous(NORMAL)", "case_sensitive_like(1)", "temp_store(MEMORY)", "cache_size(-16384)",
 	}}
 	name, connections := "file::memory:?"+pragmas.Encode(), 1
 	if a.path != "" {
-		file, err := os.OpenFile(a.path, os.O_CREATE|os.O_RDWR, 0o600) // SQLite would let everybody read it
+		file, err := os.OpenFile(a.path, os.O_CREATE|os.O_RDWR, 0o600) // SQLite would create it world-readable.
 		if err == nil {
 			err = file.Close()
 		}
 		if err != nil {
 			return err
 		}
-		name, connections = (&url.URL{Scheme: "file", Opaque: url.PathEscape(a.path), RawQuery: pragmas.Encode()}).String(), readers
+		name, connections = (&url.URL{Scheme: "file", Opaque: url.PathEscape(a.path), RawQuery: pragmas.Encode()}).String(), maxConns
 	}
 	db, err := sql.Open("sqlite", name)
 	if err != nil {
@@ -108,7 +111,7 @@ func (a *Archive) open() error {
 	if err == nil {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.requested, err = db.Prepare("SELECT id FROM run WHERE request = ? AND batch > 0")
+		a.byRequest, err = db.Prepare("SELECT id FROM run WHERE request = ? AND batch > 0")
 	}
 	if err != nil {
 		return errors.Join(err, db.Close())
@@ -116,7 +119,7 @@ func (a *Archive) open() error {
 	return nil
 }
 
-// reset deletes the index and begins a new one. The caller holds the turn, or is alone.
+// reset deletes the index and creates an empty one. The caller must hold writeLock or have exclusive access.
 func (a *Archive) reset() error {
 	errs := []error{a.Close()}
 	if a.path != "" {
@@ -132,12 +135,12 @@ func (a *Archive) reset() error {
 	return a.open()
 }
 
-// Close ends all access to the index.
+// Close closes the index.
 func (a *Archive) Close() error {
 	if db := a.database(); db != nil {
 		return db.Close()
 	}
-	return nil // It was never open.
+	return nil // It was never opened.
 }
 
 func (a *Archive) database() *sql.DB {
@@ -146,35 +149,36 @@ func (a *Archive) database() *sql.DB {
 	return a.db
 }
 
-// enter waits for a turn.
-func enter(ctx context.Context, turn chan struct{}) (leave func(), err error) {
+// acquire takes a channel-based lock, unless ctx is done first.
+func acquire(ctx context.Context, lock chan struct{}) (unlock func(), err error) {
 	select {
-	case turn <- struct{}{}:
-		return func() { <-turn }, nil
+	case lock <- struct{}{}:
+		return func() { <-lock }, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 }
 
-// ErrDamaged says that the index was damaged. Follow makes it anew.
+// ErrCorrupt is returned when the index is corrupt. The next Follow rebuilds it.
 var ErrDamaged = errors.New("the index of finished runs was damaged and is being rebuilt; try again in a minute")
 
-// failed says what an error of a reader means.
-func (a *Archive) failed(err error) error {
-	if damaged(err) {
-		a.broken.Store(true)
+// readError wraps an error from a query. If it indicates corruption, readError schedules a rebuild and returns
+// ErrCorrupt.
+func (a *Archive) readError(err error) error {
+	if isCorrupt(err) {
+		a.corrupt.Store(true)
 		return ErrDamaged
 	}
 	return fmt.Errorf("runs: read index: %w", err)
 }
 
-// damaged reports whether an error says that the file is no whole database any more.
-func damaged(err error) bool {
-	const corrupt, noDatabase = 11, 26 // as SQLite numbers them
-	var problem *sqlite.Error
-	if !errors.As(err, &problem) {
+// isCorrupt reports whether err indicates a corrupt database file.
+func isCorrupt(err error) bool {
+	const corrupt, noDatabase = 11, 26 // SQLITE_CORRUPT, SQLITE_NOTADB
+	var sqliteErr *sqlite.Error
+	if !errors.As(err, &sqliteErr) {
 		return false
 	}
-	code := problem.Code() & 0xff
+	code := sqliteErr.Code() & 0xff
 	return code == corrupt || code == noDatabase
 }

@@ -22,8 +22,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// made returns the record of a run as a training leaves it. Its settings follow from its number.
-func made(number int) *weirv1.RunRecord {
+// testRecord returns the record of a finished training run whose settings are derived from its number.
+func testRecord(number int) *weirv1.RunRecord {
 	at := func(seconds int) *timestamppb.Timestamp {
 		return timestamppb.New(time.Unix(1_700_000_000+int64(60*number+seconds), 0))
 	}
@@ -48,14 +48,14 @@ func made(number int) *weirv1.RunRecord {
 	return &weirv1.RunRecord{Run: run}
 }
 
-func mades(from, to int) (records []*weirv1.RunRecord) {
+func testRecords(from, to int) (records []*weirv1.RunRecord) {
 	for i := from; i <= to; i++ {
-		records = append(records, made(i))
+		records = append(records, testRecord(i))
 	}
 	return records
 }
 
-// open returns the archive of a cluster.
+// open opens an archive and closes it when the test ends.
 func open(t testing.TB, path string, store blob.Store) *Archive {
 	t.Helper()
 	a, err := Open(path, store, slog.New(slog.DiscardHandler))
@@ -75,7 +75,7 @@ func newStore(t testing.TB) blob.Store {
 	return store
 }
 
-// write stores runs in batches of a size, and returns the last one.
+// write stores records in batches of the given size and returns the last head.
 func write(t testing.TB, a *Archive, after Head, size int, records []*weirv1.RunRecord) Head {
 	t.Helper()
 	for part := range slices.Chunk(records, size) {
@@ -94,7 +94,7 @@ func follow(t testing.TB, a *Archive, head Head) {
 	}
 }
 
-// digest returns that of all that an index has of ended runs.
+// digest returns a hash of all archived runs in an index.
 func digest(t testing.TB, a *Archive) string {
 	t.Helper()
 	hash := sha256.New()
@@ -103,7 +103,7 @@ func digest(t testing.TB, a *Archive) string {
 		"SELECT format('%d %s %d %d %s %s', number, id, batch, place, request, hex(content)) FROM run JOIN summary USING (number) WHERE batch > 0 ORDER BY number",
 		"SELECT format('%d %s %s %s', run, kind, name.name, quote(value)) FROM value JOIN name ON name.id = value.name WHERE run IN (SELECT number FROM run WHERE batch > 0) ORDER BY run, kind, name.name",
 	} {
-		if err := each(a.database().Query(query))(func(scan func(...any) error) error {
+		if err := forEachRow(a.database().Query(query))(func(scan func(...any) error) error {
 			var line string
 			err := scan(&line)
 			fmt.Fprintln(hash, line)
@@ -115,7 +115,7 @@ func digest(t testing.TB, a *Archive) string {
 	return fmt.Sprintf("%x", hash.Sum(nil))
 }
 
-// numbers returns those of a list.
+// numbers returns the run numbers that match a filter.
 func numbers(t testing.TB, a *Archive, text string) (list []int) {
 	t.Helper()
 	f, err := filter.Parse(text)
@@ -137,7 +137,7 @@ func numbers(t testing.TB, a *Archive, text string) (list []int) {
 
 func TestFiltersFindRuns(t *testing.T) {
 	a := open(t, "", newStore(t))
-	follow(t, a, write(t, a, Head{}, 7, mades(1, 40)))
+	follow(t, a, write(t, a, Head{}, 7, testRecords(1, 40)))
 	for text, want := range map[string][]int{
 		"number > 37":                      {40, 39, 38},
 		"number in (3, 5) order by number": {3, 5},
@@ -152,7 +152,7 @@ func TestFiltersFindRuns(t *testing.T) {
 		"run_name ilike 'Dig%' and number < 5":                                                          {4, 2},
 		"metrics.auc >= 0.9 order by metrics.auc desc":                                                  {25, 13, 38, 1},
 		"metrics.evaluate.auc > 0.9 and params.mode = 'sync' and params.label='y' order by metrics.auc": {1, 38, 13, 25},
-		// Two settings have this last part.
+		// Two settings end in "name".
 		"params.name = 'digits' and params.name = 'sgd' and number = 1": {1},
 		"params.verify_versions = true":                                 nil,
 		"params.verify_versions = false and number = 9":                 {9},
@@ -170,20 +170,20 @@ func TestFiltersFindRuns(t *testing.T) {
 	}
 }
 
-// An index that is lost, damaged, of another cluster or behind becomes equal to the others.
-func TestIndexIsMadeFromTheStore(t *testing.T) {
+// An index that is missing, corrupt, behind or from another cluster converges to the same content.
+func TestIndexIsRebuiltFromStore(t *testing.T) {
 	store := newStore(t)
-	whole := open(t, "", store)
-	first := write(t, whole, Head{}, 5, mades(1, 50))
-	follow(t, whole, first)
-	again := made(17)
-	again.Run.Tags = map[string]string{"seen": "twice"}                       // came back and left again
-	if _, err := whole.Write(t.Context(), first, mades(90, 95)); err != nil { // of a leader that was replaced at once
+	reference := open(t, "", store)
+	first := write(t, reference, Head{}, 5, testRecords(1, 50))
+	follow(t, reference, first)
+	again := testRecord(17)
+	again.Run.Tags = map[string]string{"seen": "twice"}                                 // archived a second time
+	if _, err := reference.Write(t.Context(), first, testRecords(90, 95)); err != nil { // an orphan from a deposed leader
 		t.Fatal(err)
 	}
-	last := write(t, whole, first, 5, append(mades(51, 80), again))
-	follow(t, whole, last)
-	want := digest(t, whole)
+	last := write(t, reference, first, 5, append(testRecords(51, 80), again))
+	follow(t, reference, last)
+	want := digest(t, reference)
 
 	path := filepath.Join(t.TempDir(), "runs.db")
 	late := open(t, path, store)
@@ -192,20 +192,20 @@ func TestIndexIsMadeFromTheStore(t *testing.T) {
 	if digest(t, late) != want {
 		t.Error("an index that was behind differs")
 	}
-	follow(t, late, first) // a coordinator that starts knows an older state first
+	follow(t, late, first) // A restarting coordinator starts from an older state.
 	if digest(t, late) != want {
 		t.Error("an older state has changed the index")
 	}
 	late.Close()
 
 	other := newStore(t)
-	stranger := open(t, path, other)
-	strange := write(t, stranger, Head{}, 5, mades(1, 10))
-	follow(t, stranger, strange)
-	if got := numbers(t, stranger, ""); len(got) != 10 {
-		t.Errorf("the index of another cluster gives %v", got)
+	foreign := open(t, path, other)
+	foreignHead := write(t, foreign, Head{}, 5, testRecords(1, 10))
+	follow(t, foreign, foreignHead)
+	if got := numbers(t, foreign, ""); len(got) != 10 {
+		t.Errorf("index rebuilt for another cluster lists %v, want 10 runs", got)
 	}
-	stranger.Close()
+	foreign.Close()
 	follow(t, open(t, path, store), last)
 
 	for damage, content := range map[string][]byte{"no database": []byte("this is none"), "empty": nil} {
@@ -213,21 +213,21 @@ func TestIndexIsMadeFromTheStore(t *testing.T) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		anew := open(t, path, store)
-		follow(t, anew, last)
-		if digest(t, anew) != want {
+		rebuilt := open(t, path, store)
+		follow(t, rebuilt, last)
+		if digest(t, rebuilt) != want {
 			t.Errorf("%s: the new index differs", damage)
 		}
 	}
 }
 
-// One object that is lost hides its own runs and no others, until it is back.
-func TestLostRecordsHideNoOthers(t *testing.T) {
+// A lost batch hides only its own runs, and only until it is restored.
+func TestLostBatchHidesOnlyItsRuns(t *testing.T) {
 	ctx, store := t.Context(), newStore(t)
-	whole := open(t, "", store)
-	last := write(t, whole, Head{}, 5, mades(1, 30))
-	follow(t, whole, last)
-	objects, err := store.List(ctx, folder)
+	reference := open(t, "", store)
+	last := write(t, reference, Head{}, 5, testRecords(1, 30))
+	follow(t, reference, last)
+	objects, err := store.List(ctx, keyPrefix)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -255,16 +255,16 @@ func TestLostRecordsHideNoOthers(t *testing.T) {
 	}
 	a = open(t, path, store)
 	follow(t, a, last)
-	if digest(t, a) != digest(t, whole) {
-		t.Error("the index differs when they are back")
+	if digest(t, a) != digest(t, reference) {
+		t.Error("index differs after the batches were restored")
 	}
 }
 
-// Whoever meets damage says so, and the index is made anew.
-func TestDamagedPagesAreNoticed(t *testing.T) {
+// A query that hits corruption returns an error, and the next Follow rebuilds the index.
+func TestCorruptIndexIsRebuilt(t *testing.T) {
 	store, path := newStore(t), filepath.Join(t.TempDir(), "runs.db")
 	a := open(t, path, store)
-	last := write(t, a, Head{}, 50, mades(1, 500))
+	last := write(t, a, Head{}, 50, testRecords(1, 500))
 	follow(t, a, last)
 	want := digest(t, a)
 	var page int64
@@ -285,7 +285,7 @@ func TestDamagedPagesAreNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := a.List(t.Context(), Query{Filter: f, Limit: 1000, Bytes: 1 << 30}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a list over damaged pages gives %v", err)
+		t.Errorf("List on corrupt pages: got %v, want the corruption error", err)
 	}
 	follow(t, a, last)
 	if digest(t, a) != want {
@@ -293,18 +293,18 @@ func TestDamagedPagesAreNoticed(t *testing.T) {
 	}
 }
 
-func TestIndexWithoutAFolderIsAnError(t *testing.T) {
+func TestOpenFailsWithoutDirectory(t *testing.T) {
 	if _, err := Open(filepath.Join(t.TempDir(), "missing", "runs.db"), newStore(t), slog.New(slog.DiscardHandler)); err == nil {
-		t.Error("an index is open in a folder that does not exist")
+		t.Error("Open succeeded in a directory that does not exist")
 	}
 }
 
-func TestRecordsStay(t *testing.T) {
+func TestLookUpArchivedRun(t *testing.T) {
 	ctx := t.Context()
 	a := open(t, "", newStore(t))
-	scheduled := made(21) // of ann, as is 18
+	scheduled := testRecord(21) // owned by ann, like run 18
 	scheduled.Run.RequestId = ""
-	follow(t, a, write(t, a, Head{}, 7, append(mades(1, 20), scheduled)))
+	follow(t, a, write(t, a, Head{}, 7, append(testRecords(1, 20), scheduled)))
 	id, err := a.ID(ctx, 13)
 	if err != nil {
 		t.Fatal(err)
@@ -317,12 +317,12 @@ func TestRecordsStay(t *testing.T) {
 		"by request": func() (string, error) { return a.Requested("request 13") },
 		"last of ann": func() (string, error) {
 			id, _, err := a.Last(ctx, "ann")
-			return map[string]string{made(18).Run.Id: made(13).Run.Id}[id], err
+			return map[string]string{testRecord(18).Run.Id: testRecord(13).Run.Id}[id], err
 		},
 		"by its beginning": func() (string, error) {
 			ids, err := a.Beginning(ctx, id[:len(id)-1], 20)
 			if len(ids) != 10 {
-				t.Errorf("%d runs begin like it", len(ids))
+				t.Errorf("got %d ids with the prefix, want 10", len(ids))
 			}
 			return ids[3], err
 		},
@@ -336,12 +336,12 @@ func TestRecordsStay(t *testing.T) {
 	}
 }
 
-// Runs in the state are listed as they are now, and those that go on come first.
+// Live runs are listed with their current state, and active runs come first.
 func TestLiveRunsAreListed(t *testing.T) {
 	a := open(t, "", newStore(t))
-	head := write(t, a, Head{}, 7, mades(1, 5))
+	head := write(t, a, Head{}, 7, testRecords(1, 5))
 	follow(t, a, head)
-	live := made(3).Run // goes on again
+	live := testRecord(3).Run // resumed after it was archived
 	live.EndedAt, live.State = nil, weirv1.RunState_RUN_STATE_RUNNING
 	reflect := func(l Live) {
 		t.Helper()
@@ -349,26 +349,26 @@ func TestLiveRunsAreListed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reflect(Live{Changed: []*weirv1.Run{live, made(6).Run}, Revisions: []uint64{9, 9}})
+	reflect(Live{Changed: []*weirv1.Run{live, testRecord(6).Run}, Revisions: []uint64{9, 9}})
 	if got := numbers(t, a, ""); !slices.Equal(got, []int{3, 6, 5, 4, 2, 1}) {
 		t.Errorf("the list is %v", got)
 	}
-	follow(t, a, write(t, a, head, 7, []*weirv1.RunRecord{made(3)}))
-	reflect(Live{Gone: []string{made(3).Run.Id, made(6).Run.Id}})
+	follow(t, a, write(t, a, head, 7, []*weirv1.RunRecord{testRecord(3)}))
+	reflect(Live{Gone: []string{testRecord(3).Run.Id, testRecord(6).Run.Id}})
 	if got := numbers(t, a, ""); !slices.Equal(got, []int{5, 4, 3, 2, 1}) {
-		t.Errorf("the list is %v when one has left with a record, and one was forgotten", got)
+		t.Errorf("after one run was archived and one dropped, got %v", got)
 	}
 }
 
-// A run leaves the state before the index has its record. In between it is listed, too.
-func TestRunsAreListedWhileTheyLeave(t *testing.T) {
+// A run leaves the state before the index has its record, and must stay listed in between.
+func TestRunsStayListedDuringArchiving(t *testing.T) {
 	a := open(t, "", newStore(t))
-	head := write(t, a, Head{}, 7, mades(1, 5))
+	head := write(t, a, Head{}, 7, testRecords(1, 5))
 	follow(t, a, head)
-	next := write(t, a, head, 7, mades(6, 7))
+	next := write(t, a, head, 7, testRecords(6, 7))
 	for _, live := range []Live{
-		{Changed: []*weirv1.Run{made(6).Run, made(7).Run}, Revisions: []uint64{8, 9}, Head: head},
-		{Gone: []string{made(6).Run.Id, made(7).Run.Id}, Head: next},
+		{Changed: []*weirv1.Run{testRecord(6).Run, testRecord(7).Run}, Revisions: []uint64{8, 9}, Head: head},
+		{Gone: []string{testRecord(6).Run.Id, testRecord(7).Run.Id}, Head: next},
 	} {
 		if err := a.Reflect(t.Context(), func(map[string]uint64) Live { return live }); err != nil {
 			t.Fatal(err)
@@ -379,8 +379,8 @@ func TestRunsAreListedWhileTheyLeave(t *testing.T) {
 	}
 }
 
-// Whoever writes to the index after it has read must have the lock already: SQLite refuses it to those who ask for it so late.
-func TestWritersHoldTheLockFromTheBeginning(t *testing.T) {
+// A write transaction must lock up front, because SQLite does not wait for the lock once a transaction has read.
+func TestWriteTransactionLocksImmediately(t *testing.T) {
 	a := open(t, filepath.Join(t.TempDir(), "index"), newStore(t))
 	other, err := a.database().Conn(t.Context())
 	if err != nil {
@@ -392,9 +392,9 @@ func TestWritersHoldTheLockFromTheBeginning(t *testing.T) {
 	}
 	err = a.write(t.Context(), func(w *writer) error {
 		if _, err := other.ExecContext(t.Context(), "DELETE FROM run"); err == nil {
-			t.Error("somebody else could write before the first write of a writer")
+			t.Error("another connection could write before the transaction's first write")
 		}
-		return w.put(row{summary: summary.Of(made(1).Run)})
+		return w.put(row{summary: summary.Of(testRecord(1).Run)})
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -405,11 +405,11 @@ func TestWritersHoldTheLockFromTheBeginning(t *testing.T) {
 }
 
 var (
-	benchRuns  = flag.Int("runs", 10_000, "ended runs of the benchmark")
-	benchIndex = flag.String("index", "", "an index that an earlier benchmark has left, or that this one leaves")
+	benchRuns  = flag.Int("runs", 10_000, "number of archived runs in the benchmark")
+	benchIndex = flag.String("index", "", "path of an index to reuse or create for the benchmark")
 )
 
-// cpuTime returns the time that this process has computed, which says more than a clock where others compute as well.
+// cpuTime returns the CPU time of this process, which is more stable than wall time on a busy machine.
 func cpuTime(b *testing.B) time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -418,24 +418,24 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// BenchmarkIndex says how long it takes to make the index anew, and to list runs.
+// BenchmarkIndex measures rebuilding the index, listing runs and completing filters.
 func BenchmarkIndex(b *testing.B) {
 	measure := func(name string, f func(b *testing.B)) {
 		b.Run(name, func(b *testing.B) {
-			began := cpuTime(b)
+			start := cpuTime(b)
 			for b.Loop() {
 				f(b)
 			}
-			b.ReportMetric(float64((cpuTime(b)-began).Microseconds())/1000/float64(b.N), "cpu-ms/op")
+			b.ReportMetric(float64((cpuTime(b)-start).Microseconds())/1000/float64(b.N), "cpu-ms/op")
 		})
 	}
 	path := cmp.Or(*benchIndex, filepath.Join(b.TempDir(), "runs.db"))
 	store := newStore(b)
 	a := open(b, path, store)
 	if a.head.Number == 0 {
-		head := write(b, a, Head{}, 200, mades(1, *benchRuns))
+		head := write(b, a, Head{}, 200, testRecords(1, *benchRuns))
 		measure("make", func(b *testing.B) {
-			if err := a.anew(b.Context(), nil); err != nil {
+			if err := a.lockAndReset(b.Context(), nil); err != nil {
 				b.Fatal(err)
 			}
 			follow(b, a, head)

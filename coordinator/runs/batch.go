@@ -15,42 +15,43 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A batch is an object "runs/<number>-<digest>": a weirv1.RunBatch, compressed by zstd. The digest is that of the object, in hexadecimal.
-// Each one names the digest of the one before, so the last one vouches for all. Where a leader was replaced at the wrong moment there are
-// two of a number, of which the next one names one.
+// A batch is a zstd-compressed weirv1.RunBatch, stored as "runs/<number>-<digest>", where digest is the hexadecimal
+// SHA-256 of the object. Each batch contains the digest of its predecessor, which forms a hash chain (A2). A leader
+// change can leave two batches with the same number; the next batch references the valid one.
 
 const (
-	folder = "runs/"
-	// maxBatchBytes bounds a batch before compression, and with it what a damaged one can make a reader allocate.
+	keyPrefix = "runs/"
+	// maxBatchBytes limits the uncompressed size of a batch, and thus the memory that a corrupt batch can make a reader
+	// allocate.
 	maxBatchBytes = 256 << 20
 )
 
-// errLost marks a batch that is missing or damaged in the store. The others are of use without it.
+// errLost marks a batch that is missing or corrupt in the store. The other batches remain usable.
 var errLost = errors.New("records are lost")
 
-// Head names a batch, which vouches for all before it. The zero value is that of a cluster without ended runs.
+// Head identifies a batch and, through the hash chain, all its predecessors. The zero value is an empty archive.
 type Head struct {
-	// Number counts from 1.
+	// Number starts at 1.
 	Number uint64
 	Digest string
 }
 
-func (h Head) key() string { return fmt.Sprintf("%s%012d-%s", folder, h.Number, h.Digest) }
+func (h Head) key() string { return fmt.Sprintf("%s%012d-%s", keyPrefix, h.Number, h.Digest) }
 
-// parseKey returns what key has made.
+// parseKey is the inverse of Head.key.
 func parseKey(key string) (h Head, ok bool) {
-	number, digest, ok := strings.Cut(strings.TrimPrefix(key, folder), "-")
+	number, digest, ok := strings.Cut(strings.TrimPrefix(key, keyPrefix), "-")
 	n, err := strconv.ParseUint(number, 10, 64)
 	return Head{n, digest}, ok && err == nil && len(digest) == 2*sha256.Size
 }
 
-// Write stores the records that follow a batch, and returns the name of the new one. It is no part of the archive before the replicated
-// state names it.
+// Write stores records as the successor of the batch after, and returns the new head. The batch becomes part of the
+// archive only when the replicated state references it.
 func (a *Archive) Write(ctx context.Context, after Head, records []*weirv1.RunRecord) (Head, error) {
 	return a.append(ctx, after, &weirv1.RunBatch{Records: records})
 }
 
-// append stores a batch as the successor of another one.
+// append stores batch as the successor of after.
 func (a *Archive) append(ctx context.Context, after Head, batch *weirv1.RunBatch) (Head, error) {
 	batch.Number, batch.Previous = after.Number+1, after.Digest
 	content, err := proto.Marshal(batch)
@@ -71,7 +72,7 @@ func (a *Archive) append(ctx context.Context, after Head, batch *weirv1.RunBatch
 	return head, nil
 }
 
-// read returns a batch that is as it was written.
+// read reads a batch and verifies its digest.
 func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 	content, err := a.store.Get(ctx, h.key(), maxBatchBytes)
 	if errors.Is(err, blob.ErrNotFound) {
@@ -101,12 +102,13 @@ func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 	return batch, nil
 }
 
-// chain returns the names of the batches after one up to another, in their order.
+// chain returns the heads in the range (after, until], oldest first. It reads a batch only if the listing does not
+// identify its predecessor.
 func (a *Archive) chain(ctx context.Context, after, until Head) ([]Head, error) {
 	if until.Number == after.Number+1 {
 		return []Head{until}, nil
 	}
-	objects, err := a.store.List(ctx, folder)
+	objects, err := a.store.List(ctx, keyPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("runs: %w", err)
 	}

@@ -12,18 +12,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// ErrNotFound marks a run that the index does not have.
+// ErrNotFound is returned for a run that is not in the archive.
 var ErrNotFound = errors.New("finished run not found")
 
-// ID returns the id of an ended run by its number.
+// ID returns the id of the archived run with the given number.
 func (a *Archive) ID(ctx context.Context, number uint64) (string, error) {
 	return a.id(ctx, "number = ?", int64(number))
 }
 
-// Last returns the id and the number of the newest ended run that a user has submitted, or of all if user is empty. Runs without a user
-// belong to all.
+// Last returns the id and number of the newest archived run that user submitted, or that any user submitted if user is
+// empty. Runs without a user match every user.
 func (a *Archive) Last(ctx context.Context, user string) (id string, number uint64, err error) {
-	// Runs that a schedule has started have no request; neither have those of the first release.
+	// Prefer runs with a request id. Scheduled runs and runs from the first release have none.
 	for _, condition := range []string{"request IS NOT NULL AND", ""} {
 		err = a.reader().QueryRowContext(ctx, `SELECT id, number FROM run WHERE `+condition+` batch > 0 AND parent IS NULL AND (? = '' OR user IS NULL OR user = ?)
 			ORDER BY number DESC LIMIT 1`, user, user).Scan(&id, &number)
@@ -31,38 +31,38 @@ func (a *Archive) Last(ctx context.Context, user string) (id string, number uint
 			break
 		}
 	}
-	return id, number, a.found(err)
+	return id, number, a.lookupError(err)
 }
 
-// Requested returns the id of the ended run that a request has made. It takes some microseconds.
+// IDByRequest returns the id of the archived run that a request created. It takes a few microseconds.
 func (a *Archive) Requested(request string) (id string, err error) {
 	a.mu.RLock()
-	statement := a.requested
+	statement := a.byRequest
 	a.mu.RUnlock()
 	err = statement.QueryRow(request).Scan(&id)
-	return id, a.found(err)
+	return id, a.lookupError(err)
 }
 
 func (a *Archive) id(ctx context.Context, where string, args ...any) (id string, err error) {
 	err = a.reader().QueryRowContext(ctx, "SELECT id FROM run WHERE batch > 0 AND "+where, args...).Scan(&id)
-	return id, a.found(err)
+	return id, a.lookupError(err)
 }
 
-// found says in words of this package how a look for one row went.
-func (a *Archive) found(err error) error {
+// lookupError converts the error of a single-row query to this package's errors.
+func (a *Archive) lookupError(err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
 		return ErrNotFound
 	}
 	if err != nil {
-		return a.failed(err)
+		return a.readError(err)
 	}
 	return nil
 }
 
-// Beginning returns the first ids of ended runs that begin in a way, at most limit.
+// IDsWithPrefix returns the first limit ids of archived runs that start with prefix.
 func (a *Archive) Beginning(ctx context.Context, prefix string, limit int) (ids []string, err error) {
-	// Ids are of capital letters and digits, which all come before a small one.
-	err = each(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))(
+	// Ids consist of digits and uppercase letters, which all sort before "z".
+	err = forEachRow(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))(
 		func(scan func(...any) error) error {
 			var id string
 			err := scan(&id)
@@ -70,42 +70,43 @@ func (a *Archive) Beginning(ctx context.Context, prefix string, limit int) (ids 
 			return err
 		})
 	if err != nil {
-		return nil, a.failed(err)
+		return nil, a.readError(err)
 	}
 	return ids, nil
 }
 
-// Ended returns the ids of about as many runs that have ended in a time, the earliest ones, and the end of the time that they cover.
+// Ended returns the ids of the earliest archived runs that ended in [from, until), and the end of the interval that
+// they cover. It exceeds limit only to include all runs that ended in the same millisecond as the last.
 func (a *Archive) Ended(ctx context.Context, from, until time.Time, limit int) (ids []string, covered time.Time, err error) {
 	var last int64
 	err = a.reader().QueryRowContext(ctx, `SELECT coalesce(max(ended), 0) FROM
 		(SELECT ended FROM run WHERE batch > 0 AND ended >= ? AND ended < ? ORDER BY ended LIMIT ?)`, from.UnixMilli(), until.UnixMilli(), limit).Scan(&last)
 	if err != nil || last == 0 {
-		return nil, until, a.found(err)
+		return nil, until, a.lookupError(err)
 	}
-	err = each(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND ended >= ? AND ended <= ?", from.UnixMilli(), last))(
+	err = forEachRow(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND ended >= ? AND ended <= ?", from.UnixMilli(), last))(
 		func(scan func(...any) error) error {
 			var id string
 			err := scan(&id)
 			ids = append(ids, id)
 			return err
 		})
-	return ids, time.UnixMilli(last + 1), a.found(err)
+	return ids, time.UnixMilli(last + 1), a.lookupError(err)
 }
 
-// Window says which ended runs are wanted.
+// Window selects archived runs.
 type Window struct {
-	// After is the number before the first.
+	// After excludes run numbers up to and including it.
 	After uint64
-	// They have ended at EndedSince or later, and were submitted until SubmittedUntil.
+	// Selected runs ended at or after EndedSince, and were submitted at or before SubmittedUntil.
 	EndedSince, SubmittedUntil time.Time
-	// Users are those whose runs are wanted; none means all.
+	// Users restricts the runs to these users; empty means all.
 	Users []string
 }
 
-// Within returns the ids of the first ended runs in a window, by number.
+// Within returns the ids of the first limit archived runs in a window, ordered by number.
 func (a *Archive) Within(ctx context.Context, w Window, limit int) (ids []string, err error) {
-	query := "SELECT id FROM run WHERE batch > 0 AND +number > ? AND ended >= ? AND submitted <= ?" // The + lets the time choose the index.
+	query := "SELECT id FROM run WHERE batch > 0 AND +number > ? AND ended >= ? AND submitted <= ?" // The unary + makes SQLite use the index on ended.
 	args := []any{int64(min(w.After, math.MaxInt64)), w.EndedSince.UnixMilli(), w.SubmittedUntil.UnixMilli()}
 	if len(w.Users) > 0 {
 		query += " AND +user IN (NULL" + strings.Repeat(", ?", len(w.Users)) + ")"
@@ -113,16 +114,16 @@ func (a *Archive) Within(ctx context.Context, w Window, limit int) (ids []string
 			args = append(args, user)
 		}
 	}
-	err = each(a.reader().QueryContext(ctx, query+" ORDER BY +number LIMIT ?", append(args, limit)...))(func(scan func(...any) error) error {
+	err = forEachRow(a.reader().QueryContext(ctx, query+" ORDER BY +number LIMIT ?", append(args, limit)...))(func(scan func(...any) error) error {
 		var id string
 		err := scan(&id)
 		ids = append(ids, id)
 		return err
 	})
-	return ids, a.found(err)
+	return ids, a.lookupError(err)
 }
 
-// Record returns all that is known of an ended run, by its id.
+// Record returns the full record of an archived run.
 func (a *Archive) Record(ctx context.Context, id string) (*weirv1.RunRecord, error) {
 	records, err := a.Records(ctx, []string{id})
 	if err == nil && records[id] == nil {
@@ -131,40 +132,40 @@ func (a *Archive) Record(ctx context.Context, id string) (*weirv1.RunRecord, err
 	return records[id], err
 }
 
-// Records returns those of ended runs, by their ids. Whatever is in one batch is read at once.
+// Records returns the records of archived runs by id, omitting unknown ids. It reads each batch at most once.
 func (a *Archive) Records(ctx context.Context, ids []string) (map[string]*weirv1.RunRecord, error) {
-	places := make(map[Head]map[string]int)
+	offsets := make(map[Head]map[string]int)
 	records := make(map[string]*weirv1.RunRecord)
 	for _, id := range ids {
 		var h Head
-		var place int
-		err := a.found(a.reader().QueryRowContext(ctx,
-			"SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?", id).Scan(&h.Number, &h.Digest, &place))
+		var offset int
+		err := a.lookupError(a.reader().QueryRowContext(ctx,
+			"SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?", id).Scan(&h.Number, &h.Digest, &offset))
 		if err == ErrNotFound {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		if known := a.recent.of(h, id); known != nil {
+		if known := a.cache.get(h, id); known != nil {
 			records[id] = known
 			continue
 		}
-		if places[h] == nil {
-			places[h] = make(map[string]int)
+		if offsets[h] == nil {
+			offsets[h] = make(map[string]int)
 		}
-		places[h][id] = place
+		offsets[h][id] = offset
 	}
-	for h, placed := range places {
+	for h, byID := range offsets {
 		batch, err := a.read(ctx, h)
 		if err != nil {
 			return nil, err
 		}
-		for id, place := range placed {
-			if place >= len(batch.Records) || batch.Records[place].GetRun().GetId() != id {
+		for id, offset := range byID {
+			if offset >= len(batch.Records) || batch.Records[offset].GetRun().GetId() != id {
 				return nil, fmt.Errorf("runs: %s does not contain run %s at the position recorded in the index", h.key(), id)
 			}
-			records[id] = batch.Records[place]
-			a.recent.keep(h, id, batch.Records[place])
+			records[id] = batch.Records[offset]
+			a.cache.put(h, id, batch.Records[offset])
 		}
 	}
 	return records, nil

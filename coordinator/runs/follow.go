@@ -12,33 +12,33 @@ import (
 )
 
 const (
-	// ahead is how many batches are read while others are written to the index.
-	ahead = 4
-	// runsAtOnce are written in one transaction, so that nobody waits long for a turn.
-	runsAtOnce = 2000
+	// readAhead is the number of batches that are prefetched while others are written to the index.
+	readAhead = 4
+	// runsPerTx is the approximate number of runs per transaction. It keeps writeLock from being held for long.
+	runsPerTx = 2000
 )
 
-// Follow brings the index up to a batch that the replicated state names.
+// Follow updates the index to head, the batch that the replicated state references.
 func (a *Archive) Follow(ctx context.Context, head Head) error {
-	leave, err := enter(ctx, a.following)
+	unlock, err := acquire(ctx, a.followLock)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	have, err := a.base(ctx, head)
 	if err != nil || have.Number >= head.Number {
 		return err
 	}
 	err = a.follow(ctx, have, head)
 	if errors.Is(err, errOtherCluster) {
-		if err = a.anew(ctx, err); err == nil {
+		if err = a.lockAndReset(ctx, err); err == nil {
 			err = a.follow(ctx, Head{}, head)
 		}
 	}
 	return err
 }
 
-// errOtherCluster says that the first batch that is missing does not follow the last one of the index.
+// errOtherCluster means that the index's last batch is not part of this cluster's hash chain.
 var errOtherCluster = errors.New("runs: the index belongs to another cluster")
 
 func (a *Archive) follow(ctx context.Context, have, head Head) error {
@@ -49,7 +49,7 @@ func (a *Archive) follow(ctx context.Context, have, head Head) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var readers sync.WaitGroup
 	defer func() { cancel(); readers.Wait() }()
-	batches := make(chan chan batch, ahead)
+	batches := make(chan chan batch, readAhead)
 	readers.Go(func() {
 		defer close(batches)
 		for _, h := range heads {
@@ -78,7 +78,7 @@ func (a *Archive) follow(ctx context.Context, have, head Head) error {
 		}
 		have = next.head
 		waiting = append(waiting, next)
-		if count += len(next.rows) + len(next.removed); count >= runsAtOnce || have == head {
+		if count += len(next.rows) + len(next.removed); count >= runsPerTx || have == head {
 			if err := a.add(ctx, waiting); err != nil {
 				return err
 			}
@@ -88,29 +88,30 @@ func (a *Archive) follow(ctx context.Context, have, head Head) error {
 	return context.Cause(ctx)
 }
 
-// base returns the batch from which the index goes on. One that is damaged, or of another cluster, begins anew.
+// base returns the batch from which to continue indexing. It first resets an index that is corrupt or belongs to
+// another cluster.
 func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
-	leave, err := enter(ctx, a.turn)
+	unlock, err := acquire(ctx, a.writeLock)
 	if err != nil {
 		return Head{}, err
 	}
-	defer leave()
-	if a.broken.Swap(false) {
-		if err := a.begin(ErrDamaged); err != nil {
+	defer unlock()
+	if a.corrupt.Swap(false) {
+		if err := a.resetLocked(ErrDamaged); err != nil {
 			return Head{}, fmt.Errorf("runs: index: %w", err)
 		}
 	}
 	if head.Number == 0 && a.head.Number == 0 || a.head == head {
 		return a.head, nil
 	}
-	// A coordinator that has just started may know more here than its state.
+	// After a restart, the index may be ahead of the state, which is still replaying the log.
 	digest := ""
 	known := Head{min(a.head.Number, head.Number), head.Digest}
 	if a.head.Number > 0 && known.Number > 0 {
 		err = a.database().QueryRowContext(ctx, "SELECT digest FROM batch WHERE number = ?", known.Number).Scan(&digest)
 	}
-	if damaged(err) || err == nil && a.head.Number >= head.Number && digest != head.Digest {
-		err = a.begin(cmp.Or(err, errOtherCluster))
+	if isCorrupt(err) || err == nil && a.head.Number >= head.Number && digest != head.Digest {
+		err = a.resetLocked(cmp.Or(err, errOtherCluster))
 	}
 	if err != nil {
 		return Head{}, fmt.Errorf("runs: index: %w", err)
@@ -118,32 +119,32 @@ func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
 	return a.head, nil
 }
 
-// begin makes the index anew. The caller holds the turn.
-func (a *Archive) begin(reason error) error {
+// resetLocked empties the index so that it is rebuilt. The caller must hold writeLock.
+func (a *Archive) resetLocked(reason error) error {
 	a.logger.Warn("rebuilding the index of finished runs", "path", a.path, "reason", reason)
 	err := a.reset()
 	if err != nil {
-		a.broken.Store(true) // The next try may find space.
+		a.corrupt.Store(true) // Retry later; the disk may be full.
 	}
 	return err
 }
 
-func (a *Archive) anew(ctx context.Context, reason error) error {
-	leave, err := enter(ctx, a.turn)
+func (a *Archive) lockAndReset(ctx context.Context, reason error) error {
+	unlock, err := acquire(ctx, a.writeLock)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	return a.begin(reason)
+	defer unlock()
+	return a.resetLocked(reason)
 }
 
-// batch is one that was read, with its rows.
+// batch is a batch that was read and converted to rows.
 type batch struct {
 	head     Head
 	previous string
 	rows     []row
 	removed  []*weirv1.RemovedRun
-	err      error // errLost if it has no rows for that
+	err      error // errLost if the batch is missing or corrupt
 }
 
 func (a *Archive) prepare(ctx context.Context, h Head) batch {
@@ -158,13 +159,13 @@ func (a *Archive) prepare(ctx context.Context, h Head) batch {
 	return b
 }
 
-// add writes batches that follow the last one.
+// add appends batches to the index in one transaction.
 func (a *Archive) add(ctx context.Context, batches []batch) error {
-	leave, err := enter(ctx, a.turn)
+	unlock, err := acquire(ctx, a.writeLock)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	err = a.write(ctx, func(w *writer) error {
 		for _, b := range batches {
 			if ctx.Err() != nil {
@@ -186,15 +187,15 @@ func (a *Archive) add(ctx context.Context, batches []batch) error {
 		}
 		return nil
 	})
-	if damaged(err) {
-		_ = a.begin(err) // The next try tells what is wrong, if anything is.
+	if isCorrupt(err) {
+		_ = a.resetLocked(err) // If this fails, the next attempt reports it.
 	}
 	if err != nil {
 		return fmt.Errorf("runs: add to index: %w", err)
 	}
 	for _, b := range batches {
 		for _, r := range b.rows {
-			delete(a.seen, r.summary.Id) // one that is in the state again, or still, gets its row anew
+			delete(a.seen, r.summary.Id) // If the run is live, SyncLive must rewrite its row.
 		}
 		for _, run := range b.removed {
 			delete(a.seen, run.Id)
@@ -204,32 +205,33 @@ func (a *Archive) add(ctx context.Context, batches []batch) error {
 	return nil
 }
 
-// Live are the runs in the state that have changed since the index has seen them, and those that have left.
+// Live describes how the runs in the replicated state have changed since they were last indexed.
 type Live struct {
 	Changed []*weirv1.Run
-	// Revisions are those of the changed ones.
+	// Revisions is parallel to Changed.
 	Revisions []uint64
 	Gone      []string
-	// Head is the newest batch that the state names.
+	// Head is the newest batch that the state references.
 	Head Head
 }
 
-// Reflect gives the runs in the state their rows. look is called with the revisions of those that have some.
-func (a *Archive) Reflect(ctx context.Context, look func(seen map[string]uint64) Live) error {
-	leave, err := enter(ctx, a.turn)
+// SyncLive updates the rows of the runs in the replicated state. It calls diff with the indexed revision of each such
+// run.
+func (a *Archive) Reflect(ctx context.Context, diff func(seen map[string]uint64) Live) error {
+	unlock, err := acquire(ctx, a.writeLock)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	live := look(a.seen)
+	defer unlock()
+	live := diff(a.seen)
 	if a.head.Number < live.Head.Number {
-		live.Gone = nil // their records may be in a batch that is still to come: until then they keep the rows that they have
+		live.Gone = nil // Their records may be in a batch that is not indexed yet, so keep their rows until then.
 	}
 	if len(live.Changed)+len(live.Gone) == 0 {
 		return nil
 	}
 	err = a.write(ctx, func(w *writer) error {
-		for _, id := range live.Gone { // unless its record has come meanwhile
+		for _, id := range live.Gone { // Rows that were archived in the meantime stay.
 			var number uint64
 			if err := w.tx.QueryRow("SELECT coalesce(max(number), 0) FROM run WHERE id = ? AND batch = 0", id).Scan(&number); err != nil {
 				return err

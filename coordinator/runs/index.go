@@ -18,25 +18,26 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// The tables of the index. Times are milliseconds since 1970; what a run lacks is NULL.
+// schema creates the tables of the index. Times are Unix milliseconds, and missing values are NULL.
 //
-// Settings, metrics and tags lie in one table, in the order of what they end with: so params.rate finds train.optimizer.rate, and a
-// condition reads only rows of its field. A family has all names of one kind with the same last part.
-const tables = `
+// Settings, metrics and tags share the table value, which is clustered by family. A family is the set of names of one
+// kind that have the same last component. This lets params.rate match train.optimizer.rate, and a condition reads only
+// the rows of its own field.
+const schema = `
 CREATE TABLE batch (
 	number INTEGER PRIMARY KEY,
 	digest TEXT NOT NULL,
-	lost INTEGER NOT NULL -- whether it could not be read, so that its runs are missing
+	lost INTEGER NOT NULL -- set if the batch was unreadable, so its runs are missing
 );
 CREATE TABLE run (
 	number INTEGER PRIMARY KEY,
 	id TEXT NOT NULL UNIQUE,
 	batch INTEGER NOT NULL, -- 0 for a run in the state
-	place INTEGER NOT NULL, -- of its record in the batch
-	going INTEGER NOT NULL,
+	place INTEGER NOT NULL, -- offset of the record in the batch
+	going INTEGER NOT NULL, -- set while the run is active
 	workflow TEXT, state TEXT, user TEXT, note TEXT, parent TEXT, request TEXT,
 	submitted INTEGER, started INTEGER, ended INTEGER,
-	name TEXT, -- that of the workflow if the run has none of its own
+	name TEXT, -- defaults to the workflow name
 	deleted INTEGER NOT NULL,
 	team TEXT NOT NULL
 );
@@ -51,12 +52,12 @@ CREATE TABLE summary (number INTEGER PRIMARY KEY, content BLOB NOT NULL);
 CREATE TABLE name (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL, family INTEGER NOT NULL, UNIQUE (kind, name));
 CREATE TABLE value (
 	family INTEGER, run INTEGER, name INTEGER, value,
-	text TEXT, -- of a setting that is a number, as it was written: 1.10 and 1.1 are different strings
+	text TEXT, -- original spelling of a numeric setting: 1.10 and 1.1 are different strings
 	PRIMARY KEY (family, run, name)
 ) WITHOUT ROWID;
 `
 
-// name is that of a setting, metric or tag.
+// name identifies a setting, metric or tag.
 type name struct {
 	kind filter.Kind
 	name string
@@ -64,7 +65,7 @@ type name struct {
 
 type nameID struct{ id, family int64 }
 
-// family returns the name that stands for all with the same last part. Tags have no parts.
+// family returns the last component of n, which represents all names that end with it. Tags are not split.
 func (n name) family() name {
 	if n.kind == filter.Tag {
 		return n
@@ -72,7 +73,8 @@ func (n name) family() name {
 	return name{n.kind, n.name[strings.LastIndexByte(n.name, '.')+1:]}
 }
 
-// load reads what is kept in memory, and makes the tables where there are none. The caller holds the turn, or is alone.
+// load creates the tables if necessary and initializes the in-memory state. The caller must hold writeLock or have
+// exclusive access.
 func (a *Archive) load() error {
 	db := a.database()
 	a.head, a.seen, a.names = Head{}, make(map[string]uint64), make(map[name]nameID)
@@ -81,24 +83,24 @@ func (a *Archive) load() error {
 		return err
 	}
 	if found == 0 {
-		_, err := db.Exec(fmt.Sprintf("BEGIN; %s PRAGMA user_version = %d; COMMIT", tables, version))
+		_, err := db.Exec(fmt.Sprintf("BEGIN; %s PRAGMA user_version = %d; COMMIT", schema, schemaVersion))
 		return err
 	}
-	if found != version {
-		return fmt.Errorf("run index schema version mismatch: got %d, expected %d", found, version)
+	if found != schemaVersion {
+		return fmt.Errorf("run index schema version mismatch: got %d, expected %d", found, schemaVersion)
 	}
 	lost := false
 	if err := db.QueryRow("SELECT EXISTS (SELECT 1 FROM batch WHERE lost)").Scan(&lost); err != nil {
 		return err
 	}
 	if lost {
-		return errLost // Whoever starts a coordinator may have brought them back.
+		return errLost // Rebuild, because an operator may have restored the lost batches.
 	}
 	err := db.QueryRow("SELECT number, digest FROM batch ORDER BY number DESC LIMIT 1").Scan(&a.head.Number, &a.head.Digest)
 	if err != nil && err != sql.ErrNoRows {
 		return err
 	}
-	if err := each(db.Query("SELECT id FROM run WHERE batch = 0"))(func(scan func(...any) error) error {
+	if err := forEachRow(db.Query("SELECT id FROM run WHERE batch = 0"))(func(scan func(...any) error) error {
 		var id string
 		err := scan(&id)
 		a.seen[id] = 0
@@ -106,7 +108,7 @@ func (a *Archive) load() error {
 	}); err != nil {
 		return err
 	}
-	return each(db.Query("SELECT kind, name, id, family FROM name"))(func(scan func(...any) error) error {
+	return forEachRow(db.Query("SELECT kind, name, id, family FROM name"))(func(scan func(...any) error) error {
 		var n name
 		var id nameID
 		err := scan(&n.kind, &n.name, &id.id, &id.family)
@@ -115,8 +117,8 @@ func (a *Archive) load() error {
 	})
 }
 
-// each calls a function for every row of an answer.
-func each(rows *sql.Rows, err error) func(func(scan func(...any) error) error) error {
+// forEachRow returns a function that calls f for every row of a query result and then closes it.
+func forEachRow(rows *sql.Rows, err error) func(func(scan func(...any) error) error) error {
 	return func(f func(scan func(...any) error) error) error {
 		if err != nil {
 			return err
@@ -131,29 +133,30 @@ func each(rows *sql.Rows, err error) func(func(scan func(...any) error) error) e
 	}
 }
 
-// writer changes rows in one transaction. Its statements are short and know no context: one that can end costs a goroutine for each.
+// writer modifies rows in one transaction. Its statements are short and take no context, because a cancelable context
+// costs a goroutine per statement.
 type writer struct {
 	tx    *sql.Tx
 	names map[name]nameID
-	ready map[string]*sql.Stmt
-	// values wait to be written in their order, which is several times as fast as run by run.
+	stmts map[string]*sql.Stmt
+	// values buffers rows so that flush can insert them in key order, which is several times faster than run by run.
 	values []value
 }
 
-// value is a row of the table of this name.
+// value is a row of the table value.
 type value struct {
 	nameID
 	run         uint64
 	value, text any
 }
 
-// write calls f with a transaction, and takes all back after an error. The caller holds the turn.
+// write runs f in a transaction, and rolls back on error. The caller must hold writeLock.
 func (a *Archive) write(ctx context.Context, f func(w *writer) error) error {
 	tx, err := a.database().BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
-	w := &writer{tx: tx, names: a.names, ready: make(map[string]*sql.Stmt)}
+	w := &writer{tx: tx, names: a.names, stmts: make(map[string]*sql.Stmt)}
 	known := len(a.names)
 	if err = f(w); err == nil {
 		err = w.flush()
@@ -161,7 +164,7 @@ func (a *Archive) write(ctx context.Context, f func(w *writer) error) error {
 	if err == nil {
 		err = tx.Commit()
 	} else {
-		_ = tx.Rollback() // The first error says more.
+		_ = tx.Rollback() // The first error is more informative.
 	}
 	if err != nil && len(a.names) > known {
 		return errors.Join(err, a.load())
@@ -169,40 +172,40 @@ func (a *Archive) write(ctx context.Context, f func(w *writer) error) error {
 	return err
 }
 
-// prepare makes each statement once.
-func (w *writer) prepare(statement string) (ready *sql.Stmt, err error) {
-	if ready = w.ready[statement]; ready == nil {
-		ready, err = w.tx.Prepare(statement)
-		w.ready[statement] = ready
+// prepare returns a prepared statement, which is cached for the transaction.
+func (w *writer) prepare(statement string) (stmt *sql.Stmt, err error) {
+	if stmt = w.stmts[statement]; stmt == nil {
+		stmt, err = w.tx.Prepare(statement)
+		w.stmts[statement] = stmt
 	}
-	return ready, err
+	return stmt, err
 }
 
 func (w *writer) exec(statement string, args ...any) error {
-	ready, err := w.prepare(statement)
+	stmt, err := w.prepare(statement)
 	if err == nil {
-		_, err = ready.Exec(args...)
+		_, err = stmt.Exec(args...)
 	}
 	return err
 }
 
-// atOnce is how many values one statement writes.
-const atOnce = 64
+// valuesPerInsert is the number of rows per INSERT statement.
+const valuesPerInsert = 64
 
-var insertValues = "INSERT INTO value VALUES (?,?,?,?,?)" + strings.Repeat(",(?,?,?,?,?)", atOnce-1)
+var insertValues = "INSERT INTO value VALUES (?,?,?,?,?)" + strings.Repeat(",(?,?,?,?,?)", valuesPerInsert-1)
 
 func (w *writer) flush() error {
 	slices.SortFunc(w.values, func(a, b value) int {
 		return cmp.Or(cmp.Compare(a.family, b.family), cmp.Compare(a.run, b.run), cmp.Compare(a.id, b.id))
 	})
-	args := make([]any, 0, 5*atOnce)
-	for part := range slices.Chunk(w.values, atOnce) {
+	args := make([]any, 0, 5*valuesPerInsert)
+	for part := range slices.Chunk(w.values, valuesPerInsert) {
 		args = args[:0]
 		for _, v := range part {
 			args = append(args, v.family, v.run, v.id, v.value, v.text)
 		}
 		statement := insertValues
-		if len(part) < atOnce {
+		if len(part) < valuesPerInsert {
 			statement = "INSERT INTO value VALUES (?,?,?,?,?)" + strings.Repeat(",(?,?,?,?,?)", len(part)-1)
 		}
 		if err := w.exec(statement, args...); err != nil {
@@ -213,25 +216,25 @@ func (w *writer) flush() error {
 	return nil
 }
 
-// row is what the index has of a run.
+// row is the indexed form of a run.
 type row struct {
 	summary *weirv1.RunSummary
 	request string
-	// batch and place are those of its record, 0 while it is in the state.
-	batch uint64
-	place int
+	// batch and offset locate the run's record. They are 0 for a live run.
+	batch  uint64
+	offset int
 }
 
-// put writes a run, and takes away what was there of it.
+// put inserts or replaces a run.
 func (w *writer) put(r row) error {
 	s := r.summary
 	if err := w.remove(s.Number); err != nil {
 		return err
 	}
-	going := s.EndedAt == nil
-	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.place, going,
-		text(s.Workflow), summary.State(s.State), text(s.User), text(s.Note), text(s.Parent), text(r.request),
-		milliseconds(s.SubmittedAt), milliseconds(s.StartedAt), milliseconds(s.EndedAt), text(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team); err != nil {
+	active := s.EndedAt == nil
+	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
+		nullIfEmpty(s.Workflow), summary.State(s.State), nullIfEmpty(s.User), nullIfEmpty(s.Note), nullIfEmpty(s.Parent), nullIfEmpty(r.request),
+		milliseconds(s.SubmittedAt), milliseconds(s.StartedAt), milliseconds(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team); err != nil {
 		return err
 	}
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(s)
@@ -241,13 +244,13 @@ func (w *writer) put(r row) error {
 	if err := w.exec("INSERT INTO summary VALUES (?, ?)", s.Number, content); err != nil {
 		return err
 	}
-	return w.each(s, func(id nameID, v, text any) error {
+	return w.forEachValue(s, func(id nameID, v, text any) error {
 		w.values = append(w.values, value{id, s.Number, v, text})
 		return nil
 	})
 }
 
-// remove takes all away that the index has of a run.
+// remove deletes all rows of a run.
 func (w *writer) remove(number uint64) error {
 	find, err := w.prepare("SELECT content FROM summary WHERE number = ?")
 	if err != nil {
@@ -259,14 +262,14 @@ func (w *writer) remove(number uint64) error {
 	} else if err != nil {
 		return err
 	}
-	if err := w.flush(); err != nil { // some may be its values
+	if err := w.flush(); err != nil { // The buffer may contain values of this run.
 		return err
 	}
 	s := new(weirv1.RunSummary)
 	if err := proto.Unmarshal(content, s); err != nil {
 		return fmt.Errorf("summary of run %d: %w", number, err)
 	}
-	if err := w.each(s, func(id nameID, _, _ any) error {
+	if err := w.forEachValue(s, func(id nameID, _, _ any) error {
 		return w.exec("DELETE FROM value WHERE family = ? AND run = ? AND name = ?", id.family, number, id.id)
 	}); err != nil {
 		return err
@@ -277,8 +280,8 @@ func (w *writer) remove(number uint64) error {
 	return w.exec("DELETE FROM run WHERE number = ?", number)
 }
 
-// each calls f with every setting, metric and tag of a run, always in the same order.
-func (w *writer) each(s *weirv1.RunSummary, f func(id nameID, value, text any) error) error {
+// forEachValue calls f for every setting, metric and tag of a run, in a deterministic order.
+func (w *writer) forEachValue(s *weirv1.RunSummary, f func(id nameID, value, text any) error) error {
 	visit := func(kind filter.Kind, key string, value, text any) error {
 		id, err := w.nameID(name{kind, key})
 		if err != nil {
@@ -287,7 +290,7 @@ func (w *writer) each(s *weirv1.RunSummary, f func(id nameID, value, text any) e
 		return f(id, value, text)
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.Params)) {
-		value, written := plain(s.Params[key]), any(nil)
+		value, written := indexValue(s.Params[key]), any(nil)
 		if _, isNumber := value.(float64); isNumber {
 			written = s.Params[key]
 		}
@@ -311,7 +314,7 @@ func (w *writer) each(s *weirv1.RunSummary, f func(id nameID, value, text any) e
 	return nil
 }
 
-// nameID returns the number of a name, and gives it one if it is new.
+// nameID returns the id of a name, and allocates one if the name is new.
 func (w *writer) nameID(n name) (nameID, error) {
 	if id, ok := w.names[n]; ok {
 		return id, nil
@@ -332,8 +335,8 @@ func (w *writer) nameID(n name) (nameID, error) {
 	return id, nil
 }
 
-// plain returns a JSON value as the index has it: numbers as such, all else as text.
-func plain(value string) any {
+// indexValue converts a JSON value to its indexed form: a number if it is one, and a string otherwise.
+func indexValue(value string) any {
 	var v any
 	if json.Unmarshal([]byte(value), &v) != nil {
 		return value
@@ -345,8 +348,8 @@ func plain(value string) any {
 	return value
 }
 
-// text is NULL if it is empty.
-func text(s string) any {
+// nullIfEmpty converts an empty string to NULL.
+func nullIfEmpty(s string) any {
 	if s == "" {
 		return nil
 	}

@@ -11,62 +11,64 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Query asks for a part of a list.
+// Query selects one page of a list of runs.
 type Query struct {
 	Filter filter.Filter
-	// Children are wanted too, which are runs that a step of another one has started.
+	// Children includes runs that were started by a step of another run.
 	Children bool
-	// Deleted says what happens to runs that were taken out of lists.
+	// Deleted selects whether soft-deleted runs are listed.
 	Deleted Choice
-	// DeletedWorkflows names workflows of which Only returns all runs.
+	// DeletedWorkflows lists workflows whose runs all count as deleted if Deleted is Only.
 	DeletedWorkflows []string
-	// Newest is the number of the last run that the list may have, so that new ones do not move its pages; 0 for all. After is the one
-	// before the first.
+	// The list is restricted to run numbers in (After, Newest], so that new runs do not shift its pages. A Newest of 0
+	// means no upper bound.
 	Newest, After uint64
-	// Skip leaves out the first runs. No more than Limit follow, nor more than Bytes of summaries, but one.
+	// Skip is the offset of the page. The page has at most Limit runs and, unless it has only one, at most Bytes of
+	// summaries.
 	Skip, Limit, Bytes int
 	// MLflow applies the rules of MLflow's search: a key that the searched workflows have does not also match longer
 	// keys, settings and states are sorted as strings, and NaN differs from every number.
 	MLflow bool
 }
 
-// Choice says which runs of a kind are wanted.
+// Choice selects whether runs of some kind are listed.
 type Choice int
 
-// The choices: none of the kind, also those, and those alone.
+// None excludes such runs, Any includes them, and Only excludes all others.
 const (
 	None Choice = iota
 	Any
 	Only
 )
 
-// Page is a part of a list.
+// Page is one page of a list of runs.
 type Page struct {
 	Runs []*weirv1.RunSummary
-	// Total is how many runs the whole list has.
+	// Total is the number of runs in the whole list.
 	Total int
-	// Unknown has the fields of the filter that no run has.
+	// Unknown lists the fields in the filter that no run has.
 	Unknown []filter.Field
 }
 
-// List returns runs that fit a filter, in its order: without one, those that have not ended come first, and then the newest.
+// List returns the runs that match a query, in the filter's order. By default, active runs come first, and then the
+// newest.
 func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	var page Page
-	tx, err := a.database().BeginTx(ctx, &sql.TxOptions{ReadOnly: true}) // one state for all that follows
+	tx, err := a.database().BeginTx(ctx, &sql.TxOptions{ReadOnly: true}) // a consistent snapshot for all queries below
 	if err != nil {
-		return page, a.failed(err)
+		return page, a.readError(err)
 	}
-	defer tx.Rollback() // It has only read.
-	s := selection{ctx: ctx, tx: reader{tx, a.teams}}
+	defer tx.Rollback() // The transaction is read-only.
+	s := queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}
 	if err := s.build(q); err != nil {
-		return page, a.failed(err)
+		return page, a.readError(err)
 	}
 	page.Unknown = s.unknown
 	query, args := " FROM run WHERE "+strings.Join(s.where, " AND "), s.args
-	count := len(q.Filter.Conditions) == 0 // Else counting costs as much as finding, so all are found at once.
+	count := len(q.Filter.Conditions) == 0 // With conditions, counting costs as much as the search, so one query does both.
 	if count {
 		if err := s.tx.QueryRowContext(ctx, "SELECT count(*)"+query, args...).Scan(&page.Total); err != nil {
-			return page, a.failed(err)
+			return page, a.readError(err)
 		}
 	}
 	query, args = "SELECT number"+query+" ORDER BY "+strings.Join(s.order, ", "), append(args, s.orderArgs...)
@@ -75,7 +77,7 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	}
 	var numbers []int64
 	found := 0
-	if err := each(s.tx.QueryContext(ctx, query, args...))(func(scan func(...any) error) error {
+	if err := forEachRow(s.tx.QueryContext(ctx, query, args...))(func(scan func(...any) error) error {
 		var number int64
 		if found++; !count && (found <= q.Skip || len(numbers) == q.Limit) {
 			return nil
@@ -84,7 +86,7 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		numbers = append(numbers, number)
 		return err
 	}); err != nil {
-		return page, a.failed(err)
+		return page, a.readError(err)
 	}
 	if !count {
 		page.Total = found
@@ -93,7 +95,7 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	for _, number := range numbers {
 		var content []byte
 		if err := tx.QueryRowContext(ctx, "SELECT content FROM summary WHERE number = ?", number).Scan(&content); err != nil {
-			return page, a.failed(err)
+			return page, a.readError(err)
 		}
 		if bytes += len(content); len(page.Runs) > 0 && bytes > q.Bytes {
 			break
@@ -102,10 +104,10 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		if err := proto.Unmarshal(content, summary); err != nil {
 			return page, fmt.Errorf("runs: summary of run %d: %w", number, err)
 		}
-		if summary.Steps == 0 { // Its program has begun them, and it has no steps that would know.
+		if summary.Steps == 0 { // A logged run has no steps that record its children, so count them here.
 			const children = "SELECT count(*) FROM run WHERE parent > ? AND parent < ?"
 			if err := s.tx.QueryRowContext(ctx, children, summary.Id+"/", summary.Id+"0").Scan(&summary.Children); err != nil {
-				return page, a.failed(err)
+				return page, a.readError(err)
 			}
 		}
 		page.Runs = append(page.Runs, summary)
@@ -113,9 +115,9 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	return page, nil
 }
 
-// Workflows returns the names of all workflows that have a run, in order.
+// Workflows returns the sorted names of all workflows that have a run.
 func (a *Archive) Workflows(ctx context.Context) (names []string, err error) {
-	err = each(a.reader().QueryContext(ctx, "SELECT DISTINCT workflow FROM run WHERE workflow IS NOT NULL ORDER BY workflow"))(
+	err = forEachRow(a.reader().QueryContext(ctx, "SELECT DISTINCT workflow FROM run WHERE workflow IS NOT NULL ORDER BY workflow"))(
 		func(scan func(...any) error) error {
 			var name string
 			err := scan(&name)
@@ -123,7 +125,7 @@ func (a *Archive) Workflows(ctx context.Context) (names []string, err error) {
 			return err
 		})
 	if err != nil {
-		return nil, a.failed(err)
+		return nil, a.readError(err)
 	}
 	return names, nil
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// reader asks the index in the name of somebody who sees the runs of some teams. The table run then has these alone, and the table name what
-// they have, whatever the question: so none can forget it.
+// reader queries the index on behalf of a caller who may see only some teams. It shadows the tables run and name with
+// filtered versions in every query, so that no query can omit the restriction.
 type reader struct {
-	asked interface {
+	db interface {
 		QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 		QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 	}
@@ -20,20 +20,20 @@ type reader struct {
 
 func (a *Archive) reader() reader { return reader{a.database(), a.teams} }
 
-// QueryContext is that of the index.
+// QueryContext is like sql.DB.QueryContext, restricted to the reader's teams.
 func (r reader) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	query, args = r.within(query, args)
-	return r.asked.QueryContext(ctx, query, args...)
+	query, args = r.restrict(query, args)
+	return r.db.QueryContext(ctx, query, args...)
 }
 
-// QueryRowContext is that of the index.
+// QueryRowContext is like sql.DB.QueryRowContext, restricted to the reader's teams.
 func (r reader) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	query, args = r.within(query, args)
-	return r.asked.QueryRowContext(ctx, query, args...)
+	query, args = r.restrict(query, args)
+	return r.db.QueryRowContext(ctx, query, args...)
 }
 
-// within puts what the teams have in the place of the tables.
-func (r reader) within(query string, args []any) (string, []any) {
+// restrict prefixes a query with a WITH clause that limits the tables to the reader's teams.
+func (r reader) restrict(query string, args []any) (string, []any) {
 	if r.teams == nil {
 		return query, args
 	}

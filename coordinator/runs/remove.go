@@ -14,20 +14,20 @@ func (a *Archive) WriteTombstones(ctx context.Context, after Head, removed []*we
 	return a.append(ctx, after, &weirv1.RunBatch{Removed: removed})
 }
 
-// Children returns the ids of the archived runs that a run has started.
+// Children returns the ids of the archived child runs of a run.
 func (a *Archive) Children(ctx context.Context, id string) (ids []string, err error) {
 	const query = "SELECT id FROM run WHERE +batch > 0 AND parent > ? AND parent < ?" // '0' follows '/'
-	err = each(a.reader().QueryContext(ctx, query, id+"/", id+"0"))(func(scan func(...any) error) error {
+	err = forEachRow(a.reader().QueryContext(ctx, query, id+"/", id+"0"))(func(scan func(...any) error) error {
 		var child string
 		err := scan(&child)
 		ids = append(ids, child)
 		return err
 	})
-	return ids, a.found(err)
+	return ids, a.lookupError(err)
 }
 
-// Scan calls visit with every batch up to head, newest first, for all teams. It reads the store and not the index, and
-// fails if a batch is missing or damaged.
+// Scan calls visit with every batch up to head, newest first, for all teams. It reads the store, not the index, and
+// fails if a batch is missing or corrupt.
 func (a *Archive) Scan(ctx context.Context, head Head, visit func(*weirv1.RunBatch) error) error {
 	for head.Number > 0 {
 		batch, err := a.read(ctx, head)

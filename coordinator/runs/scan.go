@@ -13,7 +13,7 @@ import (
 // It calls removed with the number of each run that has a tombstone in those batches.
 // Damaged batches are skipped.
 func ScanAfter(ctx context.Context, store blob.Store, after uint64, visit func(*weirv1.Run), removed func(number uint64)) error {
-	objects, err := store.List(ctx, folder)
+	objects, err := store.List(ctx, keyPrefix)
 	if err != nil {
 		return fmt.Errorf("runs: %w", err)
 	}

@@ -6,42 +6,42 @@ import (
 	"strings"
 )
 
-// Expected is what can stand next in a filter.
+// Expected is the kind of token that may come next in a filter.
 type Expected int
 
-// What a filter can go on with.
+// The kinds of tokens that may come next.
 const (
 	ExpectField      Expected = iota
 	ExpectOperator            // after a field
 	ExpectValue               // after an operator
 	ExpectMore                // after a condition: and, order by
 	ExpectOrder               // after order by: a field
-	ExpectAfterOrder          // after a field of the order: desc, a comma
+	ExpectAfterOrder          // after a sort field: desc, a comma
 )
 
-// Draft is a filter as somebody types it, up to the cursor.
+// Draft is a partially typed filter, up to the cursor.
 type Draft struct {
 	Expected Expected
-	// Field is the one that the operator or the value belongs to.
+	// Field is the field that the expected operator or value belongs to.
 	Field Field
-	// Operator is the one before a value.
+	// Operator precedes the expected value.
 	Operator Operator
-	// Finished is the text before what is being typed, and Begun the part of it that stands there: a word, or a text without its quotes.
+	// Finished is the text before the current token. Prefix is the typed part of that token, without quotes.
 	Finished, Begun string
 }
 
-// ReadDraft says how a filter can go on at its end. It takes all texts: behind a mistake it expects a field.
+// ParseDraft determines what may follow text. It accepts any input; after a syntax error it expects a field.
 func ReadDraft(text string) Draft {
-	tokens, rest := tokensOf(text)
+	tokens, rest := tokenize(text)
 	d := Draft{Finished: text}
 	switch {
-	case rest >= 0: // a quote that is still open
+	case rest >= 0: // an unterminated quote
 		d.Finished, d.Begun = text[:rest], strings.ReplaceAll(text[rest+1:], text[rest:rest+1]+text[rest:rest+1], text[rest:rest+1])
 	case len(tokens) > 0 && tokens[len(tokens)-1].kind == word && tokens[len(tokens)-1].after == len(text):
 		last := tokens[len(tokens)-1]
 		d.Finished, d.Begun, tokens = text[:last.at], last.text, tokens[:len(tokens)-1]
 	}
-	listed := false // within (…)
+	listed := false // inside (…)
 	for _, t := range tokens {
 		is := func(texts ...string) bool {
 			return t.kind != quoted && slices.ContainsFunc(texts, func(text string) bool { return strings.EqualFold(t.text, text) })
@@ -76,7 +76,7 @@ func ReadDraft(text string) Draft {
 				listed, d.Expected = false, ExpectMore
 			}
 		case ExpectMore:
-			d.Expected = ExpectField // behind and, or order
+			d.Expected = ExpectField // after "and" or "order"
 		case ExpectAfterOrder:
 			if t.kind == quoted {
 				d.Field.Name = cmp.Or(d.Field.Name, t.text)
@@ -85,7 +85,7 @@ func ReadDraft(text string) Draft {
 			}
 		}
 	}
-	if d.Field.Name == "" && (d.Expected == ExpectOperator || d.Expected == ExpectAfterOrder) { // the name that stands in backticks has begun
+	if d.Field.Name == "" && (d.Expected == ExpectOperator || d.Expected == ExpectAfterOrder) { // The cursor is inside a name in backticks.
 		kind := string(d.Field.Kind) + "."
 		d.Finished = strings.TrimSuffix(d.Finished, kind)
 		d.Begun, d.Expected = kind+d.Begun, map[Expected]Expected{ExpectOperator: ExpectField, ExpectAfterOrder: ExpectOrder}[d.Expected]
@@ -94,7 +94,7 @@ func ReadDraft(text string) Draft {
 }
 
 func (d *Draft) readField(text string, then Expected) {
-	if strings.HasSuffix(text, ".") { // its name stands in backticks
+	if strings.HasSuffix(text, ".") { // The name follows in backticks.
 		if kind, ok := kinds[strings.ToLower(strings.TrimSuffix(text, "."))]; ok {
 			d.Field, d.Expected = Field{Kind: kind}, then
 			return
@@ -105,13 +105,13 @@ func (d *Draft) readField(text string, then Expected) {
 	}
 }
 
-// tokensOf returns all tokens up to a mistake. open is where a quote begins that has no end, or -1.
-func tokensOf(text string) (tokens []token, open int) {
+// tokenize returns the tokens up to the first error. open is the offset of an unterminated quote, or -1.
+func tokenize(text string) (tokens []token, open int) {
 	p := &parser{text: text}
 	defer func() {
-		if problem := recover(); problem != nil {
-			if _, ok := problem.(*Error); !ok {
-				panic(problem)
+		if recovered := recover(); recovered != nil {
+			if _, ok := recovered.(*Error); !ok {
+				panic(recovered)
 			}
 			at := len(text) - len(strings.TrimLeft(text[p.at:], " \t\r\n"))
 			if at < len(text) && strings.IndexByte("'\"`", text[at]) >= 0 {
@@ -126,27 +126,27 @@ func tokensOf(text string) (tokens []token, open int) {
 	return tokens, open
 }
 
-// Understood returns the conditions that a text has before its first mistake, and that mistake.
-func Understood(text string) (f Filter, mistake error) {
-	if f, mistake = Parse(text); mistake == nil {
+// ParsePartial returns the conditions that precede the first error in text, and that error.
+func Understood(text string) (f Filter, parseErr error) {
+	if f, parseErr = Parse(text); parseErr == nil {
 		return f, nil
 	}
-	tokens, _ := tokensOf(text)
+	tokens, _ := tokenize(text)
 	for _, t := range slices.Backward(tokens) {
 		if t.kind == word && (strings.EqualFold(t.text, "and") || strings.EqualFold(t.text, "order")) {
 			if f, err := Parse(text[:t.at]); err == nil {
-				return f, mistake
+				return f, parseErr
 			}
 		}
 	}
-	return Filter{}, mistake
+	return Filter{}, parseErr
 }
 
-// Without returns the filter that lacks one of its conditions.
+// Without returns a copy of f without the condition at the given index.
 func (f Filter) Without(condition int) Filter {
 	f.Conditions = slices.Delete(slices.Clone(f.Conditions), condition, condition+1)
 	return f
 }
 
-// String returns a condition as it is written.
+// String formats the condition in filter syntax.
 func (c Condition) String() string { return Filter{Conditions: []Condition{c}}.String() }

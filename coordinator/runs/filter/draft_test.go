@@ -2,7 +2,7 @@ package filter
 
 import "testing"
 
-func TestDraftsSayWhatCanFollow(t *testing.T) {
+func TestParseDraft(t *testing.T) {
 	rate, auc := Field{Param, "rate"}, Field{Metric, "auc"}
 	for text, want := range map[string]Draft{
 		"":                                     {},
@@ -29,16 +29,16 @@ func TestDraftsSayWhatCanFollow(t *testing.T) {
 	}
 }
 
-func TestAFilterIsUnderstoodUpToItsMistake(t *testing.T) {
+func TestParsePartial(t *testing.T) {
 	for text, want := range map[string]string{
 		"state = 'failed' and params.":         "state = 'failed'",
 		"state = 'failed' order by":            "state = 'failed'",
 		"digits":                               "",
 		"metrics.auc > 0.5 and user = 'ann' x": "metrics.auc > 0.5",
 	} {
-		f, mistake := Understood(text)
-		if got := f.String(); got != want || mistake == nil {
-			t.Errorf("%s: understood %q, %v, want %q and a mistake", text, got, mistake, want)
+		f, parseErr := Understood(text)
+		if got := f.String(); got != want || parseErr == nil {
+			t.Errorf("%s: got %q, %v, want %q and an error", text, got, parseErr, want)
 		}
 	}
 	f, err := Understood("state = 'failed' and user = 'ann' order by number")
@@ -52,7 +52,7 @@ func FuzzDrafts(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		d := ReadDraft(text)
 		if len(d.Finished) > len(text) || text[:len(d.Finished)] != d.Finished {
-			t.Errorf("%q: %q is not its beginning", text, d.Finished)
+			t.Errorf("%q: %q is not a prefix", text, d.Finished)
 		}
 		_, _ = Understood(text) // must not panic
 	})

@@ -2,8 +2,8 @@
 //
 //	metrics.auc > 0.7 and params.rate = 0.1 and tags.team = 'ads' order by metrics.auc desc
 //
-// It says what is meant, and touches nothing: package runs makes a query of it in which every text of the user is a bound value.
-// Start with Parse.
+// The package does no I/O. Package runs translates a Filter to SQL, passing all user input as bound values. Start with
+// Parse.
 package filter
 
 import (
@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// Kind says what a field belongs to.
+// Kind is the namespace of a field.
 type Kind string
 
-// The kinds.
+// The kinds of fields.
 const (
 	Metric    Kind = "metrics"
 	Param     Kind = "params"
@@ -25,7 +25,7 @@ const (
 	Attribute Kind = "attributes"
 )
 
-// kinds has the spellings that MLflow takes too.
+// kinds maps each spelling that MLflow accepts to its kind.
 var kinds = map[string]Kind{
 	"metric": Metric, "metrics": Metric,
 	"param": Param, "params": Param, "parameter": Param, "parameters": Param,
@@ -33,7 +33,7 @@ var kinds = map[string]Kind{
 	"attribute": Attribute, "attributes": Attribute, "attr": Attribute, "run": Attribute,
 }
 
-// Field is something that a run may have.
+// Field names a metric, parameter, tag or attribute of a run.
 type Field struct {
 	Kind Kind
 	Name string
@@ -42,12 +42,12 @@ type Field struct {
 // MLflowParent is the value that MLflow's client sees as the tag mlflow.parentRunId. No filter text names it.
 var MLflowParent = Field{"mlflow", "parent"}
 
-// String returns the field as it is written.
+// String formats the field in filter syntax.
 func (f Field) String() string {
 	if f.Kind == Attribute {
 		return f.Name
 	}
-	if plainName(f.Name) {
+	if isPlainName(f.Name) {
 		return string(f.Kind) + "." + f.Name
 	}
 	return string(f.Kind) + ".`" + strings.ReplaceAll(f.Name, "`", "``") + "`"
@@ -56,7 +56,7 @@ func (f Field) String() string {
 // Operator compares a field with values.
 type Operator string
 
-// The operators. In and NotIn take any number of values, IsNull and IsNotNull none, the others one.
+// The operators. In and NotIn take a list of values, IsNull and IsNotNull take none, and the others take one.
 const (
 	Equal     Operator = "="
 	NotEqual  Operator = "!="
@@ -64,25 +64,26 @@ const (
 	AtMost    Operator = "<="
 	Greater   Operator = ">"
 	AtLeast   Operator = ">="
-	Like      Operator = "like"  // % stands for any text, _ for any letter.
-	ILike     Operator = "ilike" // The same without regard to upper and lower case.
+	Like      Operator = "like"  // % matches any string, and _ any character.
+	ILike     Operator = "ilike" // Case-insensitive Like.
 	In        Operator = "in"
 	NotIn     Operator = "not in"
 	IsNull    Operator = "is null"
 	IsNotNull Operator = "is not null"
 )
 
-// Value is a number or a text.
+// Value is a number or a string.
 type Value struct {
 	Text string
-	// Number is set if IsNumber. A text such as '0.1' is also the number that it spells, as MLflow's params are texts.
+	// Number is valid if IsNumber is set. A string such as '0.1' is also a number, because MLflow's params are always
+	// strings.
 	Number   float64
 	IsNumber bool
-	// Quoted tells '0.1' from 0.1.
+	// Quoted distinguishes '0.1' from 0.1.
 	Quoted bool
 }
 
-// String returns the value as it is written.
+// String formats the value in filter syntax.
 func (v Value) String() string {
 	if v.Quoted {
 		return "'" + strings.ReplaceAll(v.Text, "'", "''") + "'"
@@ -97,12 +98,12 @@ type Condition struct {
 	Values   []Value
 }
 
-// Is returns the condition that an attribute has a value.
+// Is returns the condition that an attribute equals value.
 func Is(attribute, value string) Condition {
 	return Condition{Field{Attribute, attribute}, Equal, []Value{{Text: value, Quoted: true}}}
 }
 
-// IsAny returns the condition that an attribute has one of some values.
+// IsAny returns the condition that an attribute equals one of values.
 func IsAny(attribute string, values ...string) Condition {
 	c := Condition{Field: Field{Attribute, attribute}, Operator: In}
 	for _, value := range values {
@@ -111,12 +112,12 @@ func IsAny(attribute string, values ...string) Condition {
 	return c
 }
 
-// Since returns the condition that an attribute is a later time.
+// Since returns the condition that a time attribute is after at.
 func Since(attribute string, at time.Time) Condition {
 	return Condition{Field{Attribute, attribute}, Greater, []Value{number(float64(at.UnixMilli()))}}
 }
 
-// Begins returns the condition that an attribute begins with a text without % and _.
+// HasPrefix returns the condition that an attribute starts with text, which must not contain % or _.
 func Begins(attribute, text string) Condition {
 	return Condition{Field{Attribute, attribute}, Like, []Value{{Text: text + "%", Quoted: true}}}
 }
@@ -127,13 +128,13 @@ type Order struct {
 	Descending bool
 }
 
-// Filter chooses runs that fulfil all conditions, and sorts them.
+// Filter selects the runs that satisfy all its conditions, and sorts them.
 type Filter struct {
 	Conditions []Condition
 	Order      []Order
 }
 
-// String returns a filter that Parse reads as this one.
+// String formats the filter so that Parse returns an equal one.
 func (f Filter) String() string {
 	var text strings.Builder
 	for i, c := range f.Conditions {
@@ -167,7 +168,7 @@ const (
 	Number    = "number"
 	ID        = "id"
 	Workflow  = "workflow"
-	Name      = "name" // as its program calls it; else that of the workflow
+	Name      = "name" // the logged name, or else the workflow's
 	State     = "state"
 	User      = "user"
 	Note      = "note"
@@ -179,30 +180,30 @@ const (
 	Duration  = "duration" // in seconds
 )
 
-// attributes has their names and those of MLflow.
+// attributes maps attribute names, including MLflow's, to their canonical names.
 var attributes = map[string]string{
 	Number: Number, ID: ID, "run_id": ID, Workflow: Workflow, Name: Name, "run_name": Name, State: State, "status": State,
 	User: User, "user_id": User, Note: Note, Team: Team, Parent: Parent, Submitted: Submitted, "created": Submitted,
 	Started: Started, "start_time": Started, Ended: Ended, "end_time": Ended, Duration: Duration,
 }
 
-// Attributes returns the names of all attributes but those of MLflow.
+// Attributes returns the canonical names of all attributes.
 func Attributes() []string {
 	return []string{Number, ID, Workflow, Name, State, User, Note, Parent, Submitted, Started, Ended, Duration, Team}
 }
 
-// states has MLflow's names of how a run is.
+// states maps MLflow's run statuses to Weir's states.
 var states = map[string]string{
 	"finished": "succeeded", "killed": "cancelled", "scheduled": "pending",
 }
 
-// isTime reports whether an attribute is an instant. Its values are milliseconds since 1970.
+// isTime reports whether an attribute is a timestamp, in Unix milliseconds.
 func isTime(attribute string) bool {
 	return slices.Contains([]string{Submitted, Started, Ended}, attribute)
 }
 
-// fit gives a value of an attribute the form in which runs have it.
-func (c *Condition) fit() error {
+// normalize checks the types of the condition's values and converts them to the form in which runs store them.
+func (c *Condition) normalize() error {
 	if c.Field.Kind == Metric {
 		for _, v := range c.Values {
 			if !v.IsNumber {
@@ -222,7 +223,7 @@ func (c *Condition) fit() error {
 				v.Text = state
 			}
 		case isTime(c.Field.Name) && !v.IsNumber:
-			at, err := instant(v.Text)
+			at, err := parseTime(v.Text)
 			if err != nil {
 				return err
 			}
@@ -234,8 +235,8 @@ func (c *Condition) fit() error {
 	return nil
 }
 
-// instant reads a time as people write it. Without a zone it is that of UTC.
-func instant(text string) (time.Time, error) {
+// parseTime parses a date or timestamp in one of the common layouts. The default zone is UTC.
+func parseTime(text string) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
 		if at, err := time.Parse(layout, text); err == nil {
 			return at, nil

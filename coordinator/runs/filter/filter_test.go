@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestFiltersMeanWhatTheySay(t *testing.T) {
+func TestParse(t *testing.T) {
 	text := func(s string) Value { return Value{Text: s, Quoted: true} }
 	for given, want := range map[string]Filter{
 		"":     {},
@@ -40,7 +40,7 @@ func TestFiltersMeanWhatTheySay(t *testing.T) {
 	}
 }
 
-func TestMistakesLeadToTheirFix(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for given, want := range map[string]string{
 		"metrics.auc > high":                "column 15: strings must be quoted: 'high'",
 		"metrics.auc > 'high'":              "column 1: metrics.auc requires a number",
@@ -67,7 +67,7 @@ func TestParseField(t *testing.T) {
 	}
 	for _, text := range []string{"", "rate", "metrics", "metrics.a, metrics.b", "metrics.a desc", "metrics.a = 1"} {
 		if f, err := ParseField(text); err == nil {
-			t.Errorf("%q is taken for %v", text, f)
+			t.Errorf("ParseField(%q) = %v, want an error", text, f)
 		}
 	}
 	if o, err := ParseOrder("metrics.a desc, number"); err != nil || len(o) != 2 || !o[0].Descending {
@@ -75,7 +75,7 @@ func TestParseField(t *testing.T) {
 	}
 }
 
-// Whatever is read can be written, and means the same then.
+// FuzzParse checks that Parse and String round-trip.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{
 		"metrics.auc > 0.7 and params.rate = 0.1 order by metrics.auc desc", "tags.`a b` not in ('x', \"y\", 3)",
@@ -90,7 +90,7 @@ func FuzzParse(f *testing.F) {
 		}
 		again, err := Parse(first.String())
 		if err != nil || !reflect.DeepEqual(first, again) {
-			t.Fatalf("%q is read as %+v, and written as %q that is read as %+v, %v", text, first, first.String(), again, err)
+			t.Fatalf("%q parses as %+v and formats as %q, which parses as %+v, %v", text, first, first.String(), again, err)
 		}
 	})
 }

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// ParseFor reads a filter of things that are no runs and have attributes of their own.
+// ParseFor parses a filter for objects other than runs, which have the given attributes.
 func ParseFor(text string, attributes ...string) (f Filter, err error) {
 	err = parse(text, func(p *parser) { p.attributes = attributes; f = p.filter() })
 	return f, err
 }
 
-// ParseOrderFor reads what follows "order by" for such things.
+// ParseOrderFor is like ParseOrder for objects that have the given attributes.
 func ParseOrderFor(text string, attributes ...string) (orders []Order, err error) {
 	err = parse(text, func(p *parser) { p.attributes = attributes; orders = p.order() })
 	return orders, err
 }
 
-// mlflowAttributes are the names that mean something else, or exist only, in MLflow's filters.
+// mlflowAttributes are the names that exist only in MLflow's filters or have a different meaning there.
 var mlflowAttributes = map[string]string{"created": Started, "run name": Name}
 
-// ParseMLflow reads the filter and the order of a search of MLflow's client. In an equality, a quoted value is a string
-// even if it looks like a number.
+// ParseMLflow parses the filter and order of an MLflow search. In an equality, a quoted value is a string even if it
+// looks like a number.
 func ParseMLflow(text, order string) (f Filter, err error) {
 	if err := parse(text, func(p *parser) { p.aliases = mlflowAttributes; f = p.filter() }); err != nil {
 		return Filter{}, fmt.Errorf("filter %q: %w", text, err)
@@ -44,7 +44,7 @@ func ParseMLflow(text, order string) (f Filter, err error) {
 	return f, nil
 }
 
-// Holds reports whether a value fulfils a condition: a text, a number, or nil for none.
+// Matches reports whether value satisfies the condition. value is a string, a float64, or nil if it is missing.
 func (c Condition) Holds(value any) bool {
 	switch {
 	case c.Operator == IsNull, c.Operator == IsNotNull:
@@ -91,7 +91,7 @@ func (c Condition) Holds(value any) bool {
 	}
 }
 
-// like reports whether a text fits a pattern, in which % stands for any text and _ for any letter.
+// like reports whether text matches an SQL LIKE pattern, in which % matches any string and _ any character.
 func like(pattern, text string) bool {
 	expression := strings.NewReplacer("%", "(?s:.*)", "_", "(?s:.)").Replace(regexp.QuoteMeta(pattern))
 	found, err := regexp.MatchString("^"+expression+"$", text)

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of a filter, so that its query stays one that a database takes.
+// Limits that keep the SQL query for a filter within the database's limits.
 const (
 	maxBytes      = 64 << 10
 	maxConditions = 50
@@ -18,16 +18,16 @@ const (
 	maxOrders     = 5
 )
 
-// Error says what is wrong with a filter, and where.
+// Error is a syntax error in a filter.
 type Error struct {
-	// Column counts letters from 1.
+	// Column is the position in runes, starting at 1.
 	Column  int
 	Message string
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("column %d: %s", e.Column, e.Message) }
 
-// Parse reads a filter. An empty text chooses all runs. Errors are of type *Error.
+// Parse parses a filter. An empty filter selects all runs. Errors are of type *Error.
 func Parse(text string) (f Filter, err error) {
 	err = parse(text, func(p *parser) { f = p.filter() })
 	if err != nil {
@@ -39,7 +39,7 @@ func Parse(text string) (f Filter, err error) {
 func (p *parser) filter() (f Filter) {
 	if !p.isWord("order") && p.token.kind != end {
 		f.Conditions = append(f.Conditions, p.condition())
-		for p.takeWord("and") {
+		for p.acceptWord("and") {
 			if len(f.Conditions) == maxConditions {
 				p.fail(p.token.at, "too many conditions: the limit is %d", maxConditions)
 			}
@@ -49,8 +49,8 @@ func (p *parser) filter() (f Filter) {
 	if p.isWord("or") {
 		p.fail(p.token.at, "'or' is not supported; join conditions with 'and', or match several values with: FIELD in ('a', 'b')")
 	}
-	if p.takeWord("order") {
-		if !p.takeWord("by") {
+	if p.acceptWord("order") {
+		if !p.acceptWord("by") {
 			p.fail(p.token.at, "expected 'by' after 'order', as in: order by metrics.auc desc")
 		}
 		f.Order = p.order()
@@ -58,28 +58,28 @@ func (p *parser) filter() (f Filter) {
 	return f
 }
 
-// ParseOrder reads what follows "order by".
+// ParseOrder parses the list that follows "order by".
 func ParseOrder(text string) (orders []Order, err error) {
 	err = parse(text, func(p *parser) { orders = p.order() })
 	return orders, err
 }
 
-// ParseField reads a single field, such as metrics.auc.
+// ParseField parses a single field, such as metrics.auc.
 func ParseField(text string) (f Field, err error) {
 	err = parse(text, func(p *parser) { f = p.field() })
 	return f, err
 }
 
-// parse reads a text to its end.
+// parse runs read on text, requires it to consume all input, and converts parser panics to errors.
 func parse(text string, read func(p *parser)) (err error) {
 	p := &parser{text: text}
 	defer func() {
-		switch problem := recover().(type) {
+		switch recovered := recover().(type) {
 		case nil:
 		case *Error:
-			err = problem
+			err = recovered
 		default:
-			panic(problem)
+			panic(recovered)
 		}
 	}()
 	if len(text) > maxBytes || !utf8.ValidString(text) {
@@ -98,12 +98,12 @@ func (p *parser) order() (orders []Order) {
 			p.fail(p.token.at, "too many sort fields: the limit is %d", maxOrders)
 		}
 		o := Order{Field: p.field()}
-		if p.takeWord("desc") {
+		if p.acceptWord("desc") {
 			o.Descending = true
 		} else {
-			p.takeWord("asc")
+			p.acceptWord("asc")
 		}
-		if orders = append(orders, o); !p.takeSymbol(",") {
+		if orders = append(orders, o); !p.acceptSymbol(",") {
 			return orders
 		}
 	}
@@ -115,16 +115,16 @@ func (p *parser) condition() Condition {
 	switch p.operator(&c); c.Operator {
 	case IsNull, IsNotNull:
 	case In, NotIn:
-		if !p.takeSymbol("(") {
+		if !p.acceptSymbol("(") {
 			p.fail(p.token.at, "%s requires a list in parentheses, such as ('a', 'b')", c.Operator)
 		}
-		for first := true; first || p.takeSymbol(","); first = false {
+		for first := true; first || p.acceptSymbol(","); first = false {
 			if len(c.Values) == maxValues {
 				p.fail(p.token.at, "too many values in the list: the limit is %d", maxValues)
 			}
 			c.Values = append(c.Values, p.value())
 		}
-		if !p.takeSymbol(")") {
+		if !p.acceptSymbol(")") {
 			p.fail(p.token.at, "expected a comma or a closing parenthesis, got %s", p.token)
 		}
 	default:
@@ -133,13 +133,13 @@ func (p *parser) condition() Condition {
 	if p.attributes != nil {
 		return c
 	}
-	if err := c.fit(); err != nil {
+	if err := c.normalize(); err != nil {
 		p.fail(at, "%v", err)
 	}
 	return c
 }
 
-// field reads "metrics.auc", "metrics.`a name`" or an attribute.
+// field parses "metrics.auc", "metrics.`a name`" or an attribute.
 func (p *parser) field() Field {
 	t := p.token
 	if t.kind != word {
@@ -177,7 +177,7 @@ func (p *parser) field() Field {
 	return Field{kind, name}
 }
 
-// operators has all that one token writes.
+// operators holds the single-token operators.
 var operators = map[string]Operator{
 	"=": Equal, "==": Equal, "!=": NotEqual, "<>": NotEqual, "<": Less, "<=": AtMost, ">": Greater, ">=": AtLeast,
 	"like": Like, "ilike": ILike, "in": In,
@@ -187,16 +187,16 @@ func (p *parser) operator(c *Condition) {
 	t := p.token
 	operator, ok := operators[strings.ToLower(t.text)]
 	switch {
-	case p.takeWord("is"):
+	case p.acceptWord("is"):
 		c.Operator = IsNull
-		if p.takeWord("not") {
+		if p.acceptWord("not") {
 			c.Operator = IsNotNull
 		}
-		if !p.takeWord("null") {
+		if !p.acceptWord("null") {
 			p.fail(p.token.at, "expected 'null' or 'not null' after 'is'")
 		}
-	case p.takeWord("not"):
-		if c.Operator = NotIn; !p.takeWord("in") {
+	case p.acceptWord("not"):
+		if c.Operator = NotIn; !p.acceptWord("in") {
 			p.fail(p.token.at, "expected 'in' after 'not'")
 		}
 	case ok && (t.kind == symbol || t.kind == word):
@@ -229,12 +229,12 @@ func (p *parser) value() Value {
 	return Value{}
 }
 
-// parser reads one token ahead. It panics with an *Error.
+// parser is a recursive-descent parser with one token of lookahead. It reports errors by panicking with an *Error.
 type parser struct {
 	text  string
-	at    int // where the next token is looked for
+	at    int // offset at which to scan the next token
 	token token
-	// attributes are those of things that are no runs.
+	// attributes, if not nil, replaces the attributes of runs.
 	attributes []string
 	// aliases take precedence over the usual names of attributes.
 	aliases map[string]string
@@ -252,8 +252,8 @@ const (
 type token struct {
 	kind      tokenKind
 	text      string
-	quote     rune // of a quoted one
-	at, after int  // its place in the text
+	quote     rune // the quote character of a quoted token
+	at, after int  // start and end offsets
 }
 
 func (t token) String() string {
@@ -271,7 +271,7 @@ func (p *parser) isWord(text string) bool {
 	return p.token.kind == word && strings.EqualFold(p.token.text, text)
 }
 
-func (p *parser) takeWord(text string) bool {
+func (p *parser) acceptWord(text string) bool {
 	if !p.isWord(text) {
 		return false
 	}
@@ -279,7 +279,7 @@ func (p *parser) takeWord(text string) bool {
 	return true
 }
 
-func (p *parser) takeSymbol(text string) bool {
+func (p *parser) acceptSymbol(text string) bool {
 	if p.token.kind != symbol || p.token.text != text {
 		return false
 	}
@@ -287,45 +287,45 @@ func (p *parser) takeSymbol(text string) bool {
 	return true
 }
 
-// isNameRune reports whether a letter can be part of a word: names of steps have hyphens, numbers a sign and a point.
+// isNameRune reports whether r can be part of a word. Step names contain hyphens, and numbers contain signs and points.
 func isNameRune(r rune) bool {
 	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_-+./@:", r)
 }
 
-func plainName(name string) bool {
+func isPlainName(name string) bool {
 	return name != "" && strings.IndexFunc(name, func(r rune) bool { return !isNameRune(r) }) < 0
 }
 
 func (p *parser) next() {
 	rest := strings.TrimLeftFunc(p.text[p.at:], unicode.IsSpace)
 	at := len(p.text) - len(rest)
-	take := func(kind tokenKind, bytes int) {
+	emit := func(kind tokenKind, bytes int) {
 		p.token = token{kind: kind, text: rest[:bytes], at: at, after: at + bytes}
 		p.at = at + bytes
 	}
 	first, _ := utf8.DecodeRuneInString(rest)
 	switch {
 	case rest == "":
-		take(end, 0)
+		emit(end, 0)
 	case strings.ContainsRune("'\"`", first):
-		p.quotedText(rest, at, first)
+		p.scanQuoted(rest, at, first)
 	case isNameRune(first):
 		stop := strings.IndexFunc(rest, func(r rune) bool { return !isNameRune(r) })
 		if stop < 0 {
 			stop = len(rest)
 		}
-		take(word, stop)
+		emit(word, stop)
 	case len(rest) > 1 && operators[rest[:2]] != "":
-		take(symbol, 2)
+		emit(symbol, 2)
 	case strings.ContainsRune("=<>(),", first):
-		take(symbol, 1)
+		emit(symbol, 1)
 	default:
 		p.fail(at, "unexpected %q", first)
 	}
 }
 
-// quotedText reads a text in quotes. A quote within it is written twice.
-func (p *parser) quotedText(rest string, at int, quote rune) {
+// scanQuoted scans a quoted string, in which a quote is escaped by doubling it.
+func (p *parser) scanQuoted(rest string, at int, quote rune) {
 	var text strings.Builder
 	for i := 1; i < len(rest); i++ {
 		if rune(rest[i]) != quote {

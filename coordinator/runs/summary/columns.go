@@ -10,20 +10,20 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-// considered is how many runs of a list are compared for its columns.
-const considered = 200
+// maxSampled is the number of runs that are examined to choose the columns of a list.
+const maxSampled = 200
 
-// Columns returns the settings in which runs differ most: they tell the rows of a list from each other. Their names are as short as they
-// can be.
-func Columns(runs []*weirv1.RunSummary, most int) []filter.Field {
-	runs = runs[:min(len(runs), considered)]
+// Columns returns the settings that best distinguish runs, at most limit, for use as the columns of a list. Each has
+// its shortest unambiguous name.
+func Columns(runs []*weirv1.RunSummary, limit int) []filter.Field {
+	runs = runs[:min(len(runs), maxSampled)]
 	type column struct {
 		row
 		weight float64
 	}
 	var found []column
-	for _, r := range once(rows(runs, (*weirv1.RunSummary).GetParams, Text)) {
-		if weight := difference(r); weight > 0 {
+	for _, r := range dedupSettings(rows(runs, (*weirv1.RunSummary).GetParams, Text)) {
+		if weight := distinctness(r); weight > 0 {
 			found = append(found, column{r, weight})
 		}
 	}
@@ -31,20 +31,20 @@ func Columns(runs []*weirv1.RunSummary, most int) []filter.Field {
 	var fields []filter.Field
 	var taken []row
 	for _, c := range found {
-		if slices.ContainsFunc(taken, func(r row) bool { return repeats(c.row, r) }) {
-			continue // the same setting by another name
+		if slices.ContainsFunc(taken, func(r row) bool { return duplicates(c.row, r) }) {
+			continue // the same setting under another name
 		}
-		if len(fields) == most {
+		if len(fields) == limit {
 			break
 		}
 		taken = append(taken, c.row)
-		fields = append(fields, filter.Field{Kind: filter.Param, Name: shortest(c.name, runs)})
+		fields = append(fields, filter.Field{Kind: filter.Param, Name: shortestName(c.name, runs)})
 	}
 	return fields
 }
 
-// repeats reports whether a setting tells nothing but what another one tells: an input of the workflow, say, and the setting that reads it.
-func repeats(r, other row) bool {
+// duplicates reports whether r adds no information to other, as with a workflow input and the setting that reads it.
+func duplicates(r, other row) bool {
 	for i, value := range r.values {
 		if value != "" && value != other.values[i] {
 			return false
@@ -53,9 +53,9 @@ func repeats(r, other row) bool {
 	return true
 }
 
-// difference weighs how well a setting tells runs apart: by how evenly its values are spread, and by how many runs have it. A seed says
-// nothing, and neither does a long text that is another one in each run, such as a path.
-func difference(r row) float64 {
+// distinctness scores how well a setting distinguishes runs: the entropy of its values, weighted by the fraction of
+// runs that have it. Seeds score 0, as do paths and long strings that differ in most runs.
+func distinctness(r row) float64 {
 	counts := make(map[string]int)
 	have := 0
 	for _, value := range r.values {
@@ -67,24 +67,24 @@ func difference(r row) float64 {
 	if len(counts) < 2 || lastWord(r.name) == "seed" {
 		return 0
 	}
-	entropy, texts := 0.0, false
+	entropy, hasLongValue := 0.0, false
 	for value, count := range counts {
 		share := float64(count) / float64(have)
 		entropy -= share * math.Log2(share)
 		if value[0] == '[' || value[0] == '{' {
-			return 0 // a list fits into no column
+			return 0 // Lists and objects do not fit in a column.
 		}
-		texts = texts || value[0] == '/' || len(value) > 40
+		hasLongValue = hasLongValue || value[0] == '/' || len(value) > 40
 	}
-	if texts && len(counts) > have/2 {
+	if hasLongValue && len(counts) > have/2 {
 		return 0
 	}
-	// More than eight values tell no more than eight. Rounded, so that equal settings stay in the order of their names.
+	// Cap the entropy at that of eight values. Round, so that ties are broken by name and not by floating-point noise.
 	return math.Round(100*min(entropy, 3)*float64(have)/float64(len(r.values))) / 100
 }
 
-// shortest returns the end of a name by which all runs have the same setting.
-func shortest(name string, runs []*weirv1.RunSummary) string {
+// shortestName returns the shortest suffix of name that resolves to the same value in every run.
+func shortestName(name string, runs []*weirv1.RunSummary) string {
 	for at := strings.LastIndexByte(name, '.'); at > 0; at = strings.LastIndexByte(name[:at], '.') {
 		if !slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool {
 			found, ok := Find(run.GetParams(), name[at+1:])
@@ -96,7 +96,8 @@ func shortest(name string, runs []*weirv1.RunSummary) string {
 	return name
 }
 
-// Trim leaves a summary those settings and metrics that are wanted, by the names in the fields, and its main metric.
+// Trim removes from a summary everything but the given settings and metrics, and its main metric. The remaining values
+// are keyed by the names in fields.
 func Trim(run *weirv1.RunSummary, fields []filter.Field) {
 	params, metrics := make(map[string]string), make(map[string]float64)
 	if value, ok := run.GetMetrics()[run.GetMainMetric()]; ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-func TestColumnsTellRunsApart(t *testing.T) {
+func TestColumnsDistinguishRuns(t *testing.T) {
 	var runs []*weirv1.RunSummary
 	for i := range 12 {
 		rate := fmt.Sprint([]float64{0.01, 0.1, 1}[i%3])
@@ -17,7 +17,7 @@ func TestColumnsTellRunsApart(t *testing.T) {
 			"data": fmt.Sprintf(`"/data/day-%d.csv"`, i), "seed": fmt.Sprint(i), "train.batch": "32", "each.rate": rate, "train.optimizer.rate": rate,
 			"train.epochs": fmt.Sprint(5 + i/11),
 		}})
-		if i > 0 { // A step that did not begin has no settings.
+		if i > 0 { // A step that did not start has no settings.
 			runs[i].Params["evaluate.rate"] = rate
 		}
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// row is a setting or a file with its value in each run; "" is that of a run that lacks it.
+// row is a setting or file with its value in each run. The value is "" if the run lacks it.
 type row struct {
 	name   string
 	values []string
 }
 
-// differs reports whether two runs have different values.
+// differs reports whether any two runs have different values.
 func (r row) differs() bool {
 	return slices.ContainsFunc(r.values, func(value string) bool { return value != r.values[0] })
 }
@@ -32,8 +32,8 @@ func (r row) differs() bool {
 type Options struct {
 	// All includes settings and data that are equal in all runs.
 	All bool
-	// Metric ranks the runs; the end of a name is enough. By default it is that of the sweep that started the runs, or
-	// else the main metric of most runs.
+	// Metric ranks the runs; a suffix of its name is enough. It defaults to the metric of the sweep that started the
+	// runs, or else to the most common main metric.
 	Metric string
 	// Best overrides the direction of the metric.
 	Best Direction
@@ -41,7 +41,7 @@ type Options struct {
 	Parents []*weirv1.Run
 }
 
-// Compare lines up at least one run, and ranks them if the direction of the metric is known.
+// Compare compares one or more runs side by side, and ranks them if the direction of the metric is known.
 func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error) {
 	if o.Best != Unknown && o.Best != Highest && o.Best != Lowest {
 		return nil, fmt.Errorf("invalid value %q for 'best'; use %s or %s", o.Best, Highest, Lowest)
@@ -59,33 +59,33 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		return nil, err
 	}
 	slices.SortStableFunc(c.Metrics, func(a, b *weirv1.ComparedMetric) int {
-		return cmp.Compare(order(a.Name, c.Metric), order(b.Name, c.Metric))
+		return cmp.Compare(metricOrder(a.Name, c.Metric), metricOrder(b.Name, c.Metric))
 	})
 
 	settings := []row{
-		lineUp("workflow", runs, (*weirv1.Run).GetWorkflow),
-		lineUp("seed", runs, func(run *weirv1.Run) string { return strconv.FormatUint(run.GetSeed(), 10) }),
-		lineUp("numerics", runs, (*weirv1.Run).GetNumerics),
-		lineUp("edition", runs, func(run *weirv1.Run) string { return fmt.Sprint(max(run.GetEdition(), 1)) }),
+		newRow("workflow", runs, (*weirv1.Run).GetWorkflow),
+		newRow("seed", runs, func(run *weirv1.Run) string { return strconv.FormatUint(run.GetSeed(), 10) }),
+		newRow("numerics", runs, (*weirv1.Run).GetNumerics),
+		newRow("edition", runs, func(run *weirv1.Run) string { return fmt.Sprint(max(run.GetEdition(), 1)) }),
 	}
-	settings = append(settings, once(rows(summaries, (*weirv1.RunSummary).GetParams, Text))...)
+	settings = append(settings, dedupSettings(rows(summaries, (*weirv1.RunSummary).GetParams, Text))...)
 	data := make([]map[string]string, len(runs))
 	for i, run := range runs {
 		data[i] = dataOf(run)
 	}
 	read := rows(data, func(d map[string]string) map[string]string { return d }, func(digest string) string { return digest })
 	for _, r := range read {
-		if strings.HasPrefix(r.name, evaluated) && r.differs() && !slices.Contains(r.values, "") {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable", strings.TrimPrefix(r.name, evaluated)))
+		if strings.HasPrefix(r.name, evaluatedPrefix) && r.differs() && !slices.Contains(r.values, "") {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable", strings.TrimPrefix(r.name, evaluatedPrefix)))
 		}
 	}
 	if !o.All {
 		same := func(r row) bool { return !r.differs() }
 		settings, read = slices.DeleteFunc(settings, same), slices.DeleteFunc(read, same)
 	}
-	shares, labels := explain(settings, scoresOf(c)), labelsOf(settings)
+	shares, labels := importance(settings, scoresOf(c)), labelsOf(settings)
 	for i, r := range settings {
-		s := r.compared(labels[i])
+		s := r.toProto(labels[i])
 		if shares != nil {
 			s.Explains = &shares[i]
 		}
@@ -108,8 +108,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	return c, nil
 }
 
-// compared says what kind of values a setting has.
-func (r row) compared(label string) *weirv1.ComparedSetting {
+// toProto converts a setting, and determines whether it is numeric and needs a logarithmic scale.
+func (r row) toProto(label string) *weirv1.ComparedSetting {
 	s := &weirv1.ComparedSetting{Name: r.name, Label: label, Values: r.values}
 	numbers := numbersOf(r.values)
 	if s.Numeric = numbers != nil; s.Numeric {
@@ -119,12 +119,12 @@ func (r row) compared(label string) *weirv1.ComparedSetting {
 				least, most = min(least, x), max(most, x)
 			}
 		}
-		s.Logarithmic = least > 0 && most >= farApart*least
+		s.Logarithmic = least > 0 && most >= logScaleRatio*least
 	}
 	return s
 }
 
-// labelsOf returns for each setting the end of its name that no other one has.
+// labelsOf returns the shortest unique suffix of each setting's name.
 func labelsOf(settings []row) []string {
 	ends := make(map[string]int)
 	for _, r := range settings {
@@ -148,10 +148,11 @@ func labelsOf(settings []row) []string {
 	return labels
 }
 
-// farApart is the factor between numbers from which on they are told by their size.
-const farApart = 50
+// logScaleRatio is the ratio of the largest to the smallest value from which a setting uses a logarithmic scale.
+const logScaleRatio = 50
 
-// numbersOf returns the numbers that texts are, with NaN for a run that has none; nil if one of them is something else.
+// numbersOf parses values as numbers, with NaN for missing ones. It returns nil if any is not a number or all are
+// missing.
 func numbersOf(values []string) []float64 {
 	numbers := make([]float64, len(values))
 	some := false
@@ -175,7 +176,7 @@ func numbersOf(values []string) []float64 {
 // preferred equally and disagree on the best run, it returns their names and chooses neither.
 func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*weirv1.RunSummary, o Options) (ambiguous []string, err error) {
 	sweep := sweepCriterion(summaries, o.Parents)
-	c.Metrics = lineUpMetrics(summaries)
+	c.Metrics = metricRows(summaries)
 	if o.Metric == "" && slices.ContainsFunc(c.Metrics, func(m *weirv1.ComparedMetric) bool { return m.Name == sweep.metric }) {
 		o.Metric = sweep.metric
 	}
@@ -228,7 +229,7 @@ func metricLabel(c *weirv1.CompareRunsResponse, runs []*weirv1.Run) string {
 	return short
 }
 
-func lineUpMetrics(runs []*weirv1.RunSummary) []*weirv1.ComparedMetric {
+func metricRows(runs []*weirv1.RunSummary) []*weirv1.ComparedMetric {
 	names := make(map[string]bool)
 	for _, run := range runs {
 		for name := range run.GetMetrics() {
@@ -279,8 +280,8 @@ func chooseMetric(full []*weirv1.Run, runs []*weirv1.RunSummary, metrics []*weir
 	return "", fmt.Errorf("metric %q is unknown or ambiguous; available metrics: %s", wanted, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
 }
 
-// order puts the chosen metric first, and counts last.
-func order(name, chosen string) int {
+// metricOrder is a sort key that puts the chosen metric first and counts last.
+func metricOrder(name, chosen string) int {
 	switch {
 	case name == chosen:
 		return 0
@@ -290,7 +291,7 @@ func order(name, chosen string) int {
 	return 1
 }
 
-// scoresOf returns the values of the metric by which runs are compared; nil if there is none.
+// scoresOf returns the values of the ranking metric, or nil if there is none.
 func scoresOf(c *weirv1.CompareRunsResponse) []float64 {
 	for _, m := range c.Metrics {
 		if m.Name == c.Metric {
@@ -300,9 +301,10 @@ func scoresOf(c *weirv1.CompareRunsResponse) []float64 {
 	return nil
 }
 
-// once leaves out settings that say the same as another one with the same last name: inputs and values of a loop are given to steps.
-func once(settings []row) []row {
-	plain := func(r row) int { // the lower, the nearer to what a person has written
+// dedupSettings removes settings that duplicate another one with the same last name component. Duplicates arise because
+// inputs and loop values are passed on to steps.
+func dedupSettings(settings []row) []row {
+	indirection := func(r row) int { // lower is closer to what the user wrote
 		switch {
 		case !strings.Contains(r.name, "."):
 			return 0
@@ -314,23 +316,24 @@ func once(settings []row) []row {
 	first := make(map[string]row)
 	for _, r := range settings {
 		key := lastPart(r.name) + "\x00" + strings.Join(r.values, "\x00")
-		if known, ok := first[key]; !ok || plain(r) < plain(known) {
+		if known, ok := first[key]; !ok || indirection(r) < indirection(known) {
 			first[key] = r
 		}
 	}
 	var given []row
 	for _, r := range settings {
-		if plain(r) < 2 && r.differs() {
+		if indirection(r) < 2 && r.differs() {
 			given = append(given, r)
 		}
 	}
 	return slices.DeleteFunc(settings, func(r row) bool {
 		known := first[lastPart(r.name)+"\x00"+strings.Join(r.values, "\x00")]
-		return plain(known) < plain(r) || r.differs() && !r.without(given).differs()
+		return indirection(known) < indirection(r) || r.differs() && !r.without(given).differs()
 	})
 }
 
-// without returns a setting that is a list, such as the layers of a model, without the fields that others have given to it by their names.
+// without removes from a list-valued setting, such as a model's layers, the fields whose name and value match a row in
+// given.
 func (r row) without(given []row) row {
 	rest := row{name: r.name, values: slices.Clone(r.values)}
 	for i, text := range r.values {
@@ -355,7 +358,7 @@ func (r row) without(given []row) row {
 	return rest
 }
 
-func lineUp[R any](name string, runs []R, value func(R) string) row {
+func newRow[R any](name string, runs []R, value func(R) string) row {
 	r := row{name: name, values: make([]string, len(runs))}
 	for i, run := range runs {
 		r.values[i] = value(run)
@@ -363,7 +366,7 @@ func lineUp[R any](name string, runs []R, value func(R) string) row {
 	return r
 }
 
-// rows lines up values by their names.
+// rows returns one row per name, in sorted order, with that name's value in each run.
 func rows[R, V any](runs []R, values func(R) map[string]V, text func(V) string) []row {
 	names := make(map[string]bool)
 	for _, run := range runs {
@@ -373,7 +376,7 @@ func rows[R, V any](runs []R, values func(R) map[string]V, text func(V) string) 
 	}
 	list := make([]row, 0, len(names))
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		list = append(list, lineUp(name, runs, func(run R) string {
+		list = append(list, newRow(name, runs, func(run R) string {
 			if value, ok := values(run)[name]; ok {
 				return text(value)
 			}
@@ -383,10 +386,10 @@ func rows[R, V any](runs []R, values func(R) map[string]V, text func(V) string) 
 	return list
 }
 
-// evaluated begins the names of records that a step has scored.
-const evaluated = "records of "
+// evaluatedPrefix starts the row names of the datasets that a step has evaluated on.
+const evaluatedPrefix = "records of "
 
-// dataOf returns the digests of what a run has read: its files, and the records that it was scored on.
+// dataOf returns the digests of a run's input files and evaluation datasets.
 func dataOf(run *weirv1.Run) map[string]string {
 	data := make(map[string]string)
 	for _, file := range run.GetFiles() {
@@ -396,14 +399,14 @@ func dataOf(run *weirv1.Run) map[string]string {
 		var config struct{ Data json.RawMessage }
 		if workflow.TraitsOf(step.GetOperator()).Scores && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
 			if records := recordsOf(config.Data); records != "" {
-				data[evaluated+step.GetName()] = records
+				data[evaluatedPrefix+step.GetName()] = records
 			}
 		}
 	}
 	return data
 }
 
-// recordsOf names the records of a data set, wherever its files lie and however they are normalised.
+// recordsOf returns an identifier of a dataset's records that is independent of file paths and normalization.
 func recordsOf(data json.RawMessage) string {
 	var set struct {
 		Object string `json:"$object"`

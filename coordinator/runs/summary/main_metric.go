@@ -12,11 +12,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// metricInCondition finds outputs that a condition looks at, such as steps.evaluate.accuracy.
+// metricInCondition matches the outputs that a condition references, such as steps.evaluate.accuracy.
 var metricInCondition = regexp.MustCompile(`\bsteps\.([\w-]+)\.([\w-]+)`)
 
-// usualMetrics are those by which people judge models, the most telling first. Other metrics to maximize take the
-// place of anyScore.
+// usualMetrics lists common evaluation metrics, most preferred first. Other metrics to maximize rank at anyScore.
 var usualMetrics = []string{
 	"groupauc", "auc", "accuracy", "f1", "reward", "r2", "rmse", "mae", "logloss", "perplexity", anyScore, "loss",
 }
@@ -31,13 +30,13 @@ var synonyms = map[string]string{
 // notAResult matches logged hyperparameters and system metrics.
 var notAResult = regexp.MustCompile(`(?i)^system/|(^|[^a-z])(lr|learning.?rate|momentum|weight.?decay|grad.?norm)($|[^a-z])`)
 
-// counts are the last words of numbers that say nothing of how good a run is.
-var counts = []string{
+// countWords are the last words of metrics that count something and do not measure quality.
+var countWords = []string{
 	"records", "rows", "examples", "count", "samples", "steps", "step", "epochs", "epoch", "version", "seconds", "duration", "time", "bytes", "size", "parameters", "classes", "seed",
 }
 
-// mainMetric returns the name of the metric that says most of how good a run is: the one that its workflow decides by, or else one that is
-// usual. Whatever counts something is none.
+// mainMetric returns the name of the metric that best represents a run's quality: one that its workflow uses in a
+// decision, or else a common one. Counts never qualify.
 func mainMetric(run *weirv1.Run, metrics map[string]float64) string {
 	if names := mainMetrics(run, metrics); len(names) > 0 {
 		return names[0]
@@ -58,7 +57,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 		}
 	}
 	for _, step := range run.GetSteps() {
-		if name, _, ok := chosen(step); ok {
+		if name, _, ok := sweepScore(step); ok {
 			return []string{name}
 		}
 	}
@@ -102,8 +101,8 @@ func preference(name string) []int {
 	return []int{group, kind, data, min(len(prefix), 1), len(wordsOf(own))}
 }
 
-// chosen returns the metric by which a loop has chosen one of its runs, and the value of that run.
-func chosen(step *weirv1.Step) (name string, value float64, ok bool) {
+// sweepScore returns the name of the metric by which a sweep step chose its best run, and that run's value.
+func sweepScore(step *weirv1.Step) (name string, value float64, ok bool) {
 	best := workflow.BestChild(step.GetChildren())
 	if best < 0 {
 		return "", 0, false
@@ -112,16 +111,17 @@ func chosen(step *weirv1.Step) (name string, value float64, ok bool) {
 	return step.GetName() + "." + step.Children.Score, value, err == nil
 }
 
-// OfLoop reports whether a run is judged by the best of the runs that a loop in it has started, and by nothing of its own.
+// IsScoredBySweep reports whether a run's main metric is the score of its best child run rather than a metric of its
+// own.
 func OfLoop(run *weirv1.Run) bool {
 	main := Of(run).GetMainMetric()
 	return slices.ContainsFunc(run.GetSteps(), func(step *weirv1.Step) bool {
-		name, _, ok := chosen(step)
+		name, _, ok := sweepScore(step)
 		return ok && name == main
 	})
 }
 
-// countsOf finds the metrics that count something, as the definitions of Weir's own operators tell: a whole number is no score.
+// countsOf returns the outputs that built-in operators declare as integers. These are counts, not scores.
 func countsOf(run *weirv1.Run) map[string]bool {
 	counted := make(map[string]bool)
 	for _, step := range run.GetSteps() {
@@ -140,21 +140,21 @@ func countsOf(run *weirv1.Run) map[string]bool {
 
 func lastPart(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// lastWord returns what stands behind the last part and its last underscore, such as loss for train.val_loss.
+// lastWord returns the last word of a name in lowercase, such as loss for train.val_loss.
 func lastWord(name string) string {
 	name = strings.ToLower(lastPart(name))
 	return name[strings.LastIndexAny(name, "_-/ ")+1:]
 }
 
 func isCount(metric string) bool {
-	return slices.Contains(counts, lastWord(metric)) && !IsScore(lastPart(metric))
+	return slices.Contains(countWords, lastWord(metric)) && !IsScore(lastPart(metric))
 }
 
-// scorePrefix begins the names of scores that a training has on its validation data.
+// scorePrefix starts the names of a training job's validation metrics.
 const scorePrefix = "validation_"
 
-// CurveOrder puts what a training tells in the order in which people look at it: the loss, the metric that counts, other scores, the rest.
-// main may be empty.
+// CurveOrder returns a comparison that sorts training curves for display: the loss, the main metric, other scores, and
+// then the rest. main may be empty.
 func CurveOrder(main string) func(a, b string) int {
 	main = lastPart(main)
 	rank := func(name string) int {

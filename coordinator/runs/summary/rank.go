@@ -59,21 +59,21 @@ type criterion struct {
 // from sweeps with the same one. It adds the metric to the summaries if only the sweep has it, which is the case for
 // the outputs of a workflow in another file.
 func sweepCriterion(runs []*weirv1.RunSummary, parents []*weirv1.Run) criterion {
-	type place struct {
+	type trial struct {
 		sweep *weirv1.Children
 		child *weirv1.Child
 	}
-	places := make(map[string]place)
+	trials := make(map[string]trial)
 	for _, parent := range parents {
 		for _, step := range parent.GetSteps() {
 			for _, child := range step.GetChildren().GetList() {
-				places[child.GetRunId()] = place{step.Children, child}
+				trials[child.GetRunId()] = trial{step.Children, child}
 			}
 		}
 	}
-	first := places[runs[0].GetId()].sweep
+	first := trials[runs[0].GetId()].sweep
 	if first.GetBest() == "" || slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool {
-		sweep := places[run.GetId()].sweep
+		sweep := trials[run.GetId()].sweep
 		return sweep.GetBest() != first.Best || sweep.GetScore() != first.Score
 	}) {
 		return criterion{}
@@ -81,7 +81,7 @@ func sweepCriterion(runs []*weirv1.RunSummary, parents []*weirv1.Run) criterion 
 	c := criterion{direction: Direction(first.Best), tiers: make([]int, len(runs))}
 	scores := make(map[*weirv1.RunSummary]float64)
 	for i, run := range runs {
-		child := places[run.Id].child
+		child := trials[run.Id].child
 		if c.tiers[i] = int(child.Round); child.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			c.tiers[i] = -1
 		}

@@ -123,7 +123,7 @@ func TestUnknownDirectionIsNotRanked(t *testing.T) {
 	}
 }
 
-// Whatever the scores, rounds and failures, a comparison puts first the run that the sweep chose.
+// For any scores, rounds and failures, the comparison ranks first the run that the sweep chose.
 func TestComparisonAgreesWithTheSweep(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))

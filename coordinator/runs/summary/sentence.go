@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// muchExplained is the share from which on a setting is worth a word.
-	muchExplained = 0.1
-	// fewSettings are named one by one.
-	fewSettings = 3
+	// minImportance is the smallest importance that is mentioned.
+	minImportance = 0.1
+	// maxNamedSettings is the most settings that are listed by name.
+	maxNamedSettings = 3
 )
 
-// sentence says what came of a comparison: which run is best, and what did it.
+// sentence summarizes a comparison in words: which run is best, and which settings made the difference.
 func sentence(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric string) string {
 	var parts []string
 	missing, diverged := 0, 0
@@ -37,25 +37,25 @@ func sentence(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric s
 	if diverged > 0 {
 		parts = append(parts, fmt.Sprintf("The %s of %s is NaN or infinite.", metric, humanize.Plural(diverged, "run", "runs")))
 	}
-	var told []string
+	var important []string
 	differing := c.Settings[:0:0]
 	for _, s := range c.Settings {
 		if (row{s.Name, s.Values}).differs() {
 			differing = append(differing, s)
 		}
-		if s.GetExplains() >= muchExplained && len(told) < fewSettings {
-			told = append(told, fmt.Sprintf("%s %.0f%%", displayLabel(s), 100*s.GetExplains()))
+		if s.GetExplains() >= minImportance && len(important) < maxNamedSettings {
+			important = append(important, fmt.Sprintf("%s %.0f%%", displayLabel(s), 100*s.GetExplains()))
 		}
 	}
 	switch {
 	case len(c.Runs) < 2:
-	case len(told) > 0 && len(c.Warnings) == 0:
-		parts = append(parts, fmt.Sprintf("Share of the variation in the %s ranking that each parameter explains: %s.", metric, strings.Join(told, ", ")))
+	case len(important) > 0 && len(c.Warnings) == 0:
+		parts = append(parts, fmt.Sprintf("Share of the variation in the %s ranking that each parameter explains: %s.", metric, strings.Join(important, ", ")))
 	case len(differing) == 0 && !differ(c.Data):
 		parts = append(parts, "The runs have the same parameters and data.")
 	case len(differing) == 0:
 		parts = append(parts, "The runs have the same parameters but different data.")
-	case len(differing) <= fewSettings:
+	case len(differing) <= maxNamedSettings:
 		names := make([]string, len(differing))
 		for i, s := range differing {
 			if names[i] = displayLabel(s); len(c.Runs) == 2 && len(s.Values[0])+len(s.Values[1]) < 40 {
@@ -77,7 +77,7 @@ func displayLabel(s *weirv1.ComparedSetting) string {
 	return s.Label
 }
 
-// winner names the best of some runs.
+// winner returns a sentence that names the best run.
 func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string {
 	var m *weirv1.ComparedMetric
 	for _, m = range c.Metrics {
@@ -122,7 +122,7 @@ func orNone(value string) string {
 func NumericOutputs(run *weirv1.Run, step string) string {
 	s := Of(run)
 	names := slices.Sorted(maps.Keys(s.Metrics))
-	slices.SortStableFunc(names, func(a, b string) int { return order(a, s.MainMetric) - order(b, s.MainMetric) })
+	slices.SortStableFunc(names, func(a, b string) int { return metricOrder(a, s.MainMetric) - metricOrder(b, s.MainMetric) })
 	var list []string
 	for _, name := range names {
 		if output, ok := strings.CutPrefix(name, step+"."); ok {

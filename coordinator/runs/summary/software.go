@@ -7,8 +7,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// softwareRows lines up the versions of Python and of each package. Runs that recorded no software have empty values, but
-// alone they are no difference. Where the steps of a run have different versions, all are listed.
+// softwareRows returns rows for the versions of Python and of each package. Runs that recorded no software have empty
+// values, which do not count as a difference. If a run's steps used different versions, all are listed.
 func softwareRows(runs []*weirv1.Run, all bool) []row {
 	versions := make([]map[string]string, len(runs))
 	for i, run := range runs {

@@ -17,13 +17,14 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// exited matches how messages begin that say more: a line about a run has room for what went wrong, and not for where.
-var exited = regexp.MustCompile(`\b[a-z]+ \d+ on \S+ exited with code \d+: `)
+// exitPrefix matches the task, node and exit code at the start of a failure message. A summary drops them to leave
+// space for the cause.
+var exitPrefix = regexp.MustCompile(`\b[a-z]+ \d+ on \S+ exited with code \d+: `)
 
-// maxParamBytes is the size from which on a setting is left out: nobody looks for it.
+// maxParamBytes is the size above which a setting is omitted, because such values are not searched for.
 const maxParamBytes = 1 << 10
 
-// maxDepth is how deep settings lie in each other, such as train.optimizer.schedule.name.
+// maxDepth limits the nesting of settings such as train.optimizer.schedule.name.
 const maxDepth = 6
 
 // Of returns the summary of a run.
@@ -36,10 +37,10 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	}
 	s.Team = cmp.Or(run.GetTeam(), rbac.DefaultTeam)
 	if failure := run.GetFailure(); failure != nil {
-		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exited.ReplaceAllString(failure.Message, "")
+		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exitPrefix.ReplaceAllString(failure.Message, "")
 	}
 	for name, value := range run.GetInputs() {
-		if run.GetLogged().GetAlone() { // Params of MLflow are searched and compared whatever their length.
+		if run.GetLogged().GetAlone() { // MLflow params are indexed regardless of their length.
 			s.Params[name] = value
 		} else {
 			addParams(s.Params, name, json.RawMessage(value), 1)
@@ -73,7 +74,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 				s.Metrics[step.GetName()+"."+name] = *number
 			}
 		}
-		if name, value, ok := chosen(step); ok {
+		if name, value, ok := sweepScore(step); ok {
 			s.Metrics[name] = value
 		}
 	}
@@ -84,19 +85,19 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	return s
 }
 
-// addParams adds a setting, or those of an object one by one.
+// addParams adds a setting to params, flattening objects into dotted names.
 func addParams(params map[string]string, name string, value json.RawMessage, depth int) {
 	if len(value) == 0 || string(value) == "null" || depth > 0 && len(value) > maxParamBytes {
 		return
 	}
 	if value[0] != '{' {
-		if !bytes.Contains(value, []byte("${steps.")) { // The step has not begun: what another one makes for it is no setting.
+		if !bytes.Contains(value, []byte("${steps.")) { // Skip unresolved references to other steps' outputs.
 			params[name] = string(value)
 		}
 		return
 	}
 	var fields map[string]json.RawMessage
-	if json.Unmarshal(value, &fields) != nil || depth == maxDepth || isMade(fields) {
+	if json.Unmarshal(value, &fields) != nil || depth == maxDepth || isStepOutput(fields) {
 		return
 	}
 	for field, value := range fields {
@@ -104,8 +105,9 @@ func addParams(params map[string]string, name string, value json.RawMessage, dep
 	}
 }
 
-// isMade reports whether a value is what another step has made, such as a data set, a model or a file: that is no setting.
-func isMade(fields map[string]json.RawMessage) bool {
+// isStepOutput reports whether an object is another step's output, such as a dataset, model or file, and thus not a
+// setting.
+func isStepOutput(fields map[string]json.RawMessage) bool {
 	for _, mark := range []string{"$object", "$file", "schema", "digest"} {
 		if fields[mark] != nil {
 			return true
@@ -114,8 +116,9 @@ func isMade(fields map[string]json.RawMessage) bool {
 	return false
 }
 
-// Find returns the name by which a run has a value: the name itself, or one that ends with it, so that rate can stand for
-// train.optimizer.rate. Several that end with it must have the same value, as a rate has that a loop gives to a training.
+// Find resolves name to a key of values: name itself, or a key that ends with it, so that rate can stand for
+// train.optimizer.rate. If several keys match, their values must be equal, as they are when a loop passes a value to a
+// step.
 func Find[V comparable](values map[string]V, name string) (full string, ok bool) {
 	if _, ok := values[name]; ok {
 		return name, true
@@ -137,7 +140,7 @@ func Find[V comparable](values map[string]V, name string) (full string, ok bool)
 	return full, ok
 }
 
-// Text returns a value as people read it: a text without its quotes.
+// Text formats a JSON value for display. Strings lose their quotes.
 func Text(value string) string {
 	var text string
 	if json.Unmarshal([]byte(value), &text) == nil {
@@ -146,10 +149,10 @@ func Text(value string) string {
 	return value
 }
 
-// Digits returns a metric with as many digits as tell runs from each other.
+// FormatMetric formats a metric with six significant digits, which is enough to distinguish runs.
 func Digits(x float64) string { return strconv.FormatFloat(x, 'g', 6, 64) }
 
-// Attribute returns an attribute of a run, see package filter, as people read it; "" if it has none.
+// Attribute formats a run attribute (see package filter) for display. It returns "" if the run lacks it.
 func Attribute(run *weirv1.RunSummary, name string) string {
 	at := func(t *timestamppb.Timestamp) string {
 		if t == nil {
@@ -190,7 +193,7 @@ func Attribute(run *weirv1.RunSummary, name string) string {
 	return ""
 }
 
-// State returns the word for a state.
+// State returns the lowercase name of a run state.
 func State(s weirv1.RunState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "RUN_STATE_"))
 }

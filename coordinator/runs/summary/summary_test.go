@@ -12,8 +12,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// trained is a run that trained at a rate and was scored on some records of a file.
-func trained(rate, selection string) *weirv1.Run {
+// trainedRun returns a run that trained with a learning rate and was evaluated on a selection of records.
+func trainedRun(rate, selection string) *weirv1.Run {
 	return &weirv1.Run{
 		Workflow: "digits", Inputs: map[string]string{"rate": rate, "data": `"/a.csv"`},
 		Files: []*weirv1.InputFile{{Path: "/a.csv", Sha256: "1234"}},
@@ -32,7 +32,7 @@ func trained(rate, selection string) *weirv1.Run {
 }
 
 func TestSettingsAndMetricsOfARun(t *testing.T) {
-	s := Of(trained("0.1", `{"seed":1}`))
+	s := Of(trainedRun("0.1", `{"seed":1}`))
 	want := map[string]string{
 		"rate": "0.1", "data": `"/a.csv"`, "split.data": `"/a.csv"`, "split.label": `"y"`,
 		"train.optimizer.name": `"sgd"`, "train.optimizer.rate": "0.1", "train.model.layers": `[{"units":3}]`,
@@ -58,13 +58,13 @@ func TestShortNames(t *testing.T) {
 		"rate": "rate", "optimizer.rate": "train.optimizer.rate", "epochs": "train.epochs", "units": "", "ochs": "", "b.units": "b.units",
 	} {
 		if got, _ := Find(values, name); got != want {
-			t.Errorf("%s means %q, want %q", name, got, want)
+			t.Errorf("%s resolves to %q, want %q", name, got, want)
 		}
 	}
 }
 
-// A loop gives its values to steps, so a run has them twice.
-func TestNamesOfEqualValuesAreClear(t *testing.T) {
+// A loop passes its values to steps, so a run has them under two names.
+func TestFindAcceptsEqualDuplicates(t *testing.T) {
 	values := map[string]string{"each.rate": "0.1", "train.optimizer.rate": "0.1", "a.units": "8", "b.units": "16"}
 	if got, ok := Find(values, "rate"); got != "each.rate" || !ok {
 		t.Errorf("rate means %q", got)
@@ -83,8 +83,8 @@ func compare(t *testing.T, runs ...*weirv1.Run) *weirv1.CompareRunsResponse {
 	return c
 }
 
-func TestComparisonShowsWhatDiffers(t *testing.T) {
-	one, same, other := trained("0.1", `{"seed":1}`), trained("0.2", `{"seed":1}`), trained("0.2", `{"seed":2}`)
+func TestComparisonShowsDifferences(t *testing.T) {
+	one, same, other := trainedRun("0.1", `{"seed":1}`), trainedRun("0.2", `{"seed":1}`), trainedRun("0.2", `{"seed":2}`)
 	c := compare(t, one, same)
 	if len(c.Settings) != 1 || c.Settings[0].Name != "rate" || !slices.Equal(c.Settings[0].Values, []string{"0.1", "0.2"}) || !c.Settings[0].Numeric {
 		t.Errorf("runs with two rates differ in %v", c.Settings)
@@ -104,8 +104,8 @@ func TestComparisonShowsWhatDiffers(t *testing.T) {
 	}
 }
 
-// scored is a run of a sweep.
-func scored(number int, accuracy string, inputs map[string]string) *weirv1.Run {
+// scoredRun returns a trial of a sweep with the given accuracy.
+func scoredRun(number int, accuracy string, inputs map[string]string) *weirv1.Run {
 	run := &weirv1.Run{Number: uint64(number), Workflow: "digits", Inputs: inputs, Steps: []*weirv1.Step{{Name: "evaluate", Outputs: map[string]string{}}}}
 	if accuracy != "" {
 		run.Steps[0].Outputs["accuracy"] = accuracy
@@ -119,24 +119,24 @@ func TestComparisonNamesTheBest(t *testing.T) {
 		runs       []*weirv1.Run
 	}{
 		{"two", "Run 2 is better: accuracy 0.9 vs. 0.8. Parameters that differ: rate (1 and 2).", []*weirv1.Run{
-			scored(1, "0.8", map[string]string{"rate": "1"}), scored(2, "0.9", map[string]string{"rate": "2"}),
+			scoredRun(1, "0.8", map[string]string{"rate": "1"}), scoredRun(2, "0.9", map[string]string{"rate": "2"}),
 		}},
-		{"equal ones", "All runs have the same accuracy. The runs have the same parameters and data.", []*weirv1.Run{scored(1, "0.8", nil), scored(2, "0.8", nil)}},
+		{"equal ones", "All runs have the same accuracy. The runs have the same parameters and data.", []*weirv1.Run{scoredRun(1, "0.8", nil), scoredRun(2, "0.8", nil)}},
 		{"one that has not ended", "Run 3 is the best of 3: accuracy 0.9. 1 run has no accuracy. The runs have the same parameters and data.", []*weirv1.Run{
-			scored(1, "0.8", nil), scored(2, "", nil), scored(3, "0.9", nil),
+			scoredRun(1, "0.8", nil), scoredRun(2, "", nil), scoredRun(3, "0.9", nil),
 		}},
 	} {
 		if got := compare(t, c.runs...).Sentence; got != c.want {
 			t.Errorf("%s: %s\nwant: %s", c.what, got, c.want)
 		}
 	}
-	if _, err := Compare([]*weirv1.Run{scored(1, "0.8", nil)}, Options{Metric: "f1"}); err == nil || !strings.Contains(err.Error(), "evaluate.accuracy") {
+	if _, err := Compare([]*weirv1.Run{scoredRun(1, "0.8", nil)}, Options{Metric: "f1"}); err == nil || !strings.Contains(err.Error(), "evaluate.accuracy") {
 		t.Errorf("a metric that no run has: %v", err)
 	}
 }
 
-// A sweep tries many settings at once, of which some matter. They come first, whether there are few values or another one in each run.
-func TestSettingsThatMatterComeFirst(t *testing.T) {
+// The settings that affect the score rank first, whether they are categorical or have a different value in each run.
+func TestImportantSettingsRankFirst(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		var runs []*weirv1.Run
@@ -144,14 +144,14 @@ func TestSettingsThatMatterComeFirst(t *testing.T) {
 			rate, units, seed := math.Exp(-7*random.Float64()), 16<<random.IntN(4), random.IntN(1_000_000)
 			kind := []string{"sgd", "adam"}[random.IntN(2)]
 			accuracy := 0.9 - 0.02*math.Pow(math.Log(rate)+3, 2) + 0.001*float64(units) + 0.01*random.Float64()
-			runs = append(runs, scored(i+1, fmt.Sprint(accuracy), map[string]string{
+			runs = append(runs, scoredRun(i+1, fmt.Sprint(accuracy), map[string]string{
 				"rate": fmt.Sprint(rate), "units": fmt.Sprint(units), "shuffle": fmt.Sprint(seed), "kind": fmt.Sprintf("%q", kind),
 			}))
 		}
 		c := compare(t, runs...)
 		first := []string{c.Settings[0].Name, c.Settings[1].Name}
 		if slices.Sort(first); !slices.Equal(first, []string{"rate", "units"}) || c.Settings[0].GetExplains() < 0.3 {
-			t.Errorf("seed %d: first come %s (%.2f) and %s (%.2f)", seed, c.Settings[0].Name, c.Settings[0].GetExplains(), c.Settings[1].Name, c.Settings[1].GetExplains())
+			t.Errorf("seed %d: the top settings are %s (%.2f) and %s (%.2f)", seed, c.Settings[0].Name, c.Settings[0].GetExplains(), c.Settings[1].Name, c.Settings[1].GetExplains())
 		}
 		sum := 0.0
 		for _, s := range c.Settings {
@@ -162,7 +162,7 @@ func TestSettingsThatMatterComeFirst(t *testing.T) {
 		}
 		for _, s := range c.Settings[2:] {
 			if s.GetExplains() > 0.15 {
-				t.Errorf("seed %d: %s explains %.2f of what it has nothing to do with", seed, s.Name, s.GetExplains())
+				t.Errorf("seed %d: irrelevant setting %s has importance %.2f", seed, s.Name, s.GetExplains())
 			}
 		}
 	}
@@ -183,13 +183,13 @@ func TestMainMetric(t *testing.T) {
 		lower      bool
 		steps      []*weirv1.Step
 	}{
-		{"the usual one", "evaluate.accuracy", false, []*weirv1.Step{scored}},
-		{"the one that a condition looks at", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.log_loss < 0.5"}}},
+		{"a common metric", "evaluate.accuracy", false, []*weirv1.Step{scored}},
+		{"a metric used in a condition", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.log_loss < 0.5"}}},
 		{"a condition on a number of records", "evaluate.accuracy", false, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.records > 10"}}},
-		{"what a command has made up", "fit.sharpness", false, []*weirv1.Step{step("fit", map[string]string{"sharpness": "3", "rows": "7", "elapsed_seconds": "9"})}},
-		{"the loss of somebody's program", "fit.val_loss", true, []*weirv1.Step{step("fit", map[string]string{"val_loss": "3", "a": "7"})}},
+		{"a custom metric of a command", "fit.sharpness", false, []*weirv1.Step{step("fit", map[string]string{"sharpness": "3", "rows": "7", "elapsed_seconds": "9"})}},
+		{"the loss of a user's program", "fit.val_loss", true, []*weirv1.Step{step("fit", map[string]string{"val_loss": "3", "a": "7"})}},
 		{"the best run of a loop", "trial.evaluate.log_loss", true, []*weirv1.Step{split, loop}},
-		{"what an operator counts", "", false, []*weirv1.Step{split}},
+		{"an operator's integer outputs", "", false, []*weirv1.Step{split}},
 		{"counts alone", "", false, []*weirv1.Step{step("split", map[string]string{"records": "3"})}},
 	} {
 		s := Of(&weirv1.Run{Steps: c.steps})
@@ -198,12 +198,12 @@ func TestMainMetric(t *testing.T) {
 		}
 	}
 	if got := Of(&weirv1.Run{Steps: []*weirv1.Step{split, loop}}).Metrics["trial.evaluate.log_loss"]; got != 0.2 {
-		t.Errorf("a loop with the losses 0.4 and 0.2 is told to have %v", got)
+		t.Errorf("sweep with losses 0.4 and 0.2: got %v, want 0.2", got)
 	}
 }
 
-// The layers of a model are one setting. What an input gives to one of them is told once, and by its name.
-func TestGivenValuesAreComparedOnce(t *testing.T) {
+// A model's layers are one setting. A value that an input supplies to a layer is shown once, under the input's name.
+func TestInputValuesAreComparedOnce(t *testing.T) {
 	run := func(units, activation string) *weirv1.Run {
 		return &weirv1.Run{Inputs: map[string]string{"units": units}, Steps: []*weirv1.Step{{
 			Name: "train", Config: `{"model":{"layers":[{"units":` + units + `,"activation":"` + activation + `"},{"units":2}]}}`,

@@ -1,9 +1,9 @@
-// Package tensorboard writes a step's metrics as TensorBoard event files. It is pure: a file is the content of Begin,
-// of AppendPoint for each point, and of End, and the same run gives the same bytes.
+// Package tensorboard writes a step's metrics as TensorBoard event files. It is pure and deterministic: a file is the
+// output of Begin, of AppendPoint for each point, and of End.
 //
-// A record is the length of its content (8 bytes), a checksum of that (4), the content, which is a protobuf message, and a checksum of it
-// (4), all little-endian. The messages are Event and Summary of TensorBoard's compat/proto, and HParamsPluginData of its plugin hparams,
-// which shows settings beside results.
+// A record consists of the payload length (8 bytes), its checksum (4), the payload, and the payload's checksum (4), all
+// little-endian. Payloads are the protobuf messages Event and Summary from TensorBoard's compat/proto, and
+// HParamsPluginData from its hparams plugin, which shows hyperparameters next to results.
 package tensorboard
 
 import (
@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Numbers of the fields that are written.
+// The protobuf field numbers that are used.
 const (
 	eventTime, eventStep, eventVersion, eventSummary        protowire.Number = 1, 2, 3, 5
 	summaryValue                                            protowire.Number = 1
@@ -26,35 +26,36 @@ const (
 	metadataPlugin, pluginName, pluginContent               protowire.Number = 1, 1, 2
 	hparamsStart, hparamsEnd                                protowire.Number = 3, 4
 	startSettings, startGroup, startTime, endState, endTime protowire.Number = 1, 4, 5, 1, 2
-	mapKey, mapValue, plainNumber, plainText, plainBool     protowire.Number = 1, 2, 2, 3, 4
+	mapKey, mapValue, kindNumber, kindString, kindBool      protowire.Number = 1, 2, 2, 3, 4
 )
 
-// States of a session that has ended.
+// The statuses of a finished hparams session.
 const (
 	succeeded = 1
 	failed    = 2
 )
 
-// Begin returns the beginning of a file. The settings are JSON by name. group names the run: its steps are one row in the table of settings.
-func Begin(began time.Time, group string, settings map[string]string) []byte {
+// Begin returns the start of a file. settings maps names to JSON values. group names the run, whose steps share one row
+// in the hparams table.
+func Begin(started time.Time, group string, settings map[string]string) []byte {
 	version := protowire.AppendString(protowire.AppendTag(nil, eventVersion, protowire.BytesType), "brain.Event:2")
 	start := []byte{}
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		entry := protowire.AppendString(protowire.AppendTag(nil, mapKey, protowire.BytesType), name)
-		start = appendMessage(start, startSettings, appendMessage(entry, mapValue, plain(settings[name])))
+		start = appendMessage(start, startSettings, appendMessage(entry, mapValue, encodeValue(settings[name])))
 	}
 	start = protowire.AppendString(protowire.AppendTag(start, startGroup, protowire.BytesType), group)
-	start = appendDouble(start, startTime, seconds(began))
-	file := appendRecord(nil, began, 0, version)
-	return appendRecord(file, began, 0, hparams("_hparams_/session_start_info", hparamsStart, start))
+	start = appendDouble(start, startTime, seconds(started))
+	file := appendRecord(nil, started, 0, version)
+	return appendRecord(file, started, 0, hparams("_hparams_/session_start_info", hparamsStart, start))
 }
 
-// AppendPoint appends what a step told at a time.
+// AppendPoint appends the metrics of one training step.
 func AppendPoint(file []byte, at time.Time, step uint64, values map[string]float64) []byte {
 	return appendRecord(file, at, step, scalars(values))
 }
 
-// End returns the end of a file: what has come of the run.
+// End returns the end of a file, with the run's final metrics and status.
 func End(ended time.Time, step uint64, metrics map[string]float64, hasSucceeded bool) []byte {
 	var file []byte
 	if len(metrics) > 0 {
@@ -68,7 +69,7 @@ func End(ended time.Time, step uint64, metrics map[string]float64, hasSucceeded 
 	return appendRecord(file, ended, step, hparams("_hparams_/session_end_info", hparamsEnd, appendDouble(end, endTime, seconds(ended))))
 }
 
-// scalars returns the field of an event with a number for each name.
+// scalars encodes the summary field of an event with one scalar per name.
 func scalars(values map[string]float64) []byte {
 	var summary []byte
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -79,7 +80,7 @@ func scalars(values map[string]float64) []byte {
 	return appendMessage(nil, eventSummary, summary)
 }
 
-// hparams returns the field of an event with data for the plugin hparams.
+// hparams encodes the summary field of an event with data for the hparams plugin.
 func hparams(tag string, kind protowire.Number, content []byte) []byte {
 	plugin := protowire.AppendString(protowire.AppendTag(nil, pluginName, protowire.BytesType), "hparams")
 	plugin = appendMessage(plugin, pluginContent, appendMessage(nil, kind, content))
@@ -88,21 +89,21 @@ func hparams(tag string, kind protowire.Number, content []byte) []byte {
 	return appendMessage(nil, eventSummary, appendMessage(nil, summaryValue, value))
 }
 
-// plain returns a setting, which is JSON, as a google.protobuf.Value. Lists and objects are texts.
-func plain(setting string) []byte {
+// encodeValue encodes a JSON setting as a google.protobuf.Value. Lists and objects become strings.
+func encodeValue(setting string) []byte {
 	var value any
 	if json.Unmarshal([]byte(setting), &value) != nil {
 		value = setting
 	}
 	switch value := value.(type) {
 	case float64:
-		return appendDouble(nil, plainNumber, value)
+		return appendDouble(nil, kindNumber, value)
 	case bool:
-		return protowire.AppendVarint(protowire.AppendTag(nil, plainBool, protowire.VarintType), protowire.EncodeBool(value))
+		return protowire.AppendVarint(protowire.AppendTag(nil, kindBool, protowire.VarintType), protowire.EncodeBool(value))
 	case string:
 		setting = value
 	}
-	return protowire.AppendString(protowire.AppendTag(nil, plainText, protowire.BytesType), setting)
+	return protowire.AppendString(protowire.AppendTag(nil, kindString, protowire.BytesType), setting)
 }
 
 func appendMessage(b []byte, field protowire.Number, message []byte) []byte {
@@ -115,7 +116,7 @@ func appendDouble(b []byte, field protowire.Number, value float64) []byte {
 
 func seconds(t time.Time) float64 { return float64(t.UnixNano()) / 1e9 }
 
-// appendRecord appends an event, whose last field is given.
+// appendRecord appends a record with an event that ends with the given encoded field.
 func appendRecord(file []byte, at time.Time, step uint64, field []byte) []byte {
 	event := appendDouble(nil, eventTime, seconds(at))
 	event = protowire.AppendVarint(protowire.AppendTag(event, eventStep, protowire.VarintType), step)
@@ -129,7 +130,7 @@ func appendRecord(file []byte, at time.Time, step uint64, field []byte) []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum returns a CRC-32C that is turned and shifted, so that a checksum of data with checksums is a good one, too.
+// checksum returns the masked CRC-32C of the record format. Masking keeps the CRC effective on data that contains CRCs.
 func checksum(data []byte) uint32 {
 	sum := crc32.Checksum(data, castagnoli)
 	return (sum>>15 | sum<<17) + 0xa282ead8

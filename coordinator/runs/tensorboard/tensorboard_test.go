@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// reader prints what TensorBoard itself finds in a folder.
+// reader is a script that prints what TensorBoard reads from a directory.
 const reader = `
 import sys
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
@@ -28,16 +28,16 @@ print(end.status, end.end_time_secs)
 
 func TestPythonTensorBoardReadsEventFiles(t *testing.T) {
 	interpreter := python.With(t, "tensorboard")
-	began := time.Unix(1_785_542_400, 0)
-	file := Begin(began, "digits-7", map[string]string{"train.epochs": "5", "train.optimizer.name": `"adam"`, "train.fresh": "true", "split.ignore": `["id"]`})
-	file = AppendPoint(file, began.Add(time.Second/2), 1, map[string]float64{"loss": 2.5, "accuracy": 0.25})
-	file = AppendPoint(file, began.Add(2*time.Second), 300, map[string]float64{"loss": 0.125})
-	file = append(file, End(began.Add(3*time.Second), 300, map[string]float64{"evaluate.accuracy": 0.96}, true)...)
-	folder := t.TempDir()
-	if err := os.WriteFile(filepath.Join(folder, "events.out.tfevents.1785542400.weir"), file, 0o600); err != nil {
+	started := time.Unix(1_785_542_400, 0)
+	file := Begin(started, "digits-7", map[string]string{"train.epochs": "5", "train.optimizer.name": `"adam"`, "train.fresh": "true", "split.ignore": `["id"]`})
+	file = AppendPoint(file, started.Add(time.Second/2), 1, map[string]float64{"loss": 2.5, "accuracy": 0.25})
+	file = AppendPoint(file, started.Add(2*time.Second), 300, map[string]float64{"loss": 0.125})
+	file = append(file, End(started.Add(3*time.Second), 300, map[string]float64{"evaluate.accuracy": 0.96}, true)...)
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "events.out.tfevents.1785542400.weir"), file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	program := exec.CommandContext(t.Context(), interpreter, "-c", reader, folder)
+	program := exec.CommandContext(t.Context(), interpreter, "-c", reader, dir)
 	program.Stderr = os.Stderr
 	out, err := program.Output()
 	const want = `accuracy [(1, 0.25, 1785542400.5)]

@@ -9,20 +9,21 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// selection is a query of the table run in the making. Its texts are all from this file: what a person writes becomes an argument.
-type selection struct {
+// queryBuilder builds an SQL query on the table run. All SQL text comes from this file; user input is passed only as
+// bound arguments (A5).
+type queryBuilder struct {
 	ctx context.Context
 	tx  reader
 
 	where, order    []string
 	args, orderArgs []any
 	unknown         []filter.Field
-	led             bool               // a condition has chosen runs by a setting, metric or tag
+	hasDriver       bool               // an earlier condition already drives the query from the table value
 	mlflow          bool               // see Query.MLflow
 	scope           []filter.Condition // the conditions on the workflow
 }
 
-// columns are the attributes of a run.
+// columns maps run attributes to SQL expressions.
 var columns = map[string]string{
 	filter.Number: "number", filter.ID: "id", filter.Workflow: "workflow", filter.Name: "name", filter.State: "state", filter.User: "user", filter.Note: "note",
 	filter.Team: "team", filter.Parent: "parent", filter.Submitted: "submitted", filter.Started: "started", filter.Ended: "ended",
@@ -35,18 +36,18 @@ var mlflowColumns = map[string]string{filter.Started: "coalesce(started, submitt
 const (
 	// mlflowStatus sorts states by their names in MLflow.
 	mlflowStatus = "CASE state WHEN 'succeeded' THEN 'finished' WHEN 'cancelled' THEN 'killed' WHEN 'pending' THEN 'scheduled' ELSE state END"
-	// asText is a value as it was written.
+	// asText is a value in its original spelling.
 	asText = "coalesce(text, value)"
 )
 
-func (s *selection) column(attribute string) string {
+func (s *queryBuilder) column(attribute string) string {
 	if column, ok := mlflowColumns[attribute]; ok && s.mlflow {
 		return column
 	}
 	return columns[attribute]
 }
 
-func (s *selection) build(q Query) error {
+func (s *queryBuilder) build(q Query) error {
 	s.where, s.mlflow = []string{"true"}, q.MLflow
 	for _, c := range q.Filter.Conditions {
 		if c.Field == (filter.Field{Kind: filter.Attribute, Name: filter.Workflow}) {
@@ -65,10 +66,10 @@ func (s *selection) build(q Query) error {
 	} else if q.Deleted != Any {
 		s.add("deleted = ?", q.Deleted == Only)
 	}
-	if !q.Children && !asksFor(q.Filter, filter.Parent) {
+	if !q.Children && !hasConditionOn(q.Filter, filter.Parent) {
 		s.add("parent IS NULL")
 	}
-	for _, c := range byYield(q.Filter.Conditions) {
+	for _, c := range bySelectivity(q.Filter.Conditions) {
 		if err := s.condition(c); err != nil {
 			return err
 		}
@@ -85,7 +86,7 @@ func (s *selection) build(q Query) error {
 	return nil
 }
 
-func asksFor(f filter.Filter, attribute string) bool {
+func hasConditionOn(f filter.Filter, attribute string) bool {
 	for _, c := range f.Conditions {
 		if c.Field == (filter.Field{Kind: filter.Attribute, Name: attribute}) {
 			return true
@@ -94,11 +95,11 @@ func asksFor(f filter.Filter, attribute string) bool {
 	return false
 }
 
-func (s *selection) add(condition string, args ...any) {
+func (s *queryBuilder) add(condition string, args ...any) {
 	s.where, s.args = append(s.where, condition), append(s.args, args...)
 }
 
-func (s *selection) condition(c filter.Condition) error {
+func (s *queryBuilder) condition(c filter.Condition) error {
 	if c.Field.Kind == filter.Attribute {
 		condition, args := compare(s.column(c.Field.Name), c)
 		s.add(condition, args...)
@@ -124,19 +125,19 @@ func (s *selection) condition(c filter.Condition) error {
 	switch {
 	case c.Operator == filter.IsNull:
 		s.add("NOT EXISTS (SELECT 1 FROM value WHERE "+family+" AND run = number)", args...)
-	case s.led:
+	case s.hasDriver:
 		s.add("EXISTS (SELECT 1 FROM value WHERE "+family+" AND run = number"+compared+")", args...)
 	default:
-		s.led = true
+		s.hasDriver = true
 		s.add("number IN (SELECT run FROM value WHERE "+family+compared+")", args...)
 	}
 	return nil
 }
 
-// byYield puts those conditions first that few runs fulfil, as far as one can tell. The first one chooses runs from all, and the others are
-// looked up for each of these.
-func byYield(conditions []filter.Condition) []filter.Condition {
-	yield := func(c filter.Condition) int {
+// bySelectivity sorts conditions so that the probably most selective come first. The first one selects candidates from
+// all runs, and the others are checked for each candidate.
+func bySelectivity(conditions []filter.Condition) []filter.Condition {
+	rank := func(c filter.Condition) int {
 		switch {
 		case c.Field.Kind == filter.Tag, c.Field == filter.MLflowParent:
 			return 0
@@ -145,11 +146,11 @@ func byYield(conditions []filter.Condition) []filter.Condition {
 		}
 		return 2
 	}
-	return slices.SortedStableFunc(slices.Values(conditions), func(a, b filter.Condition) int { return yield(a) - yield(b) })
+	return slices.SortedStableFunc(slices.Values(conditions), func(a, b filter.Condition) int { return rank(a) - rank(b) })
 }
 
-// family returns the condition for the rows of a field, whose name may be the end of a longer one.
-func (s *selection) family(f filter.Field) (condition string, args []any, err error) {
+// family returns the SQL condition that selects the rows of a field. The field's name may be a suffix of a longer name.
+func (s *queryBuilder) family(f filter.Field) (condition string, args []any, err error) {
 	unknown := s.unknown
 	condition, args, err = s.familyAsNamed(f)
 	stored, isAlias := workflow.StoredName(f.Name)
@@ -167,11 +168,11 @@ func (s *selection) family(f filter.Field) (condition string, args []any, err er
 }
 
 // familyAsNamed is family without the aliases of settings.
-func (s *selection) familyAsNamed(f filter.Field) (condition string, args []any, err error) {
+func (s *queryBuilder) familyAsNamed(f filter.Field) (condition string, args []any, err error) {
 	n := name{f.Kind, f.Name}
 	var family, exact int64
 	all := true
-	err = each(s.tx.QueryContext(s.ctx, "SELECT id, family, name FROM name WHERE family = (SELECT family FROM name WHERE kind = ? AND name = ?)",
+	err = forEachRow(s.tx.QueryContext(s.ctx, "SELECT id, family, name FROM name WHERE family = (SELECT family FROM name WHERE kind = ? AND name = ?)",
 		string(n.kind), n.family().name))(func(scan func(...any) error) error {
 		var id int64
 		var full string
@@ -207,7 +208,7 @@ func (s *selection) familyAsNamed(f filter.Field) (condition string, args []any,
 }
 
 // inScope reports whether a run of the searched workflows has a value with this name.
-func (s *selection) inScope(n nameID) (exists bool, err error) {
+func (s *queryBuilder) inScope(n nameID) (exists bool, err error) {
 	query := "SELECT 1 FROM run WHERE EXISTS (SELECT 1 FROM value WHERE family = ? AND name = ? AND run = number)"
 	args := []any{n.family, n.id}
 	for _, c := range s.scope {
@@ -218,8 +219,8 @@ func (s *selection) inScope(n nameID) (exists bool, err error) {
 	return exists, err
 }
 
-// sort adds an order. Of several values of a run the greatest counts.
-func (s *selection) sort(o filter.Order) error {
+// sort adds an ORDER BY term. If the field matches several values of a run, the greatest is used.
+func (s *queryBuilder) sort(o filter.Order) error {
 	direction := " NULLS LAST"
 	if o.Descending {
 		direction = " DESC NULLS LAST"
@@ -247,7 +248,8 @@ func (s *selection) sort(o filter.Order) error {
 	return nil
 }
 
-// compare returns a condition for a column whose values are numbers and texts. To SQLite every number is less than every text.
+// compare returns the SQL for a condition on a column that holds both numbers and strings. SQLite orders all numbers
+// before all strings, so range comparisons also test the type by comparing with the empty string.
 func compare(column string, c filter.Condition) (condition string, args []any) {
 	switch c.Operator {
 	case filter.IsNull, filter.IsNotNull:

@@ -6,28 +6,28 @@ import (
 	"slices"
 )
 
-// span is a piece of the log that one task wrote while no other one did.
+// span is a range of consecutive log lines from one task.
 type span struct {
-	number uint32 // of its first line in the log, from 0
+	number uint32 // index of its first line in the merged log
 	task   uint32
-	first  uint32 // its first line among those of the task, from 0
+	first  uint32 // index of its first line within the task
 }
 
-// queue has the times of lines of one task that have no place in the log yet, in the order in which they were written.
+// queue holds the timestamps of a task's lines that are not merged yet, in the order in which they were written.
 type queue struct {
 	task  uint32
-	next  uint32 // the first of them among the lines of the task
+	next  uint32 // index of the first of them within the task
 	times []int64
 }
 
-// manySpans is how many pieces a log may have before it is divided less finely, to bound the memory that it takes.
+// manySpans is the number of spans above which a log is merged more coarsely, to bound its memory use.
 const manySpans = 1 << 20
 
-// coarse is by how many nanoseconds lines may then stand before older ones of other tasks.
+// coarse is how far, in nanoseconds, a line may then precede older lines of other tasks.
 const coarse = 1e9
 
-// merge puts lines in the order of their times up to a moment, behind the number that the log has already, and takes them from the queues.
-// Lines of one task stay in the order in which they were written, whatever its clock does.
+// merge performs a k-way merge by time of the queued lines up to until, and removes them from the queues. Line numbers
+// start at number. A task's lines keep their order even if its clock goes backwards.
 func merge(queues []queue, until int64, number uint32, grain int64) (spans []span, lines uint32) {
 	var heads heads
 	for i := range queues {
@@ -39,7 +39,7 @@ func merge(queues []queue, until int64, number uint32, grain int64) (spans []spa
 	for len(heads) > 0 {
 		q := heads[0]
 		stop, rival := until, uint32(1<<32-1)
-		for _, i := range [...]int{1, 2} { // One of these is the next in the heap.
+		for _, i := range [...]int{1, 2} { // One of the root's children is the next smallest.
 			if i < len(heads) && (heads[i].times[0] < stop || heads[i].times[0] == stop && heads[i].task < rival) {
 				stop, rival = heads[i].times[0], heads[i].task
 			}
@@ -63,7 +63,7 @@ func merge(queues []queue, until int64, number uint32, grain int64) (spans []spa
 	return spans, lines
 }
 
-// heads are queues with lines, the oldest line first.
+// heads is a heap of nonempty queues, ordered by their oldest line.
 type heads []*queue
 
 func (h heads) Len() int { return len(h) }

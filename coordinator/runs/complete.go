@@ -16,42 +16,44 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
-// recent is how many of the newest runs are asked for the values that a field has.
-const recent = 5000
+// sampleSize is the number of recent runs from which values are suggested.
+const sampleSize = 5000
 
-// Proposal is a way in which a filter can go on.
+// Completion is one suggested continuation of a filter.
 type Proposal struct {
-	// Text is what it adds, such as "params.rate" or "state = 'failed'", and Filter all up to the cursor.
+	// Text is the suggestion, such as "params.rate" or "state = 'failed'". Filter is the resulting filter up to the
+	// cursor.
 	Text, Filter string
-	// Detail says what it is, for people.
+	// Detail is a short description for display.
 	Detail string
-	// Field tells names of fields from all else.
+	// Field is set if Text is a field name.
 	Field bool
 }
 
-// Propose returns how a draft can go on, the likeliest first: fields and values that runs have.
+// Complete returns up to limit completions of a draft, most likely first. They use the fields and values of existing
+// runs.
 func (a *Archive) Propose(ctx context.Context, d filter.Draft, now time.Time, limit int) ([]Proposal, error) {
 	tx, err := a.database().BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 	if err != nil {
-		return nil, a.failed(err)
+		return nil, a.readError(err)
 	}
-	defer tx.Rollback() // It has only read.
-	p := proposer{selection: selection{ctx: ctx, tx: reader{tx, a.teams}}, draft: d, now: now, limit: limit}
-	if err := p.propose(); err != nil {
-		return nil, a.failed(err)
+	defer tx.Rollback() // The transaction is read-only.
+	p := completer{queryBuilder: queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}, draft: d, now: now, limit: limit}
+	if err := p.complete(); err != nil {
+		return nil, a.readError(err)
 	}
 	return p.found[:min(len(p.found), limit)], nil
 }
 
-type proposer struct {
-	selection
+type completer struct {
+	queryBuilder
 	draft filter.Draft
 	now   time.Time
 	limit int
 	found []Proposal
 }
 
-func (p *proposer) propose() error {
+func (p *completer) complete() error {
 	switch p.draft.Expected {
 	case filter.ExpectField:
 		if err := p.fields(); err != nil {
@@ -65,15 +67,14 @@ func (p *proposer) propose() error {
 	case filter.ExpectValue:
 		return p.values()
 	case filter.ExpectMore:
-		p.words("and", "another condition", "order by", "sort by a field")
+		p.addKeywords("and", "another condition", "order by", "sort by a field")
 	case filter.ExpectAfterOrder:
-		p.words("desc", "descending")
+		p.addKeywords("desc", "descending")
 	}
 	return nil
 }
 
-// add adds a proposal.
-func (p *proposer) add(text, detail string) {
+func (p *completer) add(text, detail string) {
 	before := p.draft.Finished
 	if before != "" && !strings.HasSuffix(before, " ") && !strings.HasSuffix(before, "(") {
 		before += " "
@@ -81,8 +82,8 @@ func (p *proposer) add(text, detail string) {
 	p.found = append(p.found, Proposal{Text: text, Filter: before + text, Detail: detail})
 }
 
-// words adds texts that begin as the draft does; each is followed by its detail.
-func (p *proposer) words(list ...string) {
+// addKeywords adds the keywords that start with the typed prefix. list alternates between keywords and their details.
+func (p *completer) addKeywords(list ...string) {
 	for pair := range slices.Chunk(list, 2) {
 		if strings.HasPrefix(pair[0], strings.ToLower(p.draft.Begun)) {
 			p.add(pair[0], pair[1])
@@ -90,16 +91,16 @@ func (p *proposer) words(list ...string) {
 	}
 }
 
-// fields proposes names that have what is written so far: those that begin with it first, then the shortest.
-func (p *proposer) fields() error {
+// fields suggests field names that contain the typed text. Prefix matches come first, then shorter names.
+func (p *completer) fields() error {
 	type candidate struct {
 		filter.Field
 		rank int
 	}
-	begun := strings.ToLower(p.draft.Begun)
-	kind, part, dotted := strings.Cut(begun, ".")
+	prefix := strings.ToLower(p.draft.Begun)
+	kind, part, dotted := strings.Cut(prefix, ".")
 	if !dotted || !slices.Contains([]string{"metrics", "params", "tags", "attributes"}, kind) {
-		kind, part = "", begun
+		kind, part = "", prefix
 	}
 	var candidates []candidate
 	consider := func(f filter.Field) {
@@ -107,10 +108,10 @@ func (p *proposer) fields() error {
 		rank := 0
 		switch last := name[strings.LastIndexByte(name, '.')+1:]; {
 		case kind != "" && kind != string(f.Kind), !strings.Contains(name, part):
-			if kind != "" || begun == "" || !strings.HasPrefix(string(f.Kind), begun) {
+			if kind != "" || prefix == "" || !strings.HasPrefix(string(f.Kind), prefix) {
 				return
 			}
-			rank = 3 // "par" may become params.
+			rank = 3 // "par" matches the kind, params.
 		case !strings.HasPrefix(last, part) && !strings.HasPrefix(name, part):
 			rank = 2
 		case strings.Contains(f.Name, "."):
@@ -121,7 +122,7 @@ func (p *proposer) fields() error {
 	for _, name := range filter.Attributes() {
 		consider(filter.Field{Kind: filter.Attribute, Name: name})
 	}
-	if err := each(p.tx.QueryContext(p.ctx, "SELECT kind, name FROM name WHERE kind != ?", string(filter.MLflowParent.Kind)))(func(scan func(...any) error) error {
+	if err := forEachRow(p.tx.QueryContext(p.ctx, "SELECT kind, name FROM name WHERE kind != ?", string(filter.MLflowParent.Kind)))(func(scan func(...any) error) error {
 		var f filter.Field
 		err := scan(&f.Kind, &f.Name)
 		consider(f)
@@ -140,15 +141,15 @@ func (p *proposer) fields() error {
 	return nil
 }
 
-// conditions proposes whole ones for somebody who writes a value without a field: "dig" may become workflow = 'digits'.
-func (p *proposer) conditions() error {
-	begun := strings.ToLower(p.draft.Begun)
-	if begun == "" || strings.Contains(begun, ".") {
+// conditions suggests whole conditions for a value that is typed without a field: "dig" may become workflow = 'digits'.
+func (p *completer) conditions() error {
+	prefix := strings.ToLower(p.draft.Begun)
+	if prefix == "" || strings.Contains(prefix, ".") {
 		return nil
 	}
 	fields := p.found
 	p.found = nil
-	if number, err := strconv.ParseUint(begun, 10, 63); err == nil {
+	if number, err := strconv.ParseUint(prefix, 10, 63); err == nil {
 		p.add(fmt.Sprintf("number = %d", number), "run number")
 	}
 	for _, field := range []string{filter.State, filter.Workflow, filter.User} {
@@ -158,49 +159,49 @@ func (p *proposer) conditions() error {
 			return err
 		}
 		for _, v := range values {
-			if strings.HasPrefix(strings.ToLower(v.Text), begun) {
-				p.add(filter.Is(field, v.Text).String(), runs(v.count))
+			if strings.HasPrefix(strings.ToLower(v.Text), prefix) {
+				p.add(filter.Is(field, v.Text).String(), formatRunCount(v.count))
 			}
 		}
 	}
-	p.found = append(p.found, fields...) // A value is what people write first.
+	p.found = append(p.found, fields...) // Users usually start with a value, so fields come last.
 	return nil
 }
 
-func (p *proposer) operators() {
+func (p *completer) operators() {
 	switch f := p.draft.Field; {
 	case p.draft.Operator == "is":
-		p.words("null", "is not set", "not null", "is set")
+		p.addKeywords("null", "is not set", "not null", "is set")
 	case p.draft.Operator == "not":
-		p.words("in (", "none of these")
+		p.addKeywords("in (", "none of these")
 	case f.Kind == filter.Metric, slices.Contains([]string{filter.Number, filter.Duration, filter.Submitted, filter.Started, filter.Ended}, f.Name) && f.Kind == filter.Attribute:
-		p.words(">", "greater than", "<", "less than", "=", "equal to", "is null", "is not set")
+		p.addKeywords(">", "greater than", "<", "less than", "=", "equal to", "is null", "is not set")
 	default:
-		p.words("=", "equal to", "!=", "not equal to", "in (", "one of these", "like '%", "matches a pattern", "is null", "is not set")
+		p.addKeywords("=", "equal to", "!=", "not equal to", "in (", "one of these", "like '%", "matches a pattern", "is null", "is not set")
 	}
 }
 
-// foundValue is a value with how many of the newest runs have it.
+// foundValue is a value and the number of recent runs that have it.
 type foundValue struct {
 	filter.Value
 	count int
 }
 
-func runs(count int) string {
+func formatRunCount(count int) string {
 	if count == 1 {
 		return "1 run"
 	}
 	return fmt.Sprintf("%d runs", count)
 }
 
-func (p *proposer) values() error {
+func (p *completer) values() error {
 	f := p.draft.Field
 	if f.Kind == filter.Attribute && slices.Contains([]string{filter.Submitted, filter.Started, filter.Ended}, f.Name) {
 		for _, ago := range []struct {
 			days   int
 			detail string
 		}{{0, "today"}, {1, "yesterday"}, {7, "a week ago"}, {30, "30 days ago"}} {
-			p.word("'"+p.now.UTC().AddDate(0, 0, -ago.days).Format(time.DateOnly)+"'", ago.detail)
+			p.addValue("'"+p.now.UTC().AddDate(0, 0, -ago.days).Format(time.DateOnly)+"'", ago.detail)
 		}
 		return nil
 	}
@@ -209,24 +210,24 @@ func (p *proposer) values() error {
 		return err
 	}
 	if f.Kind == filter.Metric {
-		p.parts(found)
+		p.addPercentiles(found)
 		return nil
 	}
 	for _, v := range found {
-		p.word(v.String(), runs(v.count))
+		p.addValue(v.String(), formatRunCount(v.count))
 	}
 	return nil
 }
 
-// word adds a value that begins as the draft does, quoted or not.
-func (p *proposer) word(text, detail string) {
+// addValue adds a value if it starts with the typed prefix, ignoring quotes and case.
+func (p *completer) addValue(text, detail string) {
 	if strings.HasPrefix(strings.ToLower(strings.Trim(text, "'")), strings.ToLower(p.draft.Begun)) {
 		p.add(text, detail)
 	}
 }
 
-// parts proposes numbers that divide the runs: the middle, and where the outermost tenth begins.
-func (p *proposer) parts(found []foundValue) {
+// addPercentiles suggests the median and the 90th and 10th percentiles.
+func (p *completer) addPercentiles(found []foundValue) {
 	slices.SortFunc(found, func(a, b foundValue) int { return cmp.Compare(a.Number, b.Number) })
 	total := 0
 	for _, v := range found {
@@ -239,19 +240,19 @@ func (p *proposer) parts(found []foundValue) {
 		at := int(math.Ceil(part.share * float64(total)))
 		for _, v := range found {
 			if at -= v.count; at <= 0 {
-				p.word(summary.Digits(v.Number), part.detail)
+				p.addValue(summary.Digits(v.Number), part.detail)
 				break
 			}
 		}
 	}
 }
 
-// valuesOf returns what the newest runs have in a field, the most frequent first.
-func (p *proposer) valuesOf(f filter.Field) ([]foundValue, error) {
+// valuesOf returns the values of a field in recent runs, most frequent first.
+func (p *completer) valuesOf(f filter.Field) ([]foundValue, error) {
 	column, known := columns[f.Name]
 	newest, args := "SELECT "+column+" AS value FROM run ORDER BY number DESC LIMIT ?", []any{}
 	if f.Kind == filter.Attribute && !known {
-		return nil, nil // It stands in backticks, and nobody has looked at it yet.
+		return nil, nil // Names in backticks have not been validated.
 	}
 	if f.Kind != filter.Attribute {
 		family, of, err := p.family(f)
@@ -265,7 +266,7 @@ func (p *proposer) valuesOf(f filter.Field) ([]foundValue, error) {
 		newest, args = "SELECT value FROM value WHERE "+family+own+" ORDER BY run DESC LIMIT ?", of
 	}
 	counts := make(map[filter.Value]int)
-	err := each(p.tx.QueryContext(p.ctx, newest, append(args, recent)...))(func(scan func(...any) error) error {
+	err := forEachRow(p.tx.QueryContext(p.ctx, newest, append(args, sampleSize)...))(func(scan func(...any) error) error {
 		var value any
 		if err := scan(&value); err != nil || value == nil {
 			return err
@@ -282,7 +283,7 @@ func (p *proposer) valuesOf(f filter.Field) ([]foundValue, error) {
 	return found, err
 }
 
-// valueOf returns what the index has as it is written in a filter.
+// valueOf converts an indexed value to a filter value.
 func valueOf(value any) filter.Value {
 	switch v := value.(type) {
 	case int64:

@@ -7,9 +7,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-func TestProposalsAreWhatRunsHave(t *testing.T) {
+func TestCompletionsUseExistingValues(t *testing.T) {
 	a := open(t, "", newStore(t))
-	follow(t, a, write(t, a, Head{}, 100, mades(1, 60)))
+	follow(t, a, write(t, a, Head{}, 100, testRecords(1, 60)))
 	now := time.Date(2026, 3, 9, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]string{
 		"dig":                           "workflow = 'digits'",
