@@ -17,53 +17,53 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// adviseFailed says what a person may do about a failure, the likeliest first.
+// adviseFailed suggests next actions for a failed run, the most promising first.
 func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	var list []*weirv1.Advice
 	step := stepNamed(f.Failed, c.Step)
-	again := f.retry("Retry", nil)
+	retry := f.retry("Retry", nil)
 	if workflow.IsJob(f.Run) {
-		return f.adviseJob(c, step, again)
+		return f.adviseJob(c, step, retry)
 	}
 	if f.Run.GetStartError() != "" {
 		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: "weir schedule trigger " + f.Run.GetSchedule()}}
 	}
 	switch c.Kind {
-	case memory:
-		if size := roomier(c.LimitBytes); size > 0 {
-			list = append(list, f.with(c, "resources.memory", Size(size), "Retry with "+spaced(size)))
+	case kindMemory:
+		if size := nextMemoryLimit(c.LimitBytes); size > 0 {
+			list = append(list, f.retryWith(c, "resources.memory", Size(size), "Retry with "+formatSize(size)))
 		}
-	case late:
+	case kindTimeout:
 		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		list = append(list, f.with(c, "timeout", longer.String(), "Retry with a timeout of "+humanize.Duration(longer)))
-	case numbers:
+		list = append(list, f.retryWith(c, "timeout", longer.String(), "Retry with a timeout of "+humanize.Duration(longer)))
+	case kindNonFinite:
 		if rate, ok := rateOf(step); ok {
 			slower := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
-			list = append(list, f.with(c, "optimizer.learning_rate", slower, "Retry with a learning rate of "+slower.String()))
+			list = append(list, f.retryWith(c, "optimizer.learning_rate", slower, "Retry with a learning rate of "+slower.String()))
 		}
-	case signal, node:
-		list = append(list, again)
-	case data:
+	case kindSignal, kindNode:
+		list = append(list, retry)
+	case kindData:
 		if name := f.inputOf(c.Message); name != "" {
 			list = append(list, &weirv1.Advice{Kind: "retry", Text: "Retry with a different " + name, Command: fmt.Sprintf("weir run retry %d -p %s=FILE", f.Run.GetNumber(), name)})
 		}
 	}
 	if f.Run.GetParent() == "" {
 		what := "the workflow"
-		if file, _, ok := strings.Cut(c.Place, ":"); ok && own(file) {
+		if file, _, ok := strings.Cut(c.Place, ":"); ok && isUserFile(file) {
 			what = file
-			if c.Kind == data { // A setting or a formula is as often the mistake as the record is.
+			if c.Kind == kindData { // The error may just as well be in a setting or a formula.
 				what += " or the workflow,"
 			}
 		}
-		if c.Kind == exited || c.Kind == data || c.Kind == start || c.Kind == other {
+		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
 			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + what + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
 		}
 	}
-	if c.Kind == exited && !c.Task.GetExit().GetPermanent() || c.Kind == other {
-		list = append(list, again)
+	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {
+		list = append(list, retry)
 	}
-	if line := f.guiltyNumber(); line > 0 {
+	if line := f.errorLineNumber(); line > 0 {
 		list = append(list, &weirv1.Advice{
 			Kind: "log", Text: "Open the log at the error", Command: fmt.Sprintf("weir run logs %d --from-line %d", f.Run.GetNumber(), max(line, 11)-10), Step: f.Run.GetFailure().GetStep(), Line: line,
 		})
@@ -81,24 +81,24 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	return list
 }
 
-// adviseJob is adviseFailed for a batch job, which has a script in the place of settings.
-func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, again *weirv1.Advice) (list []*weirv1.Advice) {
+// adviseJob is adviseFailed for a Slurm batch job, which has a script instead of settings.
+func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, retry *weirv1.Advice) (list []*weirv1.Advice) {
 	number, spec := f.Run.GetNumber(), f.Run.Steps[0].Job
-	anew := func(text, option string) {
+	resubmit := func(text, option string) {
 		program := map[bool]string{true: "sbatch %s SCRIPT", false: "srun %s COMMAND"}[spec.Kind == weirv1.JobKind_JOB_KIND_BATCH]
 		list = append(list, &weirv1.Advice{Kind: "command", Text: text, Command: fmt.Sprintf(program, option)})
 	}
-	switch size := roomier(c.LimitBytes); {
+	switch size := nextMemoryLimit(c.LimitBytes); {
 	case f.Run.Job.Array != nil:
-		again.Text = "Retry the unsuccessful tasks"
-		return []*weirv1.Advice{{Kind: "command", Text: "List the array tasks", Command: fmt.Sprintf("sacct -X -j %d", number)}, again}
-	case c.Kind == memory && size > 0:
-		anew("Resubmit with "+spaced(size), "--mem="+slurm.FormatSize(size))
-	case c.Kind == late:
+		retry.Text = "Retry the unsuccessful tasks"
+		return []*weirv1.Advice{{Kind: "command", Text: "List the array tasks", Command: fmt.Sprintf("sacct -X -j %d", number)}, retry}
+	case c.Kind == kindMemory && size > 0:
+		resubmit("Resubmit with "+formatSize(size), "--mem="+slurm.FormatSize(size))
+	case c.Kind == kindTimeout:
 		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		anew("Resubmit with a time limit of "+humanize.Duration(longer), "--time="+slurm.FormatDuration(longer))
+		resubmit("Resubmit with a time limit of "+humanize.Duration(longer), "--time="+slurm.FormatDuration(longer))
 	case spec.Kind == weirv1.JobKind_JOB_KIND_BATCH && (spec.Requeue == nil || *spec.Requeue):
-		list = append(list, again)
+		list = append(list, retry)
 	}
 	return append(list, &weirv1.Advice{Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d", number), Step: workflow.JobStepName})
 }
@@ -110,21 +110,21 @@ func (f Facts) compare(what string) *weirv1.Advice {
 	}
 }
 
-func (f Facts) guiltyNumber() uint64 {
+func (f Facts) errorLineNumber() uint64 {
 	if f.Guilty < 0 || f.Guilty >= len(f.Lines) {
 		return 0
 	}
 	return f.Lines[f.Guilty].GetNumber()
 }
 
-// retry lets the run go on, with some other settings.
+// retry returns the advice to retry the run with the given settings overridden.
 func (f Facts) retry(text string, settings map[string]any) *weirv1.Advice {
 	advice := &weirv1.Advice{Kind: "retry", Text: text, Command: fmt.Sprintf("weir run retry %d", f.Run.GetNumber())}
 	body := "{}"
 	if len(settings) > 0 {
 		content, err := json.Marshal(map[string]any{"settings": settings})
 		if err != nil {
-			panic("cause: " + err.Error()) // They are numbers and texts.
+			panic("cause: " + err.Error()) // Numbers and strings always marshal.
 		}
 		body = string(content)
 	}
@@ -135,13 +135,13 @@ func (f Facts) retry(text string, settings map[string]any) *weirv1.Advice {
 	return advice
 }
 
-// with lets the run go on with another setting of the step that failed.
-func (f Facts) with(c *weirv1.Cause, setting string, value any, text string) *weirv1.Advice {
+// retryWith returns the advice to retry with one setting of the failed step changed.
+func (f Facts) retryWith(c *weirv1.Cause, setting string, value any, text string) *weirv1.Advice {
 	return f.retry(text, map[string]any{strings.Join(append(f.Path, c.Step), "/") + "." + setting: value})
 }
 
-// roomier returns the next power of two that leaves room for what was missing.
-func roomier(limit uint64) uint64 {
+// nextMemoryLimit returns the smallest power of two that is at least twice limit, or 0 if limit is 0.
+func nextMemoryLimit(limit uint64) uint64 {
 	if limit == 0 {
 		return 0
 	}
@@ -153,7 +153,7 @@ func rateOf(step *weirv1.Step) (rate float64, ok bool) {
 	return config.Optimizer.Rate, json.Unmarshal([]byte(step.GetConfig()), &config) == nil && config.Optimizer.Rate > 0
 }
 
-// inputOf returns the input whose file a message names.
+// inputOf returns the name of the input whose file is named at the start of message, or "".
 func (f Facts) inputOf(message string) string {
 	for name, value := range f.Run.GetInputs() {
 		var path string
@@ -164,14 +164,14 @@ func (f Facts) inputOf(message string) string {
 	return ""
 }
 
-// holder matches the runs that a reason to wait names: they have what is missing.
-var holder = regexp.MustCompile(`\brun (\d+)\b`)
+// blockingRun matches the runs that a wait reason names as holding the missing resources.
+var blockingRun = regexp.MustCompile(`\brun (\d+)\b`)
 
-func (f Facts) adviseGoing(waits []*weirv1.Wait) []*weirv1.Advice {
+func (f Facts) adviseActive(waits []*weirv1.Wait) []*weirv1.Advice {
 	var list []*weirv1.Advice
 	named := map[uint64]bool{f.Run.GetNumber(): true}
 	for _, wait := range waits {
-		for _, found := range holder.FindAllStringSubmatch(wait.Reason, -1) {
+		for _, found := range blockingRun.FindAllStringSubmatch(wait.Reason, -1) {
 			if number, err := strconv.ParseUint(found[1], 10, 64); err == nil && !named[number] {
 				named[number] = true
 				list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d, which blocks this run", number), Command: fmt.Sprintf("weir run show %d", number), Run: number})

@@ -9,8 +9,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Degraded says why a training that goes on has fewer copies of some partitions than it shall have, so that the loss of a server would take it
-// back to a checkpoint. It is empty if all is well.
+// Degraded explains why a running training job has fewer copies of some partitions than desired, so that losing a
+// server would roll it back to a checkpoint. It returns "" if the job is fully replicated.
 func Degraded(step *weirv1.Step) string {
 	a := step.GetAssignment()
 	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
@@ -27,7 +27,7 @@ func Degraded(step *weirv1.Step) string {
 		}
 	}
 	if lacking == 0 {
-		return exposed(step)
+		return replicationRisk(step)
 	}
 	var reasons []string
 	for _, task := range step.GetTasks() {
@@ -53,10 +53,11 @@ func Degraded(step *weirv1.Step) string {
 	return text
 }
 
-// exposed says what a training with all possible copies lacks of those that its settings ask for: servers, or a second node for them.
-func exposed(step *weirv1.Step) string {
+// replicationRisk explains why a job that has all the copies it can place is still less safe than configured: it has
+// too few servers, or they all share one node. Otherwise it returns "".
+func replicationRisk(step *weirv1.Step) string {
 	var config struct{ Copies uint32 }
-	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // Without settings it asks for none.
+	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // A missing config requests no copies.
 	a := step.GetAssignment()
 	if len(a.GetCopies()) == 0 {
 		return ""

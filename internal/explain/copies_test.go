@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-func TestDegradedTrainingSaysWhy(t *testing.T) {
+func TestDegradedExplainsMissingCopies(t *testing.T) {
 	server := func(index uint32) *weirv1.Task {
 		return &weirv1.Task{Role: weirv1.Role_ROLE_PS, Index: index, Node: fmt.Sprint("n", index), State: weirv1.TaskState_TASK_STATE_RUNNING}
 	}

@@ -15,24 +15,24 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// The kinds of causes, see weirv1.Cause.
+// The values of weirv1.Cause.Kind.
 const (
-	memory  = "memory"
-	exited  = "exit"
-	signal  = "signal"
-	late    = "time"
-	node    = "node"
-	data    = "data"
-	numbers = "numbers"
-	start   = "start"
-	other   = "other"
+	kindMemory    = "memory"
+	kindExit      = "exit"
+	kindSignal    = "signal"
+	kindTimeout   = "time"
+	kindNode      = "node"
+	kindData      = "data"
+	kindNonFinite = "numbers"
+	kindStart     = "start"
+	kindOther     = "other"
 )
 
-// fallTogether is how close to each other processes end of which one has torn down the others.
-const fallTogether = 3 * time.Second
+// cascadeWindow is the longest gap between two task exits that still counts as one failure causing the other.
+const cascadeWindow = 3 * time.Second
 
-// Blamed returns the process that made a run fail; nil if none did. Where several ended one after the other, it is the one that had a reason
-// of its own, and otherwise the first.
+// Blamed returns the task that caused a run to fail, or nil if none did. In a cascade of exits, it picks the task whose
+// exit most clearly has its own cause, and the earliest among equals.
 func Blamed(run *weirv1.Run) *weirv1.Task {
 	last := run.GetFailure().GetTask()
 	if last == nil {
@@ -42,7 +42,7 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 	if err != nil {
 		return last
 	}
-	blamed, weight := last, weigh(last.GetExit())
+	blamed, weight := last, blameWeight(last.GetExit())
 	end := last.GetEndedAt().AsTime()
 	for _, event := range slices.Backward(run.GetEvents()) {
 		lost, err := state.ParseTaskID(event.GetTaskId())
@@ -50,21 +50,22 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 			continue
 		}
 		at := event.GetTime().AsTime()
-		if at.After(end) || event.GetExit().GetRejected() || event.GetExit().GetNodeFault() { // These were requeued.
+		if at.After(end) || event.GetExit().GetRejected() || event.GetExit().GetNodeFault() { // These were requeued, not failed.
 			continue
 		}
-		if end.Sub(at) > fallTogether {
+		if end.Sub(at) > cascadeWindow {
 			break
 		}
 		end = at
-		if w := weigh(event.GetExit()); w >= weight && event.GetTaskId() != last.GetId() {
+		if w := blameWeight(event.GetExit()); w >= weight && event.GetTaskId() != last.GetId() {
 			blamed, weight = taskOf(run, lost, event), w
 		}
 	}
 	return blamed
 }
 
-// Speaker returns the process whose log tells most about why a run failed: the one to blame, or one of those that were ended with their step.
+// LogTask returns the task whose log best explains a run's failure: the blamed task, or else the first task of the
+// failed step.
 func Speaker(run *weirv1.Run) *weirv1.Task {
 	if blamed := Blamed(run); blamed != nil {
 		return blamed
@@ -75,8 +76,9 @@ func Speaker(run *weirv1.Run) *weirv1.Task {
 	return nil
 }
 
-// weigh says how surely the reason for which a process ended is its own. One that has lost another one says so at its end, too.
-func weigh(exit *weirv1.Exit) int {
+// blameWeight rates how likely an exit is a root cause. A plain error ranks lowest, because a task that loses a peer
+// also exits with one.
+func blameWeight(exit *weirv1.Exit) int {
 	switch {
 	case exit.GetOutOfMemory():
 		return 3
@@ -88,7 +90,7 @@ func weigh(exit *weirv1.Exit) int {
 	return 0
 }
 
-// taskOf returns a process of which an event tells. If another one has taken its place since, the event is all that is known.
+// taskOf returns the task that an event refers to. If the task has been replaced, it is reconstructed from the event.
 func taskOf(run *weirv1.Run, id state.TaskID, event *weirv1.Event) *weirv1.Task {
 	task := &weirv1.Task{
 		Id: event.GetTaskId(), Role: id.Role, Index: id.Index, Incarnation: id.Incarnation, Pid: event.GetPid(), Exit: event.GetExit(), EndedAt: event.GetTime(),
@@ -117,7 +119,7 @@ func (f Facts) cause() *weirv1.Cause {
 	failure, task := run.GetFailure(), Blamed(run)
 	step := stepNamed(run, failure.GetStep())
 	c := &weirv1.Cause{
-		Kind: other, Step: failure.GetStep(), Attempt: failure.GetAttempt(), MaxAttempts: step.GetMaxAttempts(), Message: failure.GetMessage(),
+		Kind: kindOther, Step: failure.GetStep(), Attempt: failure.GetAttempt(), MaxAttempts: step.GetMaxAttempts(), Message: failure.GetMessage(),
 		Time: step.GetEndedAt(), Lines: f.Lines, Guilty: int32(f.Guilty), Place: f.Place,
 	}
 	if c.Time == nil {
@@ -138,25 +140,25 @@ func (f Facts) cause() *weirv1.Cause {
 		}
 	}
 	if step.GetTimeoutMs() > 0 && strings.Contains(c.Message, "longer than its timeout") {
-		c.Kind = late
+		c.Kind = kindTimeout
 	}
 	if task == nil {
 		return c
 	}
 	exit := task.GetExit()
-	c.Task, c.Process, c.Message = task, Process(task.GetRole(), task.GetIndex()), f.said(step, task)
+	c.Task, c.Process, c.Message = task, Process(task.GetRole(), task.GetIndex()), f.exitMessage(step, task)
 	if task.GetEndedAt() != nil {
 		c.Time = task.GetEndedAt()
 	}
 	c.Kind = kindOf(exit, c.Message)
-	if c.Kind == memory {
+	if c.Kind == kindMemory {
 		c.UsedBytes, c.LimitBytes = exit.GetPeakMemoryBytes(), task.GetResources().GetMemoryBytes()
 	}
 	return c
 }
 
-// said returns what a process tells of its end.
-func (f Facts) said(step *weirv1.Step, task *weirv1.Task) string {
+// exitMessage returns a task's error message. For a failed command, that is the error line of its log.
+func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
 	message := task.GetExit().GetMessage()
 	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() && !task.GetExit().GetWithNode() && f.Guilty >= 0 && f.Guilty < len(f.Lines) {
 		message = strings.TrimSpace(f.Lines[f.Guilty].GetText())
@@ -164,31 +166,31 @@ func (f Facts) said(step *weirv1.Step, task *weirv1.Task) string {
 	return strings.TrimPrefix(message, step.GetOperator()+": ")
 }
 
-// atLine matches messages that name a line of a file, or a column.
-var atLine = regexp.MustCompile(`^\S+:\d+: |\bcolumn\b`)
+// dataError matches messages that name a line of a file or a column.
+var dataError = regexp.MustCompile(`^\S+:\d+: |\bcolumn\b`)
 
 func kindOf(exit *weirv1.Exit, message string) string {
 	switch {
 	case exit.GetOutOfMemory():
-		return memory
+		return kindMemory
 	case exit.GetWithNode():
-		return node
+		return kindNode
 	case exit.GetSignal() != "":
-		return signal
+		return kindSignal
 	case exit.GetCode() == 127:
-		return start
+		return kindStart
 	case strings.Contains(message, "not finite"):
-		return numbers
-	case exit.GetPermanent() && atLine.MatchString(message):
-		return data
+		return kindNonFinite
+	case exit.GetPermanent() && dataError.MatchString(message):
+		return kindData
 	}
-	return exited
+	return kindExit
 }
 
 var ordinals = []string{"", "first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth"}
 
-// try names a try of a step that had several.
-func try(attempt uint32) string {
+// attemptSuffix names the attempt in a sentence, or returns "" for the first attempt.
+func attemptSuffix(attempt uint32) string {
 	switch {
 	case attempt < 2:
 		return ""
@@ -198,32 +200,32 @@ func try(attempt uint32) string {
 	return fmt.Sprintf(", attempt %d", attempt)
 }
 
-// tellFailure says in one sentence why a run failed, and which of its steps that is about.
-func (f Facts) tellFailure(c *weirv1.Cause) (step, sentence string) {
+// describeFailure returns the step that failed and a sentence that explains why.
+func (f Facts) describeFailure(c *weirv1.Cause) (step, sentence string) {
 	step = f.Run.GetFailure().GetStep()
-	how := f.tellCause(c)
+	how := f.describeCause(c)
 	switch {
 	case step == "" && f.Run.GetStartError() != "":
 		return "", "The run could not start: " + f.Run.GetStartError()
 	case step == "":
-		return "", capital(how) + try(c.Attempt)
+		return "", capitalize(how) + attemptSuffix(c.Attempt)
 	case f.Failed == f.Run:
-		return step, step + how + try(c.Attempt)
+		return step, step + how + attemptSuffix(c.Attempt)
 	case c.AllRuns > 1:
 		where := fmt.Sprintf("run %d", c.Run)
 		if child := Child(f.Run); child.GetEach() != "" {
 			where += " with " + describeEach(child)
 		}
-		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, where, strings.TrimPrefix(c.Step+how, step+" failed: "), try(c.Attempt))
+		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, where, strings.TrimPrefix(c.Step+how, step+" failed: "), attemptSuffix(c.Attempt))
 	}
-	return step, fmt.Sprintf("%s failed in child run %d: %s%s%s", step, c.Run, c.Step, how, try(c.Attempt))
+	return step, fmt.Sprintf("%s failed in child run %d: %s%s%s", step, c.Run, c.Step, how, attemptSuffix(c.Attempt))
 }
 
-// crashes are signals that a program gets for a mistake of its own.
-var crashes = []string{"SIGSEGV", "SIGBUS", "SIGABRT", "SIGILL", "SIGFPE", "SIGTRAP"}
+// crashSignals are the signals that indicate a bug in the program that receives them.
+var crashSignals = []string{"SIGSEGV", "SIGBUS", "SIGABRT", "SIGILL", "SIGFPE", "SIGTRAP"}
 
-// tellCause goes on behind the name of a step.
-func (f Facts) tellCause(c *weirv1.Cause) string {
+// describeCause returns the part of the sentence that follows the step's name.
+func (f Facts) describeCause(c *weirv1.Cause) string {
 	if c.Task == nil {
 		return " failed: " + c.Message
 	}
@@ -235,17 +237,17 @@ func (f Facts) tellCause(c *weirv1.Cause) string {
 		who += " on " + c.Task.GetNode()
 	}
 	switch c.Kind {
-	case memory:
+	case kindMemory:
 		if c.UsedBytes*10 >= c.LimitBytes*9 && c.LimitBytes > 0 {
-			return fmt.Sprintf(" failed: %s ran out of memory (%s)", who, usage(c.UsedBytes, c.LimitBytes))
+			return fmt.Sprintf(" failed: %s ran out of memory (%s)", who, formatUsage(c.UsedBytes, c.LimitBytes))
 		}
-		return fmt.Sprintf(" failed: %s exceeded its memory limit of %s", who, spaced(c.LimitBytes))
-	case signal:
-		if slices.Contains(crashes, c.Task.GetExit().GetSignal()) {
+		return fmt.Sprintf(" failed: %s exceeded its memory limit of %s", who, formatSize(c.LimitBytes))
+	case kindSignal:
+		if slices.Contains(crashSignals, c.Task.GetExit().GetSignal()) {
 			return fmt.Sprintf(" failed: %s crashed with %s", who, c.Task.GetExit().GetSignal())
 		}
 		return fmt.Sprintf(" failed: %s was killed by %s, which Weir did not send", who, c.Task.GetExit().GetSignal())
-	case node:
+	case kindNode:
 		return fmt.Sprintf(" failed: %s %s", who, c.Message)
 	}
 	if c.Message == "" {
@@ -257,12 +259,12 @@ func (f Facts) tellCause(c *weirv1.Cause) string {
 	return " failed: " + c.Message
 }
 
-func spaced(size uint64) string {
+func formatSize(size uint64) string {
 	value, unit := humanize.BinaryUnit(size)
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + unit
 }
 
-// command returns the line that was run, or who ran it.
+// command returns the failed step's command line, quoted and truncated, or who if it has none.
 func (f Facts) command(c *weirv1.Cause, who string) string {
 	var config struct{ Command []string }
 	if json.Unmarshal([]byte(stepNamed(f.Failed, c.Step).GetConfig()), &config) != nil || len(config.Command) == 0 {

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// MaxHosts bounds what a list of hosts expands to.
+	// MaxHosts limits the number of names that a host list expands to.
 	MaxHosts = 1 << 16
 	// maxHostBytes is the longest name that DNS allows.
 	maxHostBytes = 253
 	digits       = "0123456789"
 )
 
-// ExpandHosts returns the names in a list such as "login,gpu[01-03,7],rack[1-2]n[1-4]", in its order.
+// ExpandHosts expands a host list such as "login,gpu[01-03,7],rack[1-2]n[1-4]", preserving its order.
 func ExpandHosts(list string) ([]string, error) {
 	var hosts []string
 	for _, pattern := range splitOutsideBrackets(list) {
@@ -46,7 +46,7 @@ func splitOutsideBrackets(list string) []string {
 	return parts
 }
 
-// expandPattern returns at most limit names.
+// expandPattern expands one element of a host list. It fails if there are more than limit names.
 func expandPattern(pattern string, limit int) ([]string, error) {
 	names := []string{""}
 	for pattern != "" {
@@ -79,7 +79,7 @@ func expandPattern(pattern string, limit int) ([]string, error) {
 	return names, nil
 }
 
-// expandRanges reads what stands in brackets. The first number of a range says how wide all of them are.
+// expandRanges expands the contents of brackets. The first number of each range sets its zero-padded width.
 func expandRanges(ranges string) ([]string, error) {
 	var numbers []string
 	for part := range strings.SplitSeq(ranges, ",") {
@@ -102,7 +102,7 @@ func expandRanges(ranges string) ([]string, error) {
 	return numbers, nil
 }
 
-// splitHost takes the number off the end of a name. A name without one, or with one too long for a range, has the number "".
+// splitHost splits the trailing number off a host name. number is "" if there is none or it exceeds 32 bits.
 func splitHost(host string) (prefix, number string, value uint64) {
 	prefix = strings.TrimRight(host, digits)
 	value, err := strconv.ParseUint(host[len(prefix):], 10, 32)
@@ -112,14 +112,14 @@ func splitHost(host string) (prefix, number string, value uint64) {
 	return prefix, host[len(prefix):], value
 }
 
-// CompareHosts orders names as people count: n2 comes before n10.
+// CompareHosts compares names in natural order, in which n2 precedes n10.
 func CompareHosts(a, b string) int {
 	prefixA, _, valueA := splitHost(a)
 	prefixB, _, valueB := splitHost(b)
 	return cmp.Or(strings.Compare(prefixA, prefixB), cmp.Compare(valueA, valueB), strings.Compare(a, b))
 }
 
-// CompressHosts is the reverse of ExpandHosts. It keeps the order, so only neighbours share brackets.
+// CompressHosts is the inverse of ExpandHosts. It preserves order, so only adjacent names share brackets.
 func CompressHosts(hosts []string) string {
 	var parts []string
 	for len(hosts) > 0 {
@@ -140,7 +140,7 @@ func CompressHosts(hosts []string) string {
 	return strings.Join(parts, ",")
 }
 
-// compressNumbers writes the numbers of hosts that have one prefix.
+// compressNumbers formats the numbers of hosts with a common prefix as ranges.
 func compressNumbers(hosts []string) string {
 	var ranges []string
 	for len(hosts) > 0 {

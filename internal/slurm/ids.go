@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// MaxIndices bounds the elements of an array.
+// MaxIndices limits the number of tasks in a job array.
 const MaxIndices = 1 << 17
 
-// ParseIndices reads the indices of an array, such as "0-9:2,15%4". They are returned in order, each once. The throttle is the number after
-// "%", or 0.
+// ParseIndices parses array indices such as "0-9:2,15%4", and returns them sorted and deduplicated. throttle is the
+// number after "%", or 0.
 func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 	invalid := fmt.Errorf("invalid array indices %q; use a form such as 0-15, 1,3,7, 0-15:4 or 0-99%%10", text)
 	list, limit, throttled := strings.Cut(text, "%")
@@ -49,10 +49,10 @@ func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 	return slices.Compact(indices), throttle, nil
 }
 
-// FormatIndices is the reverse of ParseIndices.
+// FormatIndices is the inverse of ParseIndices.
 func FormatIndices(indices []uint32, throttle uint32) string {
 	var parts []string
-	if step := commonStep(indices); step > 1 && len(indices) > 5 { // Slurm lists fewer one by one.
+	if step := commonStep(indices); step > 1 && len(indices) > 5 { // Slurm lists shorter sequences individually.
 		parts, indices = []string{fmt.Sprintf("%d-%d:%d", indices[0], indices[len(indices)-1], step)}, nil
 	}
 	for len(indices) > 0 {
@@ -72,7 +72,7 @@ func FormatIndices(indices []uint32, throttle uint32) string {
 	return strings.Join(parts, ",")
 }
 
-// commonStep returns the distance between all neighbours, or 0 if it varies.
+// commonStep returns the constant difference between adjacent indices, or 0 if it varies.
 func commonStep(indices []uint32) (step uint32) {
 	for i := 1; i < len(indices); i++ {
 		if i > 1 && indices[i]-indices[i-1] != step {
@@ -83,10 +83,10 @@ func commonStep(indices []uint32) (step uint32) {
 	return step
 }
 
-// JobID names a job, a whole array or some of its elements, and perhaps a step: 17, 17_3, 17_[1-4], 17.batch.
+// JobID identifies a job, an array or some of its tasks, and optionally a step: 17, 17_3, 17_[1-4], 17.batch.
 type JobID struct {
 	Number uint64
-	// Indices of the elements that are meant, in order. Without any it means all.
+	// Indices lists the selected array tasks in ascending order. Empty means all.
 	Indices []uint32
 	// Step is a number, "batch" or "extern". Empty means the job itself.
 	Step string
@@ -105,9 +105,9 @@ func (id JobID) String() string {
 	return text
 }
 
-// ParseJobID reads one id.
+// ParseJobID parses one job id.
 func ParseJobID(text string) (JobID, error) {
-	invalid := fmt.Errorf("Invalid job id %s", text) //lint:ignore ST1005 Slurm's words
+	invalid := fmt.Errorf("Invalid job id %s", text) //lint:ignore ST1005 Slurm's wording
 	job, step, hasStep := strings.Cut(text, ".")
 	number, elements, hasElements := strings.Cut(job, "_")
 	id := JobID{Step: step}
@@ -129,7 +129,7 @@ func ParseJobID(text string) (JobID, error) {
 	return id, nil
 }
 
-// ParseJobIDs reads ids that commas or spaces separate.
+// ParseJobIDs parses a list of job ids separated by commas or spaces.
 func ParseJobIDs(list string) ([]JobID, error) {
 	var ids []JobID
 	numIndices := 0

@@ -1,15 +1,16 @@
 package slurm
 
 const (
-	// Release is the one of Slurm whose commands Weir follows.
+	// Release is the Slurm release that Weir's commands emulate.
 	Release = "22.05.8"
-	// ClusterName is that of every cluster of Weir. A command talks to one cluster, so it needs no other.
+	// ClusterName is the Slurm name of every Weir cluster. A command connects to only one cluster, so names need not
+	// differ.
 	ClusterName = "weir"
-	// DefaultPartition has all nodes.
+	// DefaultPartition contains all nodes.
 	DefaultPartition = "all"
-	// PartitionLabel is the label that puts a node into one more partition.
+	// PartitionLabel is the label that adds a node to a second partition.
 	PartitionLabel = "partition"
-	// JobsLabel is stated by every agent that can run jobs. Earlier releases would run a job as a plain command. People cannot give a label
-	// of this name, and lists of labels leave it out.
+	// JobsLabel is reported by every agent that can run jobs; earlier releases would run a job as a plain command
+	// (JB8). Users cannot set it, and label listings omit it.
 	JobsLabel = "_jobs"
 )

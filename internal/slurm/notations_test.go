@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/apijson"
 )
 
-// check compares what a reader makes of each text, as it is printed. "!" stands for a refusal.
+// check compares the printed result of parsing each key of cases with its value. "!" means an error.
 func check(t *testing.T, cases map[string]string, read func(text string) (any, error)) {
 	t.Helper()
 	for text, want := range cases {
@@ -26,7 +26,7 @@ func check(t *testing.T, cases map[string]string, read func(text string) (any, e
 	}
 }
 
-var someOptions = Options{
+var testOptions = Options{
 	{Long: "noheader", Short: 'h'},
 	{Long: "nodes", Short: 'N', Value: "N"},
 	{Long: "nodelist", Short: 'w', Value: "HOSTS"},
@@ -35,7 +35,7 @@ var someOptions = Options{
 	{Long: "user", Short: 'u', Value: "NAMES", Aliases: []string{"users"}, Variable: "USERS"},
 }
 
-func TestOptionsAreReadAsGetoptDoes(t *testing.T) {
+func TestParseMatchesGetopt(t *testing.T) {
 	check(t, map[string]string{
 		"-hN2 a -w m1 b":      "{[{noheader } {nodes 2} {nodelist m1}] [a b]}",
 		"--noh --nodel -h":    "{[{noheader } {nodelist -h}] []}",
@@ -51,9 +51,9 @@ func TestOptionsAreReadAsGetoptDoes(t *testing.T) {
 		"-hN":                 "option requires an argument -- 'N'",
 		"leading -h run -N 2": "{[{noheader }] [run -N 2]}",
 	}, func(text string) (any, error) {
-		parse := someOptions.Parse
+		parse := testOptions.Parse
 		if rest, ok := strings.CutPrefix(text, "leading"); ok {
-			parse, text = someOptions.ParseLeading, rest
+			parse, text = testOptions.ParseLeading, rest
 		}
 		line, err := parse(strings.Fields(text))
 		if err != nil {
@@ -63,8 +63,8 @@ func TestOptionsAreReadAsGetoptDoes(t *testing.T) {
 	})
 }
 
-func TestTheCommandLineWinsOverTheEnvironment(t *testing.T) {
-	line := Line{Settings: someOptions.FromEnvironment(func(string) (string, bool) { return "a,b", true })}
+func TestCommandLineOverridesEnvironment(t *testing.T) {
+	line := Line{Settings: testOptions.FromEnvironment(func(string) (string, bool) { return "a,b", true })}
 	if got := line.List("user"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("the environment gives %q", got)
 	}
@@ -84,9 +84,9 @@ func TestDurations(t *testing.T) {
 	})
 }
 
-func TestMoments(t *testing.T) {
+func TestTimes(t *testing.T) {
 	now := time.Date(2026, 3, 10, 14, 30, 0, 0, time.UTC)
-	check(t, map[string]string{ // the future, then the past if it differs
+	check(t, map[string]string{ // the result for Future, then for Past if it differs
 		"now+60": "2026-03-10T14:31:00", "now-2days": "2026-03-08T14:30:00", "NOW+1hour": "2026-03-10T15:30:00",
 		"2026-01-02": "2026-01-02T00:00:00", "2026-01-02T03:04": "2026-01-02T03:04:00", "010227": "2027-01-02T00:00:00",
 		"tomorrow": "2026-03-11T00:00:00", "today": "2026-03-10T00:00:00", "01/02/27-10:00:05": "2027-01-02T10:00:05",
@@ -174,21 +174,21 @@ func TestUpdates(t *testing.T) {
 		if update.Job == nil {
 			return fmt.Sprint(update.Nodes, " ", update.Drain.GetDeadline() != nil, " ", update.Drain.GetReason()), err
 		}
-		said := apijson.Value(update.Job).(map[string]any)
-		maps.DeleteFunc(said, func(key string, value any) bool {
+		fields := apijson.Value(update.Job).(map[string]any)
+		maps.DeleteFunc(fields, func(key string, value any) bool {
 			return key == "more_time_ms" && update.Job.GetMoreTimeMs() == 0 || value == nil
 		})
-		return fmt.Sprint(update.Jobs, " ", said), err
+		return fmt.Sprint(update.Jobs, " ", fields), err
 	})
 }
 
-// FuzzNotations wants no panic, and that what was read is written so that it reads the same.
+// FuzzNotations checks that no parser panics, and that parsed values round-trip.
 func FuzzNotations(f *testing.F) {
 	for _, seed := range []string{"1-2:3", "m[01-3],n", "0-20:2%4", "17_[1-4].0", "1.5G", "now+1hour", "-hN2 --us=a"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = someOptions.Parse(strings.Fields(text))
+		_, _ = testOptions.Parse(strings.Fields(text))
 		_, _ = ParseMoment(text, time.Unix(1e9, 0), Future)
 		_, _ = ParseSize(text)
 		_, _ = ParseJobIDs(text)
@@ -196,17 +196,17 @@ func FuzzNotations(f *testing.F) {
 		_, _ = ParseUpdate(strings.Fields(text), time.Unix(1e9, 0))
 		if d, err := ParseDuration(text); err == nil {
 			if again, _ := ParseDuration(FormatDuration(d)); again != d {
-				t.Errorf("%v comes back as %v", d, again)
+				t.Errorf("%v round-trips to %v", d, again)
 			}
 		}
 		if hosts, err := ExpandHosts(text); err == nil {
 			if again, _ := ExpandHosts(CompressHosts(hosts)); !slices.Equal(again, hosts) {
-				t.Errorf("%q come back as %q", hosts, again)
+				t.Errorf("%q round-trips to %q", hosts, again)
 			}
 		}
 		if indices, throttle, err := ParseIndices(text); err == nil {
 			if again, limit, _ := ParseIndices(FormatIndices(indices, throttle)); !slices.Equal(again, indices) || limit != throttle {
-				t.Errorf("%v come back as %v", indices, again)
+				t.Errorf("%v round-trips to %v", indices, again)
 			}
 		}
 	})

@@ -6,39 +6,40 @@ import (
 	"strings"
 )
 
-// Option is one that a command accepts.
+// Option describes a command-line option.
 type Option struct {
-	// Long is its name without dashes. Every option has one.
+	// Long is the name without dashes. It is required.
 	Long string
-	// Short is its letter, or 0.
+	// Short is the one-letter name, or 0.
 	Short byte
-	// Value names its value in the help, such as "TIME". An option without a value leaves it empty.
+	// Value is the placeholder for the argument in the help, such as "TIME". It is empty if the option takes no
+	// argument.
 	Value string
-	// Optional says that the value may be missing. Such a value follows "=" or the letter at once.
+	// Optional is set if the argument may be omitted. It must then directly follow "=" or the short name.
 	Optional bool
-	// Variable of the environment that sets it if the command line does not.
+	// Variable is the environment variable that provides the default.
 	Variable string
 	// Aliases are other long names.
 	Aliases []string
-	// Help is a line for people. An option without one is accepted and not listed.
+	// Help is a one-line description. An option without one is accepted but not listed.
 	Help string
 }
 
-// Options are all that a command accepts.
+// Options is the set of options that a command accepts.
 type Options []Option
 
-// Setting is an option as it was given. Name is its long name, however it was typed.
+// Setting is one occurrence of an option. Name is always the long name.
 type Setting struct{ Name, Value string }
 
-// Line is a command line that has been read.
+// Line is a parsed command line.
 type Line struct {
 	// Settings are in the order in which they were given.
 	Settings []Setting
-	// Args are the words that are no options.
+	// Args holds the positional arguments.
 	Args []string
 }
 
-// Has says whether an option was given.
+// Has reports whether an option was given.
 func (l Line) Has(name string) bool {
 	return slices.ContainsFunc(l.Settings, func(s Setting) bool { return s.Name == name })
 }
@@ -58,18 +59,20 @@ func (l Line) List(name string) []string {
 	return strings.FieldsFunc(l.Value(name), func(r rune) bool { return r == ',' })
 }
 
-// OptionError is a mistake in the form of a command line. Its text is that of getopt_long.
+// OptionError is a syntax error in a command line. Its text matches that of getopt_long.
 type OptionError string
 
 func (e OptionError) Error() string { return string(e) }
 
 func optionErrorf(format string, args ...any) error { return OptionError(fmt.Sprintf(format, args...)) }
 
-// Parse reads a command line as getopt_long does: letters may be joined (-hr, -ojobid), a long name may be cut while it stays unique, a
-// value follows "=" or is the next word, and "--" ends the options. Options and other words may come in any order.
+// Parse parses a command line like getopt_long: short options may be combined (-hr, -ojobid), long names may be
+// abbreviated to a unique prefix, an argument follows "=" or is the next word, and "--" ends the options. Options and
+// positional arguments may be mixed.
 func (o Options) Parse(words []string) (Line, error) { return o.parse(words, false) }
 
-// ParseLeading is Parse for commands that start a program: the first word that is no option ends the options.
+// ParseLeading is like Parse, but the first positional argument ends the options. It is for commands that run a
+// program.
 func (o Options) ParseLeading(words []string) (Line, error) { return o.parse(words, true) }
 
 func (o Options) parse(words []string, leading bool) (line Line, err error) {
@@ -80,9 +83,9 @@ func (o Options) parse(words []string, leading bool) (line Line, err error) {
 			line.Args = append(line.Args, rest...)
 			return line, nil
 		case strings.HasPrefix(word, "--"):
-			words, err = o.readLong(&line, word, rest)
+			words, err = o.parseLong(&line, word, rest)
 		case len(word) > 1 && word[0] == '-':
-			words, err = o.readLetters(&line, word[1:], rest)
+			words, err = o.parseShort(&line, word[1:], rest)
 		case leading:
 			line.Args = words
 			return line, nil
@@ -93,9 +96,9 @@ func (o Options) parse(words []string, leading bool) (line Line, err error) {
 	return line, err
 }
 
-// readLong adds one long option to the line, and returns the words that it has not used.
-func (o Options) readLong(line *Line, word string, rest []string) ([]string, error) {
-	name, value, valued := strings.Cut(word[2:], "=")
+// parseLong adds one long option to line and returns the remaining words.
+func (o Options) parseLong(line *Line, word string, rest []string) ([]string, error) {
+	name, value, hasValue := strings.Cut(word[2:], "=")
 	var matches Options
 	for _, option := range o {
 		if option.Long == name || slices.Contains(option.Aliases, name) {
@@ -118,9 +121,9 @@ func (o Options) readLong(line *Line, word string, rest []string) ([]string, err
 	}
 	option := matches[0]
 	switch {
-	case option.Value == "" && valued:
+	case option.Value == "" && hasValue:
 		return nil, optionErrorf("option '--%s' doesn't allow an argument", option.Long)
-	case option.Value != "" && !valued && !option.Optional:
+	case option.Value != "" && !hasValue && !option.Optional:
 		if len(rest) == 0 {
 			return nil, optionErrorf("option '--%s' requires an argument", option.Long)
 		}
@@ -130,8 +133,8 @@ func (o Options) readLong(line *Line, word string, rest []string) ([]string, err
 	return rest, nil
 }
 
-// readLetters adds the short options of one word to the line, and returns the words that it has not used.
-func (o Options) readLetters(line *Line, letters string, rest []string) ([]string, error) {
+// parseShort adds the short options of one word to line and returns the remaining words.
+func (o Options) parseShort(line *Line, letters string, rest []string) ([]string, error) {
 	for letters != "" {
 		letter := letters[0]
 		at := slices.IndexFunc(o, func(option Option) bool { return option.Short == letter })
@@ -154,7 +157,8 @@ func (o Options) readLetters(line *Line, letters string, rest []string) ([]strin
 	return rest, nil
 }
 
-// FromEnvironment returns the settings that variables make. Put them before those of the command line, which then win.
+// FromEnvironment returns the settings from environment variables. Put them before the command line's, so that those
+// take precedence.
 func (o Options) FromEnvironment(lookup func(name string) (string, bool)) []Setting {
 	var settings []Setting
 	for _, option := range o {
@@ -168,7 +172,7 @@ func (o Options) FromEnvironment(lookup func(name string) (string, bool)) []Sett
 	return settings
 }
 
-// Help lists the options, a line for each.
+// Help returns one line of help per documented option.
 func (o Options) Help() string {
 	var text strings.Builder
 	for _, option := range o {

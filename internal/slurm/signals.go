@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// signals are those of Linux, by number. Names travel between machines, since other systems count otherwise.
+// signals lists Linux's signals by number. Machines exchange signals by name, because numbers differ between systems.
 var signals = strings.Fields(`- HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU
 	URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
 
-// ParseSignal reads USR1, SIGUSR1 or 10, and returns "SIGUSR1".
+// ParseSignal parses a signal such as USR1, SIGUSR1 or 10, and returns its full name, "SIGUSR1".
 func ParseSignal(text string) (string, error) {
 	number, err := strconv.Atoi(text)
 	if err != nil {

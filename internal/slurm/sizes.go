@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-// sizeUnits are the powers of 1024, from the first.
+// sizeUnits lists the suffixes for 1024^1, 1024^2 and so on.
 const sizeUnits = "KMGTP"
 
-// ParseSize reads a size such as 500, 4G or 1.5GB and returns bytes. A bare number counts mebibytes. Fractions are what sacct prints.
+// ParseSize parses a size such as 500, 4G or 1.5GB and returns bytes. The default unit is MiB. Fractions are accepted
+// because sacct prints them.
 func ParseSize(text string) (uint64, error) {
 	number := strings.TrimRight(text, "KMGTPBkmgtpb")
 	unit := strings.ToUpper(text[len(number):])
@@ -26,10 +27,11 @@ func ParseSize(text string) (uint64, error) {
 	return uint64(bytes), nil
 }
 
-// FormatSize writes memory as Slurm does: in mebibytes, or in a larger unit that holds it in halves, such as 4000M, 4G and 1.50G.
+// FormatSize formats a memory size as Slurm does: in MiB, or in the largest unit of which it is a multiple of one half,
+// such as 4000M, 4G or 1.50G.
 func FormatSize(bytes uint64) string { return formatExact(float64((bytes+1<<20-1)>>20), 'M') }
 
-// FormatUsage writes memory that was measured, in the same way but from kibibytes.
+// FormatUsage is like FormatSize for measured memory, whose smallest unit is KiB.
 func FormatUsage(bytes uint64) string { return formatExact(float64(bytes>>10), 'K') }
 
 func formatExact(count float64, unit byte) string {
@@ -40,7 +42,7 @@ func formatExact(count float64, unit byte) string {
 	return formatCount(count, sizeUnits[at])
 }
 
-// FormatSizeIn writes a size in one of the units K, M, G, T and P.
+// FormatSizeIn formats a size in one of the units K, M, G, T and P.
 func FormatSizeIn(bytes uint64, unit byte) string {
 	return formatCount(math.Ldexp(float64(bytes), -10*(strings.IndexByte(sizeUnits, unit)+1)), unit)
 }

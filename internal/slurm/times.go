@@ -11,11 +11,12 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// maxDuration keeps sums of durations and moments far from overflow.
+	// maxDuration keeps time arithmetic far from overflow.
 	maxDuration = 100 * 365 * day
 )
 
-// ParseDuration reads M, M:S, H:M:S, D-H, D-H:M or D-H:M:S. It returns 0, which means no limit, for UNLIMITED, INFINITE and -1.
+// ParseDuration parses M, M:S, H:M:S, D-H, D-H:M or D-H:M:S. It returns 0, meaning no limit, for UNLIMITED, INFINITE
+// and -1.
 func ParseDuration(text string) (time.Duration, error) {
 	switch strings.ToUpper(text) {
 	case "UNLIMITED", "INFINITE", "-1":
@@ -43,7 +44,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	return sum, nil
 }
 
-// FormatDuration writes [D-]HH:MM:SS, as sacct and scontrol do.
+// FormatDuration formats d as [D-]HH:MM:SS, like sacct and scontrol.
 func FormatDuration(d time.Duration) string {
 	seconds := int64(max(d, 0) / time.Second)
 	clock := fmt.Sprintf("%02d:%02d:%02d", seconds/3600%24, seconds/60%60, seconds%60)
@@ -53,7 +54,7 @@ func FormatDuration(d time.Duration) string {
 	return clock
 }
 
-// FormatBrief writes M:SS, H:MM:SS or D-HH:MM:SS, as squeue and sinfo do.
+// FormatBrief formats d as M:SS, H:MM:SS or D-HH:MM:SS, like squeue and sinfo.
 func FormatBrief(d time.Duration) string {
 	if d >= day {
 		return FormatDuration(d)
@@ -61,7 +62,7 @@ func FormatBrief(d time.Duration) string {
 	return strings.TrimPrefix(strings.TrimPrefix(FormatDuration(d), "00:"), "0")
 }
 
-// FormatMoment writes a moment in its own zone, or "Unknown" for the zero time.
+// FormatTime formats t in its own zone, or returns "Unknown" for the zero time.
 func FormatMoment(t time.Time) string {
 	if t.IsZero() {
 		return "Unknown"
@@ -70,9 +71,9 @@ func FormatMoment(t time.Time) string {
 }
 
 var (
-	relativeMoment = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`) })
-	// A day, a time of day, or both.
-	absoluteMoment = sync.OnceValue(func() *regexp.Regexp {
+	relativeTime = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`) })
+	// A date, a time of day, or both.
+	absoluteTime = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^(today|tomorrow|\d{4}-\d\d?-\d\d?|\d\d?[/.]\d\d?(?:[/.]\d\d)?|\d{6}|\d{4})?[-t ]?` +
 			`(midnight|noon|fika|teatime|\d\d?:\d\d(?::\d\d)? ?(?:am|pm)?|\d\d? ?(?:am|pm))?$`)
 	})
@@ -80,22 +81,22 @@ var (
 	timeUnits  = map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": day, "week": 7 * day}
 )
 
-// Direction says whether a moment without its day or year lies before or after now.
+// Direction specifies whether a time without a date or year resolves to the past or the future.
 type Direction int
 
 const (
-	// Future is for moments such as that of --begin.
+	// Future is for start times such as --begin.
 	Future Direction = 1
-	// Past is for the window of sacct.
+	// Past is for sacct's time range.
 	Past Direction = -1
 )
 
-// ParseMoment reads YYYY-MM-DD[THH:MM[:SS]], MM/DD[/YY], MMDD[YY], HH:MM[:SS] [AM|PM], today, tomorrow, midnight, noon, fika, teatime and
-// now[{+|-}COUNT[seconds|minutes|hours|days|weeks]], in the zone of now.
+// ParseTime parses YYYY-MM-DD[THH:MM[:SS]], MM/DD[/YY], MMDD[YY], HH:MM[:SS] [AM|PM], today, tomorrow, midnight, noon,
+// fika, teatime or now[{+|-}COUNT[seconds|minutes|hours|days|weeks]], in the zone of now.
 func ParseMoment(text string, now time.Time, direction Direction) (time.Time, error) {
 	invalid := fmt.Errorf("invalid time %q; use YYYY-MM-DD[THH:MM[:SS]], HH:MM, today or now+2hours", text)
 	text = strings.ToLower(text)
-	if match := relativeMoment().FindStringSubmatch(text); match != nil {
+	if match := relativeTime().FindStringSubmatch(text); match != nil {
 		count, _ := strconv.ParseInt(match[1], 10, 64) // 0 if there is none
 		unit, ok := timeUnits[strings.TrimSuffix(match[2], "s")]
 		if !ok || time.Duration(max(count, -count)) > maxDuration/unit {
@@ -103,7 +104,7 @@ func ParseMoment(text string, now time.Time, direction Direction) (time.Time, er
 		}
 		return now.Add(time.Duration(count) * unit), nil
 	}
-	match := absoluteMoment().FindStringSubmatch(text)
+	match := absoluteTime().FindStringSubmatch(text)
 	if match == nil || match[1]+match[2] == "" {
 		return time.Time{}, invalid
 	}
@@ -118,14 +119,14 @@ func ParseMoment(text string, now time.Time, direction Direction) (time.Time, er
 	} else if match[1] == "" {
 		days = int(direction)
 	}
-	moment := time.Date(year, date.Month(), date.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, now.Location())
-	if moment.Compare(now) == -int(direction) {
-		moment = moment.AddDate(years, 0, days)
+	t := time.Date(year, date.Month(), date.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, now.Location())
+	if t.Compare(now) == -int(direction) {
+		t = t.AddDate(years, 0, days)
 	}
-	return moment, nil
+	return t, nil
 }
 
-// parseDate returns the year 0 for a date without one.
+// parseDate parses a date. The year is 0 if text has none.
 func parseDate(text string, now time.Time) (time.Time, bool) {
 	switch text {
 	case "", "today":

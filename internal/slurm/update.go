@@ -15,8 +15,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Keyword returns the keyword that a word of scontrol stands for, or "". Case does not count, and a word may be cut short: then the
-// first keyword that begins so is meant.
+// Keyword resolves an scontrol word to one of keywords, or returns "". It ignores case. An abbreviation selects the
+// first keyword with that prefix.
 func Keyword(word string, keywords ...string) string {
 	word = strings.ToLower(word)
 	at := slices.Index(keywords, word)
@@ -29,18 +29,18 @@ func Keyword(word string, keywords ...string) string {
 	return keywords[at]
 }
 
-// Update is what 'scontrol update' asks for: a change of jobs, or one of nodes.
+// Update is a parsed 'scontrol update' command, which changes either jobs or nodes.
 type Update struct {
 	// Jobs is a list of ids, or "Name=" and a name.
 	Jobs string
-	// Job is nil for nodes.
+	// Job is nil in a node update.
 	Job   *weirv1.JobChange
 	Nodes []string
-	// Drain lacks its node. It is nil for nodes that return to service.
+	// Drain is the request for each of Nodes, without the node name. It is nil if the nodes return to service.
 	Drain *weirv1.DrainNodeRequest
 }
 
-// ParseUpdate reads words of the form Key=Value. The first one may be two words, as in "job 17".
+// ParseUpdate parses words of the form Key=Value. The first pair may be two words, as in "job 17".
 func ParseUpdate(words []string, now time.Time) (Update, error) {
 	if len(words) > 1 && !strings.Contains(words[0]+words[1], "=") {
 		words = slices.Concat([]string{words[0] + "=" + words[1]}, words[2:])
@@ -59,7 +59,7 @@ func ParseUpdate(words []string, now time.Time) (Update, error) {
 			}
 		}
 	}
-	return Update{}, errors.New("No valid entity in update command\nInput line must include \"NodeName\" or \"JobId\"") //lint:ignore ST1005 Slurm's words
+	return Update{}, errors.New("No valid entity in update command\nInput line must include \"NodeName\" or \"JobId\"") //lint:ignore ST1005 Slurm's wording
 }
 
 func unsupported(word, supported string) error {
@@ -68,7 +68,7 @@ func unsupported(word, supported string) error {
 
 func parseJobUpdate(jobs string, words []string, now time.Time) (Update, error) {
 	if len(words) == 0 {
-		return Update{}, errors.New("No changes specified") //lint:ignore ST1005 Slurm's words
+		return Update{}, errors.New("No changes specified") //lint:ignore ST1005 Slurm's wording
 	}
 	change := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE}
 	for _, word := range words {
@@ -80,11 +80,11 @@ func parseJobUpdate(jobs string, words []string, now time.Time) (Update, error) 
 }
 
 func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error) {
-	key, value, valued := strings.Cut(word, "=")
+	key, value, hasValue := strings.Cut(word, "=")
 	if sign := key[len(strings.TrimRight(key, "+-")):]; sign != "" { // as in TimeLimit+=30
 		key, value = strings.TrimSuffix(key, sign), sign+value
 	}
-	if !valued {
+	if !hasValue {
 		key = ""
 	}
 	switch Keyword(key, "timelimit", "qos", "priority", "jobname", "name", "comment", "dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue") {
@@ -126,7 +126,7 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 	return nil
 }
 
-// setTimeLimit reads a limit or, after a sign, what is added to it.
+// setTimeLimit parses an absolute time limit or, if value has a sign, an adjustment.
 func setTimeLimit(change *weirv1.JobChange, value string) error {
 	limit, err := ParseDuration(strings.TrimPrefix(strings.TrimPrefix(value, "+"), "-"))
 	switch {
@@ -159,15 +159,15 @@ func parseNodeUpdate(list string, words []string) (Update, error) {
 	update := Update{Nodes: nodes, Drain: &weirv1.DrainNodeRequest{Reason: reason}}
 	switch Keyword(state, "drain", "down", "resume", "undrain", "idle") {
 	case "":
-		//lint:ignore ST1005 Slurm's words
+		//lint:ignore ST1005 Slurm's wording
 		return Update{}, fmt.Errorf("Invalid input: State=%s\nRequest aborted\nValid states are: DRAIN DOWN RESUME UNDRAIN IDLE", state)
-	case "down": // Its jobs end now.
+	case "down": // Stop its jobs immediately.
 		update.Drain.Deadline = durationpb.New(0)
 	case "resume", "undrain", "idle":
 		return Update{Nodes: nodes}, nil
 	}
 	if reason == "" {
-		return Update{}, errors.New("You must specify a reason when DOWNING or DRAINING a node. Request denied") //lint:ignore ST1005 Slurm's words
+		return Update{}, errors.New("You must specify a reason when DOWNING or DRAINING a node. Request denied") //lint:ignore ST1005 Slurm's wording
 	}
 	return update, nil
 }

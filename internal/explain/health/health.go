@@ -1,5 +1,5 @@
 // Package health assesses and describes the health of a cluster's coordinators, nodes, blob store and workloads. It is
-// pure. 'weir doctor' and the console say the same. Start with Judge.
+// pure, and both 'weir doctor' and the console display its output. Start with Check.
 package health
 
 import (
@@ -28,15 +28,15 @@ const (
 	aboutWork         = "work"
 )
 
-// Judge returns a finding about each part of a cluster, the worst first. nodes are all that there are.
+// Check returns one finding for each part of a cluster, worst first. nodes must list all nodes.
 func Judge(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time) []*weirv1.Finding {
-	findings := []*weirv1.Finding{coordinators(cluster), judgeNodes(nodes, now), store(cluster.GetStore()), work(cluster)}
+	findings := []*weirv1.Finding{checkCoordinators(cluster), checkNodes(nodes, now), checkStore(cluster.GetStore()), checkQueue(cluster)}
 	rank := func(f *weirv1.Finding) int { return slices.Index([]string{Error, Warning, OK}, f.State) }
 	slices.SortStableFunc(findings, func(a, b *weirv1.Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	return findings
 }
 
-// Summarize says in a sentence how a cluster goes.
+// Summarize describes the cluster briefly: its worst finding if that is an error, and otherwise its load.
 func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting int) string {
 	if worst := findings[0]; worst.State == Error {
 		return sentence(worst.Text)
@@ -49,7 +49,7 @@ func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting i
 			used, has = used+uint64(n.GetUsed().GetCpuMillis()), has+uint64(n.GetCapacity().GetCpuMillis())
 		}
 	}
-	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(has, 1)), cores(has))
+	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(has, 1)), formatCPUs(has))
 	switch {
 	case runs == 0 && waiting == 0:
 		text += "No runs are active"
@@ -61,7 +61,7 @@ func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting i
 	return text + "."
 }
 
-func cores(millis uint64) string {
+func formatCPUs(millis uint64) string {
 	if millis == 1000 {
 		return "1 CPU"
 	}
@@ -72,8 +72,8 @@ func sentence(text string) string {
 	return strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".") + "."
 }
 
-// coordinators names those that are silent, and says how many more losses the cluster survives.
-func coordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
+// checkCoordinators reports unresponsive coordinators, and warns if one more failure would lose the quorum.
+func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 	leader, voters, silentVoters := "none", 0, 0
 	var silent []string
 	for _, c := range cluster.GetCoordinators() {
@@ -106,8 +106,8 @@ func coordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 	return f
 }
 
-// NodeState says in a word or two whether a node works: "ready", "silent 12s", "stopped", "drained" or "quarantined" for one that
-// takes nothing new, or "degraded" for one that is in use despite a fault.
+// NodeState returns a short status for a node: "ready"; "silent 12s", "stopped", "drained" or "quarantined" if it gets
+// no new tasks; or "degraded" if it stays in service despite a fault.
 func NodeState(n *weirv1.Node, now time.Time) string {
 	switch {
 	case n.GetStopped() && !n.GetConnected():
@@ -126,7 +126,7 @@ func NodeState(n *weirv1.Node, now time.Time) string {
 	return "ready"
 }
 
-// Describe says what it means that a node does not work, or "" if it does.
+// Describe explains why a node is not ready, or returns "" if it is.
 func Describe(n *weirv1.Node, now time.Time) string {
 	state := NodeState(n, now)
 	switch {
@@ -146,22 +146,22 @@ func Describe(n *weirv1.Node, now time.Time) string {
 	return text
 }
 
-// judgeNodes names every node that does not work, and what becomes of its tasks.
-func judgeNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
+// checkNodes reports the nodes that are not ready, and what happens to their tasks.
+func checkNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 	ready := 0
-	var away []string
+	var problems []string
 	states := make(map[string]bool)
 	for _, n := range nodes {
 		states[NodeState(n, now)] = true
 		if text := Describe(n, now); text != "" {
-			away = append(away, text)
+			problems = append(problems, text)
 		} else {
 			ready++
 		}
 	}
 	f := &weirv1.Finding{About: aboutNodes, State: OK, Text: humanize.Plural(ready, "node is", "nodes are") + " ready"}
-	if len(away) > 0 {
-		f.State, f.Text = Warning, f.Text+"; "+shorten(away, "; ")
+	if len(problems) > 0 {
+		f.State, f.Text = Warning, f.Text+"; "+joinTruncated(problems, "; ")
 	}
 	switch {
 	case ready > 0 || states["degraded"]:
@@ -173,10 +173,10 @@ func judgeNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 	return f
 }
 
-// lowSpace is the free space from which on a disk is nearly full.
+// lowSpace is the free disk space, in bytes, below which the blob store gets a warning.
 const lowSpace = 5 << 30
 
-func store(s *weirv1.StoreStatus) *weirv1.Finding {
+func checkStore(s *weirv1.StoreStatus) *weirv1.Finding {
 	f := &weirv1.Finding{About: aboutStore, State: OK, Text: "the blob store is writable"}
 	free := fmt.Sprintf("%.3g GiB", float64(s.GetFreeBytes())/(1<<30))
 	switch {
@@ -193,15 +193,15 @@ func store(s *weirv1.StoreStatus) *weirv1.Finding {
 	return f
 }
 
-// work names what does not get on.
-func work(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
+// checkQueue reports waiting work.
+func checkQueue(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 	f := &weirv1.Finding{About: aboutWork, State: OK, Text: "no runs are queued"}
 	var stuck []string
 	for _, w := range cluster.GetQueue() {
 		stuck = append(stuck, w.GetName()+" is waiting: "+w.GetReason())
 	}
 	if len(stuck) > 0 {
-		f.State, f.Text = Warning, shorten(stuck, "\n")
+		f.State, f.Text = Warning, joinTruncated(stuck, "\n")
 		if more := int(cluster.GetTotalWaiting()) - len(cluster.GetQueue()); more > 0 {
 			f.Text += fmt.Sprintf("\nand %d more", more)
 		}
@@ -209,13 +209,13 @@ func work(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 	return f
 }
 
-// mostNamed is how many of a kind a finding names.
-const mostNamed = 10
+// maxListed limits the items that a finding lists.
+const maxListed = 10
 
-func shorten(texts []string, separator string) string {
-	more := len(texts) - mostNamed
+func joinTruncated(items []string, separator string) string {
+	more := len(items) - maxListed
 	if more > 0 {
-		texts = append(slices.Clone(texts[:mostNamed]), fmt.Sprintf("and %d more", more))
+		items = append(slices.Clone(items[:maxListed]), fmt.Sprintf("and %d more", more))
 	}
-	return strings.Join(texts, separator)
+	return strings.Join(items, separator)
 }

@@ -12,8 +12,8 @@ import (
 
 var now = time.Unix(1000, 0)
 
-// about returns what is found of one part of a cluster.
-func about(part string, cluster *weirv1.ShowClusterResponse, nodes ...*weirv1.Node) *weirv1.Finding {
+// findingAbout returns the finding for one part of a cluster.
+func findingAbout(part string, cluster *weirv1.ShowClusterResponse, nodes ...*weirv1.Node) *weirv1.Finding {
 	for _, f := range health.Judge(cluster, nodes, now) {
 		if f.About == part {
 			return f
@@ -22,7 +22,7 @@ func about(part string, cluster *weirv1.ShowClusterResponse, nodes ...*weirv1.No
 	return nil
 }
 
-func TestNodesThatDoNotWorkAreNamed(t *testing.T) {
+func TestUnhealthyNodesAreReported(t *testing.T) {
 	ready := &weirv1.Node{Name: "n1", Connected: true}
 	silent := &weirv1.Node{Name: "n2", Tasks: 3, AwaySince: timestamppb.New(now.Add(-12 * time.Second))}
 	stopped := &weirv1.Node{Name: "n3", Stopped: true, AwaySince: timestamppb.New(now)}
@@ -36,31 +36,31 @@ func TestNodesThatDoNotWorkAreNamed(t *testing.T) {
 		{[]*weirv1.Node{silent}, "error", "no work can start"},
 		{nil, "error", "weir agent"},
 	} {
-		if f := about("nodes", &weirv1.ShowClusterResponse{}, test.nodes...); f.State != test.state || !strings.Contains(f.Text, test.want) {
+		if f := findingAbout("nodes", &weirv1.ShowClusterResponse{}, test.nodes...); f.State != test.state || !strings.Contains(f.Text, test.want) {
 			t.Errorf("%v: %v, want %s with %q", test.nodes, f, test.state, test.want)
 		}
 	}
 }
 
-func TestSilentCoordinatorsAreNamed(t *testing.T) {
+func TestUnresponsiveCoordinatorsAreReported(t *testing.T) {
 	c := func(id string, leads bool) *weirv1.Coordinator {
 		return &weirv1.Coordinator{Id: id, Leader: leads, Voter: true}
 	}
 	cluster := &weirv1.ShowClusterResponse{Coordinators: []*weirv1.Coordinator{c("c1", false), c("c2", true), c("c3", false)}}
-	if f := about("coordinators", cluster); f.State != "ok" || !strings.HasPrefix(f.Text, "3 coordinators, leader c2") {
-		t.Errorf("all answer: %v", f)
+	if f := findingAbout("coordinators", cluster); f.State != "ok" || !strings.HasPrefix(f.Text, "3 coordinators, leader c2") {
+		t.Errorf("all coordinators respond: %v", f)
 	}
 	cluster.Coordinators[0].Silent = true
-	if f := about("coordinators", cluster); f.State != "warning" || !strings.Contains(f.Text, "c1: not responding") || !strings.Contains(f.Text, "if one more coordinator fails") {
+	if f := findingAbout("coordinators", cluster); f.State != "warning" || !strings.Contains(f.Text, "c1: not responding") || !strings.Contains(f.Text, "if one more coordinator fails") {
 		t.Errorf("one of three is silent: %v", f)
 	}
 	cluster.Coordinators = append(cluster.Coordinators, c("c4", false), c("c5", false))
-	if f := about("coordinators", cluster); f.State != "warning" || strings.Contains(f.Text, "one more") {
+	if f := findingAbout("coordinators", cluster); f.State != "warning" || strings.Contains(f.Text, "one more") {
 		t.Errorf("one of five is silent: %v", f)
 	}
 }
 
-func TestTheWorstComesFirstAndIsTheSummary(t *testing.T) {
+func TestWorstFindingComesFirst(t *testing.T) {
 	node := &weirv1.Node{Name: "n1", Connected: true, Capacity: &weirv1.Resources{CpuMillis: 4000}, Used: &weirv1.Resources{CpuMillis: 1000}}
 	cluster := &weirv1.ShowClusterResponse{
 		Coordinators: []*weirv1.Coordinator{{Id: "c1", Leader: true, Voter: true}},

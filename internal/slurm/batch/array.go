@@ -9,11 +9,11 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// MaxIndex is the highest index of an array. A set of indices then has at most 125 kB.
+// MaxIndex is the highest array index. It limits a set of indices to 125 kB.
 const MaxIndex = 1_000_000
 
-// Indices is a set of indices of an array, with a bit for each. It never ends with a zero byte, so the empty set has no length. Methods that
-// return a set may reuse the bytes of their receiver.
+// Indices is a bitset of array indices. It has no trailing zero bytes, so the empty set has length 0. Methods that
+// return a set may reuse the receiver's memory.
 type Indices []byte
 
 // Has reports whether an index is in the set.
@@ -21,7 +21,7 @@ func (s Indices) Has(index uint32) bool {
 	return int(index/8) < len(s) && s[index/8]&(1<<(index%8)) != 0
 }
 
-// With returns the set with one more index.
+// With returns the set with index added.
 func (s Indices) With(index uint32) Indices {
 	if missing := int(index/8) + 1 - len(s); missing > 0 {
 		s = append(s, make([]byte, missing)...)
@@ -30,7 +30,7 @@ func (s Indices) With(index uint32) Indices {
 	return s
 }
 
-// Without returns the set without an index.
+// Without returns the set with index removed.
 func (s Indices) Without(index uint32) Indices {
 	if s.Has(index) {
 		s[index/8] &^= 1 << (index % 8)
@@ -41,7 +41,7 @@ func (s Indices) Without(index uint32) Indices {
 	return s
 }
 
-// Len returns how many indices there are.
+// Len returns the number of indices.
 func (s Indices) Len() (n int) {
 	for _, b := range s {
 		n += bits.OnesCount8(b)
@@ -49,7 +49,7 @@ func (s Indices) Len() (n int) {
 	return n
 }
 
-// All yields the indices in order.
+// All yields the indices in ascending order.
 func (s Indices) All() iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		for i, b := range s {
@@ -62,7 +62,7 @@ func (s Indices) All() iter.Seq[uint32] {
 	}
 }
 
-// ParseArray returns an array whose tasks all wait, for indices such as "0-9:2%4".
+// ParseArray parses indices such as "0-9:2%4" and returns an array in which all tasks are waiting.
 func ParseArray(text string) (*weirv1.JobArray, error) {
 	indices, throttle, err := slurm.ParseIndices(text)
 	if err != nil || len(indices) == 0 || slices.Max(indices) > MaxIndex {
@@ -80,12 +80,12 @@ func ParseArray(text string) (*weirv1.JobArray, error) {
 	return array, nil
 }
 
-// setsOf returns sets that have each task of an array once.
+// setsOf returns the disjoint sets that partition an array's tasks by state.
 func setsOf(array *weirv1.JobArray) []Indices {
 	return []Indices{array.GetWaiting(), array.GetGoing(), array.GetSucceeded(), array.GetFailed(), array.GetDropped()}
 }
 
-// HasTask reports whether an array has a task with an index.
+// HasTask reports whether an array has a task with the given index.
 func HasTask(array *weirv1.JobArray, index uint32) bool {
 	return slices.ContainsFunc(setsOf(array), func(set Indices) bool { return set.Has(index) })
 }

@@ -18,7 +18,7 @@ import (
 
 var noon = time.Date(2026, 3, 4, 12, 0, 0, 0, time.UTC)
 
-// read returns what command lines ask for, the last one winning.
+// read builds a request from command lines. Later lines take precedence.
 func read(lines ...string) (*batch.Request, error) {
 	var sources [][]slurm.Setting
 	for _, text := range lines {
@@ -40,7 +40,7 @@ func specOf(t *testing.T, line string) *weirv1.JobSpec {
 	return request.Spec
 }
 
-// outcome is a result, or the lines of an error in one.
+// outcome formats a result, or an error on a single line.
 func outcome(result any, err error) string {
 	if err != nil {
 		return strings.ReplaceAll(err.Error(), "\n", " / ")
@@ -66,12 +66,12 @@ func TestOptionsBecomeASpec(t *testing.T) {
 			t.Fatalf("%s: %v", lines, err)
 		}
 		if !proto.Equal(request.Spec, wanted) {
-			t.Errorf("%s asks for %v, want %v", lines, request.Spec, wanted)
+			t.Errorf("%s: got %v, want %v", lines, request.Spec, wanted)
 		}
 	}
 }
 
-func TestMistakesHaveSlurmsWordsAndCodes(t *testing.T) {
+func TestUsageErrorsMatchSlurm(t *testing.T) {
 	for line, want := range map[string]batch.Mistake{
 		"--mem x":                 {Text: "Invalid --mem specification", Code: 255},
 		"-t soon":                 {Text: "Invalid --time specification", Code: 255},
@@ -89,9 +89,9 @@ func TestMistakesHaveSlurmsWordsAndCodes(t *testing.T) {
 	}
 }
 
-// An option has a line in the help, or is noted or refused. The few others ask for what holds anyway.
+// Every option is documented, noted as ignored, or rejected, except for a few that request Weir's default behavior.
 func TestNoOptionIsDroppedSilently(t *testing.T) {
-	holdAnyway := []string{"use-min-nodes", "ignore-pbs", "wait-all-nodes", "exact", "whole", "preserve-env", "no-bell"}
+	defaultBehavior := []string{"use-min-nodes", "ignore-pbs", "wait-all-nodes", "exact", "whole", "preserve-env", "no-bell"}
 	for _, options := range []slurm.Options{batch.SbatchOptions, batch.SrunOptions, batch.SallocOptions} {
 		letters := make(map[byte]string)
 		for _, option := range options {
@@ -100,8 +100,8 @@ func TestNoOptionIsDroppedSilently(t *testing.T) {
 			}
 			letters[option.Short] = option.Long
 			request, err := batch.Read(noon, []slurm.Setting{{Name: option.Long, Value: "x"}})
-			if option.Help == "" && err == nil && len(request.Notes) == 0 && !slices.Contains(holdAnyway, option.Long) {
-				t.Errorf("--%s is taken without a word", option.Long)
+			if option.Help == "" && err == nil && len(request.Notes) == 0 && !slices.Contains(defaultBehavior, option.Long) {
+				t.Errorf("--%s is silently ignored", option.Long)
 			}
 		}
 	}
@@ -146,8 +146,8 @@ func TestDependencies(t *testing.T) {
 		"afterok:1,after:2?7":     batch.BadDependency,
 		"before:1":                batch.BadDependency,
 	} {
-		list, oneIsEnough, err := batch.ParseDependency(text)
-		if got := outcome(batch.FormatDependency(list, oneIsEnough), err); !strings.HasSuffix(got, want) || err == nil && got != want {
+		list, anyOf, err := batch.ParseDependency(text)
+		if got := outcome(batch.FormatDependency(list, anyOf), err); !strings.HasSuffix(got, want) || err == nil && got != want {
 			t.Errorf("%q: %s, want %s", text, got, want)
 		}
 	}
@@ -155,7 +155,7 @@ func TestDependencies(t *testing.T) {
 
 func TestDependenciesAreBounded(t *testing.T) {
 	if list, _, err := batch.ParseDependency(strings.Repeat("singleton,aftercorr:17:17,", 100) + "aftercorr:17_0"); err != nil || len(list) != 3 {
-		t.Errorf("three that are repeated are read as %d, %v", len(list), err)
+		t.Errorf("three repeated dependencies: got %d, %v", len(list), err)
 	}
 	for kind, most := range map[string]int{batch.AfterOK: batch.MaxDependencies, batch.AfterCorr: batch.MaxAfterCorr} {
 		ids := make([]string, most)
@@ -257,11 +257,11 @@ func TestExport(t *testing.T) {
 	shell := batch.ParseEnvironment([]string{"A=1", "B=2", "WEIR_TOKEN=t", "SLURM_JOB_ID=4", "CUDA_VISIBLE_DEVICES=3"}).Portable()
 	for option, want := range map[string]string{"": "[A=1 B=2]", "NONE": "[]", "B,C=3,WEIR_TOKEN": "[B=2 C=3]", "ALL,A='x,y'": "[A='x,y' B=2]"} {
 		if got := fmt.Sprint(shell.Export(option).List()); got != want {
-			t.Errorf("--export=%s hands on %s, want %s", option, got, want)
+			t.Errorf("--export=%s exports %s, want %s", option, got, want)
 		}
 	}
 	if got := batch.WithoutValues("ALL,KEY='s,t',B"); got != "ALL,KEY,B" {
-		t.Errorf("the state would have %s", got)
+		t.Errorf("WithoutValues = %s, want only names", got)
 	}
 }
 
@@ -308,7 +308,7 @@ func TestStepsShareTheirJob(t *testing.T) {
 	}
 }
 
-// Whatever a script says, it is refused or fits the nodes, and every task has a node.
+// Every script is either rejected or fits the nodes, with all its tasks assigned.
 func FuzzScript(f *testing.F) {
 	for _, line := range []string{"-N2 -n3 -c2 --mem=1G", "-G h100:4 --gpus-per-task=1 -C 'a|b&c=d'", "-a 0-9:2%4 -d afterok:1_2?after:3+4", "-o %3j%% --signal=B:USR1@5 -t 1"} {
 		f.Add("#!/bin/sh\n#SBATCH " + line + "\n")
@@ -326,10 +326,10 @@ func FuzzScript(f *testing.F) {
 		spec := request.Spec
 		batch.Interpreter([]byte(script))
 		batch.Names{}.Files(spec)
-		_, _ = batch.Where(spec, []map[string]string{{"name": "a"}}) // It must not panic, as the next one.
+		_, _ = batch.Where(spec, []map[string]string{{"name": "a"}}) // This call and the next must not panic.
 		_, _ = batch.ParseArray(request.Value("array"))
 		if _, err := proto.Marshal(spec); err != nil {
-			t.Errorf("the spec cannot be sent: %v", err)
+			t.Errorf("the spec cannot be marshaled: %v", err)
 		}
 		shape, err := batch.Fit(spec, []*weirv1.Resources{node, node, node})
 		if err != nil {
@@ -352,11 +352,11 @@ func FuzzDependency(f *testing.F) {
 	f.Add("afterok:1:2_3,singleton")
 	f.Add("after:4+30?5")
 	f.Fuzz(func(t *testing.T, text string) {
-		list, oneIsEnough, err := batch.ParseDependency(text)
+		list, anyOf, err := batch.ParseDependency(text)
 		if err != nil {
 			return
 		}
-		written := batch.FormatDependency(list, oneIsEnough)
+		written := batch.FormatDependency(list, anyOf)
 		again, other, err := batch.ParseDependency(strings.ReplaceAll(written, "(unfulfilled)", ""))
 		if err != nil || batch.FormatDependency(again, other) != written {
 			t.Errorf("%q is written as %q, which is read as %v, %v", text, written, again, err)

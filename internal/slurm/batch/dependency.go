@@ -21,20 +21,20 @@ const (
 )
 
 const (
-	// MaxDependencies bounds those of a job.
+	// MaxDependencies limits the dependencies of a job.
 	MaxDependencies = 10_000
-	// MaxAfterCorr bounds those of the kind aftercorr: the state keeps a set of indices for each.
+	// MaxAfterCorr limits a job's aftercorr dependencies, because the state stores a set of indices for each.
 	MaxAfterCorr = 16
 )
 
-// ParseDependency reads a list such as "afterok:12:13_4,after:9+30,singleton". With "?" in the place of the commas one of them is enough. An
-// id alone stands for afterany. What is named twice counts once.
-func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
+// ParseDependency parses a list such as "afterok:12:13_4,after:9+30,singleton". If the separator is "?" instead of a
+// comma, any one dependency suffices. A bare id means afterany. Duplicates are removed.
+func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err error) {
 	if text == "" || text == "0" {
 		return nil, false, nil
 	}
 	separator := ","
-	if oneIsEnough = strings.Contains(text, "?"); oneIsEnough {
+	if anyOf = strings.Contains(text, "?"); anyOf {
 		if separator = "?"; strings.Contains(text, ",") {
 			return nil, false, reject(BadDependency, `a dependency list cannot mix "," (all) and "?" (any)`)
 		}
@@ -63,10 +63,10 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough boo
 			}
 		}
 	}
-	return found.list, oneIsEnough, nil
+	return found.list, anyOf, nil
 }
 
-// dependencySet collects dependencies, each once, up to the limits.
+// dependencySet collects distinct dependencies and enforces the limits.
 type dependencySet struct {
 	list      []*weirv1.JobDependency
 	has       map[string]bool
@@ -90,7 +90,7 @@ func (s *dependencySet) add(d *weirv1.JobDependency) error {
 	return nil
 }
 
-// parseTarget reads ID[_INDEX][+MINUTES]. It returns nil for anything else.
+// parseTarget parses ID[_INDEX][+MINUTES]. It returns nil if text is invalid.
 func parseTarget(kind, text string) *weirv1.JobDependency {
 	text, delay, delayed := strings.Cut(text, "+")
 	text, task, ofTask := strings.Cut(text, "_")
@@ -116,8 +116,8 @@ func parseTarget(kind, text string) *weirv1.JobDependency {
 	return d
 }
 
-// FormatDependency writes what a job still waits for, as squeue and scontrol show it.
-func FormatDependency(list []*weirv1.JobDependency, oneIsEnough bool) string {
+// FormatDependency formats a job's unmet dependencies as squeue and scontrol do.
+func FormatDependency(list []*weirv1.JobDependency, anyOf bool) string {
 	parts := make([]string, len(list))
 	for i, d := range list {
 		parts[i] = d.Kind
@@ -132,5 +132,5 @@ func FormatDependency(list []*weirv1.JobDependency, oneIsEnough bool) string {
 		}
 		parts[i] += map[bool]string{false: "(unfulfilled)", true: "(failed)"}[d.Failed]
 	}
-	return strings.Join(parts, map[bool]string{false: ",", true: "?"}[oneIsEnough])
+	return strings.Join(parts, map[bool]string{false: ",", true: "?"}[anyOf])
 }

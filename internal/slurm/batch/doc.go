@@ -1,13 +1,13 @@
 // Package batch interprets Slurm job requests: the options of sbatch, srun and salloc, #SBATCH lines, dependencies and
-// arrays. It turns that into nodes, tasks, variables and the names of files.
+// arrays. From them it derives nodes, tasks, environment variables and file names.
 //
 // The package is pure. Clients start with Read, coordinators with Where and Fit, and agents with Variables and Usage.
 package batch
 
 import "fmt"
 
-// Rejection says why a cluster does not take a job. Its text ends with a line in Slurm's words, which scripts look for. The lines before
-// it say more.
+// Rejection is the error for a job that the cluster does not accept. Reason is Slurm's own message, which scripts
+// match, and is printed last. Detail is Weir's explanation.
 type Rejection struct {
 	Detail, Reason string
 }

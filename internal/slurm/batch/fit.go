@@ -14,30 +14,30 @@ import (
 
 const (
 	mebibyte = 1 << 20
-	// plainMemory is that of a CPU where the job does not say and no node is known.
-	plainMemory = 1 << 30
-	// leastMemory lets a shell and srun start.
-	leastMemory = 64 * mebibyte
-	// maxNodes is as many processes as a gang can have.
+	// fallbackMemoryPerCPU applies if the job specifies no memory and no node is known.
+	fallbackMemoryPerCPU = 1 << 30
+	// minMemory is enough to start a shell and srun.
+	minMemory = 64 * mebibyte
+	// maxNodes is the maximum number of processes in a gang.
 	maxNodes = 1 << 16
-	// maxCPUs of a node fit the thousandths of Resources.
+	// maxCPUs limits the CPUs per node, so that they fit in Resources.CpuMillis.
 	maxCPUs = 1 << 20
 )
 
-// devices are those that a job asks for.
+// devices holds the devices that a job requests.
 type devices struct {
-	// Its GPUs, in one of three ways, and a part of the name of their model.
+	// The GPU counts, and a substring of the GPU model name.
 	perNode, perTask, perJob uint32
 	model                    string
-	// others are on each node, by kind.
+	// others holds the other devices per node, by kind.
 	others map[string]uint32
 }
 
 var deviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`) })
 
-// devicesOf reads --gres, --gpus and --gpus-per-task.
+// devicesOf parses --gres, --gpus and --gpus-per-task.
 func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
-	read := func(text string, bare bool) (count uint32) { // [MODEL:]COUNT, or MODEL alone if that may be bare
+	read := func(text string, bare bool) (count uint32) { // parses [MODEL:]COUNT or, if bare is set, also MODEL
 		model, number, both := strings.Cut(text, ":")
 		if !both {
 			if model, number = "", text; bare && (text == "" || text[0] > '9') {
@@ -75,14 +75,14 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 	return d, err
 }
 
-// Shape is what a job takes: the same on each of its nodes.
+// Shape is a job's node count and the resources that it needs on each node.
 type Shape struct {
 	Nodes uint32
 	Each  *weirv1.Resources
 }
 
-// Fit returns the shape of a job on the fewest nodes that hold it. capacities are those of the nodes that it may have. Without any, the job
-// gets what it says.
+// Fit returns the shape of a job on the fewest nodes that can hold it. capacities describes the eligible nodes. If it
+// is empty, the shape follows from the request alone.
 func Fit(spec *weirv1.JobSpec, capacities []*weirv1.Resources) (Shape, error) {
 	d, err := devicesOf(spec)
 	if err != nil {
@@ -92,30 +92,30 @@ func Fit(spec *weirv1.JobSpec, capacities []*weirv1.Resources) (Shape, error) {
 	if err != nil {
 		return Shape{}, err
 	}
-	first := Shape{least, eachOf(spec, d, least, capacities)}
+	first := Shape{least, perNodeResources(spec, d, least, capacities)}
 	if len(capacities) == 0 {
 		return first, nil
 	}
 	for nodes := least; nodes <= min(most, uint32(len(capacities))); nodes++ {
-		if each := eachOf(spec, d, nodes, capacities); holding(capacities, each) >= int(nodes) {
+		if each := perNodeResources(spec, d, nodes, capacities); countFitting(capacities, each) >= int(nodes) {
 			return Shape{nodes, each}, nil
 		}
 	}
 	nodes := max(least, min(most, uint32(len(capacities))))
-	return Shape{}, misfit(Shape{nodes, eachOf(spec, d, nodes, capacities)}, capacities)
+	return Shape{}, fitError(Shape{nodes, perNodeResources(spec, d, nodes, capacities)}, capacities)
 }
 
-// nodeRange returns how many nodes a job may have.
+// nodeRange returns the minimum and maximum node count of a job.
 func nodeRange(spec *weirv1.JobSpec, d devices) (least, most uint32, err error) {
 	named := uint32(len(spec.GetRequiredNodes()))
 	switch least = cmp.Or(spec.GetNodes(), named); {
 	case named > 0 && least > named:
 		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; list every node for the job, or select nodes by label with --constraint", named, least)
 	case least == 0 && spec.GetTasksPerNode() > 0:
-		least = share(max(spec.GetTasks(), 1), spec.TasksPerNode)
+		least = ceilDiv(max(spec.GetTasks(), 1), spec.TasksPerNode)
 	case least == 0:
 		return 1, min(max(cmp.Or(spec.GetTasks(), d.perJob), 1), maxNodes), nil
-	case spec.GetTasksPerNode() > 0 && share(spec.GetTasks(), least) > spec.TasksPerNode:
+	case spec.GetTasksPerNode() > 0 && ceilDiv(spec.GetTasks(), least) > spec.TasksPerNode:
 		return 0, 0, reject(NotAvailable, "%d tasks do not fit on %d nodes with %d tasks per node", spec.Tasks, least, spec.TasksPerNode)
 	}
 	if least > maxNodes {
@@ -124,53 +124,53 @@ func nodeRange(spec *weirv1.JobSpec, d devices) (least, most uint32, err error) 
 	return least, least, nil
 }
 
-// share returns how many of a total each of some parts has at most.
-func share(total, parts uint32) uint32 {
+// ceilDiv returns total/parts, rounded up.
+func ceilDiv(total, parts uint32) uint32 {
 	return uint32((uint64(total) + uint64(parts) - 1) / uint64(parts))
 }
 
-// times multiplies, and stops at a limit that no node reaches.
-func times(a, b, limit uint64) uint64 {
+// saturatingMul returns a*b, capped at limit.
+func saturatingMul(a, b, limit uint64) uint64 {
 	if high, low := bits.Mul64(a, b); high == 0 {
 		return min(low, limit)
 	}
 	return limit
 }
 
-// Tasks returns how many tasks a job has on so many nodes.
+// Tasks returns the number of tasks that a job has on the given number of nodes.
 func Tasks(spec *weirv1.JobSpec, nodes uint32) uint32 {
-	d, _ := devicesOf(spec) // Fit has refused what it cannot read.
+	d, _ := devicesOf(spec) // Fit has validated the spec.
 	switch {
 	case spec.GetTasks() > 0:
 		return max(spec.Tasks, nodes)
 	case spec.GetTasksPerNode() == 0 && d.perJob > 0 && d.perTask > 0:
 		return max(d.perJob/d.perTask, nodes)
 	}
-	return uint32(times(uint64(nodes), uint64(max(spec.GetTasksPerNode(), 1)), 1<<31))
+	return uint32(saturatingMul(uint64(nodes), uint64(max(spec.GetTasksPerNode(), 1)), 1<<31))
 }
 
-// eachOf returns what a job takes on each of so many nodes.
-func eachOf(spec *weirv1.JobSpec, d devices, nodes uint32, capacities []*weirv1.Resources) *weirv1.Resources {
-	tasks := uint64(share(Tasks(spec, nodes), nodes))
-	gpus := max(uint64(d.perNode), times(tasks, uint64(d.perTask), maxCount), uint64(share(d.perJob, nodes)))
+// perNodeResources returns the resources that a job needs per node if it runs on the given number of nodes.
+func perNodeResources(spec *weirv1.JobSpec, d devices, nodes uint32, capacities []*weirv1.Resources) *weirv1.Resources {
+	tasks := uint64(ceilDiv(Tasks(spec, nodes), nodes))
+	gpus := max(uint64(d.perNode), saturatingMul(tasks, uint64(d.perTask), maxCount), uint64(ceilDiv(d.perJob, nodes)))
 	if spec.GetOvercommit() {
 		tasks = 1
 	}
-	cpus := max(times(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs), times(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
+	cpus := max(saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs), saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
 	each := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
-	each.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), times(cpus, spec.GetMemoryPerCpu(), maxMemory), times(gpus, spec.GetMemoryPerGpu(), maxMemory))
+	each.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
 	if each.MemoryBytes == 0 {
 		each.MemoryBytes = defaultMemory(each, spec.GetAllMemory() || spec.GetExclusive(), capacities)
 	}
-	each.MemoryBytes = max(each.MemoryBytes, leastMemory)
+	each.MemoryBytes = max(each.MemoryBytes, minMemory)
 	return each
 }
 
-// defaultMemory returns the share of a node's memory that goes with some of its CPUs, or all of it. Where nodes differ it is the least, so
-// that the job fits each of them.
+// defaultMemory returns a node's memory in proportion to the job's CPUs, or all of it if all is set. It uses the
+// minimum over the suitable nodes, so that the job fits on each of them.
 func defaultMemory(each *weirv1.Resources, all bool, capacities []*weirv1.Resources) (bytes uint64) {
 	for _, capacity := range capacities {
-		if !holds(capacity, each) {
+		if !fits(capacity, each) {
 			continue
 		}
 		own := capacity.GetMemoryBytes()
@@ -179,10 +179,10 @@ func defaultMemory(each *weirv1.Resources, all bool, capacities []*weirv1.Resour
 		}
 		bytes = min(cmp.Or(bytes, own), own)
 	}
-	return cmp.Or(bytes/mebibyte*mebibyte, uint64(each.CpuMillis/1000)*plainMemory)
+	return cmp.Or(bytes/mebibyte*mebibyte, uint64(each.CpuMillis/1000)*fallbackMemoryPerCPU)
 }
 
-func holds(capacity, each *weirv1.Resources) bool {
+func fits(capacity, each *weirv1.Resources) bool {
 	for kind, n := range each.Devices {
 		if capacity.GetDevices()[kind] < n {
 			return false
@@ -191,17 +191,17 @@ func holds(capacity, each *weirv1.Resources) bool {
 	return capacity.GetCpuMillis() >= each.CpuMillis && capacity.GetMemoryBytes() >= each.MemoryBytes && capacity.GetGpus() >= each.Gpus
 }
 
-func holding(capacities []*weirv1.Resources, each *weirv1.Resources) (n int) {
+func countFitting(capacities []*weirv1.Resources, each *weirv1.Resources) (n int) {
 	for _, capacity := range capacities {
-		if holds(capacity, each) {
+		if fits(capacity, each) {
 			n++
 		}
 	}
 	return n
 }
 
-// misfit says what no node has enough of.
-func misfit(shape Shape, capacities []*weirv1.Resources) error {
+// fitError returns a rejection that names the resource that the nodes lack.
+func fitError(shape Shape, capacities []*weirv1.Resources) error {
 	most := func(of func(*weirv1.Resources) uint64) uint64 {
 		return of(slices.MaxFunc(capacities, func(a, b *weirv1.Resources) int { return cmp.Compare(of(a), of(b)) }))
 	}
@@ -222,26 +222,26 @@ func misfit(shape Shape, capacities []*weirv1.Resources) error {
 			slurm.FormatSize(each.MemoryBytes), slurm.FormatSize(memory))
 	}
 	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)", shape.Nodes, each.CpuMillis/1000,
-		slurm.FormatSize(each.MemoryBytes), holding(capacities, each))
+		slurm.FormatSize(each.MemoryBytes), countFitting(capacities, each))
 }
 
-// Lay spreads the tasks of a job over its nodes. had is what it has on each. A node with a task less than the first has that task's CPUs
-// in reserve.
-func Lay(spec *weirv1.JobSpec, nodes []string, had []*weirv1.Resources) *weirv1.JobLayout {
+// Layout distributes a job's tasks over its nodes. allocated holds the resources on each node. A node with one task
+// fewer than the first keeps that task's CPUs allocated but unused.
+func Lay(spec *weirv1.JobSpec, nodes []string, allocated []*weirv1.Resources) *weirv1.JobLayout {
 	layout := &weirv1.JobLayout{Nodes: nodes}
 	count := uint32(len(nodes))
 	tasks, perTask := Tasks(spec, count), max(spec.GetCpusPerTask(), 1)
 	for i := range count {
-		own, cpus := tasks/count, max(had[i].GetCpuMillis()/1000, 1)
+		own, cpus := tasks/count, max(allocated[i].GetCpuMillis()/1000, 1)
 		if i < tasks%count {
 			own++
 		}
-		if !spec.GetExclusive() && cpus == share(tasks, count)*perTask {
+		if !spec.GetExclusive() && cpus == ceilDiv(tasks, count)*perTask {
 			cpus = own * perTask
 		}
 		layout.Tasks, layout.Cpus = append(layout.Tasks, own), append(layout.Cpus, cpus)
-		if i == 0 || had[i].GetGpus() < layout.GpusPerNode {
-			layout.GpusPerNode = had[i].GetGpus()
+		if i == 0 || allocated[i].GetGpus() < layout.GpusPerNode {
+			layout.GpusPerNode = allocated[i].GetGpus()
 		}
 	}
 	return layout

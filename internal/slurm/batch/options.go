@@ -6,8 +6,8 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// shared are the options of all three commands. Variable has what follows the command's prefix.
-var shared = slurm.Options{
+// commonOptions are accepted by sbatch, srun and salloc. Variable omits the command's prefix.
+var commonOptions = slurm.Options{
 	{Long: "job-name", Short: 'J', Value: "NAME", Variable: "JOB_NAME", Help: "name of the job"},
 	{Long: "time", Short: 't', Value: "TIME", Variable: "TIMELIMIT", Help: "time limit: M, M:S, H:M:S, D-H or D-H:M:S"},
 	{Long: "nodes", Short: 'N', Value: "N", Help: "number of nodes; for a range, the minimum is used"},
@@ -41,12 +41,12 @@ var shared = slurm.Options{
 	{Long: "distribution", Short: 'm', Value: "HOW", Variable: "DISTRIBUTION"},
 	{Long: "quiet", Short: 'Q', Help: "print only errors"},
 	{Long: "verbose", Short: 'v', Help: "print the job's resources, team and priority"},
-	// What these ask for holds anyway.
+	// This is always Weir's behavior.
 	{Long: "use-min-nodes"},
 }
 
-// streams are the options of sbatch and srun about files and variables.
-var streams = slurm.Options{
+// ioOptions are the options of sbatch and srun for files and environment variables.
+var ioOptions = slurm.Options{
 	{Long: "output", Short: 'o', Value: "FILE", Variable: "OUTPUT", Help: "file for standard output; may contain %j %A %a %x %N %u %t %s"},
 	{Long: "error", Short: 'e', Value: "FILE", Variable: "ERROR", Help: "file for standard error (default: the output file)"},
 	{Long: "input", Short: 'i', Value: "FILE", Variable: "INPUT", Help: "file for standard input"},
@@ -55,8 +55,8 @@ var streams = slurm.Options{
 	{Long: "test-only", Help: "validate the job without submitting it"},
 }
 
-// hints are options that a job can do without, each with what holds in its place. They are accepted with a note.
-var hints = []struct {
+// ignoredOptions are accepted with a note that describes what Weir does instead, because a job can run without them.
+var ignoredOptions = []struct {
 	instead string
 	options slurm.Options
 }{
@@ -97,8 +97,8 @@ var hints = []struct {
 	{"no login shell is run; pass variables with --export", slurm.Options{{Long: "get-user-env", Value: "HOW", Optional: true}}},
 }
 
-// refused are options without which a job would do something else than its owner wants, each with what to do.
-var refused = []struct {
+// unsupportedOptions are rejected with a suggestion, because ignoring them would change the job's behavior.
+var unsupportedOptions = []struct {
 	instead string
 	options slurm.Options
 }{
@@ -129,7 +129,7 @@ var refused = []struct {
 
 // The options of the three commands.
 var (
-	SbatchOptions = optionsOf("SBATCH_", nil, shared, streams, slurm.Options{
+	SbatchOptions = optionsOf("SBATCH_", nil, commonOptions, ioOptions, slurm.Options{
 		{Long: "array", Short: 'a', Value: "INDICES", Variable: "ARRAY_INX", Help: "submit a job array with these indices, such as 0-99:2%4"},
 		{Long: "wrap", Value: "COMMAND", Help: "run this shell command instead of a script"},
 		{Long: "parsable", Help: "print only the job ID"},
@@ -144,7 +144,7 @@ var (
 		"nodes": "SLURM_JOB_NUM_NODES", "ntasks": "SLURM_NTASKS", "ntasks-per-node": "SLURM_NTASKS_PER_NODE", "cpus-per-task": "SRUN_CPUS_PER_TASK",
 		"export": "SLURM_EXPORT_ENV", "output": "SRUN_OUTPUT", "error": "SRUN_ERROR", "input": "SRUN_INPUT", "job-name": "", "gpus": "",
 		"gpus-per-node": "",
-	}, shared, streams, slurm.Options{
+	}, commonOptions, ioOptions, slurm.Options{
 		{Long: "label", Short: 'l', Variable: "LABELIO", Help: "prefix each output line with the task's rank"},
 		{Long: "pty", Help: "run task 0 in a pseudo-terminal"},
 		{Long: "jobid", Value: "ID", Variable: "JOB_ID", Help: "run on the nodes of this job"},
@@ -160,14 +160,15 @@ var (
 		{Long: "whole"},
 		{Long: "preserve-env", Short: 'E'},
 	})
-	SallocOptions = optionsOf("SALLOC_", nil, shared, slurm.Options{
+	SallocOptions = optionsOf("SALLOC_", nil, commonOptions, slurm.Options{
 		{Long: "immediate", Short: 'I', Value: "SECONDS", Optional: true, Help: "exit if resources are not available within this many seconds"},
 		{Long: "no-bell"},
 		{Long: "wait-all-nodes", Value: "0|1"},
 	})
 )
 
-// optionsOf joins lists of options. Their variables get a prefix, except for those that have another name or none.
+// optionsOf concatenates lists of options with the ignored and unsupported ones. It adds prefix to each environment
+// variable, unless variables overrides its name.
 func optionsOf(prefix string, variables map[string]string, lists ...slurm.Options) slurm.Options {
 	options := slices.Concat(lists...)
 	for i, option := range options {
@@ -177,7 +178,7 @@ func optionsOf(prefix string, variables map[string]string, lists ...slurm.Option
 			options[i].Variable = prefix + option.Variable
 		}
 	}
-	for _, group := range slices.Concat(hints, refused) {
+	for _, group := range slices.Concat(ignoredOptions, unsupportedOptions) {
 		options = append(options, group.options...)
 	}
 	return options

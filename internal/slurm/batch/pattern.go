@@ -10,26 +10,27 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Names are what the patterns in the name of a file stand for.
+// Names holds the values for the % placeholders in file name patterns.
 type Names struct {
 	Job        uint64
 	Name, User string
-	// Array is set for a task of one.
+	// Array is set if the job is an array task.
 	Array *weirv1.JobArrayTask
-	// Step is the number of a job step; empty for the script.
+	// Step is the job step's number, or empty for the batch script.
 	Step string
-	// Node is the name of the node; while it is empty, %N stays.
+	// Node is the node's name. If it is empty, %N is left unexpanded.
 	Node         string
 	NodeID, Rank uint32
 }
 
-// NoIndex is what Slurm writes for %a outside of an array.
+// NoIndex is Slurm's value of %a for a job that is not an array task.
 const NoIndex = 4294967294
 
-// maxWidth bounds the zeros in front of a number.
+// maxWidth limits zero padding.
 const maxWidth = 10
 
-// Expand returns the absolute path that a pattern such as "logs/%x-%4j.out" means in a folder. A backslash turns all patterns off.
+// Expand expands a pattern such as "logs/%x-%4j.out" and resolves it against directory. A backslash anywhere in the
+// pattern disables all placeholders.
 func (n Names) Expand(pattern, directory string) string {
 	var name strings.Builder
 	if strings.Contains(pattern, `\`) {
@@ -45,8 +46,8 @@ func (n Names) Expand(pattern, directory string) string {
 			break
 		}
 		digits := rest[:len(rest)-len(letter)]
-		width, _ := strconv.Atoi(digits) // Without digits there is none.
-		name.WriteString(cmp.Or(n.meaning(letter[0], min(width, maxWidth)), "%"+digits+letter[:1]))
+		width, _ := strconv.Atoi(digits) // 0 if there are no digits
+		name.WriteString(cmp.Or(n.placeholder(letter[0], min(width, maxWidth)), "%"+digits+letter[:1]))
 		pattern = letter[1:]
 	}
 	if path.IsAbs(name.String()) {
@@ -55,7 +56,7 @@ func (n Names) Expand(pattern, directory string) string {
 	return path.Join(directory, name.String())
 }
 
-func (n Names) meaning(letter byte, width int) string {
+func (n Names) placeholder(letter byte, width int) string {
 	padded := func(number uint64) string { return fmt.Sprintf("%0*d", width, number) }
 	switch letter {
 	case '%':
@@ -87,7 +88,7 @@ func (n Names) meaning(letter byte, width int) string {
 	return ""
 }
 
-// Files returns the paths of the input, the output and the errors of a script.
+// Files returns the paths of a batch script's stdin, stdout and stderr.
 func (n Names) Files(spec *weirv1.JobSpec) (input, output, errors string) {
 	pattern := "slurm-%j.out"
 	if n.Array != nil {

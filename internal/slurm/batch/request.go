@@ -15,23 +15,23 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// Request is what options ask for.
+// Request is a job request parsed from options.
 type Request struct {
-	// Line has all settings, those that win last.
+	// Line holds all settings in ascending order of precedence.
 	slurm.Line
 	Spec  *weirv1.JobSpec
 	Terms *weirv1.JobTerms
 	// Priority is "low", "normal", "high", or empty.
 	Priority string
-	// Notes tell of what is not as it was asked for.
+	// Notes warns about options that were ignored or adjusted.
 	Notes []string
 }
 
-// Mistake is a wrong value of an option, with the words and the exit code of Slurm.
+// UsageError is an invalid option value, with Slurm's message and exit code.
 type Mistake struct {
 	Text string
 	Code int
-	// Fatal is for those that Slurm calls so.
+	// Fatal is set for errors that Slurm labels "fatal".
 	Fatal bool
 }
 
@@ -42,14 +42,15 @@ func invalid(option string) error {
 }
 
 const (
-	// maxCount bounds nodes, tasks, CPUs and devices, so that their products fit every type that holds them.
+	// maxCount limits the numbers of nodes, tasks, CPUs and devices, so that their products do not overflow.
 	maxCount = 1 << 20
 	// defaultWarning is how long before the time limit --signal is sent.
 	defaultWarning = time.Minute
 	maxWarning     = 65535 // seconds
 )
 
-// Read returns what settings ask for. Those of a later source win: the script, the environment, the command line.
+// Read builds a request from settings. Later sources take precedence, so pass the script's, the environment's and the
+// command line's in that order.
 func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 	r := &Request{Line: slurm.Line{Settings: slices.Concat(sources...)}, Spec: new(weirv1.JobSpec), Terms: new(weirv1.JobTerms)}
 	for _, source := range sources {
@@ -58,7 +59,7 @@ func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 		}
 	}
 	for _, setting := range r.Settings {
-		if err := r.take(setting, now); err != nil {
+		if err := r.apply(setting, now); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +79,7 @@ func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 	return r, nil
 }
 
-// ExitCode returns that of a command which has waited for a job.
+// ExitCode returns the exit code of a command that has waited for job.
 func ExitCode(job *weirv1.Job) int32 {
 	if job.GetExitCode() == 0 && job.GetOutcome() != weirv1.JobState_JOB_STATE_COMPLETED {
 		return 1
@@ -101,10 +102,10 @@ func (r *Request) notef(format string, args ...any) {
 	}
 }
 
-// take applies one setting.
-func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
+// apply applies one setting.
+func (r *Request) apply(setting slurm.Setting, now time.Time) (err error) {
 	spec, name, value := r.Spec, setting.Name, setting.Value
-	texts := map[string]*string{
+	stringFields := map[string]*string{
 		"job-name": &spec.Name, "partition": &spec.Partition, "constraint": &spec.Constraint, "gres": &spec.Gres, "gpus": &spec.Gpus,
 		"gpus-per-task": &spec.GpusPerTask, "comment": &spec.Comment, "chdir": &spec.Directory, "input": &spec.Input, "output": &spec.Output,
 		"error": &spec.Error, "export": &spec.Export, "dependency": &r.Terms.Dependency, "qos": &r.Priority,
@@ -115,8 +116,8 @@ func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
 	}
 	flags := map[string]*bool{"hold": &r.Terms.Held, "exclusive": &spec.Exclusive, "overcommit": &spec.Overcommit}
 	switch {
-	case texts[name] != nil:
-		*texts[name] = strings.ToValidUTF8(value, "?")
+	case stringFields[name] != nil:
+		*stringFields[name] = strings.ToValidUTF8(value, "?")
 	case flags[name] != nil:
 		*flags[name] = true
 	case counts[name] != nil:
@@ -125,11 +126,11 @@ func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
 			return Mistake{Text: fmt.Sprintf("Invalid numeric value %q for --%s.", value, name), Code: 1}
 		}
 	case name == "nodes":
-		return r.takeNodes(value)
+		return r.applyNodes(value)
 	case name == "mem" || name == "mem-per-cpu" || name == "mem-per-gpu":
-		return r.takeMemory(name, value)
+		return r.applyMemory(name, value)
 	case name == "signal":
-		return r.takeSignal(value)
+		return r.applySignal(value)
 	case name == "nodelist":
 		spec.RequiredNodes, err = slurm.ExpandHosts(strings.ToValidUTF8(value, "?"))
 	case name == "exclude":
@@ -143,7 +144,7 @@ func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
 		begin, err = slurm.ParseMoment(value, now, slurm.Future)
 		r.Terms.Begin = timestamppb.New(begin)
 	default:
-		return r.takeChoice(name, value)
+		return r.applyChoice(name, value)
 	}
 	if err != nil {
 		return invalid(name)
@@ -151,8 +152,8 @@ func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
 	return nil
 }
 
-// takeChoice applies a setting that has few values, or none that counts.
-func (r *Request) takeChoice(name, value string) error {
+// applyChoice applies a setting that has a fixed set of values, or that is ignored or unsupported.
+func (r *Request) applyChoice(name, value string) error {
 	switch name {
 	case "requeue", "no-requeue":
 		r.Spec.Requeue = proto.Bool(name == "requeue")
@@ -182,12 +183,12 @@ func (r *Request) takeChoice(name, value string) error {
 		}
 	}
 	named := func(o slurm.Option) bool { return o.Long == name }
-	for _, group := range hints {
+	for _, group := range ignoredOptions {
 		if slices.ContainsFunc(group.options, named) {
 			r.notef("--%s is ignored: %s", name, group.instead)
 		}
 	}
-	for _, group := range refused {
+	for _, group := range unsupportedOptions {
 		if slices.ContainsFunc(group.options, named) {
 			return Mistake{Text: fmt.Sprintf("--%s is not supported; %s", name, group.instead), Code: 1}
 		}
@@ -195,14 +196,14 @@ func (r *Request) takeChoice(name, value string) error {
 	return nil
 }
 
-// parseCount reads a number from 1.
+// parseCount parses an integer from 1 to maxCount.
 func parseCount(text string) (uint32, bool) {
 	n, err := strconv.ParseUint(text, 10, 32)
 	return uint32(n), err == nil && n >= 1 && n <= maxCount
 }
 
-// takeNodes reads N or MIN-MAX. A job gets the least that will do, as with --use-min-nodes.
-func (r *Request) takeNodes(value string) error {
+// applyNodes parses N or MIN-MAX. A job always gets the minimum, as with --use-min-nodes.
+func (r *Request) applyNodes(value string) error {
 	least, most, isRange := strings.Cut(value, "-")
 	nodes, ok := parseCount(least)
 	if limit, valid := parseCount(most); !ok || isRange && (!valid || limit < nodes) {
@@ -212,10 +213,10 @@ func (r *Request) takeNodes(value string) error {
 	return nil
 }
 
-// maxMemory is a pebibyte. Times maxCount it would overflow, so Fit multiplies with care.
+// maxMemory is 1 PiB. Multiplying it by maxCount would overflow, so Fit uses saturatingMul.
 const maxMemory = 1 << 50
 
-func (r *Request) takeMemory(name, value string) error {
+func (r *Request) applyMemory(name, value string) error {
 	bytes, err := slurm.ParseSize(value)
 	if err != nil || bytes > maxMemory {
 		return invalid(name)
@@ -226,8 +227,8 @@ func (r *Request) takeMemory(name, value string) error {
 	return nil
 }
 
-// takeSignal reads [[R][B]:]SIG[@SECONDS].
-func (r *Request) takeSignal(value string) error {
+// applySignal parses [[R][B]:]SIG[@SECONDS].
+func (r *Request) applySignal(value string) error {
 	signal := new(weirv1.JobSignal)
 	if flags, rest, ok := strings.Cut(value, ":"); ok {
 		if flags = strings.ToUpper(flags); flags == "" || strings.Trim(flags, "RB") != "" {

@@ -1,4 +1,4 @@
-//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+//lint:file-ignore ST1005 Errors use Slurm's wording, which scripts match.
 
 package batch
 
@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// MaxScriptBytes bounds a script, as Slurm does by default.
+// MaxScriptBytes limits the size of a script. It equals Slurm's default.
 const MaxScriptBytes = 4 << 20
 
-// CheckScript returns an error, in Slurm's words, for a text that no node could run.
+// CheckScript returns Slurm's error for a script that cannot be run.
 func CheckScript(script []byte) error {
 	switch {
 	case len(script) == 0:
@@ -34,7 +34,7 @@ func CheckScript(script []byte) error {
 	return nil
 }
 
-// Interpreter returns the program in the first line of a script, and its one argument if it has any, as Linux reads them.
+// Interpreter parses a script's shebang line as Linux does, and returns the program and its optional single argument.
 func Interpreter(script []byte) []string {
 	line, _, _ := bytes.Cut(bytes.TrimPrefix(script, []byte("#!")), []byte("\n"))
 	text := strings.Trim(string(line), " \t")
@@ -44,13 +44,13 @@ func Interpreter(script []byte) []string {
 	return strings.Fields(text)
 }
 
-// Wrap returns the script that runs a line of sh.
+// Wrap returns the script for sbatch --wrap, which runs command with sh.
 func Wrap(command string) []byte {
 	return []byte("#!/bin/sh\n# This script was created by sbatch --wrap.\n\n" + command + "\n")
 }
 
-// Directives returns the settings in the #SBATCH lines of a script. They count until its first command. notes tell of lines that look like
-// directives and do not count.
+// Directives returns the settings from the #SBATCH lines that precede a script's first command. notes warns about lines
+// that look like directives but are ignored.
 func Directives(script []byte) (settings []slurm.Setting, notes []string, err error) {
 	var words []string
 	commands, number := false, 0
@@ -88,34 +88,34 @@ func parseDirectives(words, notes []string) ([]slurm.Setting, []string, error) {
 	return nil, nil, Mistake{Text: "Invalid directive found in batch script: " + line.Args[0], Code: 255}
 }
 
-// splitWords divides a directive at spaces. Quotes keep words together, a backslash takes the meaning from the next character, and #
-// begins a comment.
+// splitWords splits a directive at white space. Quotes group words, a backslash escapes the next character, and #
+// starts a comment.
 func splitWords(text string) (words []string, err error) {
 	var word []byte
 	var quote byte
-	begun := false
+	inWord := false
 	for i := 0; i < len(text) && (text[i] != '#' || quote != 0); i++ {
 		switch c := text[i]; {
 		case c == '\\' && i+1 < len(text) && text[i+1] != '\n':
 			i++
-			word, begun = append(word, text[i]), true
+			word, inWord = append(word, text[i]), true
 		case quote != 0 && c == quote:
 			quote = 0
 		case quote == 0 && (c == '"' || c == '\''):
-			quote, begun = c, true
+			quote, inWord = c, true
 		case quote == 0 && (c == ' ' || c == '\t' || c == '\n'):
-			if begun {
+			if inWord {
 				words = append(words, string(word))
 			}
-			word, begun = word[:0], false
+			word, inWord = word[:0], false
 		default:
-			word, begun = append(word, c), true
+			word, inWord = append(word, c), true
 		}
 	}
 	if quote != 0 {
 		return nil, fmt.Errorf("unmatched %c", quote)
 	}
-	if begun {
+	if inWord {
 		words = append(words, string(word))
 	}
 	return words, nil

@@ -1,4 +1,4 @@
-//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+//lint:file-ignore ST1005 Errors use Slurm's wording, which scripts match.
 
 package batch
 
@@ -10,19 +10,19 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// MaxTasksPerNode bounds those of a step on one node.
+// MaxTasksPerNode limits the tasks of a job step on one node.
 const MaxTasksPerNode = 512
 
-// Usage says what the steps of a job have of its nodes. The caller serialises.
+// Usage tracks which of a job's CPUs and GPUs its steps are using. It is not safe for concurrent use.
 type Usage struct {
 	layout *weirv1.JobLayout
-	// perTask are the CPUs of a task whose step does not say.
+	// perTask is the default number of CPUs per task.
 	perTask uint32
 	cpus    []uint32 // in use, by node
 	gpus    [][]bool // in use, by node
 }
 
-// NewUsage returns that of a job without steps.
+// NewUsage returns the usage of a job that has no steps yet.
 func NewUsage(spec *weirv1.JobSpec, layout *weirv1.JobLayout) *Usage {
 	u := &Usage{layout: layout, perTask: max(spec.GetCpusPerTask(), 1), cpus: make([]uint32, len(layout.Nodes))}
 	for range layout.Nodes {
@@ -31,25 +31,26 @@ func NewUsage(spec *weirv1.JobSpec, layout *weirv1.JobLayout) *Usage {
 	return u
 }
 
-// Grant is what a step has until it is given back.
+// Grant is the resources that a step holds until it releases them.
 type Grant struct {
-	// Nodes are without addresses.
+	// Nodes does not include addresses.
 	Nodes []*weirv1.StepNode
-	// CPUs of all its tasks.
+	// CPUs is the total over all tasks.
 	CPUs uint32
-	// at are the positions of Nodes in the job, and kept the CPUs that no other step gets there.
-	at      []int
-	kept    []uint32
-	overlap bool
+	// nodeIndexes holds the index in the job of each of Nodes, and reserved holds the step's exclusive CPUs there.
+	nodeIndexes []int
+	reserved    []uint32
+	overlap     bool
 }
 
-// Take returns nodes for a step, or nil while other steps have them. An error says that the job will never have room for it.
+// Acquire allocates resources for a step. It returns nil if other steps are using them, and an error if the step can
+// never fit in the job.
 func (u *Usage) Take(step *weirv1.StepRequest) (*Grant, error) {
 	nodes, tasks, candidates, err := u.shape(step)
 	if err != nil {
 		return nil, err
 	}
-	// A step has the job's CPUs for each task, unless it has more tasks than that allows.
+	// A step inherits the job's CPUs per task, unless it has too many tasks for that.
 	idle, perTask := NewUsage(nil, u.layout), cmp.Or(step.GetCpusPerTask(), u.perTask)
 	if step.GetCpusPerTask() == 0 && idle.spread(step, nodes, tasks, perTask, candidates) == nil {
 		perTask = 1
@@ -70,7 +71,7 @@ func (u *Usage) Take(step *weirv1.StepRequest) (*Grant, error) {
 	return grant, nil
 }
 
-// Give takes back what a step had.
+// Release frees a step's resources.
 func (u *Usage) Give(grant *Grant) {
 	if !grant.overlap {
 		u.mark(grant, false)
@@ -78,11 +79,11 @@ func (u *Usage) Give(grant *Grant) {
 }
 
 func (u *Usage) mark(grant *Grant, used bool) {
-	for i, at := range grant.at {
+	for i, at := range grant.nodeIndexes {
 		if used {
-			u.cpus[at] += grant.kept[i]
+			u.cpus[at] += grant.reserved[i]
 		} else {
-			u.cpus[at] -= grant.kept[i]
+			u.cpus[at] -= grant.reserved[i]
 		}
 		for _, gpu := range grant.Nodes[i].Gpus {
 			u.gpus[at][gpu] = used
@@ -90,7 +91,7 @@ func (u *Usage) mark(grant *Grant, used bool) {
 	}
 }
 
-// shape returns how many nodes and tasks a step has, and the positions of the nodes that it may have.
+// shape returns a step's numbers of nodes and tasks, and the indexes of its eligible nodes.
 func (u *Usage) shape(step *weirv1.StepRequest) (nodes, tasks uint32, candidates []int, err error) {
 	for _, name := range step.GetRequiredNodes() {
 		if !slices.Contains(u.layout.Nodes, name) {
@@ -113,20 +114,20 @@ func (u *Usage) shape(step *weirv1.StepRequest) (nodes, tasks uint32, candidates
 	return min(nodes, tasks), tasks, candidates, nil
 }
 
-// room returns how many tasks of a step a node can take now.
-func (u *Usage) room(step *weirv1.StepRequest, at int, perTask uint32) uint32 {
-	room := uint32(MaxTasksPerNode)
+// freeSlots returns how many tasks of a step currently fit on a node.
+func (u *Usage) freeSlots(step *weirv1.StepRequest, at int, perTask uint32) uint32 {
+	slots := uint32(MaxTasksPerNode)
 	if !step.GetOvercommit() {
-		room = min(room, (u.layout.Cpus[at]-u.cpus[at])/perTask)
+		slots = min(slots, (u.layout.Cpus[at]-u.cpus[at])/perTask)
 	}
 	free := uint32(len(u.freeGPUs(at)))
 	if free < step.GetGpusPerNode() {
 		return 0
 	}
 	if step.GetGpusPerTask() > 0 {
-		room = min(room, free/step.GpusPerTask)
+		slots = min(slots, free/step.GpusPerTask)
 	}
-	return room
+	return slots
 }
 
 func (u *Usage) freeGPUs(at int) (free []uint32) {
@@ -138,21 +139,21 @@ func (u *Usage) freeGPUs(at int) (free []uint32) {
 	return free
 }
 
-// spread deals the tasks of a step to the nodes with most room, one after the other. It returns nil if they do not fit.
+// spread assigns a step's tasks round-robin to the nodes with the most free slots. It returns nil if they do not fit.
 func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, candidates []int) *Grant {
-	rooms := make(map[int]uint32, len(candidates))
+	slots := make(map[int]uint32, len(candidates))
 	for _, at := range candidates {
-		rooms[at] = u.room(step, at, perTask)
+		slots[at] = u.freeSlots(step, at, perTask)
 	}
 	chosen := slices.Clone(candidates)
 	if step.GetRelative() == 0 {
-		slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(rooms[b], rooms[a]) })
+		slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(slots[b], slots[a]) })
 	}
 	chosen = chosen[:nodes]
 	slices.Sort(chosen)
-	grant := &Grant{at: chosen, CPUs: tasks * perTask}
+	grant := &Grant{nodeIndexes: chosen, CPUs: tasks * perTask}
 	for _, at := range chosen {
-		if rooms[at] == 0 {
+		if slots[at] == 0 {
 			return nil
 		}
 		grant.Nodes = append(grant.Nodes, &weirv1.StepNode{Name: u.layout.Nodes[at]})
@@ -160,7 +161,7 @@ func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, c
 	for rank := uint32(0); rank < tasks; {
 		before := rank
 		for i, node := range grant.Nodes {
-			if rank < tasks && uint32(len(node.Ranks)) < rooms[chosen[i]] {
+			if rank < tasks && uint32(len(node.Ranks)) < slots[chosen[i]] {
 				node.Ranks, rank = append(node.Ranks, rank), rank+1
 			}
 		}
@@ -177,15 +178,15 @@ func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, c
 		}
 		own := uint32(len(node.Ranks))
 		node.Gpus = u.freeGPUs(chosen[i])[:max(step.GetGpusPerNode(), own*step.GetGpusPerTask())]
-		if grant.kept = append(grant.kept, own*perTask); step.GetOvercommit() {
-			grant.kept[i] = 0
+		if grant.reserved = append(grant.reserved, own*perTask); step.GetOvercommit() {
+			grant.reserved[i] = 0
 		}
 	}
 	return grant
 }
 
-// StepGPUs returns the GPUs that options ask for on each node of a step, and for each of its tasks.
+// StepGPUs returns the GPUs that a step requests per node and per task.
 func StepGPUs(spec *weirv1.JobSpec) (perNode, perTask uint32) {
-	d, _ := devicesOf(spec) // Read has refused what it cannot read.
-	return max(d.perNode, share(d.perJob, max(spec.GetNodes(), 1))), d.perTask
+	d, _ := devicesOf(spec) // Read has validated the spec.
+	return max(d.perNode, ceilDiv(d.perJob, max(spec.GetNodes(), 1))), d.perTask
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// Environment is a set of variables.
+// Environment is a set of environment variables.
 type Environment map[string]string
 
-// ParseEnvironment reads "NAME=value" entries. The last one of a name counts.
+// ParseEnvironment parses "NAME=value" entries. The last entry for a name wins.
 func ParseEnvironment[T string | []byte](variables []T) Environment {
 	e := make(Environment, len(variables))
 	for _, variable := range variables {
@@ -26,7 +26,7 @@ func ParseEnvironment[T string | []byte](variables []T) Environment {
 	return e
 }
 
-// List returns the entries by name.
+// List returns the "NAME=value" entries, sorted by name.
 func (e Environment) List() []string {
 	list := sortedKeys(e)
 	for i, name := range list {
@@ -35,7 +35,7 @@ func (e Environment) List() []string {
 	return list
 }
 
-// Bytes returns the entries by name, for messages: a value need not be UTF-8.
+// Bytes is like List but returns byte slices for protobuf messages, because a value need not be valid UTF-8.
 func (e Environment) Bytes() (list [][]byte) {
 	for _, variable := range e.List() {
 		list = append(list, []byte(variable))
@@ -45,20 +45,21 @@ func (e Environment) Bytes() (list [][]byte) {
 
 func sortedKeys[M ~map[string]V, V any](m M) []string { return slices.Sorted(maps.Keys(m)) }
 
-// set gives a value to some names, unless it is empty or 0.
-func (e Environment) set(value any, names ...string) {
+// setNonZero sets the named variables, unless value is empty or 0.
+func (e Environment) setNonZero(value any, names ...string) {
 	if text := fmt.Sprint(value); text != "" && text != "0" {
-		e.always(text, names...)
+		e.set(text, names...)
 	}
 }
 
-func (e Environment) always(value any, names ...string) {
+func (e Environment) set(value any, names ...string) {
 	for _, name := range names {
 		e[name] = fmt.Sprint(value)
 	}
 }
 
-// Export returns the variables that --export hands on: ALL, NONE, or a list of names and of NAME=value, with or without ALL.
+// Export returns the variables that an --export option selects: ALL, NONE, or a list of NAME and NAME=value items, with
+// or without ALL.
 func (e Environment) Export(option string) Environment {
 	exported := make(Environment)
 	items := splitExport(cmp.Or(option, "ALL"))
@@ -66,7 +67,7 @@ func (e Environment) Export(option string) Environment {
 		exported = maps.Clone(e)
 	}
 	for _, item := range items {
-		if name, value, stated := strings.Cut(item, "="); stated && name != "" {
+		if name, value, hasValue := strings.Cut(item, "="); hasValue && name != "" {
 			exported[name] = value
 		} else if value, ok := e[item]; ok {
 			exported[item] = value
@@ -75,7 +76,8 @@ func (e Environment) Export(option string) Environment {
 	return exported
 }
 
-// WithoutValues returns the argument of --export with its names alone. The values are among the variables of the job, and may be secret.
+// WithoutValues strips the values from an --export argument. They may be secret, and are stored with the job's
+// encrypted environment instead.
 func WithoutValues(option string) string {
 	items := splitExport(option)
 	for i, item := range items {
@@ -84,7 +86,7 @@ func WithoutValues(option string) string {
 	return strings.Join(items, ",")
 }
 
-// splitExport divides at commas that no quotes enclose.
+// splitExport splits at commas outside quotes.
 func splitExport(text string) (items []string) {
 	var quote rune
 	start := 0
@@ -101,10 +103,11 @@ func splitExport(text string) (items []string) {
 	return append(items, text[start:])
 }
 
-// ThreadsVariable has the number of threads that Weir has given the libraries of a job.
+// ThreadsVariable records the thread count that Weir has set for a job's numerical libraries.
 const ThreadsVariable = "WEIR_JOB_THREADS"
 
-// Chosen returns the variables without the numbers of threads that Weir has set: another job or step gets its own.
+// WithoutThreadDefaults returns a copy without the thread counts that Weir has set, so that another job or step gets
+// its own.
 func (e Environment) Chosen() Environment {
 	chosen := maps.Clone(e)
 	maps.DeleteFunc(chosen, func(name, value string) bool {
@@ -113,8 +116,8 @@ func (e Environment) Chosen() Environment {
 	return chosen
 }
 
-// Portable returns the variables without those that must not reach another job: Weir's own, among them tokens, and those that describe the
-// job or the devices of the caller.
+// Portable returns a copy without the variables that must not leak into another job: Weir's own, which include tokens,
+// and those that describe the caller's job or devices.
 func (e Environment) Portable() Environment {
 	portable := e.Chosen()
 	maps.DeleteFunc(portable, func(name, _ string) bool {
@@ -124,63 +127,63 @@ func (e Environment) Portable() Environment {
 	return portable
 }
 
-// Variables returns what a job is told of itself. memory is what it has on each node.
+// Variables returns the SLURM_* variables that describe a job. memory is its memory per node, in bytes.
 func Variables(job *weirv1.JobPlace, memory uint64) Environment {
 	e, spec, layout := make(Environment), job.GetSpec(), job.GetLayout()
-	e.always(job.GetId(), "SLURM_JOB_ID", "SLURM_JOBID")
-	e.always(slurm.CompressHosts(layout.GetNodes()), "SLURM_JOB_NODELIST", "SLURM_NODELIST")
-	e.always(len(layout.GetNodes()), "SLURM_JOB_NUM_NODES", "SLURM_NNODES")
-	e.always(Counts(layout.GetCpus()), "SLURM_JOB_CPUS_PER_NODE")
-	e.always(Counts(layout.GetTasks()), "SLURM_TASKS_PER_NODE")
-	e.always(slurm.ClusterName, "SLURM_CLUSTER_NAME")
-	e.always(cmp.Or(spec.GetPartition(), slurm.DefaultPartition), "SLURM_JOB_PARTITION")
-	e.set(spec.GetName(), "SLURM_JOB_NAME")
-	e.set(job.GetTeam(), "SLURM_JOB_ACCOUNT")
-	e.set(job.GetPriority(), "SLURM_JOB_QOS")
-	e.set(job.GetUser(), "SLURM_JOB_USER")
-	e.set(spec.GetSubmitDirectory(), "SLURM_SUBMIT_DIR")
-	e.set(spec.GetSubmitHost(), "SLURM_SUBMIT_HOST")
-	e.set(job.GetRestarts(), "SLURM_RESTART_COUNT")
+	e.set(job.GetId(), "SLURM_JOB_ID", "SLURM_JOBID")
+	e.set(slurm.CompressHosts(layout.GetNodes()), "SLURM_JOB_NODELIST", "SLURM_NODELIST")
+	e.set(len(layout.GetNodes()), "SLURM_JOB_NUM_NODES", "SLURM_NNODES")
+	e.set(Counts(layout.GetCpus()), "SLURM_JOB_CPUS_PER_NODE")
+	e.set(Counts(layout.GetTasks()), "SLURM_TASKS_PER_NODE")
+	e.set(slurm.ClusterName, "SLURM_CLUSTER_NAME")
+	e.set(cmp.Or(spec.GetPartition(), slurm.DefaultPartition), "SLURM_JOB_PARTITION")
+	e.setNonZero(spec.GetName(), "SLURM_JOB_NAME")
+	e.setNonZero(job.GetTeam(), "SLURM_JOB_ACCOUNT")
+	e.setNonZero(job.GetPriority(), "SLURM_JOB_QOS")
+	e.setNonZero(job.GetUser(), "SLURM_JOB_USER")
+	e.setNonZero(spec.GetSubmitDirectory(), "SLURM_SUBMIT_DIR")
+	e.setNonZero(spec.GetSubmitHost(), "SLURM_SUBMIT_HOST")
+	e.setNonZero(job.GetRestarts(), "SLURM_RESTART_COUNT")
 	if tasks := Tasks(spec, uint32(len(layout.GetNodes()))); spec.GetTasks()+spec.GetTasksPerNode() > 0 || int(tasks) > len(layout.GetNodes()) {
-		e.always(tasks, "SLURM_NTASKS", "SLURM_NPROCS")
+		e.set(tasks, "SLURM_NTASKS", "SLURM_NPROCS")
 	}
-	e.set(spec.GetTasksPerNode(), "SLURM_NTASKS_PER_NODE")
-	e.set(spec.GetCpusPerTask(), "SLURM_CPUS_PER_TASK")
-	e.set(spec.GetCpusPerGpu(), "SLURM_CPUS_PER_GPU")
-	e.set(spec.GetGpus(), "SLURM_GPUS")
-	e.set(spec.GetGpusPerTask(), "SLURM_GPUS_PER_TASK")
-	e.set(spec.GetMemoryPerCpu()/mebibyte, "SLURM_MEM_PER_CPU")
-	e.set(spec.GetMemoryPerGpu()/mebibyte, "SLURM_MEM_PER_GPU")
+	e.setNonZero(spec.GetTasksPerNode(), "SLURM_NTASKS_PER_NODE")
+	e.setNonZero(spec.GetCpusPerTask(), "SLURM_CPUS_PER_TASK")
+	e.setNonZero(spec.GetCpusPerGpu(), "SLURM_CPUS_PER_GPU")
+	e.setNonZero(spec.GetGpus(), "SLURM_GPUS")
+	e.setNonZero(spec.GetGpusPerTask(), "SLURM_GPUS_PER_TASK")
+	e.setNonZero(spec.GetMemoryPerCpu()/mebibyte, "SLURM_MEM_PER_CPU")
+	e.setNonZero(spec.GetMemoryPerGpu()/mebibyte, "SLURM_MEM_PER_GPU")
 	if spec.GetMemoryPerCpu()+spec.GetMemoryPerGpu() == 0 {
-		e.set(cmp.Or(spec.GetMemoryPerNode(), memory)/mebibyte, "SLURM_MEM_PER_NODE")
+		e.setNonZero(cmp.Or(spec.GetMemoryPerNode(), memory)/mebibyte, "SLURM_MEM_PER_NODE")
 	}
 	if spec.GetOvercommit() {
-		e.always(1, "SLURM_OVERCOMMIT")
+		e.set(1, "SLURM_OVERCOMMIT")
 	}
 	if task := job.GetTask(); task != nil {
-		e.always(task.Job, "SLURM_ARRAY_JOB_ID")
-		e.always(task.Index, "SLURM_ARRAY_TASK_ID")
-		e.always(task.Count, "SLURM_ARRAY_TASK_COUNT")
-		e.always(task.Min, "SLURM_ARRAY_TASK_MIN")
-		e.always(task.Max, "SLURM_ARRAY_TASK_MAX")
-		e.always(task.Stride, "SLURM_ARRAY_TASK_STEP")
+		e.set(task.Job, "SLURM_ARRAY_JOB_ID")
+		e.set(task.Index, "SLURM_ARRAY_TASK_ID")
+		e.set(task.Count, "SLURM_ARRAY_TASK_COUNT")
+		e.set(task.Min, "SLURM_ARRAY_TASK_MIN")
+		e.set(task.Max, "SLURM_ARRAY_TASK_MAX")
+		e.set(task.Stride, "SLURM_ARRAY_TASK_STEP")
 	}
 	return e
 }
 
-// NodeVariables returns what the processes of a job are told of their node.
+// NodeVariables returns the variables that describe the node on which a job's process runs.
 func NodeVariables(job *weirv1.JobPlace) Environment {
 	e, layout := make(Environment), job.GetLayout()
-	e.always(layout.Nodes[job.GetNode()], "SLURMD_NODENAME", "SLURM_TOPOLOGY_ADDR")
-	e.always(layout.Cpus[job.GetNode()], "SLURM_CPUS_ON_NODE")
-	e.set(layout.GpusPerNode, "SLURM_GPUS_ON_NODE")
+	e.set(layout.Nodes[job.GetNode()], "SLURMD_NODENAME", "SLURM_TOPOLOGY_ADDR")
+	e.set(layout.Cpus[job.GetNode()], "SLURM_CPUS_ON_NODE")
+	e.setNonZero(layout.GpusPerNode, "SLURM_GPUS_ON_NODE")
 	return e
 }
 
-// ScriptVariables returns what a script is told besides.
+// ScriptVariables returns the additional variables of a batch script.
 func ScriptVariables(spec *weirv1.JobSpec) Environment {
 	e := Environment{"ENVIRONMENT": "BATCH"}
-	e.always(0, "SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_GTIDS")
+	e.set(0, "SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_GTIDS")
 	if option := spec.GetExport(); option != "" && !strings.EqualFold(option, "ALL") {
 		e["SLURM_EXPORT_ENV"] = option
 	}
@@ -190,7 +193,7 @@ func ScriptVariables(spec *weirv1.JobSpec) Environment {
 	return e
 }
 
-// TaskVariables returns what a task of a step is told: the one with a local number on one of the step's nodes.
+// TaskVariables returns the variables of one task, given the index of its node in the step and its local rank.
 func TaskVariables(step *weirv1.StepGrant, node, local int) Environment {
 	e := make(Environment)
 	var names []string
@@ -200,19 +203,19 @@ func TaskVariables(step *weirv1.StepGrant, node, local int) Environment {
 		names, tasks, total = append(names, n.Name), append(tasks, uint32(len(n.Ranks))), total+len(n.Ranks)
 	}
 	ranks := step.Nodes[node].Ranks
-	e.always(step.Number, "SLURM_STEP_ID", "SLURM_STEPID")
-	e.always(slurm.CompressHosts(names), "SLURM_STEP_NODELIST")
-	e.always(len(names), "SLURM_STEP_NUM_NODES", "SLURM_NNODES")
-	e.always(total, "SLURM_STEP_NUM_TASKS", "SLURM_NTASKS", "SLURM_NPROCS")
-	e.always(Counts(tasks), "SLURM_STEP_TASKS_PER_NODE", "SLURM_TASKS_PER_NODE")
-	e.always(strings.ReplaceAll(strings.Trim(fmt.Sprint(ranks), "[]"), " ", ","), "SLURM_GTIDS")
-	e.always(ranks[local], "SLURM_PROCID")
-	e.always(local, "SLURM_LOCALID")
-	e.always(node, "SLURM_NODEID")
+	e.set(step.Number, "SLURM_STEP_ID", "SLURM_STEPID")
+	e.set(slurm.CompressHosts(names), "SLURM_STEP_NODELIST")
+	e.set(len(names), "SLURM_STEP_NUM_NODES", "SLURM_NNODES")
+	e.set(total, "SLURM_STEP_NUM_TASKS", "SLURM_NTASKS", "SLURM_NPROCS")
+	e.set(Counts(tasks), "SLURM_STEP_TASKS_PER_NODE", "SLURM_TASKS_PER_NODE")
+	e.set(strings.ReplaceAll(strings.Trim(fmt.Sprint(ranks), "[]"), " ", ","), "SLURM_GTIDS")
+	e.set(ranks[local], "SLURM_PROCID")
+	e.set(local, "SLURM_LOCALID")
+	e.set(node, "SLURM_NODEID")
 	return e
 }
 
-// Counts writes a number for each node as Slurm does: "4(x2),1".
+// Counts formats per-node counts in Slurm's run-length notation, as in "4(x2),1".
 func Counts(counts []uint32) string {
 	var parts []string
 	for i := 0; i < len(counts); {

@@ -9,14 +9,15 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// Labels of nodes that options of jobs refer to.
+// The node labels that job options refer to.
 const (
 	labelName = "name"
 	labelGPU  = "gpu"
 )
 
-// Where returns the labels that the nodes of a job must have. known has the labels of every node of the cluster: names are checked against
-// them, and they tell which label a bare feature means. With nil, as for a workflow that is compiled, features have to be LABEL=VALUE.
+// Where returns a job's node selector. known holds the labels of every node in the cluster, and is used to validate
+// names and to resolve bare features to labels. If it is nil, as when a workflow is compiled, features must have the
+// form LABEL=VALUE.
 func Where(spec *weirv1.JobSpec, known []map[string]string) (where []*weirv1.Where, err error) {
 	exists := func(label, value string) bool {
 		return known == nil || slices.ContainsFunc(known, func(labels map[string]string) bool { return labels[label] == value })
@@ -45,11 +46,11 @@ func Where(spec *weirv1.JobSpec, known []map[string]string) (where []*weirv1.Whe
 		where = append(where, &weirv1.Where{Label: labelGPU, Values: []string{"*" + strings.ToLower(devices.model) + "*"}})
 	}
 	for term := range strings.FieldsFuncSeq(spec.GetConstraint(), func(r rune) bool { return r == '&' || r == ',' }) {
-		demand, err := demandOf(term, known)
+		requirement, err := parseConstraint(term, known)
 		if err != nil {
 			return nil, err
 		}
-		where = append(where, demand)
+		where = append(where, requirement)
 	}
 	return where, nil
 }
@@ -70,38 +71,39 @@ func firstUnknown(names []string, known []map[string]string) string {
 	return ""
 }
 
-// demandOf reads alternatives such as "h100|a100" or "(zone=a|zone=b)". They have to be values of one label.
-func demandOf(term string, known []map[string]string) (*weirv1.Where, error) {
-	demand := new(weirv1.Where)
+// parseConstraint parses alternatives such as "h100|a100" or "(zone=a|zone=b)". They must be values of the same label.
+func parseConstraint(term string, known []map[string]string) (*weirv1.Where, error) {
+	requirement := new(weirv1.Where)
 	var unknown string
 	for feature := range strings.SplitSeq(strings.Trim(term, "()[]"), "|") {
 		if feature == "" || strings.ContainsAny(feature, "*()[]") {
 			return nil, reject(BadFeature, "%s: invalid constraint; join features with & or |, without counts or nested brackets", term)
 		}
-		label, value, stated := strings.Cut(feature, "=")
-		if !stated {
-			label, value = meaningOf(feature, known)
+		label, value, hasValue := strings.Cut(feature, "=")
+		if !hasValue {
+			label, value = resolveFeature(feature, known)
 		}
 		switch {
 		case label == "":
 			unknown = feature
-		case demand.Label != "" && demand.Label != label:
-			return nil, reject(BadFeature, "%s: features joined with | must be values of the same node label, but these belong to the labels %s and %s", term, demand.Label, label)
+		case requirement.Label != "" && requirement.Label != label:
+			return nil, reject(BadFeature, "%s: features joined with | must be values of the same node label, but these belong to the labels %s and %s", term, requirement.Label, label)
 		default:
-			demand.Label, demand.Values = label, append(demand.Values, value)
+			requirement.Label, requirement.Values = label, append(requirement.Values, value)
 		}
 	}
 	switch {
-	case demand.Label != "":
-		return demand, nil
+	case requirement.Label != "":
+		return requirement, nil
 	case known == nil:
 		return nil, reject(BadFeature, "write the feature %s as LABEL=VALUE; 'weir node ls' shows the labels", unknown)
 	}
 	return nil, reject(BadFeature, "no node has a label with the name or value %s; add one with 'weir node label NODE %[1]s=yes'", unknown)
 }
 
-// meaningOf returns the label that a bare feature stands for: one of this name, or else the first that has it as its value.
-func meaningOf(feature string, known []map[string]string) (label, value string) {
+// resolveFeature returns the label for a bare feature: the label with that name, or else the alphabetically first label
+// with that value.
+func resolveFeature(feature string, known []map[string]string) (label, value string) {
 	having := make(map[string]bool)
 	for _, labels := range known {
 		for _, name := range []string{feature, "feature." + feature} {

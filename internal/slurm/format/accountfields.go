@@ -10,15 +10,15 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// entry is a line of sacct: a job, or one of its steps.
+// entry is a row of sacct's output: a job, or one of its steps.
 type entry struct {
 	job job
-	// step is nil in the line of the job.
-	step *step
-	call *Accounting
+	// step is nil in the job's own row.
+	step    *step
+	command *Accounting
 }
 
-// either makes a field that jobs and steps have. The line of a step is empty without ofStep, and the other way round.
+// either builds a field from its value for jobs and for steps. If a function is nil, the field is empty in those rows.
 func either[J, S any](ofJob func(job) J, ofStep func(step) S) func(entry) string {
 	return func(e entry) string {
 		switch {
@@ -35,7 +35,7 @@ func ofJob[V any](value func(job) V) func(entry) string { return either[V, strin
 
 func always(value string) func(entry) string { return func(entry) string { return value } }
 
-// accountFields are in the order in which a name that is cut short finds them.
+// accountFields lists sacct's fields. An abbreviated name selects the first match, so the order matters.
 var accountFields = slices.Concat(sheet[entry]{
 	{"Account", 10, func(e entry) string { return e.job.GetTeam() }},
 	{"AllocCPUS", 10, entry.cpuCount},
@@ -52,8 +52,8 @@ var accountFields = slices.Concat(sheet[entry]{
 	{"DerivedExitCode", 15, ofJob(func(j job) string { return exitCode(j.derivedExit()) })},
 	{"Elapsed", 10, func(e entry) string { return slurm.FormatDuration(e.elapsed()) }},
 	{"ElapsedRaw", 10, func(e entry) string { return fmt.Sprint(int64(e.elapsed() / time.Second)) }},
-	{"Eligible", 19, func(e entry) string { return e.before(timeOf(e.job.GetEligibleAt())) }},
-	{"End", 19, func(e entry) string { _, end := e.times(); return e.job.view.moment(end, "Unknown") }},
+	{"Eligible", 19, func(e entry) string { return e.preStartTime(timeOf(e.job.GetEligibleAt())) }},
+	{"End", 19, func(e entry) string { _, end := e.times(); return e.job.view.formatTime(end, "Unknown") }},
 	{"ExitCode", 8, either(
 		func(j job) string { return exitCode(j.GetExitCode(), j.GetSignal()) },
 		func(s step) string { return exitCode(s.GetExitCode(), s.GetSignal()) })},
@@ -80,11 +80,11 @@ var accountFields = slices.Concat(sheet[entry]{
 	{"Planned", 10, ofJob(job.queued)}, // its name in later releases
 	{"Restarts", 8, ofJob(job.GetRestarts)},
 	{"Start", 19, entry.start},
-	{"State", 10, either(job.verdict, func(s step) string { return stateName(s.GetState()) })},
+	{"State", 10, either(job.accountingState, func(s step) string { return stateName(s.GetState()) })},
 	{"StdErr", 20, ofJob(job.stderr)},
 	{"StdIn", 20, ofJob(job.stdin)},
 	{"StdOut", 20, ofJob(job.GetOutput)},
-	{"Submit", 19, func(e entry) string { return e.before(timeOf(e.job.GetSubmittedAt())) }},
+	{"Submit", 19, func(e entry) string { return e.preStartTime(timeOf(e.job.GetSubmittedAt())) }},
 	{"Suspended", 10, func(e entry) string { return slurm.FormatDuration(e.job.suspended()) }},
 	{"SystemComment", 15, ofJob(job.GetDetail)},
 	{"Timelimit", 10, ofJob(func(j job) string { return j.limitAs(slurm.FormatDuration(j.limit())) })},
@@ -104,10 +104,11 @@ var accountFields = slices.Concat(sheet[entry]{
 	TRESUsageInMinTask%18 TRESUsageInTot%14 TRESUsageOutAve%15 TRESUsageOutMax%15 TRESUsageOutMaxNode%19 TRESUsageOutMaxTask%19
 	TRESUsageOutMin%15 TRESUsageOutMinNode%19 TRESUsageOutMinTask%19 TRESUsageOutTot%15 UserCPU%10 WCKey%10 WCKeyID%10`))
 
-// longAccountFormat is that of --long, without the columns that would be empty.
+// longAccountFormat is the format of --long, without the columns that would be empty.
 const longAccountFormat = "JobID,JobIDRaw,JobName,Partition,MaxRSS,AveCPU,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
 
-// unmeasured makes fields that Weir has no value for. They are empty, as in a Slurm that does not gather them.
+// unmeasured builds the fields for which Weir has no data. They are empty, as in a Slurm cluster that does not collect
+// them.
 func unmeasured(list string) (fields sheet[entry]) {
 	for item := range strings.FieldsSeq(list) {
 		name, width, _ := strings.Cut(item, "%")
@@ -133,7 +134,7 @@ func exitCode(code, signal int32) string { return fmt.Sprintf("%d:%d", code, sig
 
 func seconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
 
-// cpuTime has milliseconds below an hour.
+// cpuTime formats CPU seconds, with milliseconds if they are under an hour.
 func cpuTime(count float64) string {
 	d := seconds(count)
 	if d == 0 || d >= time.Hour {
@@ -144,8 +145,8 @@ func cpuTime(count float64) string {
 
 func (s step) nodeCount() int { return len(s.GetNodes()) }
 
-// verdict is the state with who has cancelled the job.
-func (j job) verdict() string {
+// accountingState returns the job's state, including the user who canceled it.
+func (j job) accountingState() string {
 	if j.outcome() == "CANCELLED" && j.GetCancelledBy() != "" {
 		return "CANCELLED by " + j.view.uid(j.GetCancelledBy())
 	}
@@ -167,7 +168,7 @@ func (j job) suspended() time.Duration {
 
 func (j job) limitMinutes() int64 { return int64((j.limit() + time.Minute - 1) / time.Minute) }
 
-// limitAs returns the text if the job has a time limit.
+// limitAs returns text if the job has a time limit, and "UNLIMITED" otherwise.
 func (j job) limitAs(text string) string {
 	if j.limit() == 0 {
 		return "UNLIMITED"
@@ -175,36 +176,36 @@ func (j job) limitAs(text string) string {
 	return text
 }
 
-// times returns start and end, within the window if --truncate is given.
+// times returns the start and end times, clamped to the time range if --truncate is given.
 func (e entry) times() (start, end time.Time) {
 	start, end = timeOf(e.job.GetStartedAt()), timeOf(e.job.GetEndedAt())
 	if e.step != nil {
 		start, end = timeOf(e.step.GetStartedAt()), timeOf(e.step.GetEndedAt())
 	}
-	if !e.call.line.Has("truncate") || start.IsZero() {
+	if !e.command.line.Has("truncate") || start.IsZero() {
 		return start, end
 	}
 	within := func(t time.Time) time.Time {
-		return time.Unix(min(max(t.Unix(), e.call.from.Unix()), e.call.until.Unix()), 0)
+		return time.Unix(min(max(t.Unix(), e.command.from.Unix()), e.command.until.Unix()), 0)
 	}
 	return within(start), within(cmp.Or(end, e.job.view.Now))
 }
 
-// start is "None" for a job that has ended without one.
+// start formats the start time. It is "None" for a job that ended without starting.
 func (e entry) start() string {
 	start, end := e.times()
 	if end.IsZero() {
-		return e.job.view.moment(start, "Unknown")
+		return e.job.view.formatTime(start, "Unknown")
 	}
-	return e.job.view.moment(start, "None")
+	return e.job.view.formatTime(start, "None")
 }
 
-// before writes a moment from before the start of a job. A step has its start there.
-func (e entry) before(t time.Time) string {
+// preStartTime formats a job's submit or eligible time. For a step, it shows the step's start time instead.
+func (e entry) preStartTime(t time.Time) string {
 	if e.step != nil {
 		t = timeOf(e.step.GetStartedAt())
 	}
-	return e.job.view.moment(t, "Unknown")
+	return e.job.view.formatTime(t, "Unknown")
 }
 
 func (e entry) elapsed() time.Duration {
@@ -212,7 +213,7 @@ func (e entry) elapsed() time.Duration {
 	if e.step != nil {
 		elapsed = e.step.elapsed()
 	}
-	if start, end := e.times(); e.call.line.Has("truncate") && !start.IsZero() {
+	if start, end := e.times(); e.command.line.Has("truncate") && !start.IsZero() {
 		return min(elapsed, end.Sub(start))
 	}
 	return elapsed
@@ -228,13 +229,13 @@ func (e entry) cpus() uint32 {
 func (e entry) cpuCount() string { return fmt.Sprint(e.cpus()) }
 
 func (e entry) size(bytes uint64) string {
-	if e.call.unit != 0 {
-		return slurm.FormatSizeIn(bytes, e.call.unit)
+	if e.command.unit != 0 {
+		return slurm.FormatSizeIn(bytes, e.command.unit)
 	}
 	return slurm.FormatSize(bytes)
 }
 
-// peakMemory belongs to steps. A workflow has none, so its own line has it.
+// peakMemory formats MaxRSS, which is shown for steps. A workflow has no job steps, so it is shown in the job's row.
 func (e entry) peakMemory() string {
 	bytes := e.job.GetPeakMemoryBytes()
 	if e.step != nil {
@@ -243,15 +244,15 @@ func (e entry) peakMemory() string {
 	switch {
 	case e.step == nil && (len(e.job.GetSteps()) > 0 || bytes == 0), e.step != nil && e.step.GetEndedAt() == nil:
 		return ""
-	case e.call.line.Has("units"):
+	case e.command.line.Has("units"):
 		return e.size(bytes)
-	case e.call.line.Has("noconvert"):
+	case e.command.line.Has("noconvert"):
 		return fmt.Sprint(bytes)
 	}
 	return slurm.FormatUsage(bytes)
 }
 
-// allocated is empty until the job starts.
+// allocated formats AllocTRES, which is empty until the job starts.
 func (e entry) allocated() string {
 	if e.job.GetStartedAt() == nil {
 		return ""
@@ -259,7 +260,7 @@ func (e entry) allocated() string {
 	return e.resources()
 }
 
-// resources are in the order of sacct. A step has the share of its nodes in the memory and the GPUs of the job.
+// resources formats a TRES list in sacct's order. A step gets the job's memory and GPUs in proportion to its nodes.
 func (e entry) resources() string {
 	all := uint64(max(e.job.GetNodeCount(), 1))
 	list, nodes := fmt.Sprint("billing=", e.cpus(), ","), all

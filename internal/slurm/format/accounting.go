@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// AccountingOptions are those of sacct.
+// AccountingOptions are the options of sacct.
 var AccountingOptions = slices.Concat(slurm.Options{
 	{Long: "jobs", Short: 'j', Value: "IDS", Help: "only these jobs or steps, such as 17,18_3,19.0, regardless of their age"},
 	{Long: "starttime", Short: 'S', Value: "TIME", Help: "start of the time range (default: midnight)"},
@@ -51,22 +51,23 @@ var AccountingOptions = slices.Concat(slurm.Options{
 	{Long: "verbose", Short: 'v'},
 }, federation)
 
-// Accounting is a call of sacct.
+// Accounting is one invocation of sacct.
 type Accounting struct {
 	line    slurm.Line
 	filter  Filter
 	columns sheet[entry]
-	// states are those that a job must have been in between from and until.
+	// states, if not empty, selects the jobs that were in one of these states between from and until.
 	states      []string
 	from, until time.Time
-	// open is set if the window ends now or later. Then nothing is too late for it, even if the coordinator's clock is ahead of this one.
+	// open is set if the time range ends now or later. It then has no upper bound, in case the coordinator's clock is
+	// ahead of this one.
 	open        bool
 	nodes, cpus span
-	// unit is that of all memory, or 0 for one that suits each figure.
+	// unit is the unit for all memory sizes, or 0 to choose one per value.
 	unit byte
 }
 
-// span is a range of counts, with both ends.
+// span is an inclusive range of counts.
 type span struct{ least, most uint64 }
 
 func (s span) has(count uint32) bool { return s.least <= uint64(count) && uint64(count) <= s.most }
@@ -84,10 +85,10 @@ func parseSpan(text string) (span, error) {
 	return span{least, most}, nil
 }
 
-// NewAccounting reads a command line of sacct. defaultFormat is SACCT_FORMAT.
+// NewAccounting parses an sacct command line. defaultFormat is the value of SACCT_FORMAT.
 func NewAccounting(line slurm.Line, defaultFormat string, now time.Time) (a *Accounting, err error) {
 	if len(line.Args) > 0 {
-		return nil, fmt.Errorf("Unknown arguments: %s", strings.Join(line.Args, " ")) //lint:ignore ST1005 Slurm's words
+		return nil, fmt.Errorf("Unknown arguments: %s", strings.Join(line.Args, " ")) //lint:ignore ST1005 Slurm's wording
 	}
 	line = joinRepeated(line, "jobs", "format", "state", "user", "account", "name", "partition", "qos")
 	a = &Accounting{line: line}
@@ -112,10 +113,10 @@ func NewAccounting(line slurm.Line, defaultFormat string, now time.Time) (a *Acc
 	if a.columns, err = accountFields.pick(accountFormat(line, defaultFormat)); err != nil {
 		return nil, err
 	}
-	return a, cmp.Or(a.readWindow(now.Truncate(time.Second)), a.readUnit())
+	return a, cmp.Or(a.parseWindow(now.Truncate(time.Second)), a.parseUnit())
 }
 
-// joinRepeated makes one list of the values of an option that is given several times.
+// joinRepeated merges the values of each repeated option into one comma-separated list.
 func joinRepeated(line slurm.Line, names ...string) slurm.Line {
 	joined := slurm.Line{Settings: slices.Clone(line.Settings), Args: line.Args}
 	for _, name := range names {
@@ -132,7 +133,7 @@ func joinRepeated(line slurm.Line, names ...string) slurm.Line {
 	return joined
 }
 
-func accountFormat(line slurm.Line, otherwise string) string {
+func accountFormat(line slurm.Line, defaultFormat string) string {
 	var lists []string
 	if line.Has("brief") {
 		lists = append(lists, "JobID,State,ExitCode")
@@ -143,11 +144,11 @@ func accountFormat(line slurm.Line, otherwise string) string {
 	if line.Has("format") {
 		lists = append(lists, line.Value("format"))
 	}
-	return cmp.Or(strings.Join(lists, ","), otherwise, "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode")
+	return cmp.Or(strings.Join(lists, ","), defaultFormat, "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode")
 }
 
-// readWindow follows "DEFAULT TIME WINDOW" in sacct's manual.
-func (a *Accounting) readWindow(now time.Time) (err error) {
+// parseWindow sets the time range as described under "DEFAULT TIME WINDOW" in sacct's manual.
+func (a *Accounting) parseWindow(now time.Time) (err error) {
 	a.until = now
 	switch {
 	case a.line.Has("starttime"):
@@ -175,7 +176,7 @@ func (a *Accounting) readWindow(now time.Time) (err error) {
 	return nil
 }
 
-func (a *Accounting) readUnit() error {
+func (a *Accounting) parseUnit() error {
 	switch unit := strings.ToUpper(a.line.Value("units")); {
 	case unit == "" && a.line.Has("noconvert"):
 		a.unit = 'M'
@@ -188,7 +189,7 @@ func (a *Accounting) readUnit() error {
 	return nil
 }
 
-// Warnings name what the command line asks for and the output lacks.
+// Warnings lists the requested options that the output does not honor.
 func (a *Accounting) Warnings() []string {
 	if a.line.Has("duplicates") {
 		return []string{"--duplicates: a requeued job has only one record, for its most recent start"}
@@ -196,38 +197,38 @@ func (a *Accounting) Warnings() []string {
 	return nil
 }
 
-// filterFor shows people their own jobs, unless they ask for others.
+// filterFor restricts the filter to the caller's jobs, unless the caller is an admin or selects users or jobs.
 func (a *Accounting) filterFor(view View) Filter {
 	filter := a.filter
 	filter.me = !view.Admin && !a.line.Has("allusers") && !a.line.Has("user") && !a.line.Has("jobs")
 	return filter
 }
 
-// Request asks for the jobs that Print needs.
+// Request returns the request for the jobs that Print needs.
 func (a *Accounting) Request(view View) *weirv1.ListJobsRequest {
 	request := a.filterFor(view).Request(view)
-	request.EndedSince, request.Steps = timestamppb.New(a.from), true // The steps say how the job has ended, too.
+	request.EndedSince, request.Steps = timestamppb.New(a.from), true // The derived exit code needs the steps.
 	if !a.open {
 		request.SubmittedUntil = timestamppb.New(a.until.Add(time.Second))
 	}
 	return request
 }
 
-// Print returns the output for the answer to Request.
+// Print formats the response to Request.
 func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 	var jobs []job
 	for _, j := range a.filterFor(view).selectJobs(records, view) {
 		switch {
 		case !a.inWindow(j) || !a.nodes.has(j.GetNodeCount()) || !a.cpus.has(j.GetCpus()):
 		case a.line.Has("array"):
-			jobs = append(jobs, j.oneByOne()...)
+			jobs = append(jobs, j.expandArray()...)
 		default:
 			jobs = append(jobs, j)
 		}
 	}
 	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(a.rank(), b.rank()) })
-	if wantsData(a.line) {
-		return printData(a.line, "jobs", jobs, accountedData)
+	if wantsStructured(a.line) {
+		return printStructured(a.line, "jobs", jobs, accountedData)
 	}
 	var entries []entry
 	for _, j := range jobs {
@@ -236,7 +237,7 @@ func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 	return a.columns.print(a.line, entries), nil
 }
 
-// inWindow reports whether a job was eligible in the window or, if states are asked for, in one of them.
+// inWindow reports whether a job was eligible during the time range or, with --state, was in one of those states.
 func (a *Accounting) inWindow(j job) bool {
 	eligible, start, end := timeOf(j.GetEligibleAt()), timeOf(j.GetStartedAt()), timeOf(j.GetEndedAt())
 	during := func(first, last time.Time) bool {
@@ -260,13 +261,13 @@ func (a *Accounting) inWindow(j job) bool {
 	})
 }
 
-// entries returns the lines of a job: its own and those of its steps.
+// entries returns the rows for a job and its steps.
 func (a *Accounting) entries(j job) (entries []entry) {
-	if a.filter.wants(j, "") || a.line.Has("allocations") {
-		entries = append(entries, entry{job: j, call: a})
+	if a.filter.selects(j, "") || a.line.Has("allocations") {
+		entries = append(entries, entry{job: j, command: a})
 	}
 	for _, record := range j.GetSteps() {
-		if s := (step{record, j}); !a.line.Has("allocations") && a.filter.wants(j, s.suffix()) {
+		if s := (step{record, j}); !a.line.Has("allocations") && a.filter.selects(j, s.suffix()) {
 			entries = append(entries, entry{j, &s, a})
 		}
 	}

@@ -10,17 +10,17 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// AssociationOptions are those of sacctmgr.
+// AssociationOptions are the options of sacctmgr.
 var AssociationOptions = slurm.Options{
 	{Long: "noheader", Short: 'n', Help: "omit the header"},
 	{Long: "parsable", Short: 'p', Help: "end every field with |"},
 	{Long: "parsable2", Short: 'P', Help: "separate fields with |"},
-	{Long: "associations", Short: 's'}, // It always has a line for each.
+	{Long: "associations", Short: 's'}, // The output always has one row per association.
 	{Long: "readonly", Short: 'r'},
 	{Long: "quiet", Short: 'Q'},
 }
 
-// association says that a person may submit jobs for a team.
+// association permits a user to submit jobs for a team.
 type association struct{ user, team, defaultTeam string }
 
 var associationFields = sheet[association]{
@@ -32,7 +32,8 @@ var associationFields = sheet[association]{
 	{"User", 10, func(a association) string { return a.user }},
 }
 
-// Associations answers the one question that tools ask sacctmgr: for which accounts the caller may submit. The first team is the default.
+// Associations implements the only sacctmgr query that tools need: it lists the accounts to which the caller may
+// submit. The first team is the default.
 func Associations(line slurm.Line, teams []string, view View) (string, error) {
 	if len(line.Args) < 2 || slurm.Keyword(line.Args[0], "list", "show") == "" || slurm.Keyword(line.Args[1], "users", "associations", "accounts") == "" {
 		return "", errors.New("this command can only list your accounts, as in 'sacctmgr show user'; manage teams with 'weir team' and their limits with 'weir queue'")
@@ -72,7 +73,7 @@ func Associations(line slurm.Line, teams []string, view View) (string, error) {
 	}
 	var rows []association
 	for _, team := range slices.Compact(slices.Sorted(slices.Values(teams))) {
-		if team != "" && admits(accounts, team) {
+		if team != "" && matchesAny(accounts, team) {
 			rows = append(rows, association{view.Me, team, teams[0]})
 		}
 	}

@@ -13,17 +13,17 @@ import (
 // Filter selects jobs. A job must match every list that is not empty.
 type Filter struct {
 	IDs []slurm.JobID
-	// States are long names.
+	// States holds long state names.
 	States []string
 
 	users, accounts, partitions, qos, names, nodes []string
 	me                                             bool
-	// none is set by options that ask for what no job of Weir has, such as a reservation.
+	// none is set by options that no Weir job can match, such as a reservation.
 	none bool
 }
 
-// NewFilter reads the options that squeue, sacct and scancel share, by their long names. Ids and states are for the caller to add, since
-// each command has its own words for a mistake in them.
+// NewFilter builds a filter from the options that squeue, sacct and scancel share. The caller adds IDs and States,
+// because each command has its own error messages for them.
 func NewFilter(line slurm.Line) (Filter, error) {
 	if err := CheckClusters(line); err != nil {
 		return Filter{}, err
@@ -36,15 +36,15 @@ func NewFilter(line slurm.Line) (Filter, error) {
 	}, err
 }
 
-// Named selects the caller's jobs of a name.
+// Named returns a filter for the caller's jobs with the given name.
 func Named(name string) Filter { return Filter{names: []string{name}, me: true} }
 
-// Narrows reports whether the filter leaves any job out.
+// IsRestrictive reports whether the filter has any condition.
 func (f Filter) Narrows() bool {
 	return f.me || f.none || len(f.IDs)+len(slices.Concat(f.States, f.users, f.accounts, f.partitions, f.qos, f.names, f.nodes)) > 0
 }
 
-// ParseStates reads long and short names in any case, and returns the long ones. "all" stands for all.
+// ParseStates parses long or short state names in any case, and returns the long names. "all" selects every state.
 func ParseStates(names []string) (states []string, err error) {
 	all := slices.Sorted(maps.Keys(stateCodes))
 	for _, name := range names {
@@ -54,20 +54,20 @@ func ParseStates(names []string) (states []string, err error) {
 		}
 		at := slices.IndexFunc(all, func(state string) bool { return state == upper || stateCodes[state] == upper })
 		if at < 0 {
-			return nil, fmt.Errorf("Invalid job state specified: %s\nValid job states include: %s", name, strings.Join(all, ",")) //lint:ignore ST1005 Slurm's words
+			return nil, fmt.Errorf("Invalid job state specified: %s\nValid job states include: %s", name, strings.Join(all, ",")) //lint:ignore ST1005 Slurm's wording
 		}
 		states = append(states, all[at])
 	}
 	return states, nil
 }
 
-// Request asks for the live jobs that may match.
+// Request returns the request for the unfinished jobs that may match.
 func (f Filter) Request(view View) *weirv1.ListJobsRequest {
 	request := &weirv1.ListJobsRequest{}
 	for _, id := range f.IDs {
 		request.Jobs = append(request.Jobs, &weirv1.JobID{Id: id.Number, Indices: id.Indices})
 	}
-	if users := f.people(view); !slices.ContainsFunc(users, isNumber) {
+	if users := f.userIDs(view); !slices.ContainsFunc(users, isNumber) {
 		request.Users = users
 	}
 	return request
@@ -75,8 +75,8 @@ func (f Filter) Request(view View) *weirv1.ListJobsRequest {
 
 func isNumber(s string) bool { return strings.Trim(s, "0123456789") == "" }
 
-// people returns the names and numbers of those whose jobs match.
-func (f Filter) people(view View) []string {
+// userIDs returns the names and uids of the users whose jobs match.
+func (f Filter) userIDs(view View) []string {
 	if f.me {
 		return []string{view.Me}
 	}
@@ -92,10 +92,10 @@ type Target struct {
 	Name, Partition string
 }
 
-// Targets returns the jobs that match and have not ended, or those of their steps that the ids name.
+// Targets returns the unfinished jobs that match, or their steps if the ids name steps.
 func (f Filter) Targets(records []*weirv1.Job, view View) (targets []Target) {
 	for _, j := range f.selectJobs(records, view) {
-		if !j.live() {
+		if !j.isActive() {
 			continue
 		}
 		steps := []string{""}
@@ -103,8 +103,8 @@ func (f Filter) Targets(records []*weirv1.Job, view View) (targets []Target) {
 			steps = append(steps, id.Step)
 		}
 		for _, step := range slices.Compact(slices.Sorted(slices.Values(steps))) {
-			if f.wants(j, step) && (step == "" || !f.wants(j, "")) {
-				id := slurm.JobID{Number: j.family(), Indices: j.GetArrayIndices(), Step: step}
+			if f.selects(j, step) && (step == "" || !f.selects(j, "")) {
+				id := slurm.JobID{Number: j.baseID(), Indices: j.GetArrayIndices(), Step: step}
 				targets = append(targets, Target{id, printable(j.GetSpec().GetName()), j.partition()})
 			}
 		}
@@ -112,26 +112,26 @@ func (f Filter) Targets(records []*weirv1.Job, view View) (targets []Target) {
 	return targets
 }
 
-// selectJobs returns the jobs that match. Tasks of an array that wait together are narrowed to those that are named.
+// selectJobs returns the jobs that match. A record of several pending array tasks is narrowed to the requested ones.
 func (f Filter) selectJobs(records []*weirv1.Job, view View) (selected []job) {
-	people := f.people(view)
+	users := f.userIDs(view)
 	for _, record := range records {
 		j, named := f.narrow(job{record, view})
-		if named && !f.none && admits(f.States, stateName(j.GetState())) && admits(people, j.GetUser(), view.uid(j.GetUser())) &&
-			admits(f.accounts, j.GetTeam()) && admits(f.partitions, strings.Split(j.partition(), ",")...) && admits(f.qos, j.qos()) &&
-			admits(f.names, j.GetSpec().GetName()) && admits(f.nodes, j.GetNodes()...) {
+		if named && !f.none && matchesAny(f.States, stateName(j.GetState())) && matchesAny(users, j.GetUser(), view.uid(j.GetUser())) &&
+			matchesAny(f.accounts, j.GetTeam()) && matchesAny(f.partitions, strings.Split(j.partition(), ",")...) && matchesAny(f.qos, j.qos()) &&
+			matchesAny(f.names, j.GetSpec().GetName()) && matchesAny(f.nodes, j.GetNodes()...) {
 			selected = append(selected, j)
 		}
 	}
 	return selected
 }
 
-// admits reports whether a list is empty or has one of the values.
-func admits(list []string, values ...string) bool {
+// matchesAny reports whether list is empty or contains one of values.
+func matchesAny(list []string, values ...string) bool {
 	return len(list) == 0 || slices.ContainsFunc(values, func(value string) bool { return slices.Contains(list, value) })
 }
 
-// narrow returns the part of a record that the ids name.
+// narrow restricts a record to the array tasks that the ids select, and reports whether the ids match it.
 func (f Filter) narrow(j job) (job, bool) {
 	if len(f.IDs) == 0 {
 		return j, true
@@ -144,14 +144,14 @@ func (f Filter) narrow(j job) (job, bool) {
 		if len(id.Indices) == 0 {
 			return j, true
 		}
-		indices = append(indices, j.among(id.Indices)...)
+		indices = append(indices, j.intersect(id.Indices)...)
 	}
 	slices.Sort(indices)
-	return j.only(slices.Compact(indices)), len(indices) > 0
+	return j.withIndices(slices.Compact(indices)), len(indices) > 0
 }
 
-// among returns those of the indices that the record has.
-func (j job) among(indices []uint32) (shared []uint32) {
+// intersect returns the given indices that are also in the record.
+func (j job) intersect(indices []uint32) (shared []uint32) {
 	few, many := indices, j.GetArrayIndices()
 	if len(few) > len(many) {
 		few, many = many, few
@@ -164,10 +164,11 @@ func (j job) among(indices []uint32) (shared []uint32) {
 	return shared
 }
 
-// wants reports whether the ids ask for a step of a job, or with "" for the job itself. An id without a step asks for all of them.
-func (f Filter) wants(j job, step string) bool {
+// selects reports whether the ids select a step of a job, or the job itself if step is "". An id without a step selects
+// all steps.
+func (f Filter) selects(j job, step string) bool {
 	return len(f.IDs) == 0 || slices.ContainsFunc(f.IDs, func(id slurm.JobID) bool {
 		return (id.Step == "" || id.Step == step) && (id.Number == j.GetId() || id.Number == j.GetArrayId()) &&
-			(len(id.Indices) == 0 || len(j.among(id.Indices)) > 0)
+			(len(id.Indices) == 0 || len(j.intersect(id.Indices)) > 0)
 	})
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts anew")
+var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts in testdata")
 
-// cluster is what the transcripts look at.
+// cluster is the fixture that the transcripts query.
 type cluster struct {
 	jobs  []*weirv1.Job
 	nodes []*weirv1.Node
@@ -48,18 +48,18 @@ func read(t testing.TB, path string) []byte {
 	return content
 }
 
-// answer gives what a coordinator would.
-func (c cluster) answer(request *weirv1.ListJobsRequest) []*weirv1.Job {
+// listJobs emulates the coordinator's ListJobs.
+func (c cluster) listJobs(request *weirv1.ListJobsRequest) []*weirv1.Job {
 	return slices.DeleteFunc(slices.Clone(c.jobs), func(j *weirv1.Job) bool {
 		if len(request.GetJobs()) > 0 {
 			return !slices.ContainsFunc(request.GetJobs(), func(id *weirv1.JobID) bool { return id.GetId() == j.GetId() || id.GetId() == j.GetArrayId() })
 		}
 		over := j.GetEndedAt() != nil && (request.GetEndedSince() == nil || j.GetEndedAt().GetSeconds() < request.GetEndedSince().GetSeconds())
-		return over || !admits(request.GetUsers(), j.GetUser())
+		return over || !matchesAny(request.GetUsers(), j.GetUser())
 	})
 }
 
-// call returns what a command prints.
+// call runs a command and returns its output.
 func (c cluster) call(words []string) (printed string, warnings []string, err error) {
 	if format, ok := strings.CutPrefix(words[0], "SLURM_TIME_FORMAT="); ok {
 		c.view.TimeFormat, words = format, words[1:]
@@ -74,14 +74,14 @@ func (c cluster) call(words []string) (printed string, warnings []string, err er
 		if err != nil {
 			return "", nil, err
 		}
-		printed, err = queue.Print(c.answer(queue.Request(c.view)), c.view)
+		printed, err = queue.Print(c.listJobs(queue.Request(c.view)), c.view)
 		return printed, queue.Warnings(), err
 	case "sacct":
 		accounting, err := NewAccounting(line, "", c.view.Now)
 		if err != nil {
 			return "", nil, err
 		}
-		printed, err = accounting.Print(c.answer(accounting.Request(c.view)), c.view)
+		printed, err = accounting.Print(c.listJobs(accounting.Request(c.view)), c.view)
 		return printed, accounting.Warnings(), err
 	case "sinfo":
 		info, err := NewInfo(line)
@@ -132,7 +132,8 @@ func split(command string) []string {
 	return words
 }
 
-// TestTranscripts runs the lines that begin with "$ " and compares what follows them. test/e2e compares with a real Slurm.
+// TestTranscripts runs each line that starts with "$ " and compares the output with the lines that follow. Package
+// test/e2e compares the commands with a real Slurm.
 func TestTranscripts(t *testing.T) {
 	c := loadCluster(t)
 	for _, name := range []string{"squeue", "sacct", "sinfo", "scontrol"} {
@@ -160,7 +161,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// FuzzCommands wants no panic, whatever the formats are.
+// FuzzCommands checks that no command line causes a panic.
 func FuzzCommands(f *testing.F) {
 	c := loadCluster(f)
 	for _, seed := range []string{"-o %.5i|%j -S -t", "-O name:.9x,all", "-o all%-3 -T -S now-1day", "-j 3_[1-2].0 -s", "-o % -t idle&drain"} {

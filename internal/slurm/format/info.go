@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// InfoOptions are those of sinfo.
+// InfoOptions are the options of sinfo.
 var InfoOptions = slices.Concat(slurm.Options{
 	{Long: "nodes", Short: 'n', Value: "HOSTS", Help: "only these nodes"},
 	{Long: "partition", Short: 'p', Value: "NAMES", Variable: "SINFO_PARTITION", Help: "only these partitions"},
@@ -36,28 +36,28 @@ var InfoOptions = slices.Concat(slurm.Options{
 	{Long: "verbose", Short: 'v'},
 }, federation)
 
-// NoReservations is the answer to every question for them.
+// NoReservations is the output of every query for reservations, which Weir does not have.
 const NoReservations = "No reservations in the system\n"
 
-// Info is a call of sinfo.
+// Info is one invocation of sinfo.
 type Info struct {
 	line  slurm.Line
 	names []string
-	// states are alternatives. A node must pass all tests of one.
+	// states is a disjunction: a node must pass all tests of one element.
 	states [][]func(node) bool
 }
 
-// group is a line of sinfo: nodes that look alike in the columns that are asked for.
+// group is a row of sinfo's output: nodes that have the same values in the requested columns.
 type group struct {
 	partition string
 	nodes     []node
 	view      View
 }
 
-// NewInfo reads a command line of sinfo.
+// NewInfo parses an sinfo command line.
 func NewInfo(line slurm.Line) (i *Info, err error) {
 	if len(line.Args) > 0 {
-		return nil, fmt.Errorf("Unrecognized option: %s", line.Args[0]) //lint:ignore ST1005 Slurm's words
+		return nil, fmt.Errorf("Unrecognized option: %s", line.Args[0]) //lint:ignore ST1005 Slurm's wording
 	}
 	i = &Info{line: line}
 	if i.names, err = slurm.ExpandHosts(line.Value("nodes")); err != nil {
@@ -68,7 +68,7 @@ func NewInfo(line slurm.Line) (i *Info, err error) {
 		for name := range strings.SplitSeq(alternative, "&") {
 			test := nodeTest(strings.ToLower(name))
 			if test == nil {
-				return nil, fmt.Errorf("Bad state string: %q\nvalid states: idle,mixed,allocated,drain,drained,draining,down,no_respond", name) //lint:ignore ST1005 Slurm's words
+				return nil, fmt.Errorf("Bad state string: %q\nvalid states: idle,mixed,allocated,drain,drained,draining,down,no_respond", name) //lint:ignore ST1005 Slurm's wording
 			}
 			tests = append(tests, test)
 		}
@@ -78,13 +78,13 @@ func NewInfo(line slurm.Line) (i *Info, err error) {
 	return i, cmp.Or(err, CheckClusters(line))
 }
 
-// nodeTest returns nil for a state that Slurm does not have.
+// nodeTest returns the predicate for a node state, or nil if Slurm has no such state.
 func nodeTest(state string) func(node) bool {
 	switch state {
 	case "all":
 		return func(node) bool { return true }
 	case "idle", "down", "mix", "mixed":
-		return func(n node) bool { return strings.HasPrefix(n.use(), state) }
+		return func(n node) bool { return strings.HasPrefix(n.baseState(), state) }
 	case "alloc", "allocated":
 		return node.busy
 	case "drain":
@@ -102,7 +102,7 @@ func nodeTest(state string) func(node) bool {
 	return nil
 }
 
-// table makes the default columns as wide as the names of these nodes and their partitions.
+// table returns the output table. Its default columns are wide enough for the names of nodes and their partitions.
 func (i *Info) table(nodes []node) (table[group], error) {
 	partitionWidth, nodeWidth := len("PARTITION"), len("NODELIST ")
 	for _, n := range nodes {
@@ -130,26 +130,26 @@ func (i *Info) table(nodes []node) (table[group], error) {
 	return newTable(nodeFields, i.line, format, order)
 }
 
-// Warnings are mistakes of the command line that do not end the command.
+// Warnings returns the nonfatal errors in the command line.
 func (i *Info) Warnings() []string {
-	t, _ := i.table(nil) // NewInfo has seen its error.
+	t, _ := i.table(nil) // NewInfo has checked the error.
 	return t.warnings()
 }
 
-// Print returns the output for the nodes of a cluster.
+// Print formats the nodes of a cluster.
 func (i *Info) Print(records []*weirv1.Node, view View) (string, error) {
 	if i.line.Has("reservation") {
 		return NoReservations, nil
 	}
 	nodes := nodesOf(records)
-	partitions := slices.DeleteFunc(partitionsOf(nodes), func(name string) bool { return !admits(i.line.List("partition"), name) })
+	partitions := slices.DeleteFunc(partitionsOf(nodes), func(name string) bool { return !matchesAny(i.line.List("partition"), name) })
 	t, err := i.table(nodes)
 	if err != nil {
 		return "", err
 	}
 	nodes = slices.DeleteFunc(nodes, func(n node) bool { return !i.shows(n) })
-	if wantsData(i.line) {
-		return printData(i.line, "nodes", nodes, nodeData)
+	if wantsStructured(i.line) {
+		return printStructured(i.line, "nodes", nodes, nodeData)
 	}
 	var out strings.Builder
 	header := !i.line.Has("noheader")
@@ -164,12 +164,12 @@ func (i *Info) shows(n node) bool {
 	inState := len(i.states) == 0 || slices.ContainsFunc(i.states, func(tests []func(node) bool) bool {
 		return !slices.ContainsFunc(tests, func(test func(node) bool) bool { return !test(n) })
 	})
-	return inState && admits(i.names, n.GetName()) && admits(i.line.List("partition"), n.partitions()...) &&
+	return inState && matchesAny(i.names, n.GetName()) && matchesAny(i.line.List("partition"), n.partitions()...) &&
 		!(i.line.Has("dead") && n.GetConnected()) && !(i.line.Has("responding") && !n.GetConnected()) &&
 		!(i.line.Has("list-reasons") && n.inService())
 }
 
-// groups puts nodes together whose cells are equal in all columns that cannot sum up several.
+// groups merges nodes that are equal in all columns except those that aggregate.
 func (i *Info) groups(l layout[group], partitions []string, nodes []node, view View) []group {
 	summed := "NDAFC"
 	if !i.line.Has("exact") {
@@ -177,7 +177,7 @@ func (i *Info) groups(l layout[group], partitions []string, nodes []node, view V
 	}
 	byPartition := slices.ContainsFunc(l.columns, func(c column[group]) bool { return c.letter == 'P' || c.letter == 'R' })
 	var groups []group
-	places, placed := map[string]int{}, map[string]bool{}
+	indexes, placed := map[string]int{}, map[string]bool{}
 	for _, partition := range partitions {
 		before := len(groups)
 		for _, n := range nodes {
@@ -190,10 +190,10 @@ func (i *Info) groups(l layout[group], partitions []string, nodes []node, view V
 					key += c.value(alone).text + "\x00"
 				}
 			}
-			if at, ok := places[key]; ok && !i.line.Has("Node") {
+			if at, ok := indexes[key]; ok && !i.line.Has("Node") {
 				groups[at].nodes = append(groups[at].nodes, n)
 			} else {
-				places[key], groups = len(groups), append(groups, alone)
+				indexes[key], groups = len(groups), append(groups, alone)
 			}
 			placed[n.GetName()] = true
 		}
@@ -204,7 +204,7 @@ func (i *Info) groups(l layout[group], partitions []string, nodes []node, view V
 	return groups
 }
 
-// nodeFields are what sinfo can show of a group.
+// nodeFields lists sinfo's fields.
 var nodeFields = fields[group]{
 	{'P', "partition", "PARTITION", func(g group) cell { return g.partitionCell("*") }},
 	{'R', "partitionname", "PARTITION", func(g group) cell { return g.partitionCell("") }},
@@ -218,11 +218,11 @@ var nodeFields = fields[group]{
 	{'t', "statecompact", "STATE", func(g group) cell { return g.state(true) }},
 	{'T', "statelong", "STATE", func(g group) cell { return g.state(false) }},
 	{0, "statecomplete", "STATECOMPLETE", shared(func(n node) string { return strings.ToLower(n.completeState()) })},
-	{'c', "cpus", "CPUS", least(node.cpus, "")},
-	{'X', "sockets", "SOCKETS", least(node.cpus, "")},
-	{'z', "socketcorethread", "S:C:T", least(node.cpus, ":1:1")},
-	{'m', "memory", "MEMORY", least(node.megabytes, "")},
-	{'e', "freemem", "FREE_MEM", least(func(n node) int64 { return n.megabytes() - n.usedMegabytes() }, "")},
+	{'c', "cpus", "CPUS", minField(node.cpus, "")},
+	{'X', "sockets", "SOCKETS", minField(node.cpus, "")},
+	{'z', "socketcorethread", "S:C:T", minField(node.cpus, ":1:1")},
+	{'m', "memory", "MEMORY", minField(node.megabytes, "")},
+	{'e', "freemem", "FREE_MEM", minField(func(n node) int64 { return n.megabytes() - n.usedMegabytes() }, "")},
 	{0, "allocmem", "ALLOCMEM", shared(func(n node) string { return fmt.Sprint(n.usedMegabytes()) })},
 	{'G', "gres", "GRES", shared(func(n node) string { return orNull(n.gres(n.GetCapacity())) })},
 	{0, "gresused", "GRES_USED", shared(func(n node) string { return orNull(n.gres(n.GetUsed())) })},
@@ -234,13 +234,13 @@ var nodeFields = fields[group]{
 	{'U', "userlong", "USER", func(g group) cell {
 		return shared(func(n node) string {
 			if _, _, who := n.reason(); who != "" {
-				return g.view.person(who)
+				return g.view.userAndUID(who)
 			}
 			return "Unknown"
 		})(g)
 	}},
 	{'H', "timestamp", "TIMESTAMP", func(g group) cell {
-		return shared(func(n node) string { _, since, _ := n.reason(); return g.view.moment(since, "Unknown") })(g)
+		return shared(func(n node) string { _, since, _ := n.reason(); return g.view.formatTime(since, "Unknown") })(g)
 	}},
 
 	{'a', "available", "AVAIL", fixed[group]("up")},
@@ -272,7 +272,7 @@ func names(nodes []node) []string {
 	return list
 }
 
-// partitionCell marks the default partition, which is sorted first.
+// partitionCell returns the partition's name. The default partition gets mark as a suffix and sorts first.
 func (g group) partitionCell(mark string) cell {
 	if g.partition == slurm.DefaultPartition {
 		return cell{text: g.partition + mark, rank: -1}
@@ -287,7 +287,7 @@ func (g group) state(short bool) cell {
 	return g.nodes[0].state(short)
 }
 
-// shared makes a field that is the same for all nodes of a group.
+// shared builds a field whose value is the same for all nodes of a group.
 func shared(value func(node) string) func(group) cell {
 	return func(g group) cell {
 		if len(g.nodes) == 0 {
@@ -297,8 +297,8 @@ func shared(value func(node) string) func(group) cell {
 	}
 }
 
-// least makes a field with the smallest value in a group, and "+" if others are larger.
-func least(value func(node) int64, suffix string) func(group) cell {
+// minField builds a field that shows the smallest value in a group, followed by "+" if others are larger.
+func minField(value func(node) int64, suffix string) func(group) cell {
 	return func(g group) cell {
 		values := []int64{0}
 		for i, n := range g.nodes {
@@ -313,7 +313,7 @@ func least(value func(node) int64, suffix string) func(group) cell {
 	}
 }
 
-// count sums what is allocated, idle and out of service, and all of it.
+// count formats the group's allocated, idle, out-of-service and total counts.
 func (g group) count(use func(node) (allocated, total int64), format string) cell {
 	var allocated, idle, all int64
 	for _, n := range g.nodes {

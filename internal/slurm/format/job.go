@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// stateCodes are all states that Slurm has, with their short forms. Filters may name those that no job of Weir is ever in.
+// stateCodes maps all of Slurm's job states to their short forms. Filters may name states that Weir never uses.
 var stateCodes = map[string]string{
 	"PENDING": "PD", "RUNNING": "R", "SUSPENDED": "S", "COMPLETING": "CG", "COMPLETED": "CD", "FAILED": "F", "CANCELLED": "CA",
 	"TIMEOUT": "TO", "NODE_FAIL": "NF", "OUT_OF_MEMORY": "OOM", "PREEMPTED": "PR", "BOOT_FAIL": "BF", "DEADLINE": "DL",
@@ -23,13 +23,13 @@ var stateCodes = map[string]string{
 
 func stateName(state weirv1.JobState) string { return strings.TrimPrefix(state.String(), "JOB_STATE_") }
 
-// job adds what all commands derive from a record.
+// job wraps a job record with the values that the commands derive from it.
 type job struct {
 	*weirv1.Job
 	view View
 }
 
-// name is the id by which people know a job: 17, 17_3, or 17_[4-9%2] for tasks of an array that wait together.
+// name returns the displayed job id: 17, 17_3, or 17_[4-9%2] for several pending array tasks.
 func (j job) name() string {
 	switch {
 	case j.GetArrayId() == 0:
@@ -40,7 +40,7 @@ func (j job) name() string {
 	return fmt.Sprintf("%d_[%s]", j.GetArrayId(), j.indices())
 }
 
-// indices returns "" for a job that is no part of an array.
+// indices formats the job's array indices. It returns "" if the job is not part of an array.
 func (j job) indices() string {
 	if len(j.GetArrayIndices()) == 1 {
 		return fmt.Sprint(j.GetArrayIndices()[0])
@@ -48,19 +48,19 @@ func (j job) indices() string {
 	return slurm.FormatIndices(j.GetArrayIndices(), j.GetArrayThrottle())
 }
 
-// family is the id of its array, or its own.
-func (j job) family() uint64 { return cmp.Or(j.GetArrayId(), j.GetId()) }
+// baseID returns the id of the job's array, or else the job's own id.
+func (j job) baseID() uint64 { return cmp.Or(j.GetArrayId(), j.GetId()) }
 
-// rank orders jobs by family, and the tasks of an array by index.
+// rank is a sort key that orders jobs by baseID and then by array index.
 func (j job) rank() int64 {
 	if len(j.GetArrayIndices()) == 0 {
-		return int64(j.family()) << 24
+		return int64(j.baseID()) << 24
 	}
-	return int64(j.family())<<24 + int64(min(j.GetArrayIndices()[0], 1<<24-1))
+	return int64(j.baseID())<<24 + int64(min(j.GetArrayIndices()[0], 1<<24-1))
 }
 
-// only returns the same record for some of its indices.
-func (j job) only(indices []uint32) job {
+// withIndices returns the record restricted to a subset of its indices.
+func (j job) withIndices(indices []uint32) job {
 	if len(indices) != len(j.GetArrayIndices()) {
 		j.Job = proto.CloneOf(j.Job)
 		j.ArrayIndices = indices
@@ -68,20 +68,20 @@ func (j job) only(indices []uint32) job {
 	return j
 }
 
-// oneByOne returns a job for each task of an array.
-func (j job) oneByOne() []job {
+// expandArray returns one job per array task in the record.
+func (j job) expandArray() []job {
 	if len(j.GetArrayIndices()) < 2 {
 		return []job{j}
 	}
-	bare := j.only(nil) // so that each copy is small
+	bare := j.withIndices(nil) // Drop the indices first, so that each clone is small.
 	tasks := make([]job, len(j.GetArrayIndices()))
 	for i, index := range j.GetArrayIndices() {
-		tasks[i] = bare.only([]uint32{index})
+		tasks[i] = bare.withIndices([]uint32{index})
 	}
 	return tasks
 }
 
-// byPartition returns a job for each partition in which it may run.
+// byPartition returns one copy of the job for each partition in which it may run.
 func (j job) byPartition() (parts []job) {
 	if !strings.Contains(j.partition(), ",") {
 		return []job{j}
@@ -94,14 +94,14 @@ func (j job) byPartition() (parts []job) {
 	return parts
 }
 
-func (j job) waits() bool { return j.GetState() == weirv1.JobState_JOB_STATE_PENDING }
+func (j job) isPending() bool { return j.GetState() == weirv1.JobState_JOB_STATE_PENDING }
 
-// live jobs are those that squeue lists by default.
-func (j job) live() bool {
+// isActive reports whether the job is unfinished, which squeue lists by default.
+func (j job) isActive() bool {
 	return slices.Contains([]string{"PENDING", "RUNNING", "SUSPENDED", "COMPLETING"}, stateName(j.GetState()))
 }
 
-// outcome is the state that accounting shows.
+// outcome returns the state that sacct shows.
 func (j job) outcome() string { return stateName(cmp.Or(j.GetOutcome(), j.GetState())) }
 
 func (j job) partition() string { return cmp.Or(j.GetSpec().GetPartition(), slurm.DefaultPartition) }
@@ -110,7 +110,7 @@ func (j job) reason() string { return cmp.Or(j.GetReason(), "None") }
 
 func (j job) qos() string { return cmp.Or(j.GetPriority(), "normal") }
 
-// priority is a number that falls with the place in the queue. Slurm marks held jobs by 0.
+// priority returns a number that decreases with the queue position. As in Slurm, it is 0 for a held job.
 func (j job) priority() uint32 {
 	const first = 1_000_000
 	switch {
@@ -122,7 +122,7 @@ func (j job) priority() uint32 {
 	return first + 1 - j.GetPosition()
 }
 
-// limit returns 0 for none.
+// limit returns the time limit, or 0 for none.
 func (j job) limit() time.Duration {
 	return time.Duration(j.GetSpec().GetTimeLimitMs()) * time.Millisecond
 }
@@ -131,9 +131,9 @@ func (j job) elapsed() time.Duration {
 	return (time.Duration(j.GetElapsedMs()) * time.Millisecond).Truncate(time.Second)
 }
 
-// start is when it has begun, or is expected to.
+// start returns the actual or expected start time.
 func (j job) start() time.Time {
-	if !j.waits() {
+	if !j.isPending() {
 		return timeOf(j.GetStartedAt())
 	}
 	if j.GetExpectedAt() == nil && j.GetReason() == "BeginTime" {
@@ -142,7 +142,7 @@ func (j job) start() time.Time {
 	return timeOf(j.GetExpectedAt())
 }
 
-// end is when it has ended, or reaches its limit.
+// end returns the end time, or the time at which the job will reach its limit.
 func (j job) end() time.Time {
 	switch {
 	case j.GetEndedAt() != nil:
@@ -153,7 +153,7 @@ func (j job) end() time.Time {
 	return j.start().Add(j.limit())
 }
 
-// waited is the time from a moment until the job began or was cancelled, or until now.
+// waited returns the time from since until the job started or was canceled, or else until now.
 func (j job) waited(since time.Time) time.Duration {
 	if since.IsZero() {
 		return 0
@@ -178,7 +178,7 @@ func (j job) cpusPerTask() uint32 { return max(j.GetSpec().GetCpusPerTask(), 1) 
 
 func (j job) minCPUs() uint32 { return j.cpusPerTask() * max(j.GetSpec().GetTasksPerNode(), 1) }
 
-// minMemory is that of a core if the job has asked so, and else that of a node.
+// minMemory returns the memory per CPU if the job requested that, and otherwise the memory per node.
 func (j job) minMemory() uint64 {
 	return cmp.Or(j.GetSpec().GetMemoryPerCpu(), j.GetMemoryBytes()/uint64(max(j.GetNodeCount(), 1)))
 }
@@ -202,10 +202,11 @@ func (j job) sharing() string {
 	return "OK"
 }
 
-// waitStatus joins exit code and signal as wait(2) does.
+// waitStatus encodes the exit code and signal as wait(2) does.
 func (j job) waitStatus() int32 { return j.GetExitCode()<<8 | j.GetSignal() }
 
-// scriptExit is how its script has ended. For a job that was cancelled or timed out, scontrol shows this where sacct has 0:0.
+// scriptExit returns the exit status of the batch script. For a job that was canceled or timed out, scontrol shows this
+// while sacct shows 0:0.
 func (j job) scriptExit() (code, signal int32) {
 	if steps := j.GetSteps(); len(steps) > 0 && steps[0].GetBatch() && (j.outcome() == "TIMEOUT" || j.outcome() == "CANCELLED") {
 		return steps[0].GetExitCode(), steps[0].GetSignal()
@@ -213,7 +214,7 @@ func (j job) scriptExit() (code, signal int32) {
 	return j.GetExitCode(), j.GetSignal()
 }
 
-// derivedExit is the worst end of its calls of srun.
+// derivedExit returns the highest exit code and signal of the job's srun steps.
 func (j job) derivedExit() (code, signal int32) {
 	for _, step := range j.GetSteps() {
 		if !step.GetBatch() {
@@ -223,12 +224,12 @@ func (j job) derivedExit() (code, signal int32) {
 	return code, signal
 }
 
-// resources lists what it has in the order of squeue and scontrol.
+// resources formats the job's TRES list in the order of squeue and scontrol.
 func (j job) resources() string {
 	return fmt.Sprintf("cpu=%d,mem=%s,node=%d,billing=%[1]d%[4]s", j.GetCpus(), slurm.FormatSize(j.GetMemoryBytes()), j.GetNodeCount(), gpuItem(j.GetGpus()))
 }
 
-// devices writes a request such as "gpu:2,fpga:1" as Slurm shows it, with a prefix for each item.
+// devices formats a request such as "gpu:2,fpga:1" as Slurm does, with a prefix before each item.
 func devices(prefix, list string) string {
 	if list == "" {
 		return ""
@@ -236,7 +237,7 @@ func devices(prefix, list string) string {
 	return prefix + strings.ReplaceAll(list, ",", ","+prefix)
 }
 
-// step is a call of srun within a job, or its script.
+// step is a job step: one invocation of srun, or the batch script.
 type step struct {
 	*weirv1.JobStep
 	job job

@@ -14,15 +14,15 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// maxWidth bounds the width that a format may ask for.
+// maxWidth limits the column width that a format may request.
 const maxWidth = 1 << 14
 
-// cell is a field of one row. Cells are sorted by rank, then by text.
+// cell is the value of a field in one row. Cells sort by rank, then by text.
 type cell struct {
 	text string
 	rank int64
-	// whole cells overflow their column, as Slurm's durations do. Others are cut.
-	whole bool
+	// overflow lets the cell exceed its column, as Slurm's durations do. Other cells are truncated.
+	overflow bool
 }
 
 func text(s string) cell { return cell{text: s} }
@@ -32,11 +32,11 @@ func number[N int | int32 | int64 | uint32 | uint64](n N) cell {
 }
 
 func brief(d time.Duration) cell {
-	return cell{text: slurm.FormatBrief(d), rank: int64(d), whole: true}
+	return cell{text: slurm.FormatBrief(d), rank: int64(d), overflow: true}
 }
 
-// last is a cell without a value, which is sorted after all others.
-func last(s string) cell { return cell{text: s, rank: 1<<63 - 1} }
+// emptyCell returns a placeholder cell that sorts after all values.
+func emptyCell(s string) cell { return cell{text: s, rank: 1<<63 - 1} }
 
 func orNull(s string) string { return cmp.Or(s, "(null)") }
 
@@ -47,17 +47,17 @@ func bit(set bool) int {
 	return 0
 }
 
-// field is what a column of squeue or sinfo can show of a row.
+// field defines a value that squeue or sinfo can show for a row of type R.
 type field[R any] struct {
-	// letter is its name for --format, or 0.
+	// letter is the field's name in --format, or 0.
 	letter byte
-	// names are those for --Format, in lower case, with spaces between them.
+	// names lists the field's names in --Format, in lowercase and separated by spaces.
 	names  string
 	header string
 	value  func(R) cell
 }
 
-// fixed is the value of a field that is the same in all rows.
+// fixed returns a value function for a constant field.
 func fixed[R any](s string) func(R) cell { return func(R) cell { return text(s) } }
 
 type fields[R any] []field[R]
@@ -77,19 +77,19 @@ func (f fields[R]) find(is func(field[R]) bool) (field[R], bool) {
 	return field[R]{}, false
 }
 
-// column is a field with its place in a line. One without a value is its suffix alone.
+// column is a field with its width and alignment. A column without a value prints only its suffix.
 type column[R any] struct {
 	field[R]
-	// width 0 is as wide as the cell.
+	// A width of 0 means no padding or truncation.
 	width  int
 	right  bool
 	suffix string
 }
 
-// layout is a line of output.
+// layout is a parsed output format.
 type layout[R any] struct {
 	columns []column[R]
-	// unknown are the fields that were asked for and do not exist. Slurm complains of them, and prints the rest.
+	// unknown lists requested fields that do not exist. Slurm warns about them and prints the rest.
 	unknown []string
 }
 
@@ -98,7 +98,7 @@ var (
 	nameForm   = regexp.MustCompile(`(?s)^(\.?)(\d*)(.*)$`)
 )
 
-// parseLetters reads the value of --format: text with fields of the form %[[.]width]letter.
+// parseLetters parses the value of --format: text with fields of the form %[[.]width]letter.
 func (f fields[R]) parseLetters(format string) (l layout[R]) {
 	if format == "%all" {
 		return f.all()
@@ -118,7 +118,7 @@ func (f fields[R]) parseLetters(format string) (l layout[R]) {
 	return l
 }
 
-// parseNames reads the value of --Format: a list of fields of the form name[:[.][width][suffix]].
+// parseNames parses the value of --Format: a list of fields of the form name[:[.][width][suffix]].
 func (f fields[R]) parseNames(format string) (l layout[R]) {
 	if strings.EqualFold(format, "all") {
 		return f.all()
@@ -139,11 +139,11 @@ func (f fields[R]) parseNames(format string) (l layout[R]) {
 }
 
 func parseWidth(digits string) int {
-	width, _ := strconv.Atoi(digits) // 0 for none, and the largest int for too many
+	width, _ := strconv.Atoi(digits) // 0 if empty, and the largest int on overflow
 	return min(width, maxWidth)
 }
 
-// all has every field with a letter, from a to z and from A to Z.
+// all returns a layout of every field that has a letter, from a to z and then from A to Z.
 func (f fields[R]) all() (l layout[R]) {
 	for _, toCase := range []func(rune) rune{unicode.ToLower, unicode.ToUpper} {
 		for letter := 'a'; letter <= 'z'; letter++ {
@@ -156,8 +156,8 @@ func (f fields[R]) all() (l layout[R]) {
 	return l
 }
 
-// choose reads the last of --format and --Format, or else the default.
-func (f fields[R]) choose(line slurm.Line, otherwise string) layout[R] {
+// choose parses the last --format or --Format option, or else the default format.
+func (f fields[R]) choose(line slurm.Line, defaultFormat string) layout[R] {
 	for _, setting := range slices.Backward(line.Settings) {
 		switch setting.Name {
 		case "format":
@@ -166,7 +166,7 @@ func (f fields[R]) choose(line slurm.Line, otherwise string) layout[R] {
 			return f.parseNames(setting.Value)
 		}
 	}
-	return f.parseLetters(otherwise)
+	return f.parseLetters(defaultFormat)
 }
 
 func (l layout[R]) warnings() (warnings []string) {
@@ -190,8 +190,8 @@ func (l layout[R]) writeLine(out *strings.Builder, cellOf func(column[R]) cell) 
 		if c.value != nil {
 			cell := cellOf(c)
 			content := printable(cell.text)
-			if c.width > 0 && !cell.whole {
-				content = cut(content, c.width)
+			if c.width > 0 && !cell.overflow {
+				content = truncate(content, c.width)
 			}
 			out.WriteString(pad(content, c.width, c.right))
 		}
@@ -200,8 +200,8 @@ func (l layout[R]) writeLine(out *strings.Builder, cellOf func(column[R]) cell) 
 	out.WriteByte('\n')
 }
 
-// cut counts characters where Slurm counts bytes, so that it leaves no half of one.
-func cut(s string, width int) string { return fmt.Sprintf("%.*s", width, s) }
+// truncate shortens s to width. Unlike Slurm, it counts runes instead of bytes, so it never splits a character.
+func truncate(s string, width int) string { return fmt.Sprintf("%.*s", width, s) }
 
 func pad(s string, width int, right bool) string {
 	spaces := strings.Repeat(" ", max(width-utf8.RuneCountInString(s), 0))
@@ -211,7 +211,7 @@ func pad(s string, width int, right bool) string {
 	return s + spaces
 }
 
-// parseOrder reads the value of --sort: letters of fields, each with "-" before it for falling order.
+// parseOrder parses the value of --sort: field letters, each optionally preceded by "-" for descending order.
 func (f fields[R]) parseOrder(order string) (func(a, b R) int, error) {
 	var keys []func(a, b R) int
 	sign := 1

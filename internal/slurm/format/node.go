@@ -13,13 +13,13 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// node adds what sinfo and scontrol derive from a record.
+// node wraps a node record with the values that sinfo and scontrol derive from it.
 type node struct {
 	*weirv1.Node
 	labels map[string]string
 }
 
-// nodesOf returns the nodes in the order of their names.
+// nodesOf wraps records and sorts them by name.
 func nodesOf(records []*weirv1.Node) []node {
 	nodes := make([]node, len(records))
 	for i, record := range records {
@@ -31,7 +31,7 @@ func nodesOf(records []*weirv1.Node) []node {
 
 func (n node) cpus() int64 { return int64(n.GetCapacity().GetCpuMillis() / 1000) }
 
-// usedCPUs counts a core as used if any part of it is.
+// usedCPUs returns the allocated CPUs, rounded up.
 func (n node) usedCPUs() int64 { return min(int64(n.GetUsed().GetCpuMillis()+999)/1000, n.cpus()) }
 
 func (n node) megabytes() int64 { return int64(n.GetCapacity().GetMemoryBytes() >> 20) }
@@ -42,14 +42,14 @@ func (n node) usedMegabytes() int64 {
 
 func (n node) busy() bool { return n.GetTasks() > 0 }
 
-// drained includes quarantine: Slurm's health checks drain a node, too.
+// drained includes quarantined nodes, because Slurm's health checks also drain a node.
 func (n node) drained() bool { return n.GetDrainedAt() != nil || n.GetQuarantined() }
 
-// inService nodes take new jobs.
+// inService reports whether the node accepts new jobs.
 func (n node) inService() bool { return n.GetConnected() && !n.drained() }
 
-// use is the state without the flags for draining and silence.
-func (n node) use() string {
+// baseState returns the state without the DRAIN and NOT_RESPONDING flags.
+func (n node) baseState() string {
 	switch {
 	case !n.busy() && !n.GetConnected():
 		return "down"
@@ -61,12 +61,12 @@ func (n node) use() string {
 	return "allocated"
 }
 
-// nodeStates are in rising order, with their short forms.
+// nodeStates lists the long and short state names in sort order.
 var nodeStates = [][2]string{{"idle", "idle"}, {"allocated", "alloc"}, {"mixed", "mix"}, {"drained", "drain"}, {"draining", "drng"}, {"down", "down"}}
 
-// state returns the state in its long or short form, with "*" if the node does not answer.
+// state returns the long or short state, with "*" if the node is not responding.
 func (n node) state(short bool) cell {
-	name := n.use()
+	name := n.baseState()
 	if n.drained() && n.busy() {
 		name = "draining"
 	} else if n.drained() {
@@ -90,12 +90,13 @@ func (n node) flags() []string {
 	return flags
 }
 
-// completeState is such as MIXED+DRAIN.
+// completeState returns the state with its flags, such as MIXED+DRAIN.
 func (n node) completeState() string {
-	return strings.Join(append([]string{strings.ToUpper(n.use())}, n.flags()...), "+")
+	return strings.Join(append([]string{strings.ToUpper(n.baseState())}, n.flags()...), "+")
 }
 
-// reason says why the node is out of service, since when, and who has said so. It is empty for one in service.
+// reason returns why the node is out of service, since when, and who set that. The results are zero for a node in
+// service.
 func (n node) reason() (why string, since time.Time, who string) {
 	switch {
 	case n.GetQuarantined() && n.GetDrainedAt() == nil:
@@ -110,7 +111,7 @@ func (n node) reason() (why string, since time.Time, who string) {
 	return "", time.Time{}, ""
 }
 
-// partitions has the default one first.
+// partitions returns the node's partitions, the default one first.
 func (n node) partitions() []string {
 	return slices.Compact([]string{slurm.DefaultPartition, cmp.Or(n.labels[slurm.PartitionLabel], slurm.DefaultPartition)})
 }
@@ -126,7 +127,7 @@ func partitionsOf(nodes []node) []string {
 	return append([]string{slurm.DefaultPartition}, slices.Sorted(maps.Keys(names))...)
 }
 
-// features are the labels, as --constraint takes them.
+// features formats the node's labels in the syntax of --constraint.
 func (n node) features() string {
 	var list []string
 	for name, value := range n.labels {
@@ -142,7 +143,7 @@ func (n node) features() string {
 	return strings.Join(slices.Compact(list), ",")
 }
 
-// gres counts the kinds of devices that the node has in some resources of it, such as "gpu:h100:2,fpga:0".
+// gres formats the count in resources of each device kind that the node has, as in "gpu:h100:2,fpga:0".
 func (n node) gres(resources *weirv1.Resources) string {
 	var list []string
 	counts := schedule.FromProto(resources)

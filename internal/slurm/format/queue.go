@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// QueueOptions are those of squeue.
+// QueueOptions are the options of squeue.
 var QueueOptions = slices.Concat(slurm.Options{
 	{Long: "account", Short: 'A', Value: "TEAMS", Aliases: []string{"accounts"}, Variable: "SQUEUE_ACCOUNT", Help: "only jobs of these teams"},
 	{Long: "jobs", Short: 'j', Value: "IDS", Optional: true, Help: "only these jobs, such as 17,18_3"},
@@ -45,10 +45,10 @@ var QueueOptions = slices.Concat(slurm.Options{
 	{Long: "verbose", Short: 'v'},
 }, federation)
 
-// ErrUnknownJob is the answer to a question for one job that does not exist, or has ended more than MinJobAge ago.
+// ErrUnknownJob is returned for a single requested job that does not exist or ended more than MinJobAge ago.
 var ErrUnknownJob = errors.New("slurm_load_jobs error: Invalid job id specified")
 
-// Queue is a call of squeue.
+// Queue is one invocation of squeue.
 type Queue struct {
 	line   slurm.Line
 	filter Filter
@@ -56,7 +56,7 @@ type Queue struct {
 	steps  table[step]
 }
 
-// table is a layout with an order.
+// table is a layout with a sort order.
 type table[R any] struct {
 	layout[R]
 	order func(a, b R) int
@@ -73,18 +73,18 @@ func (t table[R]) write(out *strings.Builder, rows []R, header bool) {
 	t.layout.write(out, rows, header)
 }
 
-// NewQueue reads a command line of squeue.
+// NewQueue parses an squeue command line.
 func NewQueue(line slurm.Line) (q *Queue, err error) {
 	q = &Queue{line: line}
 	if q.filter, err = NewFilter(line); err != nil {
 		return nil, err
 	}
 	ids, rest := line.Value("jobs")+","+line.Value("steps"), line.Args
-	if len(rest) > 0 && (line.Has("jobs") || line.Has("steps")) { // as in "-j 17": the value is optional, so it is a word of its own
+	if len(rest) > 0 && (line.Has("jobs") || line.Has("steps")) { // In "-j 17", the optional value is parsed as a positional argument.
 		ids, rest = ids+","+rest[0], rest[1:]
 	}
 	if len(rest) > 0 {
-		return nil, fmt.Errorf("Unrecognized option: %s", rest[0]) //lint:ignore ST1005 Slurm's words
+		return nil, fmt.Errorf("Unrecognized option: %s", rest[0]) //lint:ignore ST1005 Slurm's wording
 	}
 	if q.filter.IDs, err = slurm.ParseJobIDs(ids); err != nil {
 		return nil, errors.New(strings.Replace(err.Error(), "job id", "job id:", 1))
@@ -109,36 +109,36 @@ func NewQueue(line slurm.Line) (q *Queue, err error) {
 	return q, err
 }
 
-// Warnings are mistakes of the command line that do not end the command.
+// Warnings returns the nonfatal errors in the command line.
 func (q *Queue) Warnings() []string { return append(q.jobs.warnings(), q.steps.warnings()...) }
 
-// Request asks for the jobs that Print needs.
+// Request returns the request for the jobs that Print needs.
 func (q *Queue) Request(view View) *weirv1.ListJobsRequest {
 	request := q.filter.Request(view)
 	if len(request.GetJobs()) > 0 {
-		request.Users = nil // The job of another person is not shown, but it is known.
+		request.Users = nil // Another user's job is filtered out later, but must not be reported as unknown.
 	}
-	if q.line.Has("states") || wantsData(q.line) {
+	if q.line.Has("states") || wantsStructured(q.line) {
 		request.EndedSince = timestamppb.New(view.Now.Add(-MinJobAge))
 	}
 	request.Steps = q.line.Has("steps") || q.line.Has("Format")
 	return request
 }
 
-// Print returns the output for the answer to Request.
+// Print formats the response to Request.
 func (q *Queue) Print(records []*weirv1.Job, view View) (string, error) {
 	records = slices.DeleteFunc(slices.Clone(records), func(record *weirv1.Job) bool {
-		return !(job{Job: record}).live() && view.Now.Sub(timeOf(record.GetEndedAt())) > MinJobAge
+		return !(job{Job: record}).isActive() && view.Now.Sub(timeOf(record.GetEndedAt())) > MinJobAge
 	})
 	if len(q.filter.IDs) == 1 && len(q.filter.IDs[0].Indices) == 0 && len(records) == 0 {
 		return "", ErrUnknownJob
 	}
 	jobs := q.filter.selectJobs(records, view)
-	if wantsData(q.line) {
-		return printData(q.line, "jobs", jobs, queuedData)
+	if wantsStructured(q.line) {
+		return printStructured(q.line, "jobs", jobs, queuedData)
 	}
 	if !q.line.Has("states") {
-		jobs = slices.DeleteFunc(jobs, func(j job) bool { return !j.live() })
+		jobs = slices.DeleteFunc(jobs, func(j job) bool { return !j.isActive() })
 	}
 	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(a.rank(), b.rank()) })
 	var out strings.Builder
@@ -154,16 +154,16 @@ func (q *Queue) Print(records []*weirv1.Job, view View) (string, error) {
 	return out.String(), nil
 }
 
-// rows splits jobs as --array and --priority ask.
+// rows expands jobs into rows according to --array and --priority.
 func (q *Queue) rows(jobs []job) (rows []job) {
 	for _, j := range jobs {
 		parts := []job{j}
-		if q.line.Has("priority") && j.waits() {
+		if q.line.Has("priority") && j.isPending() {
 			parts = j.byPartition()
 		}
 		for _, part := range parts {
 			if q.line.Has("array") {
-				rows = append(rows, part.oneByOne()...)
+				rows = append(rows, part.expandArray()...)
 			} else {
 				rows = append(rows, part)
 			}
@@ -175,7 +175,7 @@ func (q *Queue) rows(jobs []job) (rows []job) {
 func runningSteps(jobs []job, filter Filter) (steps []step) {
 	for _, j := range jobs {
 		for _, record := range j.GetSteps() {
-			if s := (step{record, j}); s.GetEndedAt() == nil && j.live() && filter.wants(j, s.suffix()) {
+			if s := (step{record, j}); s.GetEndedAt() == nil && j.isActive() && filter.selects(j, s.suffix()) {
 				steps = append(steps, s)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// jobFields are what squeue can show of a job.
+// jobFields returns squeue's fields for jobs.
 func jobFields(noConvert bool) fields[job] {
 	size := func(bytes uint64) cell {
 		if noConvert {
@@ -21,7 +21,7 @@ func jobFields(noConvert bool) fields[job] {
 	return fields[job]{
 		{'i', "jobarrayid", "JOBID", func(j job) cell { return cell{text: j.name(), rank: j.rank()} }},
 		{'A', "jobid", "JOBID", func(j job) cell { return number(j.GetId()) }},
-		{'F', "arrayjobid", "ARRAY_JOB_ID", func(j job) cell { return number(j.family()) }},
+		{'F', "arrayjobid", "ARRAY_JOB_ID", func(j job) cell { return number(j.baseID()) }},
 		{'K', "arraytaskid", "ARRAY_TASK_ID", func(j job) cell { return text(cmp.Or(j.indices(), "N/A")) }},
 		{'j', "name", "NAME", func(j job) cell { return text(j.GetSpec().GetName()) }},
 		{'k', "comment", "COMMENT", func(j job) cell { return text(orNull(j.GetSpec().GetComment())) }},
@@ -52,14 +52,14 @@ func jobFields(noConvert bool) fields[job] {
 		{0, "restartcnt", "RESTART_COUNT", func(j job) cell { return number(j.GetRestarts()) }},
 		{0, "system_comment", "SYSTEM_COMMENT", func(j job) cell { return text(orNull(j.GetDetail())) }},
 
-		{'V', "submittime", "SUBMIT_TIME", func(j job) cell { return j.view.cell(timeOf(j.GetSubmittedAt())) }},
-		{0, "eligibletime", "ELIGIBLE_TIME", func(j job) cell { return j.view.cell(timeOf(j.GetEligibleAt())) }},
-		{0, "accruetime", "ACCRUE_TIME", func(j job) cell { return j.view.cell(timeOf(j.GetEligibleAt())) }},
-		{'S', "starttime", "START_TIME", func(j job) cell { return j.view.cell(j.start()) }},
-		{'e', "endtime", "END_TIME", func(j job) cell { return j.view.cell(j.end()) }},
+		{'V', "submittime", "SUBMIT_TIME", func(j job) cell { return j.view.timeCell(timeOf(j.GetSubmittedAt())) }},
+		{0, "eligibletime", "ELIGIBLE_TIME", func(j job) cell { return j.view.timeCell(timeOf(j.GetEligibleAt())) }},
+		{0, "accruetime", "ACCRUE_TIME", func(j job) cell { return j.view.timeCell(timeOf(j.GetEligibleAt())) }},
+		{'S', "starttime", "START_TIME", func(j job) cell { return j.view.timeCell(j.start()) }},
+		{'e', "endtime", "END_TIME", func(j job) cell { return j.view.timeCell(j.end()) }},
 		{'M', "timeused", "TIME", func(j job) cell { return brief(j.elapsed()) }},
-		{'l', "timelimit", "TIME_LIMIT", func(j job) cell { return j.remains(0) }},
-		{'L', "timeleft", "TIME_LEFT", func(j job) cell { return j.remains(j.elapsed()) }},
+		{'l', "timelimit", "TIME_LIMIT", func(j job) cell { return j.timeLeft(0) }},
+		{'L', "timeleft", "TIME_LEFT", func(j job) cell { return j.timeLeft(j.elapsed()) }},
 		{0, "pendingtime", "PENDING_TIME", func(j job) cell { return number(int64(j.waited(timeOf(j.GetSubmittedAt())) / time.Second)) }},
 
 		{'D', "numnodes", "NODES", func(j job) cell { return number(j.GetNodeCount()) }},
@@ -114,7 +114,7 @@ func jobFields(noConvert bool) fields[job] {
 	}
 }
 
-// stepFields are what squeue can show of a step.
+// stepFields lists squeue's fields for job steps.
 var stepFields = fields[step]{
 	{'i', "stepid", "STEPID", func(s step) cell { return cell{text: s.name(), rank: s.job.rank()} }},
 	{0, "jobid", "JOBID", func(s step) cell { return number(s.job.GetId()) }},
@@ -126,23 +126,23 @@ var stepFields = fields[step]{
 	{'A', "numtasks", "TASKS", func(s step) cell { return number(s.GetTasks()) }},
 	{0, "numcpus", "CPUS", func(s step) cell { return number(s.GetCpus()) }},
 	{'N', "nodes", "NODELIST", func(s step) cell { return text(hostList(s.GetNodes())) }},
-	{'S', "starttime", "START_TIME", func(s step) cell { return s.job.view.cell(timeOf(s.GetStartedAt())) }},
+	{'S', "starttime", "START_TIME", func(s step) cell { return s.job.view.timeCell(timeOf(s.GetStartedAt())) }},
 	{'M', "timeused", "TIME", func(s step) cell { return brief(s.elapsed()) }},
 	{'l', "timelimit", "TIME_LIMIT", fixed[step]("UNLIMITED")},
 }
 
-// cell is a moment in a column.
-func (v View) cell(t time.Time) cell {
+// timeCell returns the cell for a timestamp.
+func (v View) timeCell(t time.Time) cell {
 	if t.IsZero() {
-		return last("N/A")
+		return emptyCell("N/A")
 	}
-	return cell{text: v.moment(t, ""), rank: t.Unix()}
+	return cell{text: v.formatTime(t, ""), rank: t.Unix()}
 }
 
-// remains is what is left of the time limit after some time.
-func (j job) remains(used time.Duration) cell {
+// timeLeft returns the cell for the time limit minus used.
+func (j job) timeLeft(used time.Duration) cell {
 	if j.limit() == 0 {
-		return last("UNLIMITED")
+		return emptyCell("UNLIMITED")
 	}
 	return brief(j.limit() - used)
 }

@@ -10,29 +10,29 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// sheet is a table as sacct and sacctmgr print it.
+// sheet is a list of columns in the table style of sacct and sacctmgr.
 type sheet[R any] []sheetField[R]
 
 // sheetField is a column of a sheet.
 type sheetField[R any] struct {
 	name string
-	// width is negative for a column that is flush left.
+	// width is negative for a left-aligned column.
 	width int
 	value func(R) string
 }
 
 func (f sheetField[R]) size() int { return max(f.width, -f.width) }
 
-// pick returns the columns of a list of the form name[%[-]width].
+// pick returns the columns for a list of items of the form name[%[-]width].
 func (s sheet[R]) pick(format string) (columns sheet[R], err error) {
 	for _, item := range strings.FieldsFunc(format, func(r rune) bool { return r == ',' || r == ' ' }) {
 		name, width, _ := strings.Cut(item, "%")
 		found := s.find(strings.ToLower(name))
 		if len(found) == 0 {
-			return nil, fmt.Errorf("Invalid field requested: %q", name) //lint:ignore ST1005 Slurm's words
+			return nil, fmt.Errorf("Invalid field requested: %q", name) //lint:ignore ST1005 Slurm's wording
 		}
 		for _, f := range found {
-			if n, _ := strconv.Atoi(width); n != 0 { // Slurm passes over a width that is no number.
+			if n, _ := strconv.Atoi(width); n != 0 { // Slurm ignores an invalid width.
 				f.width = min(max(n, -maxWidth), maxWidth)
 			}
 			columns = append(columns, f)
@@ -41,7 +41,7 @@ func (s sheet[R]) pick(format string) (columns sheet[R], err error) {
 	return columns, nil
 }
 
-// find returns all, or the field of that name, or the first one whose name begins so.
+// find returns every field for "all", or else the field with that name, or the first field with that prefix.
 func (s sheet[R]) find(name string) sheet[R] {
 	if name == "all" {
 		return s
@@ -54,7 +54,7 @@ func (s sheet[R]) find(name string) sheet[R] {
 	return nil
 }
 
-// print follows --noheader, --parsable, --parsable2 and --delimiter.
+// print formats rows according to --noheader, --parsable, --parsable2 and --delimiter.
 func (s sheet[R]) print(line slurm.Line, rows []R) string {
 	parsable, closed, delimiter := line.Has("parsable") || line.Has("parsable2"), !line.Has("parsable2"), cmp.Or(line.Value("delimiter"), "|")
 	var out strings.Builder
@@ -67,8 +67,8 @@ func (s sheet[R]) print(line slurm.Line, rows []R) string {
 				}
 				continue
 			}
-			if cut(value, f.size()) != value {
-				value = cut(value, f.size()-1) + "+"
+			if truncate(value, f.size()) != value {
+				value = truncate(value, f.size()-1) + "+"
 			}
 			out.WriteString(pad(value, f.size(), f.width > 0) + " ")
 		}
@@ -79,7 +79,7 @@ func (s sheet[R]) print(line slurm.Line, rows []R) string {
 	case parsable:
 		write(func(f sheetField[R]) string { return f.name })
 	default:
-		write(func(f sheetField[R]) string { return cut(f.name, f.size()) })
+		write(func(f sheetField[R]) string { return truncate(f.name, f.size()) })
 		write(func(f sheetField[R]) string { return strings.Repeat("-", f.size()) })
 	}
 	for _, row := range rows {

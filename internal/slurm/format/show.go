@@ -10,10 +10,11 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// Show prints blocks of Key=Value, as 'scontrol show' does. Keys for what Weir lacks, such as power or sockets, are left out.
+// Show prints blocks of Key=Value pairs like 'scontrol show'. It omits keys that do not apply to Weir, such as power or
+// sockets.
 type Show struct {
 	View View
-	// OneLine puts each block on a line.
+	// OneLine prints each block on a single line.
 	OneLine bool
 }
 
@@ -24,8 +25,8 @@ func (b *block) addf(format string, args ...any) {
 	*b = append(*b, printable(fmt.Sprintf(format, args...)))
 }
 
-// addSet adds a line for a key if it has a value.
-func (b *block) addSet(key, value string) {
+// addIfSet adds a line for key unless value is empty.
+func (b *block) addIfSet(key, value string) {
 	if value != "" {
 		b.addf("%s=%s", key, value)
 	}
@@ -38,8 +39,9 @@ func (s Show) text(b block) string {
 	return strings.Join(b, "\n   ") + "\n\n"
 }
 
-// person is such as "alice(1000)". Parsers expect a number, so a person without one here has that of Linux's overflow user.
-func (v View) person(name string) string {
+// userAndUID formats a user as in "alice(1000)". Parsers expect a number, so a user without a local account gets
+// Linux's overflow uid.
+func (v View) userAndUID(name string) string {
 	if uid := v.uid(name); isNumber(uid) {
 		return fmt.Sprintf("%s(%s)", name, uid)
 	}
@@ -65,14 +67,14 @@ func (j job) stateBlock() (b block) {
 	}
 	v := j.view
 	b.addf("JobId=%d%s JobName=%s", j.GetId(), array, j.GetSpec().GetName())
-	b.addf("UserId=%s GroupId=%s(65534) MCS_label=N/A", v.person(j.GetUser()), orNull(j.GetTeam()))
+	b.addf("UserId=%s GroupId=%s(65534) MCS_label=N/A", v.userAndUID(j.GetUser()), orNull(j.GetTeam()))
 	b.addf("Priority=%d Nice=0 Account=%s QOS=%s", j.priority(), orNull(j.GetTeam()), j.qos())
 	b.addf("JobState=%s Reason=%s Dependency=%s", stateName(j.GetState()), j.reason(), orNull(j.GetDependency()))
 	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", bit(j.requeues()), j.GetRestarts(), bit(j.isBatch()), exitCode(j.scriptExit()))
 	b.addf("RunTime=%s TimeLimit=%s TimeMin=N/A", slurm.FormatDuration(j.elapsed()), j.limitAs(slurm.FormatDuration(j.limit())))
-	b.addf("SubmitTime=%s EligibleTime=%s", v.moment(timeOf(j.GetSubmittedAt()), "Unknown"), v.moment(timeOf(j.GetEligibleAt()), "Unknown"))
-	b.addf("StartTime=%s EndTime=%s Deadline=N/A", v.moment(j.start(), "Unknown"), v.moment(j.end(), "Unknown"))
-	b.addf("SuspendTime=%s", v.moment(timeOf(j.GetSuspendedAt()), "None"))
+	b.addf("SubmitTime=%s EligibleTime=%s", v.formatTime(timeOf(j.GetSubmittedAt()), "Unknown"), v.formatTime(timeOf(j.GetEligibleAt()), "Unknown"))
+	b.addf("StartTime=%s EndTime=%s Deadline=N/A", v.formatTime(j.start(), "Unknown"), v.formatTime(j.end(), "Unknown"))
+	b.addf("SuspendTime=%s", v.formatTime(timeOf(j.GetSuspendedAt()), "None"))
 	return b
 }
 
@@ -84,7 +86,7 @@ func (j job) resourceBlock() (b block) {
 	b.addf("Partition=%s AllocNode:Sid=%s:0", j.partition(), orNull(spec.GetSubmitHost()))
 	b.addf("ReqNodeList=%s ExcNodeList=%s", orNull(hostList(spec.GetRequiredNodes())), orNull(hostList(spec.GetExcludedNodes())))
 	b.addf("NodeList=%s", j.nodeList())
-	b.addSet("BatchHost", j.firstNode())
+	b.addIfSet("BatchHost", j.firstNode())
 	b.addf("NumNodes=%d NumCPUs=%d NumTasks=%d CPUs/Task=%d ReqB:S:C:T=0:0:*:*", j.GetNodeCount(), j.GetCpus(), j.GetTasks(), j.cpusPerTask())
 	b.addf("TRES=%s", j.resources())
 	b.addf("Socks/Node=* NtasksPerN:B:S:C=%d:0:*:* CoreSpec=*", spec.GetTasksPerNode())
@@ -98,25 +100,25 @@ func (j job) commandBlock() (b block) {
 	spec := j.GetSpec()
 	b.addf("Command=%s", orNull(j.command()))
 	b.addf("WorkDir=%s", orNull(spec.GetDirectory()))
-	b.addSet("SystemComment", strings.TrimSpace(j.GetDetail()+" "+j.GetNote()))
-	b.addSet("Comment", spec.GetComment())
+	b.addIfSet("SystemComment", strings.TrimSpace(j.GetDetail()+" "+j.GetNote()))
+	b.addIfSet("Comment", spec.GetComment())
 	if j.isBatch() {
 		b.addf("StdErr=%s", j.stderr())
 		b.addf("StdIn=%s", j.stdin())
 		b.addf("StdOut=%s", j.GetOutput())
 	}
-	b.addSet("TresPerJob", devices("gres:gpu:", spec.GetGpus()))
-	b.addSet("TresPerNode", devices("gres:", spec.GetGres()))
-	b.addSet("TresPerTask", devices("gres:gpu:", spec.GetGpusPerTask()))
+	b.addIfSet("TresPerJob", devices("gres:gpu:", spec.GetGpus()))
+	b.addIfSet("TresPerNode", devices("gres:", spec.GetGres()))
+	b.addIfSet("TresPerTask", devices("gres:gpu:", spec.GetGpusPerTask()))
 	return b
 }
 
-// Steps prints the steps that run and that the filter selects.
+// Steps prints the running steps that the filter selects.
 func (s Show) Steps(records []*weirv1.Job, filter Filter) string {
 	var out strings.Builder
 	for _, step := range runningSteps(filter.selectJobs(records, s.View), filter) {
 		var b block
-		b.addf("StepId=%s UserId=%s StartTime=%s TimeLimit=UNLIMITED", step.name(), s.View.uid(step.job.GetUser()), s.View.moment(timeOf(step.GetStartedAt()), "Unknown"))
+		b.addf("StepId=%s UserId=%s StartTime=%s TimeLimit=UNLIMITED", step.name(), s.View.uid(step.job.GetUser()), s.View.formatTime(timeOf(step.GetStartedAt()), "Unknown"))
 		b.addf("State=%s Partition=%s NodeList=%s", stateName(step.GetState()), step.job.partition(), hostList(step.GetNodes()))
 		b.addf("Nodes=%d CPUs=%d Tasks=%d Name=%s Network=(null)", step.nodeCount(), step.GetCpus(), step.GetTasks(), step.title())
 		out.WriteString(s.text(b))
@@ -124,13 +126,13 @@ func (s Show) Steps(records []*weirv1.Job, filter Filter) string {
 	return out.String()
 }
 
-// Nodes prints the nodes of these names, or all. It returns the names that no node has.
+// Nodes prints the wanted nodes, or all if wanted is empty. It also returns the names that were not found.
 func (s Show) Nodes(records []*weirv1.Node, wanted []string) (printed string, missing []string) {
 	nodes := nodesOf(records)
 	return showEach(names(nodes), wanted, func(at int) string { return s.text(s.nodeBlock(nodes[at])) })
 }
 
-// Partitions is like Nodes.
+// Partitions is like Nodes for partitions.
 func (s Show) Partitions(records []*weirv1.Node, wanted []string) (printed string, missing []string) {
 	nodes := nodesOf(records)
 	partitions := partitionsOf(nodes)
@@ -141,13 +143,13 @@ func showEach(all, wanted []string, show func(at int) string) (printed string, m
 	if len(wanted) == 0 {
 		wanted = all
 	}
-	places := make(map[string]int, len(all))
+	indexes := make(map[string]int, len(all))
 	for at, name := range all {
-		places[name] = at
+		indexes[name] = at
 	}
 	var out strings.Builder
 	for _, name := range wanted {
-		if at, ok := places[name]; ok {
+		if at, ok := indexes[name]; ok {
 			out.WriteString(show(at))
 		} else {
 			missing = append(missing, name)
@@ -166,11 +168,11 @@ func (s Show) nodeBlock(n node) (b block) {
 	b.addf("RealMemory=%d AllocMem=%d FreeMem=%d Sockets=%d Boards=1", n.megabytes(), n.usedMegabytes(), n.megabytes()-n.usedMegabytes(), n.cpus())
 	b.addf("State=%s ThreadsPerCore=1 TmpDisk=0 Weight=1 Owner=N/A MCS_label=N/A", n.completeState())
 	b.addf("Partitions=%s", strings.Join(n.partitions(), ","))
-	b.addf("SlurmdStartTime=%s", s.View.moment(timeOf(n.GetConnectedAt()), "None"))
+	b.addf("SlurmdStartTime=%s", s.View.formatTime(timeOf(n.GetConnectedAt()), "None"))
 	b.addf("CfgTRES=%s", n.resources())
 	b.addf("AllocTRES=%s", n.usedResources())
 	if why, since, who := n.reason(); why != "" {
-		b.addf("Reason=%s [%s@%s]", why, who, s.View.moment(since, "Unknown"))
+		b.addf("Reason=%s [%s@%s]", why, who, s.View.formatTime(since, "Unknown"))
 	}
 	return b
 }
@@ -186,7 +188,7 @@ func (n node) usedResources() string {
 	return fmt.Sprintf("cpu=%d,mem=%s%s", n.usedCPUs(), slurm.FormatSize(uint64(n.usedMegabytes())<<20), gpuItem(n.GetUsed().GetGpus()))
 }
 
-// gpuItem is the end of a list of resources.
+// gpuItem returns the GPU suffix of a TRES list, or "" if count is 0.
 func gpuItem(count uint32) string {
 	if count == 0 {
 		return ""
@@ -215,10 +217,10 @@ func partitionBlock(name string, all []node) (b block) {
 	return b
 }
 
-// Config prints the settings that programs ask Slurm for, with the values that hold in Weir.
+// Config prints the Slurm configuration keys that tools query, with Weir's values.
 func (s Show) Config(cluster *weirv1.GetClusterResponse) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "Configuration data as of %s\n", s.View.moment(s.View.Now, ""))
+	fmt.Fprintf(&out, "Configuration data as of %s\n", s.View.formatTime(s.View.Now, ""))
 	for _, setting := range [][2]string{
 		{"AccountingStorageType", "accounting_storage/slurmdbd"},
 		{"ClusterName", slurm.ClusterName},
@@ -238,7 +240,7 @@ func (s Show) Config(cluster *weirv1.GetClusterResponse) string {
 	return out.String() + "\n" + Ping(cluster)
 }
 
-// Ping prints a line for each coordinator. The leader is the primary.
+// Ping prints one line per coordinator, with the leader as the primary.
 func Ping(cluster *weirv1.GetClusterResponse) string {
 	var out strings.Builder
 	leaderFirst := func(a, b *weirv1.Coordinator) int { return cmp.Compare(bit(b.GetLeader()), bit(a.GetLeader())) }

@@ -1,9 +1,11 @@
-// Package format prints jobs and nodes exactly as squeue, sacct, sinfo and scontrol do, because scripts and workflow tools parse that output.
+// Package format prints jobs and nodes exactly as squeue, sacct, sinfo and scontrol do, because scripts and workflow
+// tools parse that output.
 //
-// Each command is a type that is made from its command line: Queue, Accounting, Info. It says what to ask the cluster for, and prints the
-// answer. Show does the same for scontrol. The package is pure; a View brings the time and who is asking.
+// Queue, Accounting and Info are each built from a command line. They specify the request to send to the cluster, and
+// format the response. Show formats the output of scontrol. The package is pure; a View supplies the time and the
+// caller's identity.
 //
-// Where Weir lacks what a field names, such as a reservation, the field has the value that Slurm prints for none.
+// A field that does not apply to Weir, such as a reservation, has the value that Slurm prints when it is unset.
 package format
 
 import (
@@ -19,24 +21,25 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// MinJobAge is how long squeue and scontrol list a job after its end.
+// MinJobAge is how long squeue and scontrol list a job after it ends.
 const MinJobAge = 300 * time.Second
 
-// View is who looks, and when.
+// View holds the caller's identity, the current time and display preferences.
 type View struct {
-	// Now has the zone in which moments are printed.
+	// Now is the current time. Times are printed in its zone.
 	Now time.Time
-	// Me is the caller's name in the cluster, and Login that on this machine. Scripts say -u $USER, so both mean the caller.
+	// Me is the caller's name in the cluster, and Login is the local user name. Scripts pass -u $USER, so both select
+	// the caller.
 	Me, Login string
-	// Admin is set for those who run the cluster. As for root, sacct shows them the jobs of all.
+	// Admin is set for cluster admins. Like root, they see all users' jobs in sacct.
 	Admin bool
-	// UID returns the number that a person has on this machine, or "". The cluster knows people by name alone.
+	// UID returns a user's local uid, or "". The cluster identifies users only by name.
 	UID func(name string) string
-	// TimeFormat is SLURM_TIME_FORMAT: "standard", "relative", or a format of strftime.
+	// TimeFormat is the value of SLURM_TIME_FORMAT: "standard", "relative", or a strftime format.
 	TimeFormat string
 }
 
-// uid returns the name where there is no number.
+// uid returns a user's local uid, or the name if there is none.
 func (v View) uid(name string) string {
 	if v.UID != nil {
 		if number := v.UID(name); number != "" {
@@ -46,8 +49,8 @@ func (v View) uid(name string) string {
 	return name
 }
 
-// moment writes a time, or none for the zero time.
-func (v View) moment(t time.Time, none string) string {
+// formatTime formats t, or returns none for the zero time.
+func (v View) formatTime(t time.Time, none string) string {
 	if t.IsZero() {
 		return none
 	}
@@ -61,7 +64,7 @@ func (v View) moment(t time.Time, none string) string {
 	return strftime.Format(v.TimeFormat, t)
 }
 
-// relativeLayout says less of a moment the farther it is from now.
+// relativeLayout returns a time layout that is less precise the farther t is from now.
 func relativeLayout(t, now time.Time) string {
 	switch days := int(midnight(t).Sub(midnight(now)).Round(24*time.Hour).Hours()) / 24; {
 	case days == 0:
@@ -82,10 +85,10 @@ func midnight(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, t.Location())
 }
 
-// dateLine is what -l and -i print first.
+// dateLine returns the first line of the output with -l or -i.
 func (v View) dateLine() string { return v.Now.Format("Mon Jan 02 15:04:05 2006") + "\n" }
 
-// timeOf returns whole seconds, which are all that Slurm knows, and the zero time for nil.
+// timeOf converts t with Slurm's resolution of whole seconds. It returns the zero time for nil.
 func timeOf(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}
@@ -93,7 +96,7 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return time.Unix(t.GetSeconds(), 0)
 }
 
-// printable keeps a user's text on its line, and out of the terminal's control.
+// printable replaces control characters, so that user input cannot break lines or inject terminal escapes.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -103,7 +106,7 @@ func printable(text string) string {
 	}, text)
 }
 
-// CheckClusters refuses a value of --clusters that names another cluster.
+// CheckClusters returns an error if --clusters names another cluster.
 func CheckClusters(line slurm.Line) error {
 	for _, name := range line.List("clusters") {
 		if !slices.Contains([]string{slurm.ClusterName, "all", "-1"}, name) {
@@ -113,7 +116,7 @@ func CheckClusters(line slurm.Line) error {
 	return nil
 }
 
-// federation are options that change nothing here: no partition is hidden, and no cluster has siblings.
+// federation holds the multi-cluster options, which have no effect because Weir clusters are not federated.
 var federation = slurm.Options{
 	{Long: "clusters", Short: 'M', Value: "NAMES", Variable: "SLURM_CLUSTERS"},
 	{Long: "federation"},

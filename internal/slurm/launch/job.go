@@ -13,7 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Job is one that runs. Its methods may be called from several goroutines at once.
+// Job is a client for the nodes of a running job. It is safe for concurrent use.
 type Job struct {
 	ticket Ticket
 
@@ -21,21 +21,22 @@ type Job struct {
 	connections map[string]*grpc.ClientConn
 }
 
-// Open returns the job of a ticket. It connects to a node when that is first needed.
+// Open returns a client for the job that a ticket identifies. It connects to nodes lazily.
 func Open(ticket Ticket) *Job {
 	return &Job{ticket: ticket, connections: make(map[string]*grpc.ClientConn)}
 }
 
-// Close ends all connections. The nodes then end what was started by them.
+// Close closes all connections, which makes the nodes stop everything that was started through them.
 func (j *Job) Close() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, connection := range j.connections {
-		_ = connection.Close() // fails only for one that is closed
+		_ = connection.Close() // fails only if it is already closed
 	}
 }
 
-// node returns the service at an address. Only the kernel watches the connection: a job may be suspended for hours, with its srun.
+// node returns the client for the node at address. It sets no gRPC keepalive and relies on TCP's, because a job and its
+// srun may be suspended for hours.
 func (j *Job) node(address string) (weirv1.JobNodeServiceClient, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -49,25 +50,26 @@ func (j *Job) node(address string) (weirv1.JobNodeServiceClient, error) {
 	return weirv1.NewJobNodeServiceClient(j.connections[address]), nil
 }
 
-// plainly returns what a node has said without the words of gRPC.
-func plainly(address string, err error) error {
+// userError converts a gRPC error from a node to a message for the user.
+func userError(address string, err error) error {
 	if status.Code(err) == codes.Unavailable {
 		return fmt.Errorf("cannot reach the node at %s; either the job has finished, or this machine cannot reach the node's task ports", address)
 	}
 	return errors.New(status.Convert(err).Message())
 }
 
-// Allocation is a job that lasts for as long as it is held.
+// Allocation is a job that runs for as long as the client holds it, as with salloc.
 type Allocation struct {
-	// Environment has the variables of the job.
+	// Environment holds the job's environment variables.
 	Environment []string
-	// Ended is closed when the job has ended, and Ending then says why: it is 0 after Release, and NODE_FAIL if its first node is gone.
+	// Ended is closed when the job ends. Ending then holds the reason: 0 after Release, or NODE_FAIL if the first node
+	// was lost.
 	Ended  <-chan struct{}
 	Ending weirv1.JobState
 	stream weirv1.JobNodeService_HoldClient
 }
 
-// Hold keeps the job until Release or Close.
+// Hold keeps the job running until Release or Close.
 func (j *Job) Hold(ctx context.Context) (*Allocation, error) {
 	first, err := j.node(j.ticket.Address)
 	if err != nil {
@@ -75,15 +77,15 @@ func (j *Job) Hold(ctx context.Context) (*Allocation, error) {
 	}
 	stream, err := first.Hold(ctx)
 	if err != nil {
-		return nil, plainly(j.ticket.Address, err)
+		return nil, userError(j.ticket.Address, err)
 	}
-	answer, err := stream.Recv()
+	response, err := stream.Recv()
 	if err != nil {
-		return nil, plainly(j.ticket.Address, err)
+		return nil, userError(j.ticket.Address, err)
 	}
 	ended := make(chan struct{})
-	a := &Allocation{Environment: answer.Environment, Ended: ended, stream: stream}
-	go func() { // ends with the stream
+	a := &Allocation{Environment: response.Environment, Ended: ended, stream: stream}
+	go func() { // exits when the stream closes
 		defer close(ended)
 		last, err := stream.Recv()
 		if a.Ending = last.GetEnding(); status.Code(err) == codes.Unavailable {
@@ -93,8 +95,8 @@ func (j *Job) Hold(ctx context.Context) (*Allocation, error) {
 	return a, nil
 }
 
-// Release ends the job with an exit code or a signal, and returns when its first node knows.
+// Release ends the job with an exit code or signal, and waits for the first node to acknowledge it.
 func (a *Allocation) Release(code, signal int32) {
-	_ = a.stream.Send(&weirv1.HoldRequest{ExitCode: code, Signal: signal}) // If the job has ended, Ending says so.
+	_ = a.stream.Send(&weirv1.HoldRequest{ExitCode: code, Signal: signal}) // If the job has already ended, Ending reports that.
 	<-a.Ended
 }

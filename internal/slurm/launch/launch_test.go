@@ -12,24 +12,24 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
-// holding is a first node that gives its job to whoever gets through.
-type holding struct {
+// fakeNode is a first node that grants its job to any authenticated client.
+type fakeNode struct {
 	weirv1.UnimplementedJobNodeServiceServer
 }
 
-func (holding) Hold(stream weirv1.JobNodeService_HoldServer) error {
+func (fakeNode) Hold(stream weirv1.JobNodeService_HoldServer) error {
 	return stream.Send(&weirv1.HoldAnswer{Environment: []string{"SLURM_JOB_ID=1"}})
 }
 
-func TestOnlyTheKeyOfAJobOpensItsNodes(t *testing.T) {
+func TestNodeRejectsWrongJobKey(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := bytes.Repeat([]byte{1}, 32)
 	server := grpc.NewServer(grpc.Creds(launch.Credentials(key)), grpc.WaitForHandlers(true))
-	weirv1.RegisterJobNodeServiceServer(server, holding{})
-	go server.Serve(listener) //nolint:errcheck // It ends with Stop, and the calls below say if it does not serve.
+	weirv1.RegisterJobNodeServiceServer(server, fakeNode{})
+	go server.Serve(listener) //nolint:errcheck // Stop ends it, and the calls below detect a failure.
 	defer server.Stop()
 	for _, tried := range [][]byte{key, bytes.Repeat([]byte{2}, 32), nil} {
 		job := launch.Open(launch.Ticket{Address: listener.Addr().String(), Key: tried})
@@ -40,7 +40,7 @@ func TestOnlyTheKeyOfAJobOpensItsNodes(t *testing.T) {
 	}
 }
 
-func TestLinesOfTasksDoNotMix(t *testing.T) {
+func TestTaskLinesDoNotInterleave(t *testing.T) {
 	var out strings.Builder
 	step := &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Ranks: make([]uint32, 11)}}}
 	first, last := launch.NewLines(&out, launch.Label(0, step)), launch.NewLines(&out, launch.Label(10, step))

@@ -1,4 +1,4 @@
-//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+//lint:file-ignore ST1005 Errors use Slurm's wording, which scripts match.
 
 package launch
 
@@ -22,39 +22,40 @@ import (
 )
 
 const (
-	// inputBytes is how much input is on its way at once.
+	// inputBytes limits the stdin data in flight.
 	inputBytes = 256 << 10
-	// Failures of tasks that come within failurePause are told in one line.
-	failurePause = 200 * time.Millisecond
+	// failureBatchWindow is the time within which task failures are reported in one line.
+	failureBatchWindow = 200 * time.Millisecond
 	// killWait is the time between SIGTERM and SIGKILL.
 	killWait = 30 * time.Second
-	// outOfMemoryCode is the exit code of srun for a task that had too little.
+	// outOfMemoryCode is srun's exit code for a task that ran out of memory.
 	outOfMemoryCode = 253
 )
 
-// Step is a program that runs as several tasks.
+// Step specifies a job step: a program that runs as one or more tasks.
 type Step struct {
 	Request *weirv1.StepRequest
-	// Start is without its Step, which the first node gives.
+	// Start describes the tasks. Run fills in its Step from the first node's grant.
 	Start *weirv1.TasksStart
-	// Stdin is read until it ends, perhaps also after Run has returned. It is nil where Start names a file.
+	// Stdin is read until EOF, possibly even after Run has returned. It is nil if Start names an input file.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	// Unbuffered passes output on at once, even if lines of several tasks mix.
+	// Unbuffered forwards output immediately, even if lines of different tasks interleave.
 	Unbuffered bool
-	// KillOnBadExit ends all tasks when one fails. They also end Wait after the first, and after Limit; 0 means never.
+	// KillOnBadExit kills all tasks when one fails. Wait kills them that long after the first one exits, and Limit that
+	// long after the start; 0 disables either.
 	KillOnBadExit bool
 	Wait, Limit   time.Duration
-	// Controls has signals and sizes of the terminal for the tasks. A signal that ends a process also ends the wait for CPUs.
+	// Controls delivers signals and terminal sizes to the tasks. A terminating signal also cancels the wait for CPUs.
 	Controls <-chan *weirv1.TasksInput
-	// Notef tells the user a line, as srun does.
+	// Notef prints one of srun's status lines.
 	Notef func(format string, args ...any)
 }
 
-// ErrInterrupted says that a step was given up before it had its CPUs.
+// ErrInterrupted is returned if a step is canceled while it waits for CPUs.
 var ErrInterrupted = errors.New("Cancelled pending job step")
 
-// ExitCode returns that of srun for the end of a step.
+// ExitCode returns srun's exit code for a finished step.
 func ExitCode(end *weirv1.JobStep) int {
 	switch {
 	case end.GetState() == weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
@@ -65,7 +66,8 @@ func ExitCode(end *weirv1.JobStep) int {
 	return int(end.GetExitCode())
 }
 
-// Run runs a step and returns how it ended: as the task with the highest exit code, and with the usage of all.
+// Run runs a step to completion. The result has the status of the task with the highest exit code, and the resource
+// usage of all tasks.
 func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var receiving sync.WaitGroup
@@ -75,35 +77,36 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err)
 	}
-	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, news: make(chan news), lines: make(map[outlet]*Lines)}
+	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*Lines)}
 	start := proto.CloneOf(step.Start)
 	start.Step = grant
 	r.streams = make([]weirv1.JobNodeService_RunTasksClient, len(grant.Nodes))
-	problems := make([]error, len(grant.Nodes))
+	errs := make([]error, len(grant.Nodes))
 	var starting sync.WaitGroup
 	for i, node := range grant.Nodes {
-		starting.Go(func() { r.streams[i], problems[i] = j.start(ctx, node.Address, start) })
+		starting.Go(func() { r.streams[i], errs[i] = j.start(ctx, node.Address, start) })
 	}
-	if starting.Wait(); cmp.Or(problems...) != nil {
+	if starting.Wait(); cmp.Or(errs...) != nil {
 		closeStep(opened, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
-		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(problems...))
+		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(errs...))
 	}
 	for i := range grant.Nodes {
 		receiving.Go(func() { r.receive(ctx, i) })
 	}
-	r.follow(ctx)
+	r.supervise(ctx)
 	closeStep(opened, r.end)
 	return r.end, nil
 }
 
-// closeStep tells the first node how a step has ended. It returns when the node has drawn its conclusions, so the script cannot go on before.
+// closeStep reports a step's result to the first node. It waits until the node has processed it, so that the script
+// cannot continue earlier.
 func closeStep(opened weirv1.JobNodeService_OpenStepClient, end *weirv1.JobStep) {
 	if opened.Send(&weirv1.StepRequest{End: end}) == nil {
-		_, _ = opened.Recv() // The stream ends without an answer.
+		_, _ = opened.Recv() // The node closes the stream without a response.
 	}
 }
 
-// open waits until the first node gives a step its number and its CPUs.
+// open waits until the first node grants the step its number and CPUs.
 func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenStepClient, *weirv1.StepGrant, error) {
 	first, err := j.node(j.ticket.Address)
 	if err != nil {
@@ -111,18 +114,18 @@ func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenSt
 	}
 	stream, err := first.OpenStep(ctx)
 	if err != nil {
-		return nil, nil, plainly(j.ticket.Address, err)
+		return nil, nil, userError(j.ticket.Address, err)
 	}
-	_ = stream.Send(step.Request) // Recv says why it fails.
+	_ = stream.Send(step.Request) // Recv reports the error.
 	grant, err := stream.Recv()
 	if err == nil && len(grant.Nodes) == 0 {
 		step.Notef("Job %d step creation temporarily disabled, retrying (Requested nodes are busy)", j.ticket.Job)
 		granted := make(chan struct{})
 		var later *weirv1.StepGrant
-		var problem error
-		go func() { // ends with the stream
+		var recvErr error
+		go func() { // exits when the stream closes
 			defer close(granted)
-			later, problem = stream.Recv()
+			later, recvErr = stream.Recv()
 		}()
 		for waits := true; waits; {
 			select {
@@ -134,12 +137,12 @@ func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenSt
 				}
 			}
 		}
-		if grant, err = later, problem; err == nil {
+		if grant, err = later, recvErr; err == nil {
 			step.Notef("Step created for job %d", j.ticket.Job)
 		}
 	}
 	if err != nil {
-		return nil, nil, plainly(j.ticket.Address, err)
+		return nil, nil, userError(j.ticket.Address, err)
 	}
 	return stream, grant, nil
 }
@@ -151,39 +154,39 @@ func (j *Job) start(ctx context.Context, address string, start *weirv1.TasksStar
 	}
 	stream, err := node.RunTasks(ctx)
 	if err != nil {
-		return nil, plainly(address, err)
+		return nil, userError(address, err)
 	}
-	_ = stream.Send(&weirv1.TasksInput{Start: start}) // Recv says why it fails.
+	_ = stream.Send(&weirv1.TasksInput{Start: start}) // Recv reports the error.
 	return stream, nil
 }
 
-// running is a step whose tasks have started. The goroutine of follow owns it.
+// running is a step whose tasks have started. It is owned by the goroutine that calls supervise.
 type running struct {
 	Step
 	job     uint64
 	grant   *weirv1.StepGrant
-	streams []weirv1.JobNodeService_RunTasksClient // by node; nil after its end
-	news    chan news
-	lines   map[outlet]*Lines
+	streams []weirv1.JobNodeService_RunTasksClient // indexed by node
+	events  chan nodeEvent
+	lines   map[outputID]*Lines
 	end     *weirv1.JobStep
 	ended   map[uint32]bool // by rank
-	// failures are the tasks that have failed and were not told yet, by node and words.
+	// failures holds the ranks of failed tasks that are not reported yet, by node name and message.
 	failures map[[2]string][]uint32
-	// tellAt and killAt ring when it is time for that; nil if it never is.
-	tellAt, killAt <-chan time.Time
+	// reportAt and killAt are timers for reporting failures and killing the tasks. They are nil if not scheduled.
+	reportAt, killAt <-chan time.Time
 }
 
-// news is what a node has sent, or the end of its stream.
-type news struct {
+// nodeEvent is a message from a node, or the error that ended its stream.
+type nodeEvent struct {
 	node   int
 	output *weirv1.TasksOutput
 	err    error
 }
 
-// outlet is the output or the errors of a task.
-type outlet struct {
+// outputID identifies the stdout or stderr of a task.
+type outputID struct {
 	rank     uint32
-	isErrors bool
+	isStderr bool
 }
 
 func (r *running) receive(ctx context.Context, node int) {
@@ -191,20 +194,20 @@ func (r *running) receive(ctx context.Context, node int) {
 		var output *weirv1.TasksOutput
 		output, err = stream.Recv()
 		select {
-		case r.news <- news{node, output, err}:
+		case r.events <- nodeEvent{node, output, err}:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// readInput returns the pieces of the input. The last one says that it is.
+// readInput returns a channel of stdin chunks. The last chunk has EndOfData set.
 func readInput(ctx context.Context, from io.Reader) <-chan *weirv1.TasksInput {
 	if from == nil {
 		return nil
 	}
 	pieces := make(chan *weirv1.TasksInput)
-	go func() { // A read cannot be ended, so this may last as long as the process.
+	go func() { // A read cannot be canceled, so this goroutine may live as long as the process.
 		buffer := make([]byte, inputBytes)
 		for ended := false; !ended; {
 			n, err := from.Read(buffer)
@@ -219,33 +222,34 @@ func readInput(ctx context.Context, from io.Reader) <-chan *weirv1.TasksInput {
 	return pieces
 }
 
-// follow carries input, output and signals until all tasks have ended.
-func (r *running) follow(ctx context.Context) {
+// supervise forwards input, output and signals until all tasks have exited. For flow control, it sends the next input
+// chunk only after every node has acknowledged the previous one.
+func (r *running) supervise(ctx context.Context) {
 	r.ended, r.failures = make(map[uint32]bool), make(map[[2]string][]uint32)
-	defer r.tellFailures()
+	defer r.reportFailures()
 	var limit <-chan time.Time
 	if r.Limit > 0 {
 		limit = time.After(r.Limit)
 	}
-	input, feeding := readInput(ctx, r.Stdin), make(map[int]bool)
+	input, unacked := readInput(ctx, r.Stdin), make(map[int]bool)
 	open := make(map[int]bool)
 	for node := range r.streams {
 		open[node] = true
 	}
 	send := func(message *weirv1.TasksInput) {
 		for node := range open {
-			_ = r.streams[node].Send(message) // Recv says why it fails.
+			_ = r.streams[node].Send(message) // Recv reports the error.
 		}
 	}
 	for len(open) > 0 {
 		next := input
-		if len(feeding) > 0 {
+		if len(unacked) > 0 {
 			next = nil
 		}
 		select {
 		case piece := <-next:
 			send(piece)
-			maps.Copy(feeding, open)
+			maps.Copy(unacked, open)
 		case control := <-r.Controls:
 			if send(control); control.Signal == "SIGTERM" {
 				r.killIn(killWait)
@@ -255,19 +259,19 @@ func (r *running) follow(ctx context.Context) {
 			send(&weirv1.TasksInput{Signal: "SIGTERM"})
 			r.killIn(killWait)
 		case <-r.killAt:
-			r.tellFailures()
+			r.reportFailures()
 			r.Notef("Terminating StepId=%d.%d", r.job, r.grant.Number)
 			send(&weirv1.TasksInput{Signal: "SIGKILL"})
-		case <-r.tellAt:
-			r.tellFailures()
-		case n := <-r.news:
+		case <-r.reportAt:
+			r.reportFailures()
+		case n := <-r.events:
 			if n.err != nil || n.output.Taken {
-				delete(feeding, n.node)
+				delete(unacked, n.node)
 			}
 			if n.err != nil {
 				delete(open, n.node)
-				r.lose(n.node, n.err)
-			} else if !r.take(n.node, n.output) {
+				r.handleStreamEnd(n.node, n.err)
+			} else if !r.handleOutput(n.node, n.output) {
 				send(&weirv1.TasksInput{Signal: "SIGPIPE"})
 			}
 		case <-ctx.Done():
@@ -276,20 +280,20 @@ func (r *running) follow(ctx context.Context) {
 	}
 }
 
-// killIn lets all tasks be killed after a time, unless that is planned already.
+// killIn schedules killing all tasks after wait, unless a kill is already scheduled.
 func (r *running) killIn(wait time.Duration) {
 	if r.killAt == nil {
 		r.killAt = time.After(wait)
 	}
 }
 
-// take handles what a node sends. It returns false if the output has no reader any more.
-func (r *running) take(node int, output *weirv1.TasksOutput) bool {
+// handleOutput handles a message from a node. It returns false if the output's reader has closed the pipe.
+func (r *running) handleOutput(node int, output *weirv1.TasksOutput) bool {
 	for i, data := range [][]byte{output.Stdout, output.Stderr} {
 		if len(data) == 0 {
 			continue
 		}
-		if _, err := r.writer(outlet{output.Rank, i == 1}).Write(data); errors.Is(err, syscall.EPIPE) {
+		if _, err := r.writer(outputID{output.Rank, i == 1}).Write(data); errors.Is(err, syscall.EPIPE) {
 			return false
 		}
 	}
@@ -299,9 +303,9 @@ func (r *running) take(node int, output *weirv1.TasksOutput) bool {
 	return true
 }
 
-func (r *running) writer(o outlet) io.Writer {
+func (r *running) writer(o outputID) io.Writer {
 	to := r.Stdout
-	if o.isErrors {
+	if o.isStderr {
 		to = r.Stderr
 	}
 	alone := len(r.grant.Nodes) == 1 && len(r.grant.Nodes[0].Ranks) == 1
@@ -318,11 +322,11 @@ func (r *running) writer(o outlet) io.Writer {
 	return r.lines[o]
 }
 
-// finish takes the end of a task.
+// finish records the exit of a task.
 func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 	r.ended[rank] = true
-	for _, isErrors := range []bool{false, true} {
-		if lines := r.lines[outlet{rank, isErrors}]; lines != nil {
+	for _, isStderr := range []bool{false, true} {
+		if lines := r.lines[outputID{rank, isStderr}]; lines != nil {
 			lines.Flush()
 		}
 	}
@@ -336,11 +340,11 @@ func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 	}
 	if ExitCode(end) != 0 {
 		key := [2]string{r.grant.Nodes[node].Name, describe(end)}
-		if r.failures[key] = append(r.failures[key], rank); r.tellAt == nil {
-			r.tellAt = time.After(failurePause)
+		if r.failures[key] = append(r.failures[key], rank); r.reportAt == nil {
+			r.reportAt = time.After(failureBatchWindow)
 		}
 		if r.KillOnBadExit {
-			r.killIn(failurePause)
+			r.killIn(failureBatchWindow)
 		}
 	}
 	if r.Wait > 0 {
@@ -348,20 +352,21 @@ func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 	}
 }
 
-// lose takes the end of a node's stream. If tasks of it have not ended, the others cannot go on.
-func (r *running) lose(node int, err error) {
+// handleStreamEnd handles the end of a node's stream. Tasks that have not exited count as a node failure, which kills
+// the others.
+func (r *running) handleStreamEnd(node int, err error) {
 	for _, rank := range r.grant.Nodes[node].Ranks {
 		if !r.ended[rank] {
 			r.finish(node, rank, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
 			if !errors.Is(err, io.EOF) {
-				r.Notef("error: %v", plainly(r.grant.Nodes[node].Address, err))
+				r.Notef("error: %v", userError(r.grant.Nodes[node].Address, err))
 				err = io.EOF
 			}
 		}
 	}
 }
 
-// describe says how a task failed, in Slurm's words.
+// describe returns Slurm's message for a task's failure.
 func describe(end *weirv1.JobStep) string {
 	switch {
 	case end.State == weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
@@ -375,7 +380,7 @@ func describe(end *weirv1.JobStep) string {
 	return fmt.Sprintf("Exited with exit code %d", end.ExitCode)
 }
 
-func (r *running) tellFailures() {
+func (r *running) reportFailures() {
 	for _, key := range slices.SortedFunc(maps.Keys(r.failures), func(a, b [2]string) int {
 		return cmp.Compare(slices.Min(r.failures[a]), slices.Min(r.failures[b]))
 	}) {
@@ -386,5 +391,5 @@ func (r *running) tellFailures() {
 		r.Notef("error: %s: %s %s: %s", key[0], noun, slurm.FormatIndices(ranks, 0), key[1])
 	}
 	clear(r.failures)
-	r.tellAt = nil
+	r.reportAt = nil
 }

@@ -1,8 +1,8 @@
-// Package launch starts the steps of a job on its nodes, as srun does, and holds an allocation, as salloc does. It speaks with the nodes
-// directly and with no coordinator.
+// Package launch starts the steps of a job on its nodes, as srun does, and holds an allocation, as salloc does. It
+// connects to the nodes directly, without a coordinator (JB5).
 //
-// A job has a key, which its owner and its nodes know. Both sides of a connection derive one certificate from it, and accept no other.
-// Start with Ticket and Open.
+// Each job has a key that its owner and its nodes share. Both sides of a connection derive a certificate from it and
+// accept no other. Start with Ticket and Open.
 package launch
 
 import (
@@ -20,23 +20,24 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// TicketVariable names the file in which the processes of a job find its Ticket. Only their user can read it, so a job that prints its
-// variables gives nothing away.
+// TicketVariable is the environment variable with the path of the job's Ticket. The file is readable only by the job's
+// user, so a job that prints its environment leaks no secret.
 const TicketVariable = "WEIR_JOB_TICKET"
 
-// Ticket opens a job that runs.
+// Ticket holds the address and credentials for connecting to a running job.
 type Ticket struct {
 	Job uint64 `json:"job"`
-	// Address is that of its first node, host:port.
+	// Address is the host:port of the job's first node.
 	Address string `json:"address"`
 	Key     []byte `json:"key"`
-	// Token lets the job call the coordinators for its owner; it may be empty. Authority is how to know them.
+	// Token, which may be empty, lets the job call the coordinators on behalf of its owner. Authority is used to
+	// authenticate them.
 	Token        string   `json:"token,omitempty"`
 	Coordinators []string `json:"coordinators,omitempty"`
 	Authority    string   `json:"authority,omitempty"`
 }
 
-// Write keeps a ticket in a new file.
+// Write writes the ticket to a new file that only its owner can read.
 func (t Ticket) Write(path string) error {
 	content, err := json.Marshal(t)
 	if err != nil {
@@ -45,7 +46,7 @@ func (t Ticket) Write(path string) error {
 	return os.WriteFile(path, content, 0o600)
 }
 
-// ReadTicket is the reverse of Write.
+// ReadTicket reads a file that Ticket.Write has written.
 func ReadTicket(path string) (t Ticket, err error) {
 	content, err := os.ReadFile(path)
 	if err == nil {
@@ -57,14 +58,15 @@ func ReadTicket(path string) (t Ticket, err error) {
 	return t, nil
 }
 
-// Credentials are those of either side of a connection within the job that has this key. They cost nothing until the first handshake.
+// Credentials returns mutual TLS credentials for either side of a connection within the job that has this key. The
+// certificate is created lazily, at the first handshake.
 func Credentials(key []byte) credentials.TransportCredentials {
 	own := sync.OnceValues(func() (*tls.Certificate, error) { return certificate(key) })
 	return credentials.NewTLS(&tls.Config{
 		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own() },
-		InsecureSkipVerify:   true, //nolint:gosec // There is no authority: VerifyConnection compares the key.
+		InsecureSkipVerify:   true, //nolint:gosec // There is no CA: VerifyConnection compares the key.
 		VerifyConnection: func(state tls.ConnectionState) error {
 			c, err := own()
 			if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// waits returns the steps that should get on and do not.
+// waits returns the steps that are queued or blocked.
 func (f Facts) waits() []*weirv1.Wait {
 	var list []*weirv1.Wait
 	for _, step := range f.Run.GetSteps() {
@@ -28,7 +28,7 @@ func (f Facts) waits() []*weirv1.Wait {
 			if wait.Reason == "" {
 				continue
 			}
-			wait.Since = nil // It has worked in between.
+			wait.Since = nil // It has run since it was queued.
 		default:
 			continue
 		}
@@ -37,8 +37,8 @@ func (f Facts) waits() []*weirv1.Wait {
 	return list
 }
 
-// headway returns how far the steps are that work.
-func (f Facts) headway() []*weirv1.Headway {
+// progress returns the progress of the running steps.
+func (f Facts) progress() []*weirv1.Headway {
 	var list []*weirv1.Headway
 	for _, step := range f.Run.GetSteps() {
 		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
@@ -69,13 +69,13 @@ func (f Facts) headway() []*weirv1.Headway {
 	return list
 }
 
-// tellGoing says how far a run is, or why it waits.
-func (f Facts) tellGoing(waits []*weirv1.Wait, headway []*weirv1.Headway) (step, sentence string) {
+// describeActive returns a sentence about a run's progress or the reason for which it waits, and the step concerned.
+func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) (step, sentence string) {
 	switch {
-	case len(headway) > 0:
-		h := headway[0]
-		for _, more := range headway[1:] {
-			if h.Total == 0 { // One that tells how far it is says more.
+	case len(progress) > 0:
+		h := progress[0]
+		for _, more := range progress[1:] {
+			if h.Total == 0 { // Prefer a step that reports its progress.
 				h = more
 			}
 		}
@@ -107,7 +107,7 @@ func (f Facts) tellGoing(waits []*weirv1.Wait, headway []*weirv1.Headway) (step,
 	return "", "The run is about to start"
 }
 
-// outcome says what came of a run.
+// outcome returns a run's main metric and models, and compares the metric with the earlier run's.
 func (f Facts) outcome() *weirv1.Outcome {
 	own := summary.Of(f.Run)
 	o := &weirv1.Outcome{Metric: own.GetMainMetric(), Models: f.Models}
@@ -120,9 +120,9 @@ func (f Facts) outcome() *weirv1.Outcome {
 	return o
 }
 
-// tellOutcome says it in a sentence.
-func (f Facts) tellOutcome(o *weirv1.Outcome) string {
-	sentence := "Succeeded" + f.after()
+// describeOutcome returns a sentence about a successful run.
+func (f Facts) describeOutcome(o *weirv1.Outcome) string {
+	sentence := "Succeeded" + f.durationSuffix()
 	if o.Metric != "" {
 		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
 		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.Digits(o.Value))

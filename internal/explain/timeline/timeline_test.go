@@ -15,7 +15,7 @@ func at(second int) *timestamppb.Timestamp {
 	return timestamppb.New(noon.Add(time.Duration(second) * time.Second))
 }
 
-func told(second int, step, message string) *weirv1.Event {
+func newEvent(second int, step, message string) *weirv1.Event {
 	event := &weirv1.Event{Time: at(second), Step: step, Kind: weirv1.EventKind_EVENT_KIND_STEP, Message: step + " " + message}
 	if step == "" {
 		event.Kind, event.Message = weirv1.EventKind_EVENT_KIND_RUN, "run "+message
@@ -23,8 +23,8 @@ func told(second int, step, message string) *weirv1.Event {
 	return event
 }
 
-// draw writes the spans of a step as "waited 0-1, worked 1-5 failed".
-func draw(step *weirv1.StepTimes) string {
+// formatSpans formats a step's spans, as in "waited 0-1, worked 1-5 failed".
+func formatSpans(step *weirv1.StepTimes) string {
 	var parts []string
 	second := func(t *timestamppb.Timestamp) string {
 		if t == nil {
@@ -38,25 +38,25 @@ func draw(step *weirv1.StepTimes) string {
 	return strings.Join(parts, ", ")
 }
 
-func TestTriesAndRests(t *testing.T) {
+func TestAttemptsAndPauses(t *testing.T) {
 	run := &weirv1.Run{
 		State: weirv1.RunState_RUN_STATE_SUCCEEDED, EndedAt: at(1050),
 		Steps: []*weirv1.Step{{Name: "train"}, {Name: "load"}, {Name: "never"}},
 		Events: []*weirv1.Event{
-			told(0, "", "is running"), told(0, "load", "is queued"), told(1, "load", "is running"), told(5, "load", "succeeded"),
-			told(5, "train", "is queued"), told(7, "train", "is running"),
+			newEvent(0, "", "is running"), newEvent(0, "load", "is queued"), newEvent(1, "load", "is running"), newEvent(5, "load", "succeeded"),
+			newEvent(5, "train", "is queued"), newEvent(7, "train", "is running"),
 			{Time: at(8), Step: "train", Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Version: 50},
-			told(17, "train", "is queued: try 1 of 2 failed: no"), told(18, "train", "is running"), told(30, "train", "failed: no"),
-			told(30, "", "failed: step train: no"),
-			told(1030, "", "is running"), told(1030, "train", "is queued"), told(1030, "train", "is running"), told(1050, "train", "succeeded"),
-			told(1050, "", "succeeded"),
+			newEvent(17, "train", "is queued: try 1 of 2 failed: no"), newEvent(18, "train", "is running"), newEvent(30, "train", "failed: no"),
+			newEvent(30, "", "failed: step train: no"),
+			newEvent(1030, "", "is running"), newEvent(1030, "train", "is queued"), newEvent(1030, "train", "is running"), newEvent(1050, "train", "succeeded"),
+			newEvent(1050, "", "succeeded"),
 		},
 	}
 	times := Of(run, noon.Add(time.Hour))
 	if len(times.Steps) != 2 || times.Steps[0].Step != "load" {
 		t.Fatalf("steps are %v", times.Steps)
 	}
-	if got, want := draw(times.Steps[1]), "waited 5-7, worked 7-17 failed, waited 17-18, worked 18-30 failed, waited 17m10-17m10, worked 17m10-17m30 succeeded"; got != want {
+	if got, want := formatSpans(times.Steps[1]), "waited 5-7, worked 7-17 failed, waited 17-18, worked 18-30 failed, waited 17m10-17m10, worked 17m10-17m30 succeeded"; got != want {
 		t.Errorf("train %s, want %s", got, want)
 	}
 	if train := times.Steps[1]; train.Spans[3].Attempt != 2 || train.Spans[5].Attempt != 3 || len(train.Marks) != 1 {
@@ -70,27 +70,27 @@ func TestTriesAndRests(t *testing.T) {
 	}
 }
 
-func TestRunThatGoesOn(t *testing.T) {
+func TestActiveRun(t *testing.T) {
 	run := &weirv1.Run{
 		State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{{Name: "train"}},
-		Events: []*weirv1.Event{told(0, "", "is running"), told(0, "train", "is queued")},
+		Events: []*weirv1.Event{newEvent(0, "", "is running"), newEvent(0, "train", "is queued")},
 	}
 	times := Of(run, noon.Add(time.Minute))
-	if got := draw(times.Steps[0]); got != "waited 0-" || times.End.AsTime() != noon.Add(time.Minute) || times.Summary != "1 min of waiting so far" {
+	if got := formatSpans(times.Steps[0]); got != "waited 0-" || times.End.AsTime() != noon.Add(time.Minute) || times.Summary != "1 min of waiting so far" {
 		t.Errorf("%s until %v: %s", got, times.End.AsTime(), times.Summary)
 	}
 }
 
-// A long training has more events than are kept.
-func TestStepsSayWhatEventsDoNot(t *testing.T) {
+// A long training job has more events than a run keeps.
+func TestTruncatedEventsFallBackToStep(t *testing.T) {
 	run := &weirv1.Run{
 		State: weirv1.RunState_RUN_STATE_FAILED, EndedAt: at(900),
 		Steps: []*weirv1.Step{{
 			Name: "train", Attempt: 2, QueuedAt: at(1), StartedAt: at(3), EndedAt: at(900), State: weirv1.StepState_STEP_STATE_FAILED, Reason: "no",
 		}},
-		Events: []*weirv1.Event{told(900, "train", "failed: no"), told(900, "", "failed")},
+		Events: []*weirv1.Event{newEvent(900, "train", "failed: no"), newEvent(900, "", "failed")},
 	}
-	if got := draw(Of(run, noon).Steps[0]); got != "waited 1-3, worked 3-15m0 failed" {
+	if got := formatSpans(Of(run, noon).Steps[0]); got != "waited 1-3, worked 3-15m0 failed" {
 		t.Error(got)
 	}
 }

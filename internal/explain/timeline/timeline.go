@@ -17,34 +17,35 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// What a span has in its field of that name.
+// The values of Span.What. Rested is the time between the end of a run and its retry.
 const (
 	Waited = "waited"
 	Worked = "worked"
 	Rested = "rested"
 )
 
-// What a mark has in its field of that name.
+// The values of Mark.What.
 const (
 	Lost       = "lost"
 	Checkpoint = "checkpoint"
 )
 
-// Of reads the events of a run. Of a long one they are only the last thousand: then its steps say when they began.
+// Of builds a run's timeline from its events. A run keeps only its last thousand events, so missing start times are
+// taken from its steps.
 func Of(run *weirv1.Run, now time.Time) *weirv1.ShowTimesResponse {
-	r := reader{steps: make(map[string]*weirv1.StepTimes), preempted: make(map[string]bool)}
+	r := builder{steps: make(map[string]*weirv1.StepTimes), preempted: make(map[string]bool)}
 	for _, event := range run.GetEvents() {
-		r.take(event)
+		r.add(event)
 	}
 	times := &weirv1.ShowTimesResponse{Rests: r.rests, End: run.GetEndedAt()}
 	for _, step := range run.GetSteps() {
-		told := r.steps[step.GetName()]
-		if told == nil {
-			told = &weirv1.StepTimes{Step: step.GetName()}
+		stepTimes := r.steps[step.GetName()]
+		if stepTimes == nil {
+			stepTimes = &weirv1.StepTimes{Step: step.GetName()}
 		}
-		complete(told, step)
-		if len(told.Spans) > 0 {
-			times.Steps = append(times.Steps, told)
+		fillFromStep(stepTimes, step)
+		if len(stepTimes.Spans) > 0 {
+			times.Steps = append(times.Steps, stepTimes)
 		}
 	}
 	slices.SortStableFunc(times.Steps, func(a, b *weirv1.StepTimes) int { return compare(a.Spans[0].Begin, b.Spans[0].Begin) })
@@ -54,32 +55,32 @@ func Of(run *weirv1.Run, now time.Time) *weirv1.ShowTimesResponse {
 	if !workflow.RunEnded(run.GetState()) {
 		times.End = timestamppb.New(now)
 	}
-	times.Summary = summarise(times)
+	times.Summary = summarize(times)
 	return times
 }
 
 func compare(a, b *timestamppb.Timestamp) int { return a.AsTime().Compare(b.AsTime()) }
 
-// reader makes spans of events, which come in the order of time.
-type reader struct {
-	steps map[string]*weirv1.StepTimes
-	rests []*weirv1.Span
-	over  *timestamppb.Timestamp // when the run ended, if nothing has come since
-	// preempted are the steps that give their room back: when they are queued next, their try goes on.
+// builder converts chronologically ordered events to spans.
+type builder struct {
+	steps   map[string]*weirv1.StepTimes
+	rests   []*weirv1.Span
+	endedAt *timestamppb.Timestamp // when the run ended, unless it has resumed since
+	// preempted marks the steps that are being preempted. When they are requeued, their attempt continues.
 	preempted map[string]bool
 }
 
-func (r *reader) take(event *weirv1.Event) {
+func (r *builder) add(event *weirv1.Event) {
 	if event.GetStep() == "" {
 		if event.GetKind() != weirv1.EventKind_EVENT_KIND_RUN {
 			return
 		}
-		if r.over != nil {
-			r.rests = append(r.rests, &weirv1.Span{What: Rested, Begin: r.over, End: event.GetTime()})
+		if r.endedAt != nil {
+			r.rests = append(r.rests, &weirv1.Span{What: Rested, Begin: r.endedAt, End: event.GetTime()})
 		}
-		r.over = nil
+		r.endedAt = nil
 		if !strings.HasSuffix(event.GetMessage(), " is running") {
-			r.over = event.GetTime()
+			r.endedAt = event.GetTime()
 		}
 		return
 	}
@@ -107,7 +108,7 @@ func (r *reader) take(event *weirv1.Event) {
 	}
 }
 
-// advance ends the span that goes on, and begins the next one.
+// advance closes the step's open span and starts the next one.
 func advance(step *weirv1.StepTimes, to weirv1.StepState, reason string, at *timestamppb.Timestamp, preempted bool) {
 	attempt := uint32(1)
 	if n := len(step.Spans); n > 0 {
@@ -135,7 +136,7 @@ func advance(step *weirv1.StepTimes, to weirv1.StepState, reason string, at *tim
 	}
 }
 
-// result says how a try ended whose step came to a state. One that is queued again has failed.
+// result returns the result of an attempt that moved its step to the given state. A requeued step has failed.
 func result(to weirv1.StepState) string {
 	if to == weirv1.StepState_STEP_STATE_QUEUED {
 		to = weirv1.StepState_STEP_STATE_FAILED
@@ -143,27 +144,28 @@ func result(to weirv1.StepState) string {
 	return strings.ToLower(strings.TrimPrefix(to.String(), "STEP_STATE_"))
 }
 
-// complete adds what the events do not tell any more: the beginning of the last try.
-func complete(told *weirv1.StepTimes, step *weirv1.Step) {
-	if step.GetStartedAt() == nil || slices.ContainsFunc(told.Spans, func(s *weirv1.Span) bool { return s.What == Worked }) {
+// fillFromStep reconstructs the spans of the last attempt from the step, if its events were dropped.
+func fillFromStep(stepTimes *weirv1.StepTimes, step *weirv1.Step) {
+	if step.GetStartedAt() == nil || slices.ContainsFunc(stepTimes.Spans, func(s *weirv1.Span) bool { return s.What == Worked }) {
 		return
 	}
 	work := &weirv1.Span{What: Worked, Attempt: max(step.GetAttempt(), 1), Begin: step.GetStartedAt(), End: step.GetEndedAt()}
 	if work.End != nil {
 		work.Result, work.Reason = result(step.GetState()), step.GetReason()
 	}
-	told.Spans = []*weirv1.Span{work}
+	stepTimes.Spans = []*weirv1.Span{work}
 	if queued := step.GetQueuedAt(); queued != nil && compare(queued, work.Begin) < 0 {
-		told.Spans = []*weirv1.Span{{What: Waited, Attempt: work.Attempt, Begin: queued, End: work.Begin}, work}
+		stepTimes.Spans = []*weirv1.Span{{What: Waited, Attempt: work.Attempt, Begin: queued, End: work.Begin}, work}
 	}
 }
 
-// summarise says what took how long. Steps work side by side, so each moment counts once: as work if any step did some that was not in vain.
-func summarise(times *weirv1.ShowTimesResponse) string {
+// summarize describes where a run's time went. Steps run concurrently, so each instant counts once: as useful work if
+// any step did some, otherwise as a failed attempt, and otherwise as waiting.
+func summarize(times *weirv1.ShowTimesResponse) string {
 	if times.Begin == nil || times.End == nil {
 		return ""
 	}
-	var worked, vain, waited []interval
+	var worked, wasted, waited []interval
 	longest, name := time.Duration(0), ""
 	for _, step := range times.Steps {
 		took := time.Duration(0)
@@ -178,7 +180,7 @@ func summarise(times *weirv1.ShowTimesResponse) string {
 				waited = append(waited, part)
 				continue
 			case repeated && span.Result == "failed":
-				vain = append(vain, part)
+				wasted = append(wasted, part)
 			default:
 				worked = append(worked, part)
 			}
@@ -188,9 +190,9 @@ func summarise(times *weirv1.ShowTimesResponse) string {
 			longest, name = took, step.Step
 		}
 	}
-	useful := length(worked)
-	repeated := length(slices.Concat(worked, vain)) - useful
-	idle := length(slices.Concat(worked, vain, waited)) - useful - repeated
+	useful := unionLength(worked)
+	repeated := unionLength(slices.Concat(worked, wasted)) - useful
+	idle := unionLength(slices.Concat(worked, wasted, waited)) - useful - repeated
 	total := useful + repeated + idle
 	if longest == 0 {
 		if idle == 0 {
@@ -206,7 +208,7 @@ func summarise(times *weirv1.ShowTimesResponse) string {
 		took time.Duration
 		text string
 	}{{repeated, "in failed attempts"}, {idle, "waiting"}} {
-		if part.took*20 >= total && part.took >= time.Second { // Less is not worth a word.
+		if part.took*20 >= total && part.took >= time.Second { // Omit negligible parts.
 			text += fmt.Sprintf("; %s %s", humanize.Duration(part.took), part.text)
 		}
 	}
@@ -215,8 +217,8 @@ func summarise(times *weirv1.ShowTimesResponse) string {
 
 type interval struct{ begin, end time.Time }
 
-// length returns how long at least one of the intervals lasted.
-func length(intervals []interval) (sum time.Duration) {
+// unionLength returns the total length of the union of intervals.
+func unionLength(intervals []interval) (sum time.Duration) {
 	slices.SortFunc(intervals, func(a, b interval) int { return cmp.Or(a.begin.Compare(b.begin), a.end.Compare(b.end)) })
 	var until time.Time
 	for _, i := range intervals {

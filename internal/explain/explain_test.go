@@ -18,7 +18,7 @@ func at(seconds float64) *timestamppb.Timestamp {
 	return timestamppb.New(noon.Add(time.Duration(seconds * float64(time.Second))))
 }
 
-// task is a process of step train, or of the step that its id names.
+// task returns a task that exited end seconds after noon. id has the form step/attempt/role/index/incarnation.
 func task(id string, end float64, exit *weirv1.Exit) *weirv1.Task {
 	parts := strings.Split(id, "/")
 	t := &weirv1.Task{Id: "R/" + id, Role: weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[2])]), Node: "b3", Exit: exit, EndedAt: at(end), Resources: &weirv1.Resources{MemoryBytes: 4 << 30}}
@@ -26,26 +26,26 @@ func task(id string, end float64, exit *weirv1.Exit) *weirv1.Task {
 	return t
 }
 
-func lost(t *weirv1.Task) *weirv1.Event {
+func lostEvent(t *weirv1.Task) *weirv1.Event {
 	return &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: "train", TaskId: t.Id, Exit: t.Exit, Time: t.EndedAt, Message: Process(t.Role, t.Index) + " on b3 ended"}
 }
 
-// failed is a run whose only step has failed.
-func failed(step *weirv1.Step, failure *weirv1.Failure, events ...*weirv1.Event) *weirv1.Run {
+// failedRun returns a run whose only step has failed.
+func failedRun(step *weirv1.Step, failure *weirv1.Failure, events ...*weirv1.Event) *weirv1.Run {
 	step.State, failure.Step = weirv1.StepState_STEP_STATE_FAILED, step.Name
 	return &weirv1.Run{Id: "R", Number: 7, State: weirv1.RunState_RUN_STATE_FAILED, Steps: []*weirv1.Step{step}, Failure: failure, Events: events, StartedAt: at(0), EndedAt: at(60)}
 }
 
-func said(text string) ([]*weirv1.NumberedLine, int) {
+func logEndingWith(text string) ([]*weirv1.NumberedLine, int) {
 	return []*weirv1.NumberedLine{{Number: 40, Text: "epoch 1"}, {Number: 41, Text: text}}, 1
 }
 
-func TestFailuresAreToldByTheirFirstCause(t *testing.T) {
+func TestFailureReportsRootCause(t *testing.T) {
 	outOfMemory := task("train/3/worker/1/1", 50, &weirv1.Exit{Code: 137, Signal: "SIGKILL", OutOfMemory: true, PeakMemoryBytes: 4 << 30 * 99 / 100})
-	fellWithIt := task("train/3/ps/0/1", 51, &weirv1.Exit{Code: 1, Message: "the connection to worker 1 is lost"})
+	collateral := task("train/3/ps/0/1", 51, &weirv1.Exit{Code: 1, Message: "the connection to worker 1 is lost"})
 	groups := []*weirv1.TaskGroup{{Role: weirv1.Role_ROLE_WORKER, Resources: outOfMemory.Resources}}
-	keyError, guilty := said("KeyError: 'age'")
-	inner := failed(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("clean/1/command/0/1", 9, &weirv1.Exit{Code: 1, Message: "KeyError: 'age'"})})
+	keyError, errorLine := logEndingWith("KeyError: 'age'")
+	inner := failedRun(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("clean/1/command/0/1", 9, &weirv1.Exit{Code: 1, Message: "KeyError: 'age'"})})
 	inner.Id, inner.Number = "S", 8
 	sweep := &weirv1.Step{Name: "trial", Children: &weirv1.Children{Loop: true, List: []*weirv1.Child{
 		{RunId: "A", Number: 5, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Each: `{"rate":0.1}`}, {RunId: "S", Number: 8, State: weirv1.RunState_RUN_STATE_FAILED, Each: `{"rate":0.2}`},
@@ -58,51 +58,51 @@ func TestFailuresAreToldByTheirFirstCause(t *testing.T) {
 		first    string // command of the first advice
 	}{
 		{
-			"a worker without memory tears down a server",
-			Facts{Run: failed(&weirv1.Step{Name: "train", Operator: "train", MaxAttempts: 3, Groups: groups}, &weirv1.Failure{Attempt: 3, Task: fellWithIt}, lost(outOfMemory), lost(fellWithIt)), Guilty: -1},
-			memory, "train failed: worker 1 on b3 ran out of memory (4.0 of 4.0 GiB), third attempt", "weir run retry 7 --set train.resources.memory=8GiB",
+			"an out-of-memory worker takes down a server",
+			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", MaxAttempts: 3, Groups: groups}, &weirv1.Failure{Attempt: 3, Task: collateral}, lostEvent(outOfMemory), lostEvent(collateral)), Guilty: -1},
+			kindMemory, "train failed: worker 1 on b3 ran out of memory (4.0 of 4.0 GiB), third attempt", "weir run retry 7 --set train.resources.memory=8GiB",
 		},
 		{
 			"an exception in a script",
-			Facts{Run: failed(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: inner.Failure.Task}), Lines: keyError, Guilty: guilty, Place: "clean.py:12"},
-			exited, "clean failed: KeyError: 'age' (clean.py:12)", "weir submit FILE --from-run 7",
+			Facts{Run: failedRun(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: inner.Failure.Task}), Lines: keyError, Guilty: errorLine, Place: "clean.py:12"},
+			kindExit, "clean failed: KeyError: 'age' (clean.py:12)", "weir submit FILE --from-run 7",
 		},
 		{
-			"a command that says nothing",
-			Facts{Run: failed(&weirv1.Step{Name: "check", Operator: "command", Config: `{"command": ["test", "-f", "x"]}`}, &weirv1.Failure{Attempt: 1, Task: task("check/1/command/0/1", 9, &weirv1.Exit{Code: 1})}), Guilty: -1},
-			exited, "check failed: 'test -f x' exited with code 1 and no error message", "weir submit FILE --from-run 7",
+			"a command without an error message",
+			Facts{Run: failedRun(&weirv1.Step{Name: "check", Operator: "command", Config: `{"command": ["test", "-f", "x"]}`}, &weirv1.Failure{Attempt: 1, Task: task("check/1/command/0/1", 9, &weirv1.Exit{Code: 1})}), Guilty: -1},
+			kindExit, "check failed: 'test -f x' exited with code 1 and no error message", "weir submit FILE --from-run 7",
 		},
 		{
-			"a limit of time",
-			Facts{Run: failed(&weirv1.Step{Name: "slow", TimeoutMs: 90_000}, &weirv1.Failure{Attempt: 1, Message: "it took longer than its timeout of 1m30s"}), Guilty: -1},
-			late, "slow failed: it took longer than its timeout of 1m30s", "weir run retry 7 --set slow.timeout=3m0s",
+			"a timeout",
+			Facts{Run: failedRun(&weirv1.Step{Name: "slow", TimeoutMs: 90_000}, &weirv1.Failure{Attempt: 1, Message: "it took longer than its timeout of 1m30s"}), Guilty: -1},
+			kindTimeout, "slow failed: it took longer than its timeout of 1m30s", "weir run retry 7 --set slow.timeout=3m0s",
 		},
 		{
-			"somebody kills it",
-			Facts{Run: failed(&weirv1.Step{Name: "fit", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fit/1/command/0/1", 9, &weirv1.Exit{Signal: "SIGKILL"})}), Guilty: -1},
-			signal, "fit failed: the command on b3 was killed by SIGKILL, which Weir did not send", "weir run retry 7",
+			"an external kill",
+			Facts{Run: failedRun(&weirv1.Step{Name: "fit", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fit/1/command/0/1", 9, &weirv1.Exit{Signal: "SIGKILL"})}), Guilty: -1},
+			kindSignal, "fit failed: the command on b3 was killed by SIGKILL, which Weir did not send", "weir run retry 7",
 		},
 		{
-			"a letter in a column of numbers",
+			"a string in a numeric column",
 			Facts{Run: &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_FAILED, Inputs: map[string]string{"table": `"/srv/days.csv"`}, Steps: []*weirv1.Step{{Name: "split", Operator: "split"}}, Failure: &weirv1.Failure{
 				Step: "split", Attempt: 1, Task: task("split/1/worker/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: `split: days.csv:17: column age: "old" is not a number`}),
 			}}, Guilty: -1},
-			data, `split failed: days.csv:17: column age: "old" is not a number`, "weir run retry 7 -p table=FILE",
+			kindData, `split failed: days.csv:17: column age: "old" is not a number`, "weir run retry 7 -p table=FILE",
 		},
 		{
-			"a rate that is too high",
-			Facts{Run: failed(&weirv1.Step{Name: "train", Operator: "train", Config: `{"optimizer": {"rate": 0.3}}`}, &weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "the gradient is not finite"})}), Guilty: -1},
-			numbers, "train failed: the gradient is not finite", "weir run retry 7 --set train.optimizer.learning_rate=0.03",
+			"a learning rate that is too high",
+			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", Config: `{"optimizer": {"rate": 0.3}}`}, &weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "the gradient is not finite"})}), Guilty: -1},
+			kindNonFinite, "train failed: the gradient is not finite", "weir run retry 7 --set train.optimizer.learning_rate=0.03",
 		},
 		{
 			"a command whose node has restarted",
-			Facts{Run: failed(&weirv1.Step{Name: "fetch", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fetch/1/command/0/1", 9, &weirv1.Exit{Message: "was lost when its node restarted", WithNode: true})}), Guilty: -1},
-			node, "fetch failed: the command on b3 was lost when its node restarted", "weir run retry 7",
+			Facts{Run: failedRun(&weirv1.Step{Name: "fetch", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fetch/1/command/0/1", 9, &weirv1.Exit{Message: "was lost when its node restarted", WithNode: true})}), Guilty: -1},
+			kindNode, "fetch failed: the command on b3 was lost when its node restarted", "weir run retry 7",
 		},
 		{
 			"some runs of a sweep",
-			Facts{Run: failed(sweep, &weirv1.Failure{Attempt: 1, Message: "1 of 2 runs did not succeed"}), Failed: inner, Path: []string{"trial"}, Lines: keyError, Guilty: guilty},
-			exited, "trial failed in 1 of 2 runs, first in run 8 with rate 0.2: clean failed: KeyError: 'age'", "weir submit FILE --from-run 7",
+			Facts{Run: failedRun(sweep, &weirv1.Failure{Attempt: 1, Message: "1 of 2 runs did not succeed"}), Failed: inner, Path: []string{"trial"}, Lines: keyError, Guilty: errorLine},
+			kindExit, "trial failed in 1 of 2 runs, first in run 8 with rate 0.2: clean failed: KeyError: 'age'", "weir submit FILE --from-run 7",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -114,13 +114,13 @@ func TestFailuresAreToldByTheirFirstCause(t *testing.T) {
 				t.Errorf("the first advice is %q, want %q", r.Advice[0].Command, c.first)
 			}
 			if isLog := func(a *weirv1.Advice) bool { return a.Kind == "log" && a.Line == 41 }; len(c.facts.Lines) > 0 && !slices.ContainsFunc(r.Advice, isLog) {
-				t.Errorf("nothing leads to line 41: %v", r.Advice)
+				t.Errorf("no advice links to line 41: %v", r.Advice)
 			}
 		})
 	}
 }
 
-func TestRunsThatGoOnSayHowFarTheyAre(t *testing.T) {
+func TestActiveRunReportsProgress(t *testing.T) {
 	run := &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{
 		{Name: "train", State: weirv1.StepState_STEP_STATE_RUNNING, StartedAt: at(0)},
 		{Name: "other", State: weirv1.StepState_STEP_STATE_QUEUED, QueuedAt: at(5), Reason: "needs 2 CPU: run 3 has them"},
@@ -135,7 +135,7 @@ func TestRunsThatGoOnSayHowFarTheyAre(t *testing.T) {
 	}
 }
 
-func TestRunsThatSucceededAreComparedWithTheOneBefore(t *testing.T) {
+func TestSuccessfulRunIsComparedWithEarlierRun(t *testing.T) {
 	run := &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Steps: []*weirv1.Step{{Name: "evaluate", Outputs: map[string]string{"log_loss": "0.25"}}}}
 	facts := Facts{
 		Run: run, Earlier: &weirv1.RunSummary{Number: 4, Metrics: map[string]float64{"evaluate.log_loss": 0.5}}, Rivals: true,
@@ -146,19 +146,19 @@ func TestRunsThatSucceededAreComparedWithTheOneBefore(t *testing.T) {
 	}
 	facts.Rivals = false
 	if r := Explain(facts); r.Outcome.EarlierRun != 0 || strings.Contains(r.Sentence, "run 4") {
-		t.Errorf("they were scored on other records: got %v", r)
+		t.Errorf("runs with different test sets were compared: %v", r)
 	}
 }
 
-// A place may also be in a library, or in a text that a program was given.
-func TestOnlyFilesOfTheUserAreToBeCorrected(t *testing.T) {
-	for place, want := range map[string]string{
+// An error location may be in a library or in code passed as a string, which the user cannot fix.
+func TestAdviceNamesOnlyUserFiles(t *testing.T) {
+	for location, want := range map[string]string{
 		"train.py:12": "train.py", "<string>:1": "the workflow", "/usr/lib/python3/site-packages/torch/nn.py:7": "the workflow", "": "the workflow",
 	} {
-		run := failed(&weirv1.Step{Name: "train"}, &weirv1.Failure{Step: "train", Message: "no luck"})
-		advice := Explain(Facts{Run: run, Guilty: -1, Place: place}).Advice
+		run := failedRun(&weirv1.Step{Name: "train"}, &weirv1.Failure{Step: "train", Message: "no luck"})
+		advice := Explain(Facts{Run: run, Guilty: -1, Place: location}).Advice
 		if got := advice[0].Text; got != "Fix "+want+" and resubmit" {
-			t.Errorf("%s: %s", place, got)
+			t.Errorf("%s: %s", location, got)
 		}
 	}
 }

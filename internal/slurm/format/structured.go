@@ -11,12 +11,13 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// object is a part of what --json and --yaml print. Its keys are those of Slurm's OpenAPI v0.0.38 for which Weir has values.
+// object is a JSON object in the output of --json and --yaml. Its keys are the subset of Slurm's OpenAPI v0.0.38 for
+// which Weir has values.
 type object = map[string]any
 
-func wantsData(line slurm.Line) bool { return line.Has("json") || line.Has("yaml") }
+func wantsStructured(line slurm.Line) bool { return line.Has("json") || line.Has("yaml") }
 
-func printData[R any](line slurm.Line, key string, rows []R, dataOf func(R) object) (string, error) {
+func printStructured[R any](line slurm.Line, key string, rows []R, dataOf func(R) object) (string, error) {
 	list := make([]object, len(rows))
 	for i, row := range rows {
 		list[i] = dataOf(row)
@@ -31,15 +32,15 @@ func printData[R any](line slurm.Line, key string, rows []R, dataOf func(R) obje
 	}
 	var out strings.Builder
 	for line := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n") {
-		out.WriteString(printable(line) + "\n") // The writer of YAML leaves control characters as they are.
+		out.WriteString(printable(line) + "\n") // The YAML encoder does not escape control characters.
 	}
 	return out.String(), err
 }
 
-// epoch returns 0 for the zero time.
+// epoch returns t in Unix seconds, or 0 for the zero time.
 func epoch(t time.Time) int64 { return max(t.Unix(), 0) }
 
-// orNil makes null of a zero value.
+// orNil converts a zero value to JSON null.
 func orNil[V comparable](value V) any {
 	if value == *new(V) {
 		return nil
@@ -47,7 +48,7 @@ func orNil[V comparable](value V) any {
 	return value
 }
 
-// arrayData returns the index of one task, or the text for several that wait together.
+// arrayData returns the index of a single array task, or the formatted indices of several pending ones.
 func (j job) arrayData() (index any, several string) {
 	if len(j.GetArrayIndices()) == 1 {
 		return j.GetArrayIndices()[0], ""
@@ -70,7 +71,7 @@ func queuedData(j job) object {
 		"cpus_per_task": orNil(spec.GetCpusPerTask()), "tasks_per_node": spec.GetTasksPerNode(), "features": spec.GetConstraint(),
 		"memory_per_node": orNil(spec.GetMemoryPerNode() >> 20), "memory_per_cpu": orNil(spec.GetMemoryPerCpu() >> 20),
 		"required_nodes": hostList(spec.GetRequiredNodes()), "excluded_nodes": hostList(spec.GetExcludedNodes()),
-		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), bit(!j.waits())), "tres_per_node": devices("gres:", spec.GetGres()),
+		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), bit(!j.isPending())), "tres_per_node": devices("gres:", spec.GetGres()),
 		"command": j.command(), "current_working_directory": spec.GetDirectory(),
 		"standard_input": j.stdin(), "standard_output": j.GetOutput(), "standard_error": j.stderr(),
 	}
@@ -149,7 +150,7 @@ func nodeData(n node) object {
 	why, since, who := n.reason()
 	return object{
 		"name": n.GetName(), "hostname": n.GetName(), "address": n.GetHost(), "partitions": n.partitions(), "slurmd_version": n.GetVersion(),
-		"state": n.use(), "state_flags": n.flags(), "reason": why, "reason_changed_at": epoch(since), "reason_set_by_user": orNil(who),
+		"state": n.baseState(), "state_flags": n.flags(), "reason": why, "reason_changed_at": epoch(since), "reason_set_by_user": orNil(who),
 		"cpus": n.cpus(), "alloc_cpus": n.usedCPUs(), "idle_cpus": n.cpus() - n.usedCPUs(), "sockets": n.cpus(), "cores": 1, "threads": 1,
 		"real_memory": n.megabytes(), "alloc_memory": n.usedMegabytes(), "free_memory": n.megabytes() - n.usedMegabytes(),
 		"features": n.features(), "active_features": n.features(), "gres": n.gres(n.GetCapacity()), "gres_used": n.gres(n.GetUsed()),

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestGuiltyFindsWhatProgramsSayOfTheirErrors(t *testing.T) {
+func TestFindErrorRecognizesCommonFormats(t *testing.T) {
 	for _, c := range []struct{ name, log, line, place string }{
 		{"an exception within a package", `epoch 3
 Traceback (most recent call last):
@@ -63,24 +63,25 @@ SyntaxError: '(' was never closed`, "SyntaxError: '(' was never closed", "/tmp/x
 	}
 }
 
-// Two streams of a process reach its log by two ways. What it printed before an exception can stand in the middle of that, or behind it.
-func TestATracebackIsReadWithoutWhatWasPrintedMeanwhile(t *testing.T) {
+// Stdout and stderr reach the log separately, so output from before an exception can appear inside or after its
+// traceback.
+func TestTracebackOmitsInterleavedStdout(t *testing.T) {
 	lines := []Line{{"epoch 1", false}, {traceback, true}, {`  File "a.py", line 3, in <module>`, true}, {"epoch 2", false}, {"KeyError: 'age'", true}, {"epoch 3", false}}
 	if e := Guilty(lines, "", 12); !slices.Equal(e.Lines, []int{0, 1, 2, 4, 5}) || e.Guilty != 3 || e.Place != "a.py:3" {
 		t.Errorf("got %v at %s", e.Lines, e.Place)
 	}
 	if e := Guilty(lines, "", 2); !slices.Equal(e.Lines, []int{1, 4}) {
-		t.Errorf("got %v, want where it begins and ends", e.Lines)
+		t.Errorf("got %v, want the first and last lines of the traceback", e.Lines)
 	}
 	if e := Guilty([]Line{{"cannot do 4", true}, {"trial 4", false}}, "", 12); e.Lines[e.Guilty] != 0 {
-		t.Errorf("got %v, want what stderr has", e.Lines)
+		t.Errorf("got %v, want the line on stderr", e.Lines)
 	}
 	if e := Guilty([]Line{{"a: no such table b", true}, {"bye", true}}, "no such table b", 12); e.Lines[e.Guilty] != 0 {
-		t.Errorf("got %v, want what the process said of its end", e.Lines)
+		t.Errorf("got %v, want the line with the exit message", e.Lines)
 	}
 }
 
-func TestALongTracebackKeepsTheFramesOfTheUser(t *testing.T) {
+func TestLongTracebackKeepsUserFrames(t *testing.T) {
 	const outer, inner = `  File "/venv/lib/python3.11/site-packages/torch/a.py", line 7, in load`, `  File "/venv/lib/python3.11/site-packages/torch/b.py", line 9, in open`
 	var lines []Line
 	for _, text := range []string{
@@ -89,35 +90,35 @@ func TestALongTracebackKeepsTheFramesOfTheUser(t *testing.T) {
 	} {
 		lines = append(lines, Line{Text: text, Stderr: true})
 	}
-	for most, want := range map[int][]int{
+	for limit, want := range map[int][]int{
 		11: {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10},
 		9:  {0, 1, 2, 3, 4, 5, 8, 9, 10},
 		7:  {0, 1, 2, 3, 4, 5, 10},
 		5:  {0, 3, 4, 5, 10},
 		1:  {10},
 	} {
-		if e := Guilty(lines, "", most); !slices.Equal(e.Lines, want) || e.Place != "net.py:5" || len(e.Lines) > most {
-			t.Errorf("of %d lines got %v at %s, want %v", most, e.Lines, e.Place, want)
+		if e := Guilty(lines, "", limit); !slices.Equal(e.Lines, want) || e.Place != "net.py:5" || len(e.Lines) > limit {
+			t.Errorf("of %d lines got %v at %s, want %v", limit, e.Lines, e.Place, want)
 		}
 	}
 }
 
-func TestWhatMeasuresAnErrorIsNone(t *testing.T) {
+func TestErrorMetricsAreNotErrorLines(t *testing.T) {
 	for _, line := range []string{"test error: 0.12", "Error rate 0.1", "0 errors", "mean absolute error 3.1", "loss 0.2  error 0.1", "no Errors found"} {
 		if Alarms(line) {
-			t.Errorf("%q alarms", line)
+			t.Errorf("%q is classified as an error", line)
 		}
 	}
 }
 
-// The quick look must pass over no line that the exact one finds.
+// The prefilter must accept every line that IsErrorLine accepts.
 func FuzzAlarms(f *testing.F) {
 	for _, line := range []string{"ValueError: x", "a.c:1:2: fatal error: x", "thread 'main' panicked at a.rs", "[ERROR] x", `"level":"ERROR"`} {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
 		if Alarms(line) && !MayAlarm([]byte(line)) {
-			t.Errorf("%q alarms, and has none of the hints", line)
+			t.Errorf("%q is an error line but contains no hint", line)
 		}
 		lines := []Line{{line, true}, {traceback, true}, {line, false}, {line, true}}
 		if e := Guilty(lines, line, 3); len(e.Lines) > 3 || !slices.IsSorted(e.Lines) {
