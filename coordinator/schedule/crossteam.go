@@ -14,7 +14,7 @@ func DefaultSettings() *weirv1.QueueSettings {
 	return &weirv1.QueueSettings{CrossTeamPreemption: weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED}
 }
 
-// hasHighestPriority reports whether highest_priority is set for a team or user, by name or through Everybody.
+// hasHighestPriority reports whether highest_priority is set for a team or user, by name or through Wildcard.
 func hasHighestPriority(all map[string]*weirv1.Allowance, name string) bool {
 	return all[name].GetHighestPriority() != 0 || all[Everybody].GetHighestPriority() != 0
 }

@@ -177,7 +177,7 @@ func (p *pass) turns(tier Standing, priority level) heap[teamTurn] {
 	return newHeap(teams, earlierTeam)
 }
 
-func (p *pass) scores(m *member) (ofPerson, ofTeam float64) {
+func (p *pass) scores(m *member) (ofUser, ofTeam float64) {
 	if p.settings.ByArrival {
 		return 0, 0
 	}

@@ -92,7 +92,7 @@ func TestPlaceOnFree(t *testing.T) {
 		want []string
 	}{
 		{
-			"processes of a command share one node, though a fuller one has room for some",
+			"processes of a command share one node, even if some fit on a fuller one",
 			[]schedule.Node{withGPUs(node("a", 8000, 8*gib), 1), withGPUs(node("b", 8000, 16*gib), 3), withGPUs(node("c", 8000, 32*gib), 4)},
 			[]schedule.Gang{onGPUs(gang("g", command, 3, gib), 1)},
 			[]string{"g/0 on b", "g/1 on b", "g/2 on b"},

@@ -18,7 +18,7 @@ const (
 	DefaultPatience = 24 * time.Hour
 )
 
-// Everybody is the wildcard name whose settings are the defaults for all teams or all users.
+// Wildcard is the name whose settings are the defaults for all teams or all users.
 const Everybody = "*"
 
 // settings is a cluster's queue settings with the defaults filled in.
@@ -35,7 +35,7 @@ func settingsOf(s *weirv1.QueueSettings) settings {
 }
 
 // AllowanceOf returns the effective allowance of a team or user. Unset fields other than the quota are inherited from
-// Everybody.
+// Wildcard.
 func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowance {
 	own, common := all[name], all[Everybody]
 	a := &weirv1.Allowance{

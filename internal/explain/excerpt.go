@@ -117,29 +117,29 @@ func upTo(lines []Line, errorLine, limit int) Excerpt {
 
 // lastError finds the last error in one stream, which is given as indexes into lines.
 func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
-	texts := make([]string, len(stream))
+	streamLines := make([]string, len(stream))
 	for i, line := range stream {
-		texts[i] = lines[line].Text
+		streamLines[i] = lines[line].Text
 	}
-	last := len(texts) - 1
-	for last >= 0 && (!Alarms(texts[last]) || strings.Contains(texts[last], "Exception ignored in")) {
+	last := len(streamLines) - 1
+	for last >= 0 && (!Alarms(streamLines[last]) || strings.Contains(streamLines[last], "Exception ignored in")) {
 		last--
 	}
 	if last < 0 {
 		return Excerpt{}, false
 	}
 	for begin := last; begin >= 0; begin-- {
-		at := strings.Index(texts[begin], traceback)
+		at := strings.Index(streamLines[begin], traceback)
 		if at < 0 {
 			continue
 		}
-		errorLine, location := parseTraceback(texts, begin, texts[begin][:at])
+		errorLine, location := parseTraceback(streamLines, begin, streamLines[begin][:at])
 		if errorLine < last { // This traceback belongs to an earlier error.
 			break
 		}
 		if errorLine-begin >= limit {
 			e := Excerpt{Place: location}
-			for _, i := range abridge(texts[:errorLine+1], begin, limit) {
+			for _, i := range abridge(streamLines[:errorLine+1], begin, limit) {
 				e.Lines = append(e.Lines, stream[i])
 			}
 			return e, true
@@ -150,7 +150,7 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 		return Excerpt{Lines: e.Lines[max(len(e.Lines)-limit, 0):], Place: location}, true
 	}
 	e = upTo(lines, stream[last], limit)
-	e.Place = locationNear(texts, last)
+	e.Place = locationNear(streamLines, last)
 	return e, true
 }
 

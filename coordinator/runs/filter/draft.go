@@ -43,8 +43,8 @@ func ReadDraft(text string) Draft {
 	}
 	listed := false // inside (…)
 	for _, t := range tokens {
-		is := func(texts ...string) bool {
-			return t.kind != quoted && slices.ContainsFunc(texts, func(text string) bool { return strings.EqualFold(t.text, text) })
+		is := func(words ...string) bool {
+			return t.kind != quoted && slices.ContainsFunc(words, func(text string) bool { return strings.EqualFold(t.text, text) })
 		}
 		switch d.Expected {
 		case ExpectField:

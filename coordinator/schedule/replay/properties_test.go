@@ -283,9 +283,9 @@ func TestLaterWorkDoesNotDelayTheHead(t *testing.T) {
 
 func TestLimitsAreEnforced(t *testing.T) {
 	forSeeds(t, func(t *testing.T, w *scenario) {
-		ofPerson := &weirv1.Amount{CpuMillis: new(uint64(4+w.IntN(12)) * 1000), Steps: new(uint64(1 + w.IntN(3)))}
+		ofUser := &weirv1.Amount{CpuMillis: new(uint64(4+w.IntN(12)) * 1000), Steps: new(uint64(1 + w.IntN(3)))}
 		ofTeam := &weirv1.Amount{Gpus: new(uint64(w.IntN(5))), MemoryBytes: new(uint64(8+w.IntN(24)) * gib)}
-		w.Settings.People = map[string]*weirv1.Allowance{schedule.Everybody: {Limit: ofPerson}}
+		w.Settings.People = map[string]*weirv1.Allowance{schedule.Everybody: {Limit: ofUser}}
 		w.Settings.Teams = map[string]*weirv1.Allowance{"red": {Limit: ofTeam}}
 		w.Handover = time.Minute
 		w.fill(6, w.anyPriority)
@@ -293,8 +293,8 @@ func TestLimitsAreEnforced(t *testing.T) {
 			for _, one := range allocs {
 				has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person })
 				_, steps := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person && h.Tenure != schedule.Leaving })
-				if has.CPUMillis > int64(*ofPerson.CpuMillis) || steps > int(*ofPerson.Steps) {
-					t.Fatalf("at %v %s has %v in %d steps, with a limit of %v", now, one.Person, has, steps, ofPerson)
+				if has.CPUMillis > int64(*ofUser.CpuMillis) || steps > int(*ofUser.Steps) {
+					t.Fatalf("at %v %s has %v in %d steps, with a limit of %v", now, one.Person, has, steps, ofUser)
 				}
 			}
 			if has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Team == "red" }); has.GPUs > int64(*ofTeam.Gpus) || has.MemoryBytes > int64(*ofTeam.MemoryBytes) {
@@ -368,10 +368,10 @@ func TestSharesFollowWeights(t *testing.T) {
 		for _, team := range teams {
 			weight := float64(1 + w.IntN(3))
 			w.Settings.Teams[team], all = &weirv1.Allowance{Weight: weight}, all+weight
-			people := 1 + w.IntN(4)
+			users := 1 + w.IntN(4)
 			for i := range 130 + w.IntN(30) {
 				w.jobs = append(w.jobs, replay.Job{
-					Team: team, Person: fmt.Sprint(team, i%people), Runs: time.Duration(50+w.IntN(40)) * time.Minute,
+					Team: team, Person: fmt.Sprint(team, i%users), Runs: time.Duration(50+w.IntN(40)) * time.Minute,
 					Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: 1, Each: schedule.Resources{CPUMillis: 1000, MemoryBytes: gib}}},
 				})
 			}

@@ -75,10 +75,10 @@ func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 	sorted := slices.Sorted(slices.Values(sizes))
 	smallUpTo, largeFrom := quantile(sorted, 0.5), quantile(sorted, 0.9)
 	var all, small, large []float64
-	people, teams := make(tallies), make(tallies)
+	users, teams := make(tallies), make(tallies)
 	for i, job := range t.Jobs {
 		outcome := outcomes[i]
-		people.add(job.Person, job, sizes[i], outcome)
+		users.add(job.Person, job, sizes[i], outcome)
 		teams.add(job.Team, job, sizes[i], outcome)
 		if !outcome.Done {
 			f.NeverRan++
@@ -99,7 +99,7 @@ func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 	}
 	f.Waits, f.Small, f.Large = waitsOf(all), waitsOf(small), waitsOf(large)
 	f.Slowdown, f.CPU, f.GPUs = ratio(f.Slowdown, float64(len(all))), ratio(f.CPU, f.Makespan), ratio(f.GPUs, f.Makespan)
-	f.People, f.Teams = people.owners(), teams.owners()
+	f.People, f.Teams = users.owners(), teams.owners()
 	f.AmongPeople, f.AmongTeams = jain(f.People), jain(f.Teams)
 	return f
 }

@@ -23,9 +23,9 @@ func mustNodes(t *testing.T, kind string) []schedule.Node {
 }
 
 // job returns a job with one CPU per process, whose time limit equals its run time.
-func job(person string, processes int, submitted, runs time.Duration) replay.Job {
+func job(user string, processes int, submitted, runs time.Duration) replay.Job {
 	return replay.Job{
-		Team: "all", Person: person, Submitted: submitted, Runs: runs, Limit: runs,
+		Team: "all", Person: user, Submitted: submitted, Runs: runs, Limit: runs,
 		Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: processes, Each: schedule.Resources{CPUMillis: 1000}}},
 	}
 }
