@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestUnreadableBucketIsLeftToTheSteps(t *testing.T) {
+func TestUnreadableBucketOnlyWarns(t *testing.T) {
 	const spec = `{apiVersion: weir/v1, kind: Workflow, name: w, inputs: {data: {type: file}},
   steps: {split: {operator: split, with: {data: "${inputs.data}", label: kind}}}}`
 	path := filepath.Join(t.TempDir(), "w.yaml")

@@ -14,17 +14,18 @@ import (
 
 var pythonClass = regexp.MustCompile(`(?m)^class\s+(\w+)`)
 
-// checkClasses finds models whose class is not in its file, before a node has to. A module that is not among the files may be that of an installed
-// package, unless one of the files has nearly its name.
-func checkClasses(steps []*weirv1.Step, code []folder) error {
+// checkClasses reports a model class that is not defined in its file, so that the error appears at submission and not
+// on a node. A module that is missing from the code is assumed to be an installed package, unless a file has a similar
+// name.
+func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 	for _, step := range steps {
 		module, class, isClass := strings.Cut(workflow.ClassOf(step), ":")
-		seen, _ := workflow.CodeOf(step)
-		place := slices.IndexFunc(code, func(f folder) bool { return f.name == workflow.CodeFolder("", seen) })
-		if !isClass || place < 0 {
+		codeSetting, _ := workflow.CodeOf(step)
+		pos := slices.IndexFunc(code, func(f codeDir) bool { return f.name == workflow.CodeFolder("", codeSetting) })
+		if !isClass || pos < 0 {
 			continue
 		}
-		f := code[place]
+		f := code[pos]
 		wanted := strings.ReplaceAll(module, ".", "/")
 		var modules []string
 		for _, file := range f.files {
@@ -49,8 +50,8 @@ func checkClasses(steps []*weirv1.Step, code []folder) error {
 			}
 			return fmt.Errorf("step %s: model.class: %s has no class %s (available: %s)", step.GetName(), file, class, strings.Join(classes, ", "))
 		}
-		if near := workflow.Closest(wanted, modules); wanted != "" && near != "" {
-			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)", step.GetName(), wanted, strings.ReplaceAll(near, "/", "."), class)
+		if similar := workflow.Closest(wanted, modules); wanted != "" && similar != "" {
+			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)", step.GetName(), wanted, strings.ReplaceAll(similar, "/", "."), class)
 		}
 	}
 	return nil

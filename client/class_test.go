@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-func TestClassesAreLookedForBeforeASubmission(t *testing.T) {
-	folder := t.TempDir()
+func TestPrepareChecksModelClass(t *testing.T) {
+	dir := t.TempDir()
 	for name, content := range map[string]string{
 		"data.csv": "a,b\n1,2\n3,4\n", "net.py": "import torch\n\nclass Net(torch.nn.Module): ...\nclass Deep(Net): ...\n", "parts/__init__.py": "from .wide import Wide\n",
 	} {
-		if err := os.MkdirAll(filepath.Dir(filepath.Join(folder, name)), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -25,7 +25,7 @@ func TestClassesAreLookedForBeforeASubmission(t *testing.T) {
 		"net:Nett": "step train: model.class: net.py has no class Nett (available: Net, Deep)",
 		"nets:Net": "step train: model.class: nets.py not found next to the workflow file (did you mean net:Net?)",
 	} {
-		spec := filepath.Join(folder, "own.yaml")
+		spec := filepath.Join(dir, "own.yaml")
 		text := `apiVersion: weir/v1
 kind: Workflow
 name: own
@@ -43,8 +43,8 @@ steps:
 	}
 }
 
-// The page about PyTorch shows a workflow and its module. Both have to be right.
-func TestTheExampleForPyTorchIsAccepted(t *testing.T) {
+// The workflow and the module in the PyTorch guide must pass validation.
+func TestPrepareAcceptsPyTorchGuideExample(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "docs", "guides", "pytorch.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestTheExampleForPyTorchIsAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	files := map[string][]byte{"digits.csv.gz": data}
 	for name, language := range map[string]string{"net.py": "python", "digits.yaml": "yaml"} {
 		_, block, _ := strings.Cut(string(page), "```"+language+"\n# "+name+"\n")
@@ -61,15 +61,15 @@ func TestTheExampleForPyTorchIsAccepted(t *testing.T) {
 		files[name] = []byte(block)
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(folder, name), content, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	submission, err := Prepare(t.Context(), filepath.Join(folder, "digits.yaml"), nil)
+	submission, err := Prepare(t.Context(), filepath.Join(dir, "digits.yaml"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(submission.code) != 1 || !slices.Contains(submission.code[0].files, "net.py") {
-		t.Errorf("the code that travels is %v", submission.code)
+		t.Errorf("uploaded code: %v", submission.code)
 	}
 }

@@ -26,26 +26,27 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxSpecBytes is more than any person writes.
+// maxSpecBytes limits the size of a workflow file. It is far above that of any handwritten one.
 const maxSpecBytes = 1 << 20
 
-// Submission is a workflow that was found valid, and the request that runs it.
+// Submission is a validated workflow and the request that submits it.
 type Submission struct {
 	Workflow *workflow.Workflow
 	Request  *weirv1.SubmitRunRequest
-	// code are the folders that its commands see.
-	code []folder
-	// warnings are those of the search for input files.
+	// code lists the code directories of the workflow's command steps.
+	code []codeDir
+	// warnings were collected while resolving input files.
 	warnings []string
 }
 
-// Prepare reads a workflow from a file, which may be one of Python, gives its inputs their values (name=value), and checks everything that can be known before it
-// runs. Every error is a mistake of its user.
+// Prepare reads a workflow from a YAML or Python file, binds parameters (name=value) to its inputs, and validates
+// everything that can be checked before it runs. Every error that it returns is a user error.
 func Prepare(ctx context.Context, path string, parameters []string) (*Submission, error) {
 	return prepare(ctx, path, parameters, false, nil)
 }
 
-// PrepareOperator does the same for a workflow that others shall use: their steps give values to the inputs that have no default.
+// PrepareOperator is like Prepare for a workflow that will be registered as an operator. Inputs without a default may
+// be left unset, since the calling step provides them.
 func PrepareOperator(ctx context.Context, path string) (*Submission, error) {
 	return prepare(ctx, path, nil, true, nil)
 }
@@ -63,10 +64,11 @@ func prepare(ctx context.Context, path string, parameters []string, operator boo
 		return nil, err
 	}
 	submission, err := prepareText(ctx, filepath.Join(filepath.Dir(path), w.Name), w.Text, parameters, operator, like)
-	return submission, w.explain(err)
+	return submission, w.mapError(err)
 }
 
-// prepareText does so for the text of a workflow, which lies at a path or would.
+// prepareText is like prepare for a workflow that is already in memory. path need not exist; it is used in messages and
+// to resolve relative paths.
 func prepareText(ctx context.Context, path, text string, parameters []string, operator bool, like *weirv1.Run) (*Submission, error) {
 	declared, err := workflow.ParseInputs(path, text)
 	if err != nil {
@@ -77,32 +79,32 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 		return nil, err
 	}
 	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: path, Spec: text, Inputs: values, OwnFolders: true}
-	var found findings
+	var found inputReport
 	if like != nil && inheritInputs(ctx, declared, values, like) {
-		operator = true // The cluster gives the remaining inputs their values.
+		operator = true // Allow unset inputs: the cluster fills them in.
 	}
 	for _, input := range declared {
 		if input.Kind != workflow.File {
 			continue
 		}
-		folder := filepath.Dir(path)
+		dir := filepath.Dir(path)
 		value, given := values[input.Name]
 		if given {
-			folder = "."
+			dir = "."
 		} else {
 			value = input.Default
 		}
 		if value == "" {
-			continue // Compile says that the input lacks a value
+			continue // Compile reports the missing value.
 		}
-		name, files, err := findFiles(ctx, folder, value, &found)
+		name, files, err := findFiles(ctx, dir, value, &found)
 		if err != nil {
 			return nil, fmt.Errorf("input %s: %w", input.Name, err)
 		}
 		values[input.Name] = name
 		request.Files = append(request.Files, files...)
 	}
-	// Other workflows that it names, and the files that these read by default, are found by their own folders.
+	// Nested workflows and their default input files are resolved relative to the file that names them.
 	request.Workflows = workflow.Gather(text, func(name string) (string, error) {
 		return readSpec(filepath.Join(filepath.Dir(path), filepath.FromSlash(name)))
 	})
@@ -141,19 +143,20 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err != nil {
 		return nil, err
 	}
-	found.warnings = append(found.warnings, resetInputs(w, parameters, like)...)
+	found.warnings = append(found.warnings, revertedInputWarnings(w, parameters, like)...)
 	request.Fresh = found.unread // Without digests, a cached step could not notice that the objects have changed.
 	return &Submission{Workflow: w, Request: request, code: code, warnings: found.warnings}, nil
 }
 
-// Inputs reads values (name=value) for some of the inputs that a workflow declares, as JSON, and finds the files that they name from the
-// current folder. It is InputsWithWarnings without the warnings.
+// Inputs is InputsWithWarnings without the warnings.
 func Inputs(ctx context.Context, file, text string, parameters []string) (map[string]string, []*weirv1.InputFile, error) {
 	values, files, _, err := InputsWithWarnings(ctx, file, text, parameters)
 	return values, files, err
 }
 
-// InputsWithWarnings is Inputs with a warning for each bucket URL that this client may not read, and so has no files.
+// InputsWithWarnings encodes parameters (name=value) as JSON values for the inputs that a workflow declares, and
+// resolves file inputs relative to the working directory. It returns a warning, and no files, for each bucket URL that
+// this client cannot read.
 func InputsWithWarnings(ctx context.Context, file, text string, parameters []string) (
 	values map[string]string, all []*weirv1.InputFile, warnings []string, err error,
 ) {
@@ -165,7 +168,7 @@ func InputsWithWarnings(ctx context.Context, file, text string, parameters []str
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	var found findings
+	var found inputReport
 	for _, input := range declared {
 		value, given := values[input.Name]
 		if !given || input.Kind != workflow.File {
@@ -196,7 +199,7 @@ func readSpec(path string) (string, error) {
 	return string(content), nil
 }
 
-// typedValues turns name=value into JSON of the type that the input was declared with.
+// typedValues encodes each name=value parameter as JSON of the input's declared type.
 func typedValues(declared []workflow.Input, parameters []string) (map[string]string, error) {
 	values := make(map[string]string)
 	for _, parameter := range parameters {
@@ -221,17 +224,17 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 	return values, nil
 }
 
-// findFiles makes a path or glob absolute and takes the digests of what it names. An URL stays as it is. One that this
-// client may not read is left to the steps, which have other credentials, and adds a warning.
-func findFiles(ctx context.Context, folder, value string, found *findings) (string, []*weirv1.InputFile, error) {
+// findFiles makes a path or glob absolute and hashes the files that it matches. A URL is returned unchanged. If this
+// client cannot read the URL, findFiles only adds a warning, because the steps have other credentials.
+func findFiles(ctx context.Context, dir, value string, found *inputReport) (string, []*weirv1.InputFile, error) {
 	var name string
 	if err := json.Unmarshal([]byte(value), &name); err != nil {
 		return "", nil, err
 	}
 	if _, named := workflow.ParseName(name); named {
-		return value, nil, nil // The cluster knows what it means.
+		return value, nil, nil // The cluster resolves registry names.
 	}
-	full, files, listing, err := listFiles(ctx, folder, name)
+	full, files, listing, err := listFiles(ctx, dir, name)
 	if bucket.NoAccess(err) {
 		found.unread = true
 		found.warnings = append(found.warnings, name+": not readable with your own credentials, so the steps read it with the team's or "+
@@ -254,17 +257,18 @@ func findFiles(ctx context.Context, folder, value string, found *findings) (stri
 	return string(encoded), files, err
 }
 
-// Files returns the full name of a path, folder, glob or URL, and the files that it means with their digests.
-func Files(ctx context.Context, folder, name string) (full string, files []*weirv1.InputFile, err error) {
-	full, files, _, err = listFiles(ctx, folder, name)
+// Files resolves a path, directory, glob or URL relative to dir. It returns the absolute name and the matching files
+// with their digests.
+func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.InputFile, err error) {
+	full, files, _, err = listFiles(ctx, dir, name)
 	return full, files, err
 }
 
-func listFiles(ctx context.Context, folder, name string) (full string, files []*weirv1.InputFile, listing source.Listing, err error) {
+func listFiles(ctx context.Context, dir, name string) (full string, files []*weirv1.InputFile, listing source.Listing, err error) {
 	full = name
 	if !bucket.IsURL(name) {
 		if !filepath.IsAbs(name) {
-			name = filepath.Join(folder, name)
+			name = filepath.Join(dir, name)
 		}
 		if full, err = filepath.Abs(name); err != nil {
 			return "", nil, listing, err
@@ -296,13 +300,13 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 			return nil, fmt.Errorf("%s is a directory; specify the files in it, such as %s", path, filepath.Join(path, "*.csv"))
 		}
 		found.Executable = info.Mode()&0o111 != 0
-		found.Modified = info.ModTime().UnixNano() // before it is read, so that a change in the meantime is noticed
+		found.Modified = info.ModTime().UnixNano() // before reading, so that a concurrent write is detected
 	}
 	file, err := source.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close() // was only read
+	defer file.Close() // read-only
 	hash := sha256.New()
 	n, err := io.Copy(hash, file)
 	if err != nil {
@@ -312,7 +316,7 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 	return found, nil
 }
 
-// checkFormats finds out whether the names of the files that splits read tell a format.
+// checkFormats verifies that every table file that a step reads has an extension of a known format.
 func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
 	for _, step := range steps {
 		var config struct{ Data, Test any }
@@ -324,8 +328,8 @@ func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
 		}
 		for _, f := range files {
 			for _, setting := range []any{config.Data, config.Test} {
-				name, isText := setting.(string)
-				if !isText || !glob.Match(name, f.GetPath()) { // Files in a directory were chosen by their names.
+				name, isString := setting.(string)
+				if !isString || !glob.Match(name, f.GetPath()) { // Files in a directory were already filtered by extension.
 					continue
 				}
 				if _, err := dataloader.FormatOf(f.GetPath()); err != nil {
@@ -337,7 +341,7 @@ func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
 	return nil
 }
 
-// Warnings tells what is allowed and most likely a mistake.
+// Warnings returns the problems that do not prevent submission but are probably mistakes.
 func (s *Submission) Warnings() []string {
 	warnings := slices.Clone(s.warnings)
 	for _, problem := range s.Workflow.Warnings() {
@@ -358,16 +362,16 @@ func (s *Submission) Warnings() []string {
 	return warnings
 }
 
-// Progress is told how much of so many bytes is stored, now and then.
+// Progress is called periodically during an upload with the bytes stored so far and the total.
 type Progress func(stored, total int64)
 
-// Store stores what the nodes of a cluster need of the submission and cannot find by themselves. A second call goes on where the first
-// one was. It must precede the request.
+// Store uploads the code and the input files that the cluster's nodes cannot access. Call it before sending s.Request.
+// If it fails, a second call resumes the upload.
 func (s *Submission) Store(ctx context.Context, control weirv1.ControlClient, progress Progress) error {
 	u := newUpload(control, progress)
-	err := u.files(ctx, s.Request.Files)
+	err := u.storeInputs(ctx, s.Request.Files)
 	if err == nil {
-		err = u.code(ctx, s)
+		err = u.storeCode(ctx, s)
 	}
 	if err != nil {
 		return fmt.Errorf("upload the run's files: %w", err)

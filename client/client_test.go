@@ -7,7 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestInputsAreCheckedByName(t *testing.T) {
+func TestCheckFormatsRejectsUnknownExtension(t *testing.T) {
 	steps := []*weirv1.Step{{Name: "halves", Operator: "split", Config: `{"data": "/a/*", "holdout": "${steps.x.share}"}`}, {Name: "other", Operator: "command", Config: `{"command": ["/b/notes.md"]}`}}
 	files := []*weirv1.InputFile{{Path: "/a/1.csv"}, {Path: "/b/notes.md"}}
 	if err := checkFormats(steps, files); err != nil {

@@ -17,37 +17,37 @@ import (
 )
 
 const (
-	// maxCodeBytes bounds what is laid into the folder of each command.
+	// maxCodeBytes limits the code that is copied into each command's work directory.
 	maxCodeBytes = 64 << 20
-	// largeInput is the size of an input file that is no part of the code: commands get its path.
+	// largeInput is the size above which an input file is excluded from the code. Commands receive its path instead.
 	largeInput = 1 << 20
 )
 
-// folder is what a command finds in its own.
-type folder struct {
-	name  string // as the setting "code" has it
+// codeDir is a local directory whose files are copied into a command's work directory.
+type codeDir struct {
+	name  string // the value of the "code" setting; empty for the workflow's directory
 	path  string
-	files []string // below path
-	// large are files that are left out, since nobody has chosen this folder and all together are too much.
+	files []string // relative to path
+	// large lists the files that were dropped to fit the default directory into maxCodeBytes.
 	large []string
 	// followed are the symbolic links among files that are uploaded as their targets; warnings are about the others.
 	followed, warnings []string
 }
 
-// findCode looks through the folders that the commands of a workflow see. base is that of its file.
-func findCode(ctx context.Context, base string, submitted *weirv1.SubmitRunRequest, steps []*weirv1.Step) ([]folder, error) {
-	names := workflow.SeenFolders(submitted.GetSpec(), submitted.GetWorkflows(), steps)
-	// The workflow itself is no part of its code: who corrects a step of it need not run all commands again.
-	leftOut := []string{submitted.GetSpecName()}
-	for name, text := range submitted.GetWorkflows() {
+// findCode lists the code directories of a workflow's commands. base is the directory of the workflow file.
+func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest, steps []*weirv1.Step) ([]codeDir, error) {
+	names := workflow.SeenFolders(request.GetSpec(), request.GetWorkflows(), steps)
+	// Exclude the workflow files, so that editing one step does not invalidate the step cache of every command.
+	excluded := []string{request.GetSpecName()}
+	for name, text := range request.GetWorkflows() {
 		if extension := filepath.Ext(name); strings.HasPrefix(text, "#!") && extension != ".yaml" && extension != ".yml" {
-			continue // A script for Slurm is code.
+			continue // A Slurm batch script counts as code.
 		}
-		leftOut = append(leftOut, filepath.Join(base, filepath.FromSlash(name)))
+		excluded = append(excluded, filepath.Join(base, filepath.FromSlash(name)))
 	}
-	var found []folder
+	var found []codeDir
 	for _, name := range names {
-		f, err := readFolder(ctx, name, filepath.Join(base, filepath.FromSlash(name)), leftOut, submitted.GetFiles())
+		f, err := readCodeDir(ctx, name, filepath.Join(base, filepath.FromSlash(name)), excluded, request.GetFiles())
 		if err != nil {
 			return nil, fmt.Errorf("code: %w", err)
 		}
@@ -56,8 +56,8 @@ func findCode(ctx context.Context, base string, submitted *weirv1.SubmitRunReque
 	return found, nil
 }
 
-func readFolder(ctx context.Context, name, path string, leftOut []string, inputs []*weirv1.InputFile) (folder, error) {
-	f := folder{name: name}
+func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs []*weirv1.InputFile) (codeDir, error) {
+	f := codeDir{name: name}
 	var err error
 	if f.path, err = filepath.Abs(path); err != nil {
 		return f, err
@@ -72,8 +72,8 @@ func readFolder(ctx context.Context, name, path string, leftOut []string, inputs
 	}
 	f.followLinks()
 	f.files = withoutClusters(f.files)
-	for i := range leftOut {
-		if leftOut[i], err = filepath.Abs(leftOut[i]); err != nil {
+	for i := range excluded {
+		if excluded[i], err = filepath.Abs(excluded[i]); err != nil {
 			return f, err
 		}
 	}
@@ -81,7 +81,7 @@ func readFolder(ctx context.Context, name, path string, leftOut []string, inputs
 		if isCompiled(file) {
 			return true
 		}
-		if slices.Contains(leftOut, filepath.Join(f.path, file)) {
+		if slices.Contains(excluded, filepath.Join(f.path, file)) {
 			return true
 		}
 		return slices.ContainsFunc(inputs, func(in *weirv1.InputFile) bool {
@@ -91,33 +91,35 @@ func readFolder(ctx context.Context, name, path string, leftOut []string, inputs
 	return f, f.limitSize(path)
 }
 
-// The data directory of a cluster on this machine has these two files.
+// ClusterFile and LockFile together identify the data directory of a development cluster.
 const (
 	ClusterFile = "cluster.json"
 	LockFile    = "lock"
 )
 
-// withoutClusters leaves out data directories of 'weir dev'. They hold the secret of their cluster, and all code that was submitted before.
+// withoutClusters removes the data directories of 'weir dev' from names. They contain the cluster secret and all
+// previously submitted code.
 func withoutClusters(names []string) []string {
 	var clusters []string
 	for _, name := range names {
-		if folder, ok := strings.CutSuffix(name, "/"+ClusterFile); ok && slices.Contains(names, folder+"/"+LockFile) {
-			clusters = append(clusters, folder+"/")
+		if dir, ok := strings.CutSuffix(name, "/"+ClusterFile); ok && slices.Contains(names, dir+"/"+LockFile) {
+			clusters = append(clusters, dir+"/")
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return slices.ContainsFunc(clusters, func(folder string) bool { return strings.HasPrefix(name+"/", folder) })
+		return slices.ContainsFunc(clusters, func(dir string) bool { return strings.HasPrefix(name+"/", dir) })
 	})
 }
 
-// isCompiled reports whether Python has made a file beside the code when that ran. Commands would run again for nothing else.
+// isCompiled reports whether file is Python bytecode. Including it would invalidate the step cache whenever the code is
+// run locally.
 func isCompiled(file string) bool {
 	return slices.Contains(strings.Split(filepath.ToSlash(file), "/"), "__pycache__")
 }
 
-// limitSize refuses what is too much to be laid into the folder of each command. The folder of the workflow is what commands see unless
-// somebody says otherwise, and many keep their data there: it goes without its largest files.
-func (f *folder) limitSize(path string) error {
+// limitSize enforces maxCodeBytes. An explicitly chosen directory that is too large is an error. The default, the
+// workflow's own directory, often holds data too, so its largest files are dropped instead.
+func (f *codeDir) limitSize(path string) error {
 	type file struct {
 		name  string
 		bytes int64
@@ -157,7 +159,8 @@ func (f *folder) limitSize(path string) error {
 		"select a subdirectory with 'code: src', upload nothing with 'code: none', or declare large files as inputs of type 'file'", path, total>>20, maxCodeBytes>>20, strings.Join(largest, ", "))
 }
 
-// listCode returns what git tracks or would track in a folder; without git everything but names that begin with a dot.
+// listCode returns the files under path that git tracks or does not ignore. Outside a git repository, it returns all
+// files except hidden ones.
 func listCode(ctx context.Context, path string) ([]string, error) {
 	git := exec.CommandContext(ctx, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	git.Dir = path
@@ -165,7 +168,7 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if err != nil { // there is no git, or the folder is none of its
+	if err != nil { // git is not installed, or path is not in a repository
 		return walkCode(path, "")
 	}
 	var names []string
@@ -175,7 +178,7 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 		case errors.Is(err, fs.ErrNotExist) || name == "":
 		case err != nil:
 			return nil, err
-		case info.IsDir(): // a repository in the repository
+		case info.IsDir(): // a submodule or nested repository
 			below, err := walkCode(path, strings.TrimSuffix(name, "/"))
 			if err != nil {
 				return nil, err
@@ -192,7 +195,7 @@ func walkCode(root, below string) (names []string, err error) {
 	top := filepath.Join(root, below) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
 	err = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) && path != top {
-			return nil // It has gone meanwhile.
+			return nil // deleted during the walk
 		}
 		if err != nil || path == top {
 			return err

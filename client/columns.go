@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// checkColumns compares the names of columns in a workflow with those of its tables. What cannot be read now is left to the step, which says
-// more about it.
+// checkColumns verifies that the columns that a workflow names exist in its tables. Tables that cannot be read now are
+// skipped; the step reports a more detailed error.
 func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
 	return w.CheckColumns(func(name string) []string {
 		if len(source.Select(name, files)) == 0 {

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-func TestPrepareKnowsTheColumns(t *testing.T) {
-	folder := t.TempDir()
+func TestPrepareChecksColumnNames(t *testing.T) {
+	dir := t.TempDir()
 	write := func(name, text string) string {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -21,7 +21,7 @@ func TestPrepareKnowsTheColumns(t *testing.T) {
 	for _, c := range []struct{ file, label, want string }{
 		{"named.csv", "kind", ""},
 		{"named.csv", "kinds", `spec.yaml:5:80: named.csv has no column "kinds" (did you mean "kind"?)`},
-		{"records.csv", "kinds", ""}, // its step says that there is no header
+		{"records.csv", "kinds", ""}, // The step reports the missing header.
 	} {
 		spec := write("spec.yaml", "apiVersion: weir/v1\nkind: Workflow\nname: a\ninputs: {data: {type: file, default: "+c.file+"}}\n"+
 			`steps: {split: {operator: split, with: {data: "${inputs.data}", label:         `+c.label+"}}}\n")

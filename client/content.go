@@ -14,7 +14,7 @@ type Ref = cas.Ref
 // File describes a stored file, or a directory that is stored as an archive.
 type File = cas.File
 
-// StoreContent stores content that no file has, of any length.
+// StoreContent uploads a stream of any length to the blob store and returns its reference.
 func StoreContent(ctx context.Context, control weirv1.ControlClient, content io.Reader) (Ref, error) {
-	return (&upload{control: control}).chunks(ctx, content, "")
+	return (&upload{control: control}).storeStream(ctx, content, "")
 }

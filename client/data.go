@@ -23,8 +23,9 @@ func StoreData(ctx context.Context, control weirv1.ControlClient, names []string
 	return version, err
 }
 
-// StoreDataWithWarnings stores files as one data set, and returns what steps get in its place: a file, or a folder if there
-// are several. Names are paths, folders or globs. Subdirectories are kept. The warnings name what was skipped.
+// StoreDataWithWarnings uploads files as one dataset version. Steps receive it as a file, or as a directory if there
+// are several files. Each name is a path, directory or glob; subdirectories are preserved. The warnings list the files
+// that were skipped.
 func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress) (
 	_ *weirv1.NamedVersion, warnings []string, err error,
 ) {
@@ -38,7 +39,7 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
 			return nil, nil, err
 		}
-		root := found[0].GetPath() // or the first element of its path below the directory that the name refers to
+		root := found[0].GetPath() // The loop climbs to the top-level entry of the named directory.
 		for range len(source.Relative(full, root)) - 1 {
 			root = filepath.Dir(root)
 		}
@@ -48,10 +49,10 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 	return version, warnings, err
 }
 
-// storeFiles stores files that are below a folder.
-func storeFiles(ctx context.Context, control weirv1.ControlClient, folder string, files []*weirv1.InputFile, progress Progress) (*weirv1.NamedVersion, error) {
+// storeFiles uploads files under dir as a dataset version: a single file as it is, several as an archive.
+func storeFiles(ctx context.Context, control weirv1.ControlClient, dir string, files []*weirv1.InputFile, progress Progress) (*weirv1.NamedVersion, error) {
 	set := cas.File{Name: filepath.Base(files[0].GetPath())}
-	if len(files) == 1 && filepath.Dir(files[0].GetPath()) == folder {
+	if len(files) == 1 && filepath.Dir(files[0].GetPath()) == dir {
 		if err := Upload(ctx, control, files, progress); err != nil {
 			return nil, err
 		}
@@ -60,22 +61,22 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, folder string
 		members := make([]string, len(files))
 		u := newUpload(control, progress)
 		for i, file := range files {
-			members[i] = strings.Join(source.Relative(folder, file.GetPath()), "/")
+			members[i] = strings.Join(source.Relative(dir, file.GetPath()), "/")
 			u.total += int64(file.GetBytes())
 		}
 		if skipped := source.Skipped(members); skipped != "" {
-			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories", skipped, folder)
+			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories", skipped, dir)
 		}
-		ref, err := u.archive(ctx, folder, members)
+		ref, err := u.archive(ctx, dir, members)
 		if err != nil {
 			return nil, err
 		}
-		set = cas.File{Name: filepath.Base(folder), Folder: true, Digest: ref.Digest, Bytes: ref.Bytes}
+		set = cas.File{Name: filepath.Base(dir), Folder: true, Digest: ref.Digest, Bytes: ref.Bytes}
 	}
 	return DataVersion(set)
 }
 
-// DataVersion returns the version of a data set that a stored file or folder makes. It lacks the name.
+// DataVersion returns the dataset version for a stored file or directory. The caller must set its name.
 func DataVersion(set File) (*weirv1.NamedVersion, error) {
 	value, err := json.Marshal(set)
 	if strings.Contains(string(value), "\\") {
@@ -84,19 +85,19 @@ func DataVersion(set File) (*weirv1.NamedVersion, error) {
 	return &weirv1.NamedVersion{Kind: "data", Value: string(value), Digest: set.Digest, Bytes: uint64(set.Bytes)}, err
 }
 
-// archive stores some files of a folder as one object.
-func (u *upload) archive(ctx context.Context, folder string, members []string) (cas.Ref, error) {
-	// An archive is written faster than it travels, and may be larger than memory.
+// archive uploads the given members of dir as one archive.
+func (u *upload) archive(ctx context.Context, dir string, members []string) (cas.Ref, error) {
+	// Spool to disk: the archive is written faster than it is sent, and may not fit in memory.
 	packed, err := os.CreateTemp("", "weir-data-*")
 	if err != nil {
 		return cas.Ref{}, err
 	}
-	defer func() { _ = errors.Join(packed.Close(), os.Remove(packed.Name())) }() // is of no more use
-	if err := cas.Archive(packed, folder, members); err != nil {
+	defer func() { _ = errors.Join(packed.Close(), os.Remove(packed.Name())) }() // best effort
+	if err := cas.Archive(packed, dir, members); err != nil {
 		return cas.Ref{}, err
 	}
 	if _, err := packed.Seek(0, io.SeekStart); err != nil {
 		return cas.Ref{}, err
 	}
-	return u.chunks(ctx, packed, "")
+	return u.storeStream(ctx, packed, "")
 }

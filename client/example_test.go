@@ -27,11 +27,11 @@ func ExampleDial() {
 	if err := submission.Store(ctx, conn, nil); err != nil {
 		log.Fatal(err)
 	}
-	submitted, err := conn.SubmitRun(ctx, submission.Request)
+	request, err := conn.SubmitRun(ctx, submission.Request)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("submitted run", submitted.GetRun().GetNumber())
+	fmt.Println("submitted run", request.GetRun().GetNumber())
 
 	runs, err := conn.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Limit: 10})
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// StoreModel stores the files of a model that Weir has not trained, and returns the version that they make. It lacks the name. paths are
-// those of the files, by their names in the folder of the model.
+// StoreModel uploads the files of an imported model and returns the model version. The caller must set its name. paths
+// maps each file's name within the model to its local path.
 func StoreModel(ctx context.Context, control weirv1.ControlClient, d foreign.Description, paths map[string]string, progress Progress) (*weirv1.NamedVersion, error) {
 	d.Files = make(map[string]cas.File, len(paths))
 	var files []*weirv1.InputFile

@@ -13,11 +13,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// StoreOperator stores what the commands of a workflow see, and returns the version that makes it an operator of others. All that it needs
-// belongs to the version, whatever becomes of its folder.
+// StoreOperator uploads a workflow's code and default input files, and returns the version that registers it as an
+// operator. The version is self-contained: it does not depend on the local directory.
 func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlClient, progress Progress) (*weirv1.NamedVersion, error) {
 	u := newUpload(control, progress)
-	if err := u.code(ctx, s); err != nil {
+	if err := u.storeCode(ctx, s); err != nil {
 		return nil, fmt.Errorf("upload the workflow's code: %w", err)
 	}
 	registered := workflow.Registered{Spec: s.Request.GetSpec(), Files: s.Request.GetWorkflows(), Code: make(map[string]json.RawMessage), Inputs: make(map[string]json.RawMessage)}
@@ -25,13 +25,13 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 	for _, text := range registered.Files {
 		size += uint64(len(text))
 	}
-	for _, folder := range s.Request.GetCode() {
-		content := folder.GetContent()
+	for _, dir := range s.Request.GetCode() {
+		content := dir.GetContent()
 		file, err := json.Marshal(cas.File{Name: "code", Folder: true, Digest: content.GetDigest(), Bytes: int64(content.GetBytes())})
 		if err != nil {
 			return nil, err
 		}
-		registered.Code[folder.GetName()] = file
+		registered.Code[dir.GetName()] = file
 		size += content.GetBytes()
 	}
 	for input, value := range s.Request.GetInputs() {
@@ -41,7 +41,7 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 		}
 		var path string
 		if json.Unmarshal([]byte(value), &path) != nil || !filepath.IsAbs(path) {
-			continue // A name or an URL means the same everywhere.
+			continue // Registry names and URLs do not depend on this machine.
 		}
 		data, err := StoreData(ctx, control, []string{path}, progress)
 		if err != nil {

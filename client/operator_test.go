@@ -12,9 +12,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A registered workflow brings the files that its commands see and that its inputs have by default, and whoever uses it has others under the same names.
-func TestRegisteredWorkflowsBringTheirCode(t *testing.T) {
-	c, folder := newCluster(t), t.TempDir()
+// A registered workflow includes its code and its default input files, and they do not collide with the caller's files
+// of the same names.
+func TestRegisteredWorkflowIncludesCode(t *testing.T) {
+	c, dir := newFakeCluster(t), t.TempDir()
 	for name, text := range map[string]string{
 		"ops/names.csv": "ann", "ops/who.py": "print()", "lib/a.py": "pass",
 		"ops/prep.yaml": `apiVersion: weir/v1
@@ -28,7 +29,7 @@ steps:
   lib: {operator: command, with: {command: [python3, a.py], code: ../lib}}
 `,
 	} {
-		path := filepath.Join(folder, filepath.FromSlash(name))
+		path := filepath.Join(dir, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +37,7 @@ steps:
 			t.Fatal(err)
 		}
 	}
-	submission, err := PrepareOperator(t.Context(), filepath.Join(folder, "ops/prep.yaml"))
+	submission, err := PrepareOperator(t.Context(), filepath.Join(dir, "ops/prep.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,9 +46,9 @@ steps:
 		t.Fatal(err)
 	}
 	if needed, err := cas.References(version.Value); err != nil || len(needed) != 3 {
-		t.Errorf("the version keeps %v, %v of what is stored", needed, err)
+		t.Errorf("the version references %v, %v; want 3 objects", needed, err)
 	}
-	if err := os.RemoveAll(folder); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
 
@@ -70,7 +71,7 @@ steps:
 	for setting, file := range map[string]string{"": "who.py", "../lib": "a.py"} {
 		name := workflow.CodeFolder(body, setting)
 		if name == workflow.CodeFolder("", setting) {
-			t.Errorf("code %q of the operator is that of its user", setting)
+			t.Errorf("code %q of the operator collides with the caller's code", setting)
 		}
 		found := false
 		for _, code := range run.Code {
@@ -78,17 +79,17 @@ steps:
 				continue
 			}
 			found = true
-			place := filepath.Join(t.TempDir(), "code")
-			if err := c.objects.Fetch(t.Context(), cas.File{Folder: true, Digest: code.Content.Digest}, place); err != nil {
+			pos := filepath.Join(t.TempDir(), "code")
+			if err := c.objects.Fetch(t.Context(), cas.File{Folder: true, Digest: code.Content.Digest}, pos); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := os.Stat(filepath.Join(place, file)); err != nil {
+			if _, err := os.Stat(filepath.Join(pos, file)); err != nil {
 				t.Errorf("code %q: %v", setting, err)
 			}
 		}
 		if !found {
 			encoded, _ := json.Marshal(run.Code)
-			t.Errorf("commands with code %q see %s, which is not among %s", setting, name, encoded)
+			t.Errorf("code %q resolves to %s, which is not in %s", setting, name, encoded)
 		}
 	}
 }

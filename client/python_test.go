@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-// A workflow in Python is submitted like one in YAML, and a script like a workflow with one step. Mistakes are in the file that a person wrote.
+// A Python workflow is submitted like a YAML one, and a plain script as a workflow with one step. Errors point to the
+// Python source.
 func TestPythonFilesAreWorkflows(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	const sum = `import weir
 print("not a part of the workflow")
 @weir.operator
@@ -28,7 +29,7 @@ def wrong(a: int = 1):
     weir.steps.export(model=add(a), name="/")
 `
 	for name, text := range map[string]string{"sum.py": sum, "my-script.py": "print(1)\n"} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -40,7 +41,7 @@ def wrong(a: int = 1):
 		"sum.py:wrong": "sum.py:12:1: ",
 		"none.py":      "none.py",
 	} {
-		s, err := Prepare(t.Context(), filepath.Join(folder, name), nil)
+		s, err := Prepare(t.Context(), filepath.Join(dir, name), nil)
 		got := ""
 		if err != nil {
 			got = err.Error()

@@ -12,18 +12,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// leader knows objects, or is of the first release.
-type leader struct {
+// fakeLeader returns findErr from FindObjects. Unimplemented simulates the first release.
+type fakeLeader struct {
 	weirv1.ControlClient
-	objects error
+	findErr error
 }
 
-func (l leader) FindObjects(context.Context, *weirv1.FindObjectsRequest, ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
-	return new(weirv1.FindObjectsResponse), l.objects
+func (l fakeLeader) FindObjects(context.Context, *weirv1.FindObjectsRequest, ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
+	return new(weirv1.FindObjectsResponse), l.findErr
 }
 
-// What "weir validate" accepts must not be called a mistake of its author because an old coordinator leads.
-func TestOldLeadersAreNamedWhenTheyRefuse(t *testing.T) {
+// A workflow that "weir validate" accepts must not be reported as a user error because the leader runs an old release.
+func TestRefusalExplainsOldLeader(t *testing.T) {
 	old, mistake := status.Error(codes.Unimplemented, ""), status.Error(codes.InvalidArgument, `unknown field "each"`)
 	for _, c := range []struct {
 		objects, refusal error
@@ -33,7 +33,7 @@ func TestOldLeadersAreNamedWhenTheyRefuse(t *testing.T) {
 		{nil, mistake, false},
 		{old, status.Error(codes.ResourceExhausted, "no node has 64 CPU"), false},
 	} {
-		got := Refusal(t.Context(), leader{objects: c.objects}, c.refusal)
+		got := Refusal(t.Context(), fakeLeader{findErr: c.objects}, c.refusal)
 		if status.Code(got) != status.Code(c.refusal) || !strings.Contains(got.Error(), status.Convert(c.refusal).Message()) ||
 			strings.Contains(got.Error(), "older release") != c.named {
 			t.Errorf("%v becomes %v", c.refusal, got)

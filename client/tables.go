@@ -8,12 +8,12 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// findings is what the search for input files reports besides the files.
-type findings struct {
+// inputReport collects the warnings and limitations found while resolving input files.
+type inputReport struct {
 	warnings []string
 	// unread is set if the client has no access to some input, so that the run records no digests for it.
 	unread bool
-	// unsupported has the reason why an input cannot be read as a table, by its full name.
+	// unsupported maps an input's absolute name to the reason why it cannot be read as a table.
 	unsupported map[string]error
 }
 
@@ -32,7 +32,7 @@ func tablesOf(step *weirv1.Step) (names []string) {
 	_ = json.Unmarshal([]byte(step.GetConfig()), &settings) // A reference in place of the list of joins leaves it empty.
 	for _, s := range append(settings.Join, settings) {
 		for _, setting := range []any{s.Data, s.Test} {
-			if name, isText := setting.(string); isText {
+			if name, isString := setting.(string); isString {
 				names = append(names, name)
 			}
 		}
@@ -40,8 +40,8 @@ func tablesOf(step *weirv1.Step) (names []string) {
 	return names
 }
 
-// checkTables refuses steps that would read an unsupported table.
-func (f *findings) checkTables(steps []*weirv1.Step) error {
+// checkTables rejects steps that would read an unsupported table.
+func (f *inputReport) checkTables(steps []*weirv1.Step) error {
 	for _, step := range steps {
 		for _, name := range tablesOf(step) {
 			if err := f.unsupported[name]; err != nil {

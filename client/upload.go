@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	// Small files are stored without asking, so that a run has them as they were, whatever becomes of them: the smallest ones, so
-	// many and so large together.
+	// The smallest input files, up to smallFiles files and smallBytes in total, are always uploaded, so that later
+	// changes to them do not affect the run.
 	smallFiles = 256
 	smallBytes = 64 << 20
-	// messageBytes is how much travels in one request, and askedAtOnce how many digests.
-	messageBytes = 2 * cas.ChunkBytes
-	askedAtOnce  = 10_000
+	// messageBytes limits the content in one request, and digestsPerRequest the digests in one lookup.
+	messageBytes      = 2 * cas.ChunkBytes
+	digestsPerRequest = 10_000
 )
 
 // upload stores content through the coordinators.
@@ -41,35 +41,35 @@ type upload struct {
 }
 
 func newUpload(cluster weirv1.ControlClient, progress Progress) *upload {
-	return &upload{control: patient{cluster}, progress: progress}
+	return &upload{control: timeoutClient{cluster}, progress: progress}
 }
 
-// patient gives a call about content up when nothing came of it for a while, so that people hear of a blob store that does not answer. A
-// client with many coordinators would ask for ever.
-type patient struct{ weirv1.ControlClient }
+// timeoutClient adds a deadline to blob store calls, so that an unresponsive store is reported to the user. Without
+// one, the client would retry across coordinators forever.
+type timeoutClient struct{ weirv1.ControlClient }
 
-const storePatience = time.Minute
+const storeTimeout = time.Minute
 
-func (p patient) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, storePatience+control.TimeToSend(request))
+func (p timeoutClient) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout+control.TimeToSend(request))
 	defer cancel()
 	return p.ControlClient.StoreObjects(ctx, request, options...)
 }
 
-func (p patient) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest, options ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, storePatience)
+func (p timeoutClient) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest, options ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	return p.ControlClient.FindObjects(ctx, request, options...)
 }
 
-// Upload stores files under their digests, as they were when these were taken, and marks them as stored.
+// Upload stores files under their digests and marks them as stored. It fails if a file has changed since it was hashed.
 func Upload(ctx context.Context, control weirv1.ControlClient, files []*weirv1.InputFile, progress Progress) error {
 	u := newUpload(control, progress)
 	return u.store(ctx, files)
 }
 
-// files stores those that some node lacks, and the small ones.
-func (u *upload) files(ctx context.Context, files []*weirv1.InputFile) error {
+// storeInputs uploads the small input files, and the large ones that some node cannot access.
+func (u *upload) storeInputs(ctx context.Context, files []*weirv1.InputFile) error {
 	files = slices.DeleteFunc(slices.Clone(files), func(f *weirv1.InputFile) bool { return bucket.IsURL(f.GetPath()) })
 	slices.SortStableFunc(files, func(a, b *weirv1.InputFile) int { return cmp.Compare(a.GetBytes(), b.GetBytes()) })
 	small, total := 0, uint64(0)
@@ -80,7 +80,7 @@ func (u *upload) files(ctx context.Context, files []*weirv1.InputFile) error {
 	wanted := files[:small:small]
 	if large := files[small:]; len(large) > 0 {
 		located, err := u.control.LocateFiles(ctx, &weirv1.LocateFilesRequest{Files: large})
-		if isUnknown(err) {
+		if isUnimplemented(err) {
 			return nil
 		}
 		if err != nil {
@@ -95,26 +95,28 @@ func (u *upload) files(ctx context.Context, files []*weirv1.InputFile) error {
 	return u.store(ctx, wanted)
 }
 
-// isUnknown reports whether a cluster is of the first release, which reads files by their paths alone.
-func isUnknown(err error) bool { return status.Code(err) == codes.Unimplemented }
+// isUnimplemented reports whether err comes from a cluster of the first release, which has no upload API and reads
+// files by path.
+func isUnimplemented(err error) bool { return status.Code(err) == codes.Unimplemented }
 
-// Refusal says why a cluster refuses a workflow that is valid here: while it is upgraded, the one that leads may not know what the workflow
-// says. Other errors stay as they are.
+// Refusal explains a SubmitRun error for a workflow that is valid locally: during an upgrade, the leader may run an
+// older release that does not support all of it. Other errors are returned unchanged.
 func Refusal(ctx context.Context, control weirv1.ControlClient, err error) error {
 	if status.Code(err) != codes.InvalidArgument {
 		return err
 	}
-	if _, asked := control.FindObjects(ctx, &weirv1.FindObjectsRequest{}); !isUnknown(asked) {
+	if _, probeErr := control.FindObjects(ctx, &weirv1.FindObjectsRequest{}); !isUnimplemented(probeErr) {
 		return err
 	}
 	return status.Errorf(codes.InvalidArgument, "the leader runs an older release that does not support everything in this workflow; "+
 		"upgrade it and submit again. The leader reported:\n%s", status.Convert(err).Message())
 }
 
-// store stores what is not there yet. One request after the other takes some of it, so that little is sent again after a break.
+// store uploads the files that the blob store lacks. It uses many bounded requests, so that an interruption loses
+// little work.
 func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 	missing, err := u.missing(ctx, files)
-	if isUnknown(err) {
+	if isUnimplemented(err) {
 		return nil
 	}
 	if err != nil {
@@ -131,7 +133,7 @@ func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 			return nil
 		}
 		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: contents})
-		u.tell(int64(size))
+		u.addProgress(int64(size))
 		contents, size = nil, 0
 		return err
 	}
@@ -147,7 +149,7 @@ func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 			return err
 		}
 		if cas.Digest(content) != file.GetSha256() {
-			return changed(file.GetPath())
+			return changedError(file.GetPath())
 		}
 		if size+len(content) > messageBytes {
 			if err := send(); err != nil {
@@ -165,18 +167,18 @@ func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 	return nil
 }
 
-func changed(path string) error {
+func changedError(path string) error {
 	return fmt.Errorf("%s changed during the upload; submit again when no process is writing to it", path)
 }
 
-func (u *upload) tell(stored int64) {
+func (u *upload) addProgress(stored int64) {
 	u.stored += stored
 	if u.progress != nil {
 		u.progress(u.stored, u.total)
 	}
 }
 
-// missing returns one file for each content that is not stored.
+// missing returns the files whose content is not stored, deduplicated by digest.
 func (u *upload) missing(ctx context.Context, files []*weirv1.InputFile) (missing []*weirv1.InputFile, err error) {
 	byDigest := make(map[string]*weirv1.InputFile)
 	var digests []string
@@ -186,8 +188,8 @@ func (u *upload) missing(ctx context.Context, files []*weirv1.InputFile) (missin
 			digests = append(digests, file.GetSha256())
 		}
 	}
-	for some := range slices.Chunk(digests, askedAtOnce) {
-		found, err := u.control.FindObjects(ctx, &weirv1.FindObjectsRequest{Digests: some})
+	for batch := range slices.Chunk(digests, digestsPerRequest) {
+		found, err := u.control.FindObjects(ctx, &weirv1.FindObjectsRequest{Digests: batch})
 		if err != nil {
 			return nil, err
 		}
@@ -205,17 +207,18 @@ func (u *upload) storeLarge(ctx context.Context, file *weirv1.InputFile) error {
 	if err != nil {
 		return err
 	}
-	defer content.Close() // was only read
-	ref, err := u.chunks(ctx, content, file.GetSha256())
+	defer content.Close() // read-only
+	ref, err := u.storeStream(ctx, content, file.GetSha256())
 	if err == nil && ref.Digest != file.GetSha256() {
-		return changed(file.GetPath())
+		return changedError(file.GetPath())
 	}
 	return err
 }
 
-// chunks stores content of any length, and joins it if it has the expected digest; an empty one stands for any.
-func (u *upload) chunks(ctx context.Context, content io.Reader, expected string) (cas.Ref, error) {
-	whole := sha256.New()
+// storeStream uploads content of any length in chunks, and then joins the chunks into one object. If expected is not
+// empty and differs from the content's digest, the join is skipped; the caller must check the returned digest.
+func (u *upload) storeStream(ctx context.Context, content io.Reader, expected string) (cas.Ref, error) {
+	hash := sha256.New()
 	var digests []string
 	var ref cas.Ref
 	for window := make([]byte, 4*messageBytes); ; {
@@ -224,22 +227,22 @@ func (u *upload) chunks(ctx context.Context, content io.Reader, expected string)
 			return ref, err
 		}
 		last := err != nil
-		whole.Write(window[:n])
+		hash.Write(window[:n])
 		ref.Bytes += int64(n)
-		var pieces [][]byte
-		for piece := range slices.Chunk(window[:n], cas.ChunkBytes) {
-			pieces = append(pieces, piece)
-			digests = append(digests, cas.Digest(piece))
+		var chunks [][]byte
+		for chunk := range slices.Chunk(window[:n], cas.ChunkBytes) {
+			chunks = append(chunks, chunk)
+			digests = append(digests, cas.Digest(chunk))
 		}
-		if err := u.pieces(ctx, pieces, digests[len(digests)-len(pieces):]); err != nil {
+		if err := u.storeChunks(ctx, chunks, digests[len(digests)-len(chunks):]); err != nil {
 			return ref, err
 		}
 		if last {
 			break
 		}
 	}
-	ref.Digest = hex.EncodeToString(whole.Sum(nil))
-	if len(digests) == 0 { // an empty one is an object like others
+	ref.Digest = hex.EncodeToString(hash.Sum(nil))
+	if len(digests) == 0 { // Empty content has no chunks, but is still stored as an object.
 		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{{}}})
 		return ref, err
 	}
@@ -252,33 +255,33 @@ func (u *upload) chunks(ctx context.Context, content io.Reader, expected string)
 	return ref, err
 }
 
-// pieces stores chunks that are not there yet.
-func (u *upload) pieces(ctx context.Context, pieces [][]byte, digests []string) error {
+// storeChunks uploads the chunks that the blob store lacks.
+func (u *upload) storeChunks(ctx context.Context, chunks [][]byte, digests []string) error {
 	found, err := u.control.FindObjects(ctx, &weirv1.FindObjectsRequest{Digests: digests})
 	if err != nil {
 		return err
 	}
 	var missing [][]byte
-	for i, piece := range pieces {
+	for i, chunk := range chunks {
 		if slices.Contains(found.GetMissing(), digests[i]) {
-			missing = append(missing, piece)
+			missing = append(missing, chunk)
 		} else {
-			u.tell(int64(len(piece)))
+			u.addProgress(int64(len(chunk)))
 		}
 	}
-	for some := range slices.Chunk(missing, messageBytes/cas.ChunkBytes) {
-		if _, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: some}); err != nil {
+	for batch := range slices.Chunk(missing, messageBytes/cas.ChunkBytes) {
+		if _, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: batch}); err != nil {
 			return err
 		}
-		for _, piece := range some {
-			u.tell(int64(len(piece)))
+		for _, chunk := range batch {
+			u.addProgress(int64(len(chunk)))
 		}
 	}
 	return nil
 }
 
-// code stores the folders that commands see.
-func (u *upload) code(ctx context.Context, s *Submission) error {
+// storeCode uploads the submission's code directories and adds them to its request.
+func (u *upload) storeCode(ctx context.Context, s *Submission) error {
 	s.Request.Code = nil
 	for _, f := range s.code {
 		var packed bytes.Buffer
@@ -286,8 +289,8 @@ func (u *upload) code(ctx context.Context, s *Submission) error {
 			return err
 		}
 		u.total += int64(packed.Len())
-		ref, err := u.chunks(ctx, &packed, "")
-		if isUnknown(err) {
+		ref, err := u.storeStream(ctx, &packed, "")
+		if isUnimplemented(err) {
 			return nil
 		}
 		if err != nil {

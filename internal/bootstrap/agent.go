@@ -21,59 +21,60 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// Agent is how an agent finds its cluster, and shows there who it is.
+// Agent holds the settings with which an agent finds its cluster and authenticates to it.
 type Agent struct {
-	// Join is TOKEN@HOST:PORT, and folder keeps what comes of it.
+	// Join is TOKEN@HOST:PORT, and Dir is the directory that stores the resulting identity.
 	Join, Dir string
-	// Coordinators are for those that have the secret of the cluster instead.
+	// Coordinators is a comma-separated list of addresses, for agents that authenticate with the cluster secret.
 	Coordinators string
-	// Joined is set for a node that the cluster knows by its certificate.
+	// Joined is set by Configure if the node authenticates with a certificate from a join.
 	Joined bool
 }
 
-// Configure fills in what the cluster says, and returns how to reach it. keep renews the certificate until its context ends.
-func (i *Agent) Configure(ctx context.Context, cfg *agent.Config) (reach control.Config, keep func(context.Context), err error) {
-	i.Dir = cmp.Or(i.Dir, defaultIdentityDir(cfg.Node))
+// Configure completes cfg with the node's identity and the cluster's settings, and returns the client configuration for
+// the coordinators. renew keeps the certificate valid until its context is canceled.
+func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig control.Config, renew func(context.Context), err error) {
+	a.Dir = cmp.Or(a.Dir, defaultIdentityDir(cfg.Node))
 	secret := os.Getenv("WEIR_TOKEN")
-	if _, err := pki.ParseToken(secret); i.Join == "" && secret != "" && err != nil { // not that of a person
-		return i.configureWithSecret(cfg, secret)
+	if _, err := pki.ParseToken(secret); a.Join == "" && secret != "" && err != nil { // the cluster secret, not a user's token
+		return a.configureWithSecret(cfg, secret)
 	}
-	known := enroll.NodeConfig{Folder: i.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
-	if i.Join != "" {
-		invitation, err := enroll.ParseInvitation(i.Join)
+	nodeConfig := enroll.NodeConfig{Folder: a.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	if a.Join != "" {
+		invitation, err := enroll.ParseInvitation(a.Join)
 		if err != nil {
-			return reach, nil, exitcode.Usagef("--join: %w", err)
+			return clientConfig, nil, exitcode.Usagef("--join: %w", err)
 		}
-		known.Invitation = &invitation
+		nodeConfig.Invitation = &invitation
 	}
-	node, err := enroll.Join(ctx, known)
+	node, err := enroll.Join(ctx, nodeConfig)
 	if errors.Is(err, enroll.ErrUnknown) {
-		return reach, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
+		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
 	} else if errors.Is(err, enroll.ErrRemoved) {
-		return reach, nil, exitcode.Wrap(exitcode.Removed, err)
+		return clientConfig, nil, exitcode.Wrap(exitcode.Removed, err)
 	} else if err != nil {
-		return reach, nil, err
+		return clientConfig, nil, err
 	}
-	i.Joined = true
+	a.Joined = true
 	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Own
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
 	for name, value := range node.Credentials {
-		if os.Getenv(name) == "" { // its own go first
-			_ = os.Setenv(name, value) // it has no reason to fail
+		if os.Getenv(name) == "" { // Local variables take precedence.
+			_ = os.Setenv(name, value) // fails only for invalid names and values
 		}
 	}
 	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, nil
 }
 
-// configureWithSecret is for agents that have the secret of the cluster: their keys follow from it.
-func (i *Agent) configureWithSecret(cfg *agent.Config, secret string) (reach control.Config, keep func(context.Context), err error) {
+// configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.
+func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientConfig control.Config, renew func(context.Context), err error) {
 	if cfg.Storage == "" {
-		return reach, nil, exitcode.Usagef("--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
+		return clientConfig, nil, exitcode.Usagef("--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
 	}
-	addresses := strings.Split(cmp.Or(i.Coordinators, "127.0.0.1:7070"), ",")
+	addresses := strings.Split(cmp.Or(a.Coordinators, "127.0.0.1:7070"), ",")
 	if cfg.Host == "" {
 		if cfg.Host, err = HostToward(addresses); err != nil {
-			return reach, nil, err
+			return clientConfig, nil, err
 		}
 	}
 	cfg.Certificate = selfIssuedCertificate(secret, cfg.Node, cfg.Host, cfg.Logger)
@@ -81,7 +82,7 @@ func (i *Agent) configureWithSecret(cfg *agent.Config, secret string) (reach con
 	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context) {}, nil
 }
 
-// HostToward returns the address of this machine at which those reach it that reach the coordinators.
+// HostToward returns this machine's address on the network that leads to the coordinators.
 func HostToward(coordinators []string) (string, error) {
 	hosts, err := enroll.HostsToward(coordinators)
 	if err != nil {
@@ -90,41 +91,41 @@ func HostToward(coordinators []string) (string, error) {
 	return hosts[0], nil
 }
 
-// selfIssuedCertificate returns a function that makes certificates for a node that has the secret: the first one when it is needed, others when
-// they grow old.
+// selfIssuedCertificate returns a function that issues the node's certificate from the cluster secret on first use, and
+// renews it after pki.RenewAfter.
 func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func() *tls.Certificate {
-	var mu sync.Mutex // guards the following
-	var made time.Time
-	var own *tls.Certificate
+	var mu sync.Mutex // guards issued and cert
+	var issued time.Time
+	var cert *tls.Certificate
 	return func() *tls.Certificate {
 		mu.Lock()
 		defer mu.Unlock()
-		if now := time.Now(); own == nil || now.Sub(made) > pki.RenewAfter {
+		if now := time.Now(); cert == nil || now.Sub(issued) > pki.RenewAfter {
 			authority, err := pki.NewAuthority(secret)
 			if err == nil {
-				own, err = authority.Own(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
+				cert, err = authority.Own(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
 			}
 			if err != nil {
 				logger.Error("cannot issue the node's certificate", "error", err)
 			}
-			made = now
+			issued = now
 		}
-		return own
+		return cert
 	}
 }
 
-// defaultIdentityDir returns a folder that outlives the agent and belongs to this node alone.
+// defaultIdentityDir returns a persistent directory that is specific to the node.
 func defaultIdentityDir(node string) string {
 	return filepath.Join(StateDir(), "identity", strings.ReplaceAll(node, string(filepath.Separator), "_"))
 }
 
-// StateDir is for what has to outlive processes.
+// StateDir returns the directory for state that must survive restarts, following the XDG base directory specification.
 func StateDir() string {
 	state := os.Getenv("XDG_STATE_HOME")
 	if home, err := os.UserHomeDir(); state == "" && err == nil {
 		state = filepath.Join(home, ".local", "state")
 	}
-	if state == "" { // services have no home
+	if state == "" { // System services may have no home directory.
 		state = filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
 	}
 	return filepath.Join(state, "weir")

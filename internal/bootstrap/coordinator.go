@@ -27,22 +27,22 @@ import (
 	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
-// What a coordinator keeps in its folder beside the log, if it has founded a cluster by itself or joined one by a token.
+// Files in the data directory of a coordinator that created a cluster or joined one with a token.
 const (
 	SecretFile = "secret"
 	recordFile = "coordinator.json"
-	// credentialsFile has the variables that open the blob store, for this machine and for those that join.
+	// credentialsFile holds the blob store credentials, for this machine and for machines that join.
 	credentialsFile = "storage.json"
-	// instructionsFile tells whoever has founded the cluster how to go on.
+	// instructionsFile holds the setup instructions of a new or restored cluster.
 	instructionsFile = "first-steps"
-	// RestoredFile marks a directory that 'weir admin restore' has prepared, until the first steps are written.
+	// RestoredFile marks a directory that 'weir admin restore' has prepared, until the setup instructions are written.
 	RestoredFile = "restored"
 )
 
-// raftPortOffset is how far the port of the log is behind that of the services.
+// raftPortOffset is the distance from the API port to the Raft port.
 const raftPortOffset = 3
 
-// Record says who a coordinator is.
+// Record is a coordinator's persisted identity.
 type Record struct {
 	ID          string   `json:"id"`
 	Address     string   `json:"address"`
@@ -50,16 +50,16 @@ type Record struct {
 	Storage     string   `json:"storage"`
 	Profile     string   `json:"profile"`
 	Join        []string `json:"join,omitempty"`
-	// Founding is set until whoever has founded the cluster was told how to go on.
+	// Founding is set from the creation of the cluster until its setup instructions are written.
 	Founding bool `json:"founding,omitempty"`
 	// Restored is set with Founding if the state was restored, and NewSecret if the coordinator generated the secret.
 	Restored  bool `json:"restored,omitempty"`
 	NewSecret bool `json:"new_secret,omitempty"`
 }
 
-// ReadRecord returns what a folder says of its coordinator. Its error wraps fs.ErrNotExist if it says nothing.
-func ReadRecord(folder string) (record Record, err error) {
-	path := filepath.Join(folder, recordFile)
+// ReadRecord reads the Record in a data directory. The error wraps fs.ErrNotExist if there is none.
+func ReadRecord(dir string) (record Record, err error) {
+	path := filepath.Join(dir, recordFile)
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return record, err
@@ -70,35 +70,35 @@ func ReadRecord(folder string) (record Record, err error) {
 	return record, nil
 }
 
-// Coordinator says where a coordinator shall be, as far as somebody has said so.
+// Coordinator holds the flags that determine a coordinator's address and cluster. Host and Join may be empty.
 type Coordinator struct {
 	Host string
 	Port int
-	// Join is TOKEN@HOST:PORT, or empty for the first one.
+	// Join is TOKEN@HOST:PORT, or empty for the first coordinator.
 	Join string
 }
 
-func (p Coordinator) addresses(host string) (services, log string) {
-	return net.JoinHostPort(host, strconv.Itoa(p.Port)), net.JoinHostPort(host, strconv.Itoa(p.Port+raftPortOffset))
+func (c Coordinator) addresses(host string) (apiAddress, raftAddress string) {
+	return net.JoinHostPort(host, strconv.Itoa(c.Port)), net.JoinHostPort(host, strconv.Itoa(c.Port+raftPortOffset))
 }
 
-// Configure fills in who this coordinator is: as its folder says, or as the cluster says that it joins, or as the first one of a new cluster.
-// founded is true until the first steps were told.
-func (p Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (founded bool, err error) {
-	folder := cfg.Directory
-	record, err := ReadRecord(folder)
+// Configure completes cfg with the coordinator's identity. It reads the identity from the data directory, or else joins
+// a cluster, or else creates one. needsInstructions is true until WriteInstructions has succeeded for a new cluster.
+func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (needsInstructions bool, err error) {
+	dir := cfg.Directory
+	record, err := ReadRecord(dir)
 	switch {
 	case err == nil:
-		if address, log := p.addresses(p.Host); p.Host != "" && (address != record.Address || log != record.RaftAddress) { // it has moved
-			record.Address, record.RaftAddress = address, log
+		if address, raftAddress := c.addresses(c.Host); c.Host != "" && (address != record.Address || raftAddress != record.RaftAddress) { // The address has changed.
+			record.Address, record.RaftAddress = address, raftAddress
 		}
 		record.Storage = cmp.Or(cfg.Storage, record.Storage)
 	case !errors.Is(err, fs.ErrNotExist):
 		return false, err
-	case p.Join != "":
-		record, err = p.joinCluster(ctx, folder)
-	case p.Host != "":
-		record, err = p.createCluster(ctx, cfg)
+	case c.Join != "":
+		record, err = c.joinCluster(ctx, dir)
+	case c.Host != "":
+		record, err = c.createCluster(ctx, cfg)
 	default:
 		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n  --host ADDRESS --storage URL   create a cluster; other machines reach this one at ADDRESS\n  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
 	}
@@ -106,15 +106,15 @@ func (p Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (fo
 		return false, err
 	}
 	record.Profile = cmp.Or(cfg.Profile, record.Profile)
-	if err := writeJSON(filepath.Join(folder, recordFile), record); err != nil {
+	if err := writeJSON(filepath.Join(dir, recordFile), record); err != nil {
 		return false, err
 	}
-	secret, err := os.ReadFile(filepath.Join(folder, SecretFile))
+	secret, err := os.ReadFile(filepath.Join(dir, SecretFile))
 	if err != nil {
 		return false, fmt.Errorf("read the cluster secret: %w", err)
 	}
 	cfg.Token = strings.TrimSpace(string(secret))
-	if cfg.Credentials, err = LoadCredentials(folder); err != nil {
+	if cfg.Credentials, err = LoadCredentials(dir); err != nil {
 		return false, err
 	}
 	cfg.ID, cfg.Storage, cfg.Profile, cfg.Join = record.ID, record.Storage, record.Profile, record.Join
@@ -122,13 +122,14 @@ func (p Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (fo
 	return record.Founding, nil
 }
 
-// createCluster makes the secret of a new cluster, if nobody has given one and no backup has laid it there.
-func (p Coordinator) createCluster(ctx context.Context, cfg *coordinator.Config) (Record, error) {
+// createCluster initializes the data directory of a new cluster. It generates a secret unless WEIR_TOKEN or a restored
+// backup provides one.
+func (c Coordinator) createCluster(ctx context.Context, cfg *coordinator.Config) (Record, error) {
 	if cfg.Storage == "" {
 		return Record{}, exitcode.Usagef("--storage is not set; pass the URL of a blob store that all machines share for checkpoints and models, such as s3://bucket, or file:///srv/weir on a shared file system")
 	}
-	if host, err := net.Listen("tcp", net.JoinHostPort(p.Host, "0")); err != nil {
-		return Record{}, enroll.ExplainListen(err, p.Host)
+	if host, err := net.Listen("tcp", net.JoinHostPort(c.Host, "0")); err != nil {
+		return Record{}, enroll.ExplainListen(err, c.Host)
 	} else if err := host.Close(); err != nil {
 		return Record{}, err
 	}
@@ -149,60 +150,61 @@ func (p Coordinator) createCluster(ctx context.Context, cfg *coordinator.Config)
 	if err := WriteSecret(cfg.Directory, secret); err != nil {
 		return Record{}, err
 	}
-	address, log := p.addresses(p.Host)
+	address, raftAddress := c.addresses(c.Host)
 	return Record{
-		ID: "c1", Address: address, RaftAddress: log, Storage: cfg.Storage, Profile: "local",
+		ID: "c1", Address: address, RaftAddress: raftAddress, Storage: cfg.Storage, Profile: "local",
 		Founding: true, Restored: FileExists(filepath.Join(cfg.Directory, RestoredFile)), NewSecret: generated,
 	}, nil
 }
 
-// markInstructionsWritten notes that whoever has founded the cluster knows how to go on. The text may be deleted then.
-func markInstructionsWritten(folder string) error {
-	record, err := ReadRecord(folder)
+// markInstructionsWritten records that the setup instructions exist, so that deleting them does not create another
+// admin token.
+func markInstructionsWritten(dir string) error {
+	record, err := ReadRecord(dir)
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(folder, RestoredFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, RestoredFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	record.Founding, record.Restored, record.NewSecret = false, false, false
-	return writeJSON(filepath.Join(folder, recordFile), record)
+	return writeJSON(filepath.Join(dir, recordFile), record)
 }
 
-// joinCluster gets the secret of a cluster that is there.
-func (p Coordinator) joinCluster(ctx context.Context, folder string) (Record, error) {
-	invitation, err := enroll.ParseInvitation(p.Join)
+// joinCluster redeems the join token, and stores the cluster secret and the blob store credentials.
+func (c Coordinator) joinCluster(ctx context.Context, dir string) (Record, error) {
+	invitation, err := enroll.ParseInvitation(c.Join)
 	if err != nil {
 		return Record{}, exitcode.Usagef("--join: %w", err)
 	}
-	// A token counts once, so that what follows must not fail for want of a folder.
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	// The token is single-use, so create the directory before redeeming it.
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Record{}, err
 	}
-	answer, err := enroll.Coordinator(ctx, enroll.CoordinatorConfig{
-		Invitation: invitation, Host: p.Host, Ports: [2]int{p.Port, p.Port + raftPortOffset}, Format: state.Format,
+	response, err := enroll.Coordinator(ctx, enroll.CoordinatorConfig{
+		Invitation: invitation, Host: c.Host, Ports: [2]int{c.Port, c.Port + raftPortOffset}, Format: state.Format,
 	})
 	if err != nil {
 		return Record{}, err
 	}
-	if err := WriteSecret(folder, answer.GetSecret()); err != nil {
+	if err := WriteSecret(dir, response.GetSecret()); err != nil {
 		return Record{}, err
 	}
-	if err := writeJSON(filepath.Join(folder, credentialsFile), answer.GetCredentials()); err != nil {
+	if err := writeJSON(filepath.Join(dir, credentialsFile), response.GetCredentials()); err != nil {
 		return Record{}, err
 	}
-	address, log := p.addresses(answer.GetHost())
+	address, raftAddress := c.addresses(response.GetHost())
 	return Record{
-		ID: answer.GetName(), Address: address, RaftAddress: log, Storage: answer.GetStorage(), Profile: answer.GetProfile(), Join: answer.GetCoordinators(),
+		ID: response.GetName(), Address: address, RaftAddress: raftAddress, Storage: response.GetStorage(), Profile: response.GetProfile(), Join: response.GetCoordinators(),
 	}, nil
 }
 
 // WriteSecret stores the cluster secret in a coordinator's data directory, which it creates if necessary.
-func WriteSecret(folder, secret string) error {
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+func WriteSecret(dir, secret string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return atomicfile.Replace(filepath.Join(folder, SecretFile), []byte(secret+"\n"))
+	return atomicfile.Replace(filepath.Join(dir, SecretFile), []byte(secret+"\n"))
 }
 
 func writeJSON(path string, value any) error {
@@ -213,14 +215,16 @@ func writeJSON(path string, value any) error {
 	return atomicfile.Replace(path, append(content, '\n'))
 }
 
-// credentialVariables open blob stores. Machines that join get them. Those of roles are for one machine and a few hours, and stay where they are.
+// credentialVariables are the blob store credentials that are passed to joining machines. Temporary role credentials
+// are specific to one machine and expire within hours, so they are never passed on.
 var credentialVariables = []string{
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION", "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY",
 }
 
-// LoadCredentials returns those of this process, or else those that it had before, which it takes into its environment.
-func LoadCredentials(folder string) (map[string]string, error) {
-	path := filepath.Join(folder, credentialsFile)
+// LoadCredentials returns the blob store credentials in the environment and saves them in dir. If there are none, it
+// loads the saved ones into the environment. It returns nil for temporary credentials.
+func LoadCredentials(dir string) (map[string]string, error) {
+	path := filepath.Join(dir, credentialsFile)
 	credentials := make(map[string]string)
 	for _, name := range credentialVariables {
 		if value := os.Getenv(name); value != "" {

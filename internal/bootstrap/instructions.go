@@ -22,7 +22,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// WriteInstructions tells whoever has founded a cluster how to use it and how machines join: once, on the terminal, and in a file.
+// WriteInstructions writes the setup instructions of a new cluster, which explain how to log in and add machines, to a
+// file, and to out if that is a terminal. It retries until it succeeds or ctx is canceled.
 func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File, logger *slog.Logger) {
 	client, err := control.New(control.Config{Addresses: []string{cfg.Peers[0].Address}, Token: cfg.Token, User: login.User()})
 	if err != nil {
@@ -45,7 +46,7 @@ func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File
 		if err == nil && absoluteErr == nil {
 			if err = errors.Join(atomicfile.Replace(path, []byte(text)), markInstructionsWritten(cfg.Directory)); err == nil {
 				if term.IsTerminal(int(out.Fd())) {
-					_, _ = io.WriteString(out, "\n"+text+"\n") // it is in the file, too
+					_, _ = io.WriteString(out, "\n"+text+"\n") // The file has the same text.
 				}
 				logger.Info(message, "file", path)
 				return
@@ -59,7 +60,7 @@ func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File
 	}
 }
 
-// firstAdmin is who uses a new cluster first.
+// firstAdmin is the name of the admin user that is created with a cluster.
 const firstAdmin = "admin"
 
 func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg coordinator.Config, record Record) (string, error) {
@@ -109,7 +110,7 @@ Add two more coordinators, so that the cluster survives the loss of one (each co
 `, text, strings.Join(coordinators, "\n  ")), nil
 }
 
-// JoinCommand is what to run on a machine that joins.
+// JoinCommand returns the command line with which a machine joins the cluster in the given role.
 func JoinCommand(role string, token *weirv1.CreateJoinTokenResponse) string {
 	command := "agent"
 	if role == state.RoleCoordinator {

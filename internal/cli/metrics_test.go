@@ -32,20 +32,20 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the golden files, such as docs/reference/metrics.md")
 
-// catalogue is a registry that also shows series which have no value yet.
-type catalogue struct {
+// metricCatalog is a registry that also gathers metrics that have no value yet.
+type metricCatalog struct {
 	*prometheus.Registry
-	labels map[string][]string // variable ones, by the name of the series
+	labels map[string][]string // variable labels, by metric name
 	helps  map[string]string
 }
 
-func newCatalogue() *catalogue {
-	return &catalogue{prometheus.NewRegistry(), make(map[string][]string), make(map[string]string)}
+func newMetricCatalog() *metricCatalog {
+	return &metricCatalog{prometheus.NewRegistry(), make(map[string][]string), make(map[string]string)}
 }
 
 var description = regexp.MustCompile(`^Desc\{fqName: ("(?:[^"\\]|\\.)*"), help: ("(?:[^"\\]|\\.)*"),.* variableLabels: \{(.*)\}\}$`)
 
-func (c *catalogue) Register(collector prometheus.Collector) error {
+func (c *metricCatalog) Register(collector prometheus.Collector) error {
 	descriptions := make(chan *prometheus.Desc, 100)
 	collector.Describe(descriptions)
 	close(descriptions)
@@ -68,7 +68,7 @@ func (c *catalogue) Register(collector prometheus.Collector) error {
 		}
 		c.labels[name] = labels
 	}
-	switch vector := collector.(type) { // a value for everything, so that Gather tells the type
+	switch vector := collector.(type) { // Create a series, so that Gather reports the type.
 	case *prometheus.CounterVec:
 		vector.WithLabelValues(labels...)
 	case *prometheus.HistogramVec:
@@ -77,7 +77,7 @@ func (c *catalogue) Register(collector prometheus.Collector) error {
 	return c.Registry.Register(collector)
 }
 
-func (c *catalogue) MustRegister(collectors ...prometheus.Collector) {
+func (c *metricCatalog) MustRegister(collectors ...prometheus.Collector) {
 	for _, collector := range collectors {
 		if err := c.Register(collector); err != nil {
 			panic(err)
@@ -86,14 +86,14 @@ func (c *catalogue) MustRegister(collectors ...prometheus.Collector) {
 }
 
 // Gather implements prometheus.Gatherer.
-func (c *catalogue) Gather() ([]*dto.MetricFamily, error) {
+func (c *metricCatalog) Gather() ([]*dto.MetricFamily, error) {
 	families, err := c.Registry.Gather()
 	missing := maps.Clone(c.helps)
 	for _, family := range families {
 		delete(missing, family.GetName())
 	}
 	for name, help := range missing {
-		// Collectors of our own make gauges only.
+		// Weir's custom collectors export only gauges.
 		family := &dto.MetricFamily{Name: &name, Help: &help, Type: dto.MetricType_GAUGE.Enum(), Metric: []*dto.Metric{{Gauge: &dto.Gauge{}}}}
 		for _, label := range c.labels[name] {
 			family.Metric[0].Label = append(family.Metric[0].Label, &dto.LabelPair{Name: &label, Value: &label})
@@ -104,18 +104,18 @@ func (c *catalogue) Gather() ([]*dto.MetricFamily, error) {
 	return families, err
 }
 
-// mute is a session in which nobody speaks.
-type mute struct{}
+// nopSession is a task session that receives no orders and discards all reports.
+type nopSession struct{}
 
-func (mute) Orders() <-chan *weirv1.TaskOrder { return nil }
+func (nopSession) Orders() <-chan *weirv1.TaskOrder { return nil }
 
-func (mute) Tell(*weirv1.TaskReport) {}
+func (nopSession) Tell(*weirv1.TaskReport) {}
 
-func (mute) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
+func (nopSession) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
 
-// catalogues returns what coordinators, agents and tasks register, by "coordinator", "agent" and "task".
-func catalogues(t *testing.T) map[string]*catalogue {
-	coordinators, agents, tasks := newCatalogue(), newCatalogue(), newCatalogue()
+// catalogsByRole returns the metrics that are registered by "coordinator", "agent" and "task".
+func catalogsByRole(t *testing.T) map[string]*metricCatalog {
+	coordinators, agents, tasks := newMetricCatalog(), newMetricCatalog(), newMetricCatalog()
 	if err := coordinator.CollectRaft(coordinators); err != nil {
 		t.Fatal(err)
 	}
@@ -139,28 +139,28 @@ func catalogues(t *testing.T) map[string]*catalogue {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	quiet := slog.New(slog.DiscardHandler)
-	// They register their series first and then see that it is over.
-	_ = worker.Run(ended, worker.Config{Registry: tasks, Logger: quiet}, mute{})
-	_ = paramserver.Run(ended, paramserver.Config{Registry: tasks, Logger: quiet, Listener: listen()}, mute{})
-	_ = serve.Run(ended, serve.Config{Registry: tasks, Logger: quiet, Listener: listen()}, mute{})
-	if _, err := gateway.New(gateway.Config{Registry: tasks, Logger: quiet, Folder: t.TempDir()}); err != nil {
+	logger := slog.New(slog.DiscardHandler)
+	// Each Run registers its metrics before it notices the canceled context.
+	_ = worker.Run(ended, worker.Config{Registry: tasks, Logger: logger}, nopSession{})
+	_ = paramserver.Run(ended, paramserver.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
+	_ = serve.Run(ended, serve.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
+	if _, err := gateway.New(gateway.Config{Registry: tasks, Logger: logger, Folder: t.TempDir()}); err != nil {
 		t.Fatal(err)
 	}
-	own := telemetry.NewTaskRegistry()
-	families, err := own.Gather()
+	taskRegistry := telemetry.NewTaskRegistry()
+	families, err := taskRegistry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, family := range families {
 		tasks.helps[family.GetName()] = family.GetHelp()
 	}
-	tasks.Registry.MustRegister(own)
-	return map[string]*catalogue{"coordinator": coordinators, "agent": agents, "task": tasks}
+	tasks.Registry.MustRegister(taskRegistry)
+	return map[string]*metricCatalog{"coordinator": coordinators, "agent": agents, "task": tasks}
 }
 
-func TestSeriesAreNamedDocumentedAndUsedRightly(t *testing.T) {
-	all := catalogues(t)
+func TestSeriesAreLintedAndDocumented(t *testing.T) {
+	all := catalogsByRole(t)
 	known := make(map[string]bool)
 	var page strings.Builder
 	page.WriteString(metricsIntroduction)
@@ -192,11 +192,11 @@ func TestSeriesAreNamedDocumentedAndUsedRightly(t *testing.T) {
 		}
 	}
 	checkMetricsPage(t, page.String())
-	known["up"] = true // Prometheus' own
+	known["up"] = true // generated by Prometheus
 	for _, query := range append(ruleQueries(t, "../../deploy/prometheus/weir.rules.yml"), dashboardQueries(t, "../../deploy/prometheus/dashboard.json")...) {
 		for _, name := range regexp.MustCompile(`\b(weir|raft|go|process)_\w+`).FindAllString(query, -1) {
 			if !known[name] {
-				t.Errorf("no process has %s, which is used in %s", name, query)
+				t.Errorf("unknown metric %s in query %s", name, query)
 			}
 		}
 	}

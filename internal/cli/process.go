@@ -33,23 +33,24 @@ func hideJoinToken(cmd *cobra.Command) error {
 	return flag.Value.Set(value)
 }
 
-// cancelOnUnlock returns a context that ends, at the latest, when nobody has held the lock on the file that WEIR_WHILE_LOCKED names for as long as
-// WEIR_UNLOCKED_FOR says. So nothing of a development cluster outlives it, whatever it died from, and a gateway whose agent never comes back
-// does not run for ever.
+// cancelOnUnlock returns a context that is canceled when the file $WEIR_WHILE_LOCKED has been unlocked for the duration
+// $WEIR_UNLOCKED_FOR. This keeps the processes of a development cluster from outliving their supervisor, however it
+// dies, and stops a gateway whose agent never returns.
 func cancelOnUnlock(ctx context.Context) context.Context {
 	path := os.Getenv("WEIR_WHILE_LOCKED")
 	if path == "" {
 		return ctx
 	}
-	patience, _ := time.ParseDuration(os.Getenv("WEIR_UNLOCKED_FOR")) // none by default
-	ctx, end := context.WithCancelCause(ctx)
-	go func() { end(awaitUnlocked(path, patience)) }() // waits for as long as the process lives
+	grace, _ := time.ParseDuration(os.Getenv("WEIR_UNLOCKED_FOR")) // zero by default
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() { cancel(awaitUnlocked(path, grace)) }() // may block until the process exits
 	return ctx
 }
 
-// awaitUnlocked returns when the lock on a file has been free for some time, or the file is gone, and says so.
-func awaitUnlocked(path string, patience time.Duration) error {
-	const looks = 100 // within patience
+// awaitUnlocked blocks until the file has been unlocked for the grace period or cannot be opened, and returns the
+// reason.
+func awaitUnlocked(path string, grace time.Duration) error {
+	const polls = 100 // per grace period
 	for free := 0; ; free++ {
 		file, err := os.Open(path)
 		if err != nil {
@@ -57,15 +58,15 @@ func awaitUnlocked(path string, patience time.Duration) error {
 		}
 		for err = syscall.EINTR; err == syscall.EINTR; {
 			err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
-			if err == syscall.EWOULDBLOCK { // somebody has it
+			if err == syscall.EWOULDBLOCK { // Another process holds the lock: reset the count and wait.
 				free = 0
 				err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH)
 			}
 		}
-		_ = file.Close() // gives the lock back at once
-		if free >= looks || patience == 0 {
+		_ = file.Close() // releases the lock
+		if free >= polls || grace == 0 {
 			return fmt.Errorf("the lock on %s was released", path)
 		}
-		time.Sleep(patience / looks)
+		time.Sleep(grace / polls)
 	}
 }

@@ -48,7 +48,7 @@ func TestJoinTokenIsRemovedFromTheProcessList(t *testing.T) {
 	}
 }
 
-func TestProcessEndsWhenItsClusterHasDied(t *testing.T) {
+func TestAwaitUnlocked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	hold := func() *os.File {
 		file, err := os.Create(path)
@@ -60,25 +60,25 @@ func TestProcessEndsWhenItsClusterHasDied(t *testing.T) {
 		}
 		return file
 	}
-	for _, patience := range []time.Duration{0, 200 * time.Millisecond} {
+	for _, grace := range []time.Duration{0, 200 * time.Millisecond} {
 		holder := hold()
 		freed, ended := make(chan struct{}), make(chan error, 1)
 		go func() {
-			err := awaitUnlocked(path, patience)
+			err := awaitUnlocked(path, grace)
 			select {
 			case <-freed:
 			default:
-				t.Error("it ends while the lock is held")
+				t.Error("awaitUnlocked returned while the lock was held")
 			}
 			ended <- err
 		}()
 		time.AfterFunc(100*time.Millisecond, func() { close(freed); holder.Close() })
-		began := time.Now()
-		if err := <-ended; err == nil || time.Since(began) < patience {
-			t.Errorf("with a patience of %v it ends after %v: %v", patience, time.Since(began), err)
+		start := time.Now()
+		if err := <-ended; err == nil || time.Since(start) < grace {
+			t.Errorf("grace period %v: returned after %v: %v", grace, time.Since(start), err)
 		}
 	}
 	if err := awaitUnlocked(filepath.Join(t.TempDir(), "none"), time.Hour); err == nil {
-		t.Error("it goes on without the file")
+		t.Error("got no error for a missing lock file")
 	}
 }

@@ -130,14 +130,14 @@ func writeFlagTable(page *strings.Builder, flags *pflag.FlagSet) {
 			return
 		}
 		value, usage := pflag.UnquoteUsage(flag)
-		name, standard := strings.TrimSpace("--"+flag.Name+" "+value), ""
+		name, defaultValue := strings.TrimSpace("--"+flag.Name+" "+value), ""
 		if flag.Shorthand != "" {
 			name = "-" + flag.Shorthand + ", " + name
 		}
 		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, flag.DefValue) {
-			standard = "`" + flag.DefValue + "`"
+			defaultValue = "`" + flag.DefValue + "`"
 		}
-		fmt.Fprintf(page, "| `%s` | %s | %s |\n", markdownCell(name), markdownCell(standard), markdownCell(markdownText(usage)))
+		fmt.Fprintf(page, "| `%s` | %s | %s |\n", markdownCell(name), markdownCell(defaultValue), markdownCell(markdownText(usage)))
 	})
 }
 

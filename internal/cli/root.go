@@ -46,7 +46,8 @@ func Main(buildVersion string) int {
 	return reportError(err)
 }
 
-// execute runs what the command line says. Under the name of one of Slurm's commands the program is that command.
+// execute runs the command in os.Args. If the binary is invoked under the name of a Slurm command, it runs that
+// command.
 func execute(ctx context.Context) error {
 	// Scripts call Slurm's commands in loops, so these skip the setup that other commands need.
 	if found, err := slurm.Execute(ctx, os.Args); found {
@@ -57,7 +58,7 @@ func execute(ctx context.Context) error {
 	return newRootCommand().ExecuteContext(ctx)
 }
 
-// reportError prints what went wrong, once, and returns the exit code.
+// reportError prints err, unless the command has already reported it, and returns the exit code.
 func reportError(err error) int {
 	if err == nil {
 		return 0
@@ -94,7 +95,7 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 				return err
 			}
 			if output := cmd.Flags().Lookup("output"); output != nil && output.Value.String() != "text" {
-				cmd.SetContext(control.Whole(cmd.Context())) // Programs read it.
+				cmd.SetContext(control.Whole(cmd.Context())) // Machine-readable output must not be abbreviated.
 			}
 			if !startsOwnCluster(cmd) {
 				cmd.SetContext(control.For(cmd.Context(), cmdline.Team(cmd)))
@@ -133,7 +134,8 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 	return root
 }
 
-// wrapArgumentErrors gives wrong arguments of every command the exit code for usage.
+// wrapArgumentErrors turns the argument validation errors of cmd and its subcommands into usage errors with
+// suggestions.
 func wrapArgumentErrors(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -161,8 +163,9 @@ func startsOwnCluster(cmd *cobra.Command) bool {
 	return false
 }
 
-// trustBundledRoots lets HTTPS trust Mozilla's authorities where the system has no list of its own, as in a container image without files.
-// Package fallback would do the same in every start of the program. Slurm's commands start often, and have no use for it.
+// trustBundledRoots makes Mozilla's root certificates the fallback for systems that have none, such as scratch
+// container images. Importing x509roots/fallback would do this at every start, which would slow down the Slurm
+// commands.
 func trustBundledRoots() {
 	pool := x509.NewCertPool()
 	for root := range bundle.Roots() {

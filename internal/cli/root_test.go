@@ -23,7 +23,7 @@ func run(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-func TestVersionTellsTheKernelsOfTheEnvironment(t *testing.T) {
+func TestVersionReportsSelectedKernels(t *testing.T) {
 	before := kernel.Class()
 	defer func() {
 		if err := kernel.SetClass(before); err != nil {
@@ -36,7 +36,7 @@ func TestVersionTellsTheKernelsOfTheEnvironment(t *testing.T) {
 	}
 	t.Setenv("WEIR_CPU", "sse")
 	if _, err := run(t, "version"); err == nil || !strings.Contains(err.Error(), "WEIR_CPU: ") {
-		t.Errorf("kernels that do not exist: %v", err)
+		t.Errorf("unknown kernel class: got %v", err)
 	}
 }
 
@@ -130,27 +130,28 @@ func TestInvalidQuotaListsTheUnits(t *testing.T) {
 	}
 }
 
-// A coordinator that has joined got the keys of the store from the cluster. Nobody types them on its machine.
-func TestRestoreOpensTheStoreAsTheCoordinatorDoes(t *testing.T) {
+// A coordinator that joined with a token received the blob store credentials from the cluster, so they are not in its
+// environment.
+func TestRestoreUsesSavedStoreCredentials(t *testing.T) {
 	for _, name := range []string{
 		"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION", "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY", "AWS_SESSION_TOKEN",
 	} {
 		t.Setenv(name, "")
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for name, value := range map[string]any{
-		"coordinator.json": bootstrap.Record{ID: "c2", Storage: "file://" + filepath.Join(folder, "storage")},
+		"coordinator.json": bootstrap.Record{ID: "c2", Storage: "file://" + filepath.Join(dir, "storage")},
 		"storage.json":     map[string]string{"AWS_ACCESS_KEY_ID": "ours"},
 	} {
 		content, err := json.Marshal(value)
-		if err := errors.Join(err, os.WriteFile(filepath.Join(folder, name), content, 0o600)); err != nil {
+		if err := errors.Join(err, os.WriteFile(filepath.Join(dir, name), content, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := run(t, "admin", "restore", "--dir", folder); err == nil || !strings.Contains(err.Error(), "contains no Raft log") {
-		t.Errorf("an empty folder was restored: %v", err)
+	if _, err := run(t, "admin", "restore", "--dir", dir); err == nil || !strings.Contains(err.Error(), "contains no Raft log") {
+		t.Errorf("restoring an empty directory: got %v", err)
 	}
 	if key := os.Getenv("AWS_ACCESS_KEY_ID"); key != "ours" {
-		t.Errorf("it looks into the store with the key %q", key)
+		t.Errorf("got access key %q, want the saved one", key)
 	}
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 )
 
-// Every flag of every command can also be set by the environment and by a file. A flag wins over the environment, the
-// environment over the file, the file over the default.
+// Every flag can also be set by an environment variable or the configuration file. The order of precedence is command
+// line, environment, file, default.
 
-// settingsPath is $WEIR_CONFIG or a file in the user's configuration folder.
+// settingsPath returns $WEIR_CONFIG, or a file in the user's configuration directory.
 func settingsPath() (string, error) {
 	if path := os.Getenv("WEIR_CONFIG"); path != "" {
 		return path, nil
 	}
-	folder, err := os.UserConfigDir()
+	dir, err := os.UserConfigDir()
 	if err != nil {
 		return "", err
 	}
-	return filepath.Join(folder, "weir", "config.yaml"), nil
+	return filepath.Join(dir, "weir", "config.yaml"), nil
 }
 
 // settingsFile maps commands ("dev", "run logs") to their flags.
@@ -43,7 +43,7 @@ type settingsFile struct {
 func readSettings() (settingsFile, error) {
 	path, err := settingsPath()
 	if err != nil {
-		return settingsFile{}, nil // without a home there is no file
+		return settingsFile{}, nil // There is no file without a home directory.
 	}
 	file := settingsFile{path: path}
 	content, err := os.ReadFile(path)
@@ -59,7 +59,7 @@ func readSettings() (settingsFile, error) {
 	return file, nil
 }
 
-// commandName is the command's path without the program.
+// commandName returns the command's path without the leading "weir".
 func commandName(cmd *cobra.Command) string {
 	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
 	return name
@@ -95,7 +95,7 @@ func (f settingsFile) lookup(cmd *cobra.Command, flag *pflag.Flag) (values []str
 	return nil, "", ""
 }
 
-// applySettings gives the flags that were not typed their values.
+// applySettings sets the flags that are not on the command line from the environment and the configuration file.
 func applySettings(cmd *cobra.Command) error {
 	file, err := readSettings()
 	if err != nil {
@@ -104,22 +104,22 @@ func applySettings(cmd *cobra.Command) error {
 	if err := file.validate(cmd.Root()); err != nil {
 		return err
 	}
-	var failed error
+	var firstErr error
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		if flag.Changed || flag.Name == "help" || failed != nil {
+		if flag.Changed || flag.Name == "help" || firstErr != nil {
 			return
 		}
 		values, _, origin := file.lookup(cmd, flag)
 		for _, value := range values {
 			if err := cmd.Flags().Set(flag.Name, value); err != nil {
-				failed = exitcode.Usagef("%s: %w", origin, err)
+				firstErr = exitcode.Usagef("%s: %w", origin, err)
 			}
 		}
 	})
-	return failed
+	return firstErr
 }
 
-// validate finds commands and flags that do not exist.
+// validate rejects unknown commands and flags in the file.
 func (f settingsFile) validate(root *cobra.Command) error {
 	for name, flags := range f.values {
 		cmd, rest, err := root.Find(strings.Fields(name))

@@ -43,8 +43,8 @@ const maxSuggestions = 4
 
 // suggestCommands returns the command lines, without "weir", that a user may have meant by typing word after parent.
 func suggestCommands(parent *cobra.Command, word string) []string {
-	if usual := commandSynonyms[strings.TrimSpace(commandName(parent)+" "+word)]; usual != nil {
-		return usual
+	if synonyms := commandSynonyms[strings.TrimSpace(commandName(parent)+" "+word)]; synonyms != nil {
+		return synonyms
 	}
 	if slices.Contains([]string{".yaml", ".yml", ".py"}, filepath.Ext(word)) && (!parent.HasParent() || parent.Name() == "run") {
 		return []string{"submit " + shell.Quote(word)}
@@ -126,8 +126,8 @@ func argumentError(cmd *cobra.Command, args []string, err error) error {
 // flagError explains a flag that cmd could not parse.
 func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-		if wrong := cmd.ValidateArgs(args); wrong != nil { // The flag belongs to a mistyped subcommand.
-			return wrong
+		if argsErr := cmd.ValidateArgs(args); argsErr != nil { // The flag belongs to a mistyped subcommand.
+			return argsErr
 		}
 	}
 	hint := ""

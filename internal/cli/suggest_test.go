@@ -39,7 +39,7 @@ func TestMistypedCommandsGetASuggestion(t *testing.T) {
 	}
 }
 
-func TestUsualNamesLeadToCommands(t *testing.T) {
+func TestSynonymsResolveToCommands(t *testing.T) {
 	for _, paths := range commandSynonyms {
 		for _, path := range paths {
 			if err := parseCommand("weir " + path); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// TestUnitsStartCommandsThatExist reads the commands and the settings of the units in deploy.
-func TestUnitsStartCommandsThatExist(t *testing.T) {
+// TestSystemdUnitsUseExistingCommands checks the commands and the WEIR_* variables of the units in deploy/systemd.
+func TestSystemdUnitsUseExistingCommands(t *testing.T) {
 	units, err := filepath.Glob("../../deploy/systemd/*.service")
 	if err != nil || len(units) < 3 {
 		t.Fatalf("found %v, %v", units, err)
@@ -26,7 +26,7 @@ func TestUnitsStartCommandsThatExist(t *testing.T) {
 		_, line, ok := strings.Cut(string(content), "\nExecStart=/usr/local/bin/weir ")
 		line, _, _ = strings.Cut(line, "\n")
 		if !ok {
-			t.Errorf("%s starts nothing", unit)
+			t.Errorf("%s has no ExecStart for weir", unit)
 			continue
 		}
 		cmd, arguments, err := newRootCommand().Find(strings.Fields(line))
@@ -37,16 +37,16 @@ func TestUnitsStartCommandsThatExist(t *testing.T) {
 			t.Errorf("%s: weir %s: %v", unit, line, err)
 		}
 		for _, setting := range settings.FindAllStringSubmatch(string(content), -1) {
-			of, _, err := newRootCommand().Find([]string{strings.ToLower(setting[1])})
+			command, _, err := newRootCommand().Find([]string{strings.ToLower(setting[1])})
 			flag := strings.ToLower(strings.ReplaceAll(setting[2], "_", "-"))
-			if err != nil || of.Flags().Lookup(flag) == nil {
+			if err != nil || command.Flags().Lookup(flag) == nil {
 				t.Errorf("%s has the setting %s, but 'weir %s' has no --%s", unit, setting[0], strings.ToLower(setting[1]), flag)
 			}
 		}
 	}
 }
 
-func TestUnitsAreValid(t *testing.T) {
+func TestSystemdUnitsAreValid(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("SKIPPED: ", err)
 	}
@@ -54,16 +54,16 @@ func TestUnitsAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	arguments := []string{"verify", "--man=no"}
 	for _, unit := range units {
 		content, err := os.ReadFile(unit)
 		if err != nil {
 			t.Fatal(err)
 		}
-		// It looks whether the program is there.
+		// systemd-analyze checks that the executable exists.
 		text := strings.ReplaceAll(string(content), "/usr/local/bin/weir", "/bin/true")
-		path := filepath.Join(folder, filepath.Base(unit))
+		path := filepath.Join(dir, filepath.Base(unit))
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +71,7 @@ func TestUnitsAreValid(t *testing.T) {
 	}
 	output, err := exec.Command("systemd-analyze", arguments...).CombinedOutput()
 	for line := range strings.Lines(string(output)) {
-		if strings.Contains(line, "weir-") { // and nothing about other units of this machine
+		if strings.Contains(line, "weir-") { // Ignore messages about this machine's other units.
 			t.Errorf("%s", line)
 		}
 	}
@@ -80,13 +80,13 @@ func TestUnitsAreValid(t *testing.T) {
 	}
 }
 
-func TestUserDataOfClouds(t *testing.T) {
+func TestCloudInitConfig(t *testing.T) {
 	content, err := os.ReadFile("../../deploy/cloud-init/node.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(string(content), "#cloud-config\n") {
-		t.Error("clouds take it for a script")
+		t.Error("the #cloud-config header is missing")
 	}
 	var data struct {
 		WriteFiles []struct{ Path, Permissions, Content string } `yaml:"write_files"`

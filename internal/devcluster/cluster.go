@@ -52,15 +52,16 @@ type Options struct {
 	LogFormat   string
 	// Logger receives the warnings of the supervisor itself; nil discards them.
 	Logger *slog.Logger
-	// Nodes is how many agents there are; 0 means one with the name of this machine.
+	// Nodes is the number of agents; 0 means one that is named after this machine.
 	Nodes int
-	// Faults is a folder where processes find what shall happen to them on purpose, see watchFaultFile; empty for none.
+	// Faults is a directory with a fault injection file for each process, which receives its path as WEIR_FAULTS. Empty
+	// disables fault injection.
 	Faults string
-	// Environment is added to that of all processes.
+	// Environment holds additional variables for all processes.
 	Environment []string
 }
 
-// DefaultDir follows the XDG base directory specification.
+// DefaultDir returns the default data directory, following the XDG base directory specification.
 func DefaultDir() (string, error) {
 	if data := os.Getenv("XDG_DATA_HOME"); data != "" {
 		return filepath.Join(data, "weir", "dev"), nil
@@ -72,12 +73,13 @@ func DefaultDir() (string, error) {
 	return filepath.Join(home, ".local", "share", "weir", "dev"), nil
 }
 
-// cluster is what a development cluster keeps in its directory, beside the data of its processes. The ports stay,
-// since the coordinators know each other by them.
+// cluster is a development cluster. Its exported fields are persisted in clusterFile. The ports are persisted because
+// the Raft configuration contains them.
 type cluster struct {
 	Ports []int  `json:"ports"`
 	Token string `json:"token"`
-	// Storage is the URL of the blob store; empty means a folder beside this file. It stays too: runs name what they have there.
+	// Storage is the URL of the blob store; empty means a subdirectory of the data directory. It cannot change, because
+	// runs refer to its blobs.
 	Storage string `json:"storage,omitempty"`
 
 	directory string
@@ -85,13 +87,13 @@ type cluster struct {
 	logLevel  string
 	logFormat string
 	options   Options
-	// metricsPorts are those of the coordinators and the agent.
+	// metricsPorts holds a port for each coordinator and one for the first agent.
 	metricsPorts []int
-	// gateway is where models answer, host:port, once the cluster is ready.
+	// gateway is the host:port of the prediction endpoint. It is set when the cluster is ready.
 	gateway string
 }
 
-// Run runs the cluster until ctx ends. ready, if not nil, is called once it accepts work.
+// Run runs the cluster until ctx is canceled. If ready is not nil, it is called when the cluster accepts work.
 func Run(ctx context.Context, options Options, out io.Writer, ready func(login.Cluster)) error {
 	directory, err := filepath.Abs(options.Directory)
 	if err != nil {
@@ -119,12 +121,12 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 			return fmt.Errorf("cannot use the blob store %s: %w", cluster.Storage, err)
 		}
 	}
-	here := cluster.login()
+	local := cluster.login()
 	if options.ContextPath != "" {
-		if err := here.Save(options.ContextPath); err != nil {
+		if err := local.Save(options.ContextPath); err != nil {
 			return fmt.Errorf("write the context file: %w", err)
 		}
-		defer login.RemoveIfCurrent(options.ContextPath, here)
+		defer login.RemoveIfCurrent(options.ContextPath, local)
 	}
 
 	logger := cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
@@ -143,14 +145,14 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 		}
 		cluster.printReady(out, console)
 		if ready != nil {
-			ready(here)
+			ready(local)
 		}
 		return nil
 	})
 	stopKiller := killOnSecondSignal(running, children, out)
 	err = group.Wait()
 	stopKiller()
-	agent.EndAbandoned() // if the agent had to be killed
+	agent.EndAbandoned() // Clean up the tasks of an agent that had to be killed.
 	if ctx.Err() != nil {
 		fmt.Fprintln(out, "cluster stopped; unfinished runs resume with the next 'weir dev'")
 		return nil
@@ -174,7 +176,8 @@ func With(ctx context.Context, options Options, f func(ctx context.Context, clie
 	}
 }
 
-// killOnSecondSignal waits for ctx to end and then for another signal. The returned function stops the wait.
+// killOnSecondSignal kills the children if a signal arrives after ctx is canceled. The returned function stops the
+// handler.
 func killOnSecondSignal(ctx context.Context, children []*child, out io.Writer) func() {
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -200,10 +203,11 @@ func killOnSecondSignal(ctx context.Context, children []*child, out io.Writer) f
 	return func() { close(stop); <-done }
 }
 
-// lockFile is locked for as long as a cluster lives. Its processes end when it is not, see cancelOnUnlock.
+// lockFile is locked while the cluster runs. Its processes exit when the lock is released; see cancelOnUnlock in
+// package cli.
 const lockFile = client.LockFile
 
-// lockDirectory makes sure that one cluster uses a directory at a time.
+// lockDirectory takes an exclusive lock, so that only one cluster uses a data directory at a time.
 func lockDirectory(directory string) (unlock func(), err error) {
 	if err := os.MkdirAll(directory, 0o700); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
@@ -222,7 +226,7 @@ func lockDirectory(directory string) (unlock func(), err error) {
 	return func() { lock.Close() }, nil
 }
 
-// clusterFile marks a directory as one of ours, so that --clean never deletes anything else.
+// clusterFile also marks a data directory, so that --clean never deletes any other directory.
 const clusterFile = client.ClusterFile
 
 func cleanDirectory(directory string) error {
@@ -247,7 +251,7 @@ func cleanDirectory(directory string) error {
 	return nil
 }
 
-// openCluster reads what the directory knows of its cluster, or founds one.
+// openCluster loads the cluster in a data directory, or creates one.
 func openCluster(directory string, options Options) (*cluster, error) {
 	cluster := &cluster{options: options, directory: directory, servePort: options.ServePort, logLevel: cmp.Or(options.LogLevel, "info"), logFormat: cmp.Or(options.LogFormat, "text")}
 	path := filepath.Join(directory, clusterFile)
@@ -301,8 +305,8 @@ func CheckPorts(ports []int, advice string) error {
 	return nil
 }
 
-// freePorts looks below the range from which the kernel gives ports to outgoing connections, since a port from there
-// could be taken again while a coordinator is being restarted.
+// freePorts returns n unused ports below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
+// connection while its coordinator restarts.
 func freePorts(n int) ([]int, error) {
 	const first, last = 20000, 32000
 	var ports []int
@@ -320,8 +324,8 @@ func freePorts(n int) ([]int, error) {
 	return nil, fmt.Errorf("cannot find %d free ports between %d and %d", n, first, last)
 }
 
-// chooseMetricsPorts returns a port for every process: the ones behind those of the coordinators if they are free, so that
-// Prometheus finds them again after a restart, else any.
+// chooseMetricsPorts returns a metrics port for each coordinator and the first agent. It prefers the ports that follow
+// the coordinators' ports, so that Prometheus targets survive a restart.
 func (c *cluster) chooseMetricsPorts() ([]int, error) {
 	ports := make([]int, NumCoordinators+1)
 	for i := range ports {
@@ -341,7 +345,7 @@ func (c *cluster) metricsAddresses() []string {
 	return addresses
 }
 
-// peers describes the coordinators as 'weir coordinator --peers' reads them.
+// peers returns the value for 'weir coordinator --peers'.
 func (c *cluster) peers() string {
 	peers := make([]string, NumCoordinators)
 	for i := range peers {
@@ -351,11 +355,11 @@ func (c *cluster) peers() string {
 }
 
 func (c *cluster) login() login.Cluster {
-	here := login.Cluster{Token: c.Token, Directory: c.directory}
+	local := login.Cluster{Token: c.Token, Directory: c.directory}
 	for _, port := range c.Ports[:NumCoordinators] {
-		here.Addresses = append(here.Addresses, fmt.Sprintf("127.0.0.1:%d", port))
+		local.Addresses = append(local.Addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	return here
+	return local
 }
 
 func (c *cluster) storage() string {
@@ -374,7 +378,7 @@ func (c *cluster) storageAndWarning() (url, warning string) {
 	return c.Storage, warning
 }
 
-// children are started together; each waits by itself for what it needs.
+// children returns the cluster's processes. They can start in any order, because each waits for its dependencies.
 func (c *cluster) children() []*child {
 	metrics := c.metricsAddresses()
 	var children []*child
@@ -401,7 +405,7 @@ func (c *cluster) children() []*child {
 	return children
 }
 
-// AgentName is the name of an agent's log, and of its node where there are several.
+// AgentName returns the name of the log of agent i. If Options.Nodes is set, it is also the node name.
 func AgentName(i int) string {
 	if i == 0 {
 		return "agent"
@@ -420,16 +424,16 @@ func (c *cluster) child(name string, args ...string) *child {
 	return &child{name: name, log: filepath.Join(c.directory, "logs", name+".log"), environment: environment, args: args}
 }
 
-// awaitReady returns when there is a leader and the agent has connected to it. Its result opens the console.
+// awaitReady blocks until a leader is elected and an agent has connected. It returns a login URL for the console.
 func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
-	const patience = time.Minute
-	here := c.login()
-	client, err := control.New(control.Config{Addresses: here.Addresses, Token: here.Token, User: login.User()})
+	const timeout = time.Minute
+	local := c.login()
+	client, err := control.New(control.Config{Addresses: local.Addresses, Token: local.Token, User: login.User()})
 	if err != nil {
 		return "", err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -437,12 +441,12 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 		response, err := client.Control().ListNodes(ctx, &weirv1.ListNodesRequest{})
 		if i := slices.IndexFunc(response.GetNodes(), (*weirv1.Node).GetConnected); err == nil && i >= 0 {
 			c.gateway = response.Nodes[i].Gateway
-			return here.ConsoleURL(ctx, client.Control())
+			return local.ConsoleURL(ctx, client.Control())
 		}
 		select {
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-				return "", fmt.Errorf("the cluster was not ready within %s; see the logs in %s", patience, filepath.Join(c.directory, "logs"))
+				return "", fmt.Errorf("the cluster was not ready within %s; see the logs in %s", timeout, filepath.Join(c.directory, "logs"))
 			}
 			return "", ctx.Err()
 		case <-tick.C:
@@ -451,9 +455,9 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 }
 
 func (c *cluster) printReady(out io.Writer, console string) {
-	here := c.login()
+	local := c.login()
 	predictions := "see 'weir deployment ls'"
-	if c.gateway != "" { // its process has begun
+	if c.gateway != "" { // The gateway has started.
 		predictions = "http://" + c.gateway
 	}
 	fmt.Fprintf(out, `cluster ready
@@ -465,5 +469,5 @@ func (c *cluster) printReady(out io.Writer, console string) {
   logs          %s
 Press Ctrl-C to stop the cluster. To run a workflow, use another terminal:
   weir submit FILE --watch
-`, console, strings.Join(here.Addresses, "  "), predictions, strings.Join(c.metricsAddresses(), "  "), c.directory, filepath.Join(c.directory, "logs"))
+`, console, strings.Join(local.Addresses, "  "), predictions, strings.Join(c.metricsAddresses(), "  "), c.directory, filepath.Join(c.directory, "logs"))
 }

@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-// child is a process of the development cluster that lives as long as the cluster does.
+// child is a supervised process of the development cluster.
 type child struct {
 	name string
 	args []string
-	// log receives what it prints; it is appended to.
+	// log is the file to which its output is appended.
 	log string
-	// environment is added to the supervisor's own.
+	// environment is added to the supervisor's environment.
 	environment []string
 
 	mu      sync.Mutex // guards process
@@ -29,20 +29,20 @@ type child struct {
 }
 
 const (
-	// stopTimeout is what a child gets between SIGTERM and SIGKILL.
+	// stopTimeout is the grace period between SIGTERM and SIGKILL.
 	stopTimeout = 8 * time.Second
-	// A child that dies at once is started again after a pause that doubles from the first to the last.
+	// The restart delay doubles from minRestartBackoff up to maxRestartBackoff.
 	minRestartBackoff = 100 * time.Millisecond
 	maxRestartBackoff = 5 * time.Second
-	// stableTime is how long a child must have lived for the pause to begin anew.
+	// stableTime is the uptime after which the backoff is reset.
 	stableTime = 10 * time.Second
 )
 
-// run keeps the child running until ctx ends, then ends it. It returns when the process is gone.
+// run keeps the child running until ctx is canceled, and then stops it. It returns after the process has exited.
 func (c *child) run(ctx context.Context, logger *slog.Logger) error {
-	pause := minRestartBackoff
+	backoff := minRestartBackoff
 	for {
-		began := time.Now()
+		start := time.Now()
 		err := c.runOnce(ctx)
 		if ctx.Err() != nil {
 			return nil
@@ -50,32 +50,33 @@ func (c *child) run(ctx context.Context, logger *slog.Logger) error {
 		if errors.Is(err, errNotStarted) {
 			return err
 		}
-		if time.Since(began) > stableTime {
-			pause = minRestartBackoff
+		if time.Since(start) > stableTime {
+			backoff = minRestartBackoff
 		}
 		logger.Warn("process exited; restarting it", "process", c.name, "end", err, "said", lastLine(c.log), "log", c.log)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
-		pause = min(2*pause, maxRestartBackoff)
+		backoff = min(2*backoff, maxRestartBackoff)
 	}
 }
 
-// lastLine returns what a process said last, as far as its log can be read: why it ended, if it did so by itself.
+// lastLine returns the last line of a log, which usually explains why the process exited, or "" if the log is
+// unreadable.
 func lastLine(log string) string {
 	file, err := os.Open(log)
 	if err != nil {
 		return ""
 	}
 	defer file.Close()
-	const longest = 4 << 10
+	const tailBytes = 4 << 10
 	info, err := file.Stat()
 	if err != nil {
 		return ""
 	}
-	content, err := io.ReadAll(io.NewSectionReader(file, max(0, info.Size()-longest), longest))
+	content, err := io.ReadAll(io.NewSectionReader(file, max(0, info.Size()-tailBytes), tailBytes))
 	if err != nil {
 		return ""
 	}
@@ -121,12 +122,12 @@ func (c *child) setProcess(p *os.Process) {
 	c.process = p
 }
 
-// kill ends the process at once: the answer to a second Ctrl-C.
+// kill sends SIGKILL to the process, if it is running.
 func (c *child) kill() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.process != nil {
-		// The process may have ended in this moment, which is what was wanted.
+		// An error means that the process has already exited.
 		_ = c.process.Kill()
 	}
 }

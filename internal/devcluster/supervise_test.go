@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-func TestEndedProcessIsQuoted(t *testing.T) {
+func TestLastLine(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "c1.log")
 	if got := lastLine(log); got != "" {
-		t.Errorf("of no log it shows %q", got)
+		t.Errorf("missing log: got %q, want an empty string", got)
 	}
 	for content, want := range map[string]string{
 		"": "", "one": "one", "first\nweir: why\n": "weir: why", strings.Repeat("long\n", 10_000) + "weir: why\n": "weir: why",

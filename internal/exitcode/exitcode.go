@@ -57,12 +57,13 @@ func Usagef(format string, args ...any) error {
 // ErrInterrupted is the error of a command that a signal has stopped.
 var ErrInterrupted = Wrap(Canceled, errors.New("interrupted"))
 
-// FromRPC shows what a coordinator said without the framework's wrapping, and gives it its exit code.
+// FromRPC replaces a gRPC error with its plain message and the exit code for its status. Other errors are returned
+// unchanged.
 func FromRPC(err error) error {
 	var exit Error
 	var inner interface{ GRPCStatus() *status.Status }
-	// A step that reads the user's input and also calls the cluster marks all of its errors as usage errors. Those of the
-	// cluster have their own exit codes.
+	// Code that both reads user input and calls the cluster marks all of its errors as usage errors. A gRPC status
+	// inside such an error takes precedence.
 	if err == nil || errors.As(err, &exit) && (exit.Code != Usage || !errors.As(err, &inner)) {
 		return err
 	}
@@ -70,9 +71,9 @@ func FromRPC(err error) error {
 	if !ok {
 		return err
 	}
-	if errors.As(err, &inner) { // Words around it stay, those of gRPC go.
-		said := inner.GRPCStatus()
-		s = status.New(s.Code(), strings.Replace(err.Error(), said.Err().Error(), said.Message(), 1))
+	if errors.As(err, &inner) { // Keep the wrapping text, but drop gRPC's "rpc error" prefix.
+		innerStatus := inner.GRPCStatus()
+		s = status.New(s.Code(), strings.Replace(err.Error(), innerStatus.Err().Error(), innerStatus.Message(), 1))
 	}
 	if control.IsStoreUnavailable(s) {
 		return Wrap(Unreachable, errors.New(s.Message()))

@@ -30,7 +30,7 @@ func TestClusterErrorsKeepTheirExitCodes(t *testing.T) {
 	}
 }
 
-func TestRefusalsAreReadWithoutJargon(t *testing.T) {
+func TestFromRPCStripsGRPCPrefix(t *testing.T) {
 	err := FromRPC(fmt.Errorf("store the files of the run: %w", status.Error(codes.Internal, "the disk is full")))
 	if want := "store the files of the run: the disk is full"; err.Error() != want {
 		t.Errorf("%q, want %q", err, want)

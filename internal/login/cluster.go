@@ -23,29 +23,30 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
-// Cluster says where the cluster is that commands talk to. 'weir dev' writes it; the environment wins over it.
+// Cluster holds the addresses of a cluster and a token for it. It is the content of a context file, which 'weir login'
+// or 'weir dev' writes.
 type Cluster struct {
 	Addresses []string `json:"addresses"`
 	Token     string   `json:"token"`
-	// Directory of the cluster that wrote it; empty for one that was not started by 'weir dev'.
+	// Directory is the data directory of a 'weir dev' cluster, and empty for other clusters.
 	Directory string `json:"directory,omitempty"`
-	// Name is that under which 'weir login' keeps the cluster.
+	// Name is the name under which 'weir login' saved the cluster.
 	Name string `json:"name,omitempty"`
 }
 
-// Path is $WEIR_CONTEXT or a file in the user's configuration folder.
+// Path returns the path of the context file: $WEIR_CONTEXT, or a file in the user's configuration directory.
 func Path() (string, error) {
 	if path := os.Getenv("WEIR_CONTEXT"); path != "" {
 		return path, nil
 	}
-	folder, err := os.UserConfigDir()
+	dir, err := os.UserConfigDir()
 	if err != nil {
 		return "", fmt.Errorf("locate the context file: %w; set WEIR_CONTEXT to its path", err)
 	}
-	return filepath.Join(folder, "weir", "context.json"), nil
+	return filepath.Join(dir, "weir", "context.json"), nil
 }
 
-// Load reads the context file and lets WEIR_ADDR and WEIR_TOKEN win over it.
+// Load returns the current cluster: the context file, overridden by WEIR_ADDR and WEIR_TOKEN.
 func Load() (Cluster, error) {
 	var c Cluster
 	path, err := Path()
@@ -64,7 +65,7 @@ func Load() (Cluster, error) {
 	return c, nil
 }
 
-// Read reads one file. Its error wraps fs.ErrNotExist if there is none.
+// Read reads a context file. The error wraps fs.ErrNotExist if the file does not exist.
 func Read(path string) (c Cluster, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -76,7 +77,7 @@ func Read(path string) (c Cluster, err error) {
 	return c, nil
 }
 
-// Save writes the context for this user only.
+// Save atomically writes a context file that only the current user can read.
 func (c Cluster) Save(path string) error {
 	content, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
@@ -91,9 +92,7 @@ func (c Cluster) Save(path string) error {
 	})
 }
 
-// Commands talk to the cluster of the context file. Others in which somebody has logged in lie beside it, in a folder, under their names.
-
-// devName is that of the cluster that 'weir dev' has written into the context file.
+// devName is the name of the cluster that 'weir dev' writes to the context file.
 const devName = "dev"
 
 // SavedDir returns the directory that holds a context file for each saved cluster.
@@ -102,7 +101,7 @@ func SavedDir() (string, error) {
 	return filepath.Join(filepath.Dir(path), "clusters"), err
 }
 
-// CheckName refuses what is no name of a file.
+// CheckName rejects a cluster name that is not a valid file name.
 func CheckName(name string) error {
 	if name == "" || name != filepath.Base(name) || strings.HasPrefix(name, ".") || len(name) > 100 {
 		return exitcode.Usagef("invalid cluster name %q; use at most 100 characters, without slashes or a leading dot", name)
@@ -110,70 +109,71 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Saved returns those that are kept, by name.
+// Saved returns the saved clusters by name.
 func Saved() (map[string]Cluster, error) {
-	folder, err := SavedDir()
+	dir, err := SavedDir()
 	if err != nil {
 		return nil, err
 	}
-	files, err := os.ReadDir(folder)
+	files, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	known := make(map[string]Cluster)
+	saved := make(map[string]Cluster)
 	for _, file := range files {
 		name, ok := strings.CutSuffix(file.Name(), ".json")
 		if !ok {
 			continue
 		}
-		c, err := Read(filepath.Join(folder, file.Name()))
+		c, err := Read(filepath.Join(dir, file.Name()))
 		if err != nil {
 			return nil, err
 		}
-		known[name] = c
+		saved[name] = c
 	}
-	return known, nil
+	return saved, nil
 }
 
-// MakeCurrent makes commands talk to this cluster, and keeps the one before.
+// MakeCurrent saves c and makes it the current cluster. The previous cluster is saved too if it has no name yet.
 func (c Cluster) MakeCurrent() error {
 	path, err := Path()
 	if err != nil {
 		return err
 	}
-	folder, err := SavedDir()
+	dir, err := SavedDir()
 	if err != nil {
 		return err
 	}
-	before, err := Read(path)
-	if err == nil && before.Name == "" && len(before.Addresses) > 0 {
-		before.Name = before.Label()
-		err = before.Save(filepath.Join(folder, before.Name+".json"))
+	previous, err := Read(path)
+	if err == nil && previous.Name == "" && len(previous.Addresses) > 0 {
+		previous.Name = previous.Label()
+		err = previous.Save(filepath.Join(dir, previous.Name+".json"))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(c.Save(filepath.Join(folder, c.Name+".json")), c.Save(path))
+	return errors.Join(c.Save(filepath.Join(dir, c.Name+".json")), c.Save(path))
 }
 
-// updateAddresses keeps where the coordinators are now. Whoever has logged in when there was one finds the others when that one is gone.
+// updateAddresses saves the cluster's current coordinator addresses, so that a login keeps working after the
+// coordinator that it was made with is gone.
 func (c Cluster) updateAddresses(cluster *weirv1.GetClusterResponse) error {
 	path, err := Path()
 	if err != nil {
 		return err
 	}
-	kept, err := Read(path)
-	if err != nil || kept.Name == "" || kept.Token != c.Token || !slices.Equal(kept.Addresses, c.Addresses) {
-		return nil // The environment or a login names this cluster, or 'weir dev' keeps the file.
+	current, err := Read(path)
+	if err != nil || current.Name == "" || current.Token != c.Token || !slices.Equal(current.Addresses, c.Addresses) {
+		return nil // c does not come from a saved login, or 'weir dev' manages the file.
 	}
-	kept.Addresses = CoordinatorAddresses(c, cluster)
-	if slices.Equal(kept.Addresses, c.Addresses) {
+	current.Addresses = CoordinatorAddresses(c, cluster)
+	if slices.Equal(current.Addresses, c.Addresses) {
 		return nil
 	}
-	return kept.MakeCurrent()
+	return current.MakeCurrent()
 }
 
-// Label returns a name for a cluster that has none.
+// Label returns the cluster's name, or a name derived from its first address if it has none.
 func (c Cluster) Label() string {
 	if c.Name != "" || c.Directory != "" || len(c.Addresses) == 0 {
 		return cmp.Or(c.Name, devName)
@@ -185,8 +185,9 @@ func (c Cluster) Label() string {
 	return strings.ReplaceAll(host, ":", "-")
 }
 
-// CoordinatorAddresses returns where the coordinators are, first the one that this command has used: others reach it by that name, too. Loopback
-// addresses may be tunnels, which the cluster does not know, so all of those are kept.
+// CoordinatorAddresses returns the addresses to save for c: its first address, which is known to work from this
+// machine, followed by those that the cluster reports. Loopback addresses may be tunnels that the cluster does not
+// know, so all of them are kept.
 func CoordinatorAddresses(c Cluster, cluster *weirv1.GetClusterResponse) []string {
 	addresses := slices.Clone(c.Addresses[:1])
 	host, _, _ := net.SplitHostPort(addresses[0])
@@ -208,13 +209,14 @@ func RemoveIfCurrent(path string, c Cluster) {
 	}
 }
 
-// User is the label of the runs that this person submits, and says whose last run a command means. WEIR_USER can name another one.
+// User returns $WEIR_USER or the operating system's user name. It labels submitted runs and selects whose latest run a
+// command defaults to.
 func User() string {
 	if name := os.Getenv("WEIR_USER"); name != "" {
 		return name
 	}
-	if person, err := user.Current(); err == nil {
-		return person.Username
+	if u, err := user.Current(); err == nil {
+		return u.Username
 	}
 	return os.Getenv("USER")
 }

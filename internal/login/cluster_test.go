@@ -16,8 +16,8 @@ func clusterAt(addresses ...string) *weirv1.GetClusterResponse {
 	return cluster
 }
 
-// The first admin logs in when the cluster has one coordinator, which may be the first to die.
-func TestCommandsLearnWhereTheCoordinatorsAre(t *testing.T) {
+// The first admin logs in while the cluster has a single coordinator, which may later fail.
+func TestUpdateAddressesSavesNewCoordinators(t *testing.T) {
 	t.Setenv("WEIR_CONTEXT", filepath.Join(t.TempDir(), "context.json"))
 	t.Setenv("WEIR_ADDR", "")
 	t.Setenv("WEIR_TOKEN", "")
@@ -38,18 +38,18 @@ func TestCommandsLearnWhereTheCoordinatorsAre(t *testing.T) {
 		if err := step.who.updateAddresses(step.cluster); err != nil {
 			t.Fatal(err)
 		}
-		known, err := Saved()
+		saved, err := Saved()
 		if err != nil {
 			t.Fatal(err)
 		}
 		now, err := Load()
-		if err != nil || !slices.Equal(now.Addresses, step.want) || !slices.Equal(known["prod"].Addresses, step.want) {
-			t.Errorf("commands go to %v, and 'weir login prod' to %v, not %v (%v)", now.Addresses, known["prod"].Addresses, step.want, err)
+		if err != nil || !slices.Equal(now.Addresses, step.want) || !slices.Equal(saved["prod"].Addresses, step.want) {
+			t.Errorf("current addresses %v, saved addresses %v, want %v (%v)", now.Addresses, saved["prod"].Addresses, step.want, err)
 		}
 	}
 }
 
-func TestCoordinatorsAreLearnedOverLoopback(t *testing.T) {
+func TestCoordinatorAddressesKeepsLoopback(t *testing.T) {
 	local := []string{"127.0.0.1:7070", "127.0.0.1:7080", "127.0.0.1:7090"}
 	for _, c := range []struct{ known, members, want []string }{
 		{local[:1], local, local},

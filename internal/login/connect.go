@@ -21,13 +21,14 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 )
 
-// UnreachableError is what a newcomer meets first, so it says what to type.
+// UnreachableError returns the error for a cluster that is not configured or not running. New users see it first, so it
+// includes the command that fixes it.
 func UnreachableError(c Cluster) error {
 	if len(c.Addresses) == 0 {
 		return exitcode.Wrap(exitcode.Unreachable, errors.New("no cluster is configured\nstart a local cluster:  weir dev\nor log in to one:       weir login TOKEN@HOST"))
 	}
 	next := "start a local cluster:  weir dev"
-	if c.Directory == "" { // It is one of other machines.
+	if c.Directory == "" { // a remote cluster
 		next = "restart a coordinator, or log in to one that is running:  weir login TOKEN@HOST"
 	}
 	return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("cannot reach a coordinator at %s\n%s", strings.Join(c.Addresses, ", "), next))
@@ -36,10 +37,10 @@ func UnreachableError(c Cluster) error {
 // ConnectTimeout bounds the search for a leader; an election on a busy machine takes a few seconds.
 const ConnectTimeout = 10 * time.Second
 
-// explainAfter is when that search is explained to the one who waits.
+// explainAfter is how long a call waits for a leader before the reason is printed.
 const explainAfter = 1500 * time.Millisecond
 
-// WithCluster connects to the cluster of the context and calls f.
+// WithCluster connects to the current cluster and calls f; see Cluster.With.
 func WithCluster(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
 	c, err := Load()
 	if err != nil {
@@ -116,45 +117,46 @@ func StopExplaining(client weirv1.ControlClient) {
 	}
 }
 
-// clusterKey is where the context of a command has the Cluster that it talks to.
+// clusterKey is the context key for the connected Cluster.
 type clusterKey struct{}
 
-// explainingClient says why a command waits, whenever it does so for want of a leader.
+// explainingClient is a client that prints the reason whenever a call is waiting for a leader.
 type explainingClient struct {
 	weirv1.ControlClient
-	// Stop is for those who tell it themselves from now on.
+	// Stop ends the printing. It is idempotent.
 	Stop func()
 }
 
-func explainWaits(client weirv1.ControlClient, to io.Writer) explainingClient {
-	ended := make(chan struct{})
-	var explaining sync.WaitGroup
-	explaining.Go(func() {
+func explainWaits(client weirv1.ControlClient, w io.Writer) explainingClient {
+	stop := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		ticker := time.NewTicker(explainAfter)
 		defer ticker.Stop()
-		for said := ""; ; {
+		for printed := ""; ; {
 			select {
-			case <-ended:
+			case <-stop:
 				return
 			case <-ticker.C:
 			}
-			why := LeaderlessReason(client)
-			if why != "" && why != said {
-				fmt.Fprintf(to, "waiting for a leader: %s\n", why)
+			reason := LeaderlessReason(client)
+			if reason != "" && reason != printed {
+				fmt.Fprintf(w, "waiting for a leader: %s\n", reason)
 			}
-			said = why
+			printed = reason
 		}
 	})
 	return explainingClient{client, sync.OnceFunc(func() {
-		close(ended)
-		explaining.Wait()
+		close(stop)
+		wg.Wait()
 	})}
 }
 
-// Leaderless says why no leader has answered for a while.
+// Leaderless returns the LeaderlessReason of the wrapped client.
 func (c explainingClient) Leaderless() string { return LeaderlessReason(c.ControlClient) }
 
-// IsListening tells a cluster that is down from one that elects a leader: the first needs no patience.
+// IsListening reports whether any coordinator accepts TCP connections. It lets callers fail fast on a cluster that is
+// down, while still waiting for one that is electing a leader.
 func (c Cluster) IsListening(ctx context.Context) bool {
 	const headStart = 20 * time.Millisecond
 	dialer := net.Dialer{Timeout: 2 * time.Second}
@@ -163,7 +165,7 @@ func (c Cluster) IsListening(ctx context.Context) bool {
 	listens := make(chan bool, len(c.Addresses))
 	for i, address := range leaderFirst(c.Addresses) {
 		go func() {
-			if i > 0 { // The first one mostly answers, and then the others are left in peace.
+			if i > 0 { // The first address usually works, which avoids dialing the others.
 				select {
 				case <-time.After(headStart):
 				case <-ctx.Done():
@@ -186,7 +188,7 @@ func (c Cluster) IsListening(ctx context.Context) bool {
 	return false
 }
 
-// LeaderlessReason says why no coordinator leads, if that has been so for more than an election.
+// LeaderlessReason returns why the cluster has had no leader for longer than an election takes, or "".
 func LeaderlessReason(client weirv1.ControlClient) string {
 	if c, ok := client.(interface{ Leaderless() string }); ok {
 		return c.Leaderless()
@@ -194,33 +196,34 @@ func LeaderlessReason(client weirv1.ControlClient) string {
 	return ""
 }
 
-// A command asks the coordinator first that led when the last command ran. That saves it a connection with its TLS handshake in most
-// calls. The address is only a hint: it counts if the context names it too, and a wrong one costs what having none does.
+// The address of the last leader is cached, and the next command tries it first, which usually saves a connection and
+// its TLS handshake. The address is only a hint: it is ignored unless the login lists it, and a stale hint costs no
+// more than having none.
 
-// lastLeaderPath returns "" for a user without a cache folder.
+// lastLeaderPath returns the path of the cached leader address, or "" if the user has no cache directory.
 func lastLeaderPath() string {
-	folder, err := os.UserCacheDir()
+	dir, err := os.UserCacheDir()
 	if err != nil {
 		return ""
 	}
-	return filepath.Join(folder, "weir", "leader")
+	return filepath.Join(dir, "weir", "leader")
 }
 
-// leaderFirst returns the addresses, with that of the last leader in front.
+// leaderFirst rotates addresses so that the last known leader is first.
 func leaderFirst(addresses []string) []string {
-	last, _ := os.ReadFile(lastLeaderPath()) // There may be none.
+	last, _ := os.ReadFile(lastLeaderPath()) // A missing file means no hint.
 	at := max(slices.Index(addresses, string(last)), 0)
 	return slices.Concat(addresses[at:], addresses[:at])
 }
 
-// rememberLeader does its best: a command works without the hint.
+// rememberLeader caches the leader's address. Errors are ignored, because the hint is optional.
 func rememberLeader(address string) {
 	if path := lastLeaderPath(); path != "" && os.MkdirAll(filepath.Dir(path), 0o700) == nil {
 		_ = os.WriteFile(path, []byte(address), 0o600)
 	}
 }
 
-// ConsoleURL returns where a browser is let into the console, once.
+// ConsoleURL returns a single-use URL that logs a browser in to the console.
 func (c Cluster) ConsoleURL(ctx context.Context, client weirv1.ControlClient) (string, error) {
 	login, err := client.CreateLogin(ctx, &weirv1.CreateLoginRequest{})
 	if err != nil {
@@ -229,7 +232,8 @@ func (c Cluster) ConsoleURL(ctx context.Context, client weirv1.ControlClient) (s
 	return BaseURL(c.firstListening(ctx), true) + "/login?code=" + url.QueryEscape(login.GetCode()), nil
 }
 
-// firstListening returns the address of a coordinator. Any of them has the console.
+// firstListening returns the first address that accepts connections, or else the first address. Every coordinator
+// serves the console.
 func (c Cluster) firstListening(ctx context.Context) string {
 	dialer := net.Dialer{Timeout: 2 * time.Second}
 	for _, address := range c.Addresses {
@@ -241,10 +245,11 @@ func (c Cluster) firstListening(ctx context.Context) string {
 	return c.Addresses[0]
 }
 
-// BaseURL returns where people ask a gateway. On its own machine it takes requests in clear.
-func BaseURL(address string, closed bool) string {
+// BaseURL returns the URL of a gateway or coordinator. It uses HTTPS if the endpoint requires authentication, except on
+// loopback, where plain HTTP is accepted.
+func BaseURL(address string, authenticated bool) string {
 	host, _, _ := net.SplitHostPort(address)
-	if ip := net.ParseIP(host); closed && (ip == nil || !ip.IsLoopback()) {
+	if ip := net.ParseIP(host); authenticated && (ip == nil || !ip.IsLoopback()) {
 		return "https://" + address
 	}
 	return "http://" + address

@@ -11,34 +11,34 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// orphan has no leader for some time.
-type orphan struct {
+// leaderlessClient reports a settable reason for having no leader.
+type leaderlessClient struct {
 	weirv1.ControlClient
-	why atomic.Value // a string
+	reason atomic.Value // a string
 }
 
-func (o *orphan) Leaderless() string { return o.why.Load().(string) }
+func (o *leaderlessClient) Leaderless() string { return o.reason.Load().(string) }
 
-// Also a command that has found a leader may lose it.
-func TestWhoWaitsForALeaderHearsWhy(t *testing.T) {
+// The reason is printed again each time the leader is lost.
+func TestLeaderlessReasonIsPrinted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var said bytes.Buffer
-		client := new(orphan)
-		explained := explainWaits(client, &said)
-		for _, why := range []string{"", "full", "full", "", "full"} {
-			client.why.Store(why)
+		var printed bytes.Buffer
+		client := new(leaderlessClient)
+		explained := explainWaits(client, &printed)
+		for _, reason := range []string{"", "full", "full", "", "full"} {
+			client.reason.Store(reason)
 			time.Sleep(explainAfter)
 			synctest.Wait()
 		}
 		explained.Stop()
 		explained.Stop()
-		if want := "waiting for a leader: full\nwaiting for a leader: full\n"; said.String() != want || explained.Leaderless() != "full" {
-			t.Errorf("it says %q", said.String())
+		if want := "waiting for a leader: full\nwaiting for a leader: full\n"; printed.String() != want || explained.Leaderless() != "full" {
+			t.Errorf("got output %q", printed.String())
 		}
 	})
 }
 
-func TestTheLastLeaderIsAskedFirstIfItBelongsToTheCluster(t *testing.T) {
+func TestLeaderFirst(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CACHE_HOME", "")
 	addresses := []string{"a:1", "b:1", "c:1"}

@@ -21,7 +21,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Watch sends what the leader says of a run until it has ended.
+// Watch sends updates of a run to the channel until the run finishes or ctx is canceled. It reconnects after a leader
+// change.
 func Watch(ctx context.Context, client weirv1.ControlClient, run string, updates chan<- *weirv1.WatchRunResponse) error {
 	seen := false
 	for {
@@ -73,7 +74,7 @@ func DecodeOutput(step *weirv1.Step, name string, value any) error {
 	return json.Unmarshal([]byte(text), value)
 }
 
-// TaskName says whose a line is, in the log of a run.
+// TaskName returns the label of a log line's task, prefixed with the run number if the line has one.
 func TaskName(line interface {
 	GetRun() uint64
 	GetTaskId() string
@@ -85,7 +86,8 @@ func TaskName(line interface {
 	return fmt.Sprintf("run %d %s", line.GetRun(), shortTaskID(line.GetTaskId()))
 }
 
-// shortTaskID leaves the run out of a task's id: "train/ps/0" with its incarnation where it is not the first.
+// shortTaskID abbreviates a task ID to a form such as "train/ps/0", with the suffix "#N" for incarnations after the
+// first.
 func shortTaskID(id string) string {
 	parts := strings.Split(id, "/")
 	if len(parts) != 6 {

@@ -87,7 +87,7 @@ func (opts *apiOptions) run(cmd *cobra.Command, args []string) error {
 	return callAPI(cmd.Context(), c, method, args[len(args)-1], content, cmd.OutOrStdout())
 }
 
-// printCACertificate prints the certificate of the cluster's authority, as the first coordinator that answers shows it.
+// printCACertificate prints the cluster's CA certificate, as presented by the first reachable coordinator.
 func printCACertificate(ctx context.Context, c login.Cluster, out io.Writer) error {
 	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Everywhere: true}
 	err := login.UnreachableError(c)
@@ -108,7 +108,7 @@ func printCACertificate(ctx context.Context, c login.Cluster, out io.Writer) err
 	return err
 }
 
-// readBody reads what curl would send for the same argument.
+// readBody resolves the --data argument as curl does: a literal, @FILE or @-.
 func readBody(cmd *cobra.Command, argument string) (string, error) {
 	name, isFile := strings.CutPrefix(argument, "@")
 	if !isFile {
@@ -122,13 +122,13 @@ func readBody(cmd *cobra.Command, argument string) (string, error) {
 	return string(content), err
 }
 
-// callAPI asks the first coordinator that answers; any of them finds the leader.
+// callAPI sends the request to the first reachable coordinator, which forwards it to the leader.
 func callAPI(ctx context.Context, c login.Cluster, method, path, body string, out io.Writer) error {
 	path = "/" + strings.TrimPrefix(strings.TrimPrefix(path, httpapi.Prefix), "/")
 	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", address)
 	}}
-	// The dialer encrypts, whatever the address begins with.
+	// The dialer handles TLS, so the URL uses the http scheme.
 	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return dialer.Connect(ctx, address)
 	}}}
@@ -150,13 +150,13 @@ func callAPI(ctx context.Context, c login.Cluster, method, path, body string, ou
 			continue
 		}
 		defer response.Body.Close()
-		return printHTTP(response, out)
+		return printResponse(response, out)
 	}
 	return login.UnreachableError(c)
 }
 
-// printHTTP prints an answer as it comes, indented if it is a single value.
-func printHTTP(response *http.Response, out io.Writer) error {
+// printResponse prints a JSON response indented, and streams any other response unchanged.
+func printResponse(response *http.Response, out io.Writer) error {
 	if response.StatusCode != http.StatusOK {
 		var failure struct{ Error string }
 		if err := json.NewDecoder(response.Body).Decode(&failure); err != nil || failure.Error == "" {

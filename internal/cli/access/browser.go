@@ -60,39 +60,40 @@ func (opts *consoleOptions) run(cmd *cobra.Command, _ []string) error {
 	if _, err := fmt.Fprintln(cmd.OutOrStdout(), address); err != nil || !opts.open {
 		return err
 	}
-	browser.Stdout, browser.Stderr = io.Discard, io.Discard // What the browser itself has to say concerns nobody here.
+	browser.Stdout, browser.Stderr = io.Discard, io.Discard
 	if err := browser.OpenURL(address); err != nil {
 		return fmt.Errorf("cannot start a browser; open the URL manually")
 	}
 	return nil
 }
 
-// loginPollInterval is the time between two questions whether the browser has let this terminal in.
+// loginPollInterval is the interval between checks whether the login was approved in the browser.
 const loginPollInterval = time.Second
 
-// browserLogin gets a token by a browser, which may be on another machine. authority is that of the cluster, if it is known.
+// browserLogin obtains a token through a browser, which may run on another machine. authority is the digest of the
+// cluster's CA, or empty if it is unknown.
 func browserLogin(cmd *cobra.Command, address string, authority pki.Digest) (token string, err error) {
 	ctx, out := cmd.Context(), cmd.ErrOrStderr()
-	ask, err := newAnonymousPoster(cmd, address, authority)
+	post, err := newAnonymousPoster(cmd, address, authority)
 	if err != nil {
 		return "", err
 	}
-	here, _ := os.Hostname() // an empty name is one, too
-	var waiting console.Waiting
-	if err := ask(ctx, console.OpenPath, map[string]string{"Host": here}, &waiting); err != nil {
+	hostname, _ := os.Hostname() // The name is only a label and may be empty.
+	var pending console.Waiting
+	if err := post(ctx, console.OpenPath, map[string]string{"Host": hostname}, &pending); err != nil {
 		return "", err
 	}
-	fmt.Fprintf(out, "Open this URL in a browser and approve the login with the code %s:\n\n  %s\n\n", waiting.Code, waiting.Page)
+	fmt.Fprintf(out, "Open this URL in a browser and approve the login with the code %s:\n\n  %s\n\n", pending.Code, pending.Page)
 	if os.Getenv("SSH_CONNECTION") == "" && output.IsTerminal(cmd.InOrStdin()) {
-		browser.Stdout, browser.Stderr = io.Discard, io.Discard // What the browser itself has to say concerns nobody here.
-		_ = browser.OpenURL(waiting.Page)                       // The address stands above.
+		browser.Stdout, browser.Stderr = io.Discard, io.Discard
+		_ = browser.OpenURL(pending.Page) // On failure, the user opens the printed URL.
 	}
 	ticker := time.NewTicker(loginPollInterval)
 	defer ticker.Stop()
 	for {
-		var taken struct{ Token string }
-		if err := ask(ctx, console.TakePath, map[string]string{"Key": waiting.Key}, &taken); err != nil || taken.Token != "" {
-			return taken.Token, err
+		var result struct{ Token string }
+		if err := post(ctx, console.TakePath, map[string]string{"Key": pending.Key}, &result); err != nil || result.Token != "" {
+			return result.Token, err
 		}
 		select {
 		case <-ctx.Done():
@@ -102,10 +103,11 @@ func browserLogin(cmd *cobra.Command, address string, authority pki.Digest) (tok
 	}
 }
 
-// postFunc sends a question as JSON to a path of a coordinator.
-type postFunc func(ctx context.Context, path string, question, answer any) error
+// postFunc posts a JSON request to a path on a coordinator and decodes the response.
+type postFunc func(ctx context.Context, path string, in, out any) error
 
-// newAnonymousPoster returns how to ask a coordinator without a token. It makes sure that it is the right one.
+// newAnonymousPoster returns a postFunc that needs no token. It uses plain HTTP for a coordinator on this machine.
+// Otherwise it verifies the server by authority, by the system's roots, or by asking the user to confirm the key.
 func newAnonymousPoster(cmd *cobra.Command, address string, authority pki.Digest) (postFunc, error) {
 	transport, scheme := &http.Transport{}, "https"
 	defer transport.CloseIdleConnections()
@@ -113,31 +115,31 @@ func newAnonymousPoster(cmd *cobra.Command, address string, authority pki.Digest
 	if err != nil {
 		return nil, exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("cannot reach a coordinator at %s", address))
 	}
-	near := pki.ThisMachine(conn)
-	conn.Close() // It has told what it shall.
-	if near {
+	local := pki.ThisMachine(conn)
+	conn.Close() // It was needed only to check the address.
+	if local {
 		scheme = "http"
 	} else {
-		known := false
+		trusted := false
 		if authority == "" {
-			if authority, known, err = pki.Meet(cmd.Context(), address); err != nil {
+			if authority, trusted, err = pki.Meet(cmd.Context(), address); err != nil {
 				return nil, err
 			}
-			if !known {
+			if !trusted {
 				if err := confirmClusterKey(cmd, address, authority); err != nil {
 					return nil, err
 				}
 			}
 		}
-		if !known {
+		if !trusted {
 			transport.DialTLSContext = func(ctx context.Context, _, address string) (net.Conn, error) {
 				return pki.Dialer{Keys: pki.NewKeyring(pki.Pins{authority}, nil), Protocols: []string{"http/1.1"}}.Connect(ctx, address)
 			}
 		}
 	}
 	client := &http.Client{Transport: transport, Timeout: 20 * time.Second}
-	return func(ctx context.Context, path string, question, answer any) error {
-		content, err := json.Marshal(question)
+	return func(ctx context.Context, path string, in, out any) error {
+		content, err := json.Marshal(in)
 		if err != nil {
 			return err
 		}
@@ -157,11 +159,11 @@ func newAnonymousPoster(cmd *cobra.Command, address string, authority pki.Digest
 			}
 			return fmt.Errorf("%s", failure.Error)
 		}
-		return json.NewDecoder(response.Body).Decode(answer)
+		return json.NewDecoder(response.Body).Decode(out)
 	}, nil
 }
 
-// confirmClusterKey lets a person say whether this is the right cluster: nobody else can know it at the first time.
+// confirmClusterKey asks the user to confirm the key of an unknown cluster (trust on first use).
 func confirmClusterKey(cmd *cobra.Command, address string, authority pki.Digest) error {
 	if !output.IsTerminal(cmd.InOrStdin()) {
 		return exitcode.Usagef("cannot verify the cluster at %s; if its key is %s, run 'weir login %[2]s@%[1]s'", address, authority)

@@ -64,19 +64,19 @@ type loginOptions struct{ name string }
 
 func (opts *loginOptions) run(cmd *cobra.Command, args []string) error {
 	out := cmd.OutOrStdout()
-	known, err := login.Saved()
+	saved, err := login.Saved()
 	if err != nil {
 		return err
 	}
 	if len(args) == 0 {
-		return printClusters(out, known)
+		return printClusters(out, saved)
 	}
 	if opts.name != "" {
 		if err := login.CheckName(opts.name); err != nil {
 			return err
 		}
 	}
-	c, found := known[args[0]]
+	c, found := saved[args[0]]
 	if !found {
 		if c, err = parseLoginTarget(cmd, args[0]); err != nil {
 			return err
@@ -105,33 +105,33 @@ func (opts *loginOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-func printClusters(out io.Writer, known map[string]login.Cluster) error {
+func printClusters(out io.Writer, saved map[string]login.Cluster) error {
 	current, err := login.Load()
 	if err != nil {
 		return err
 	}
-	if len(known) == 0 && len(current.Addresses) == 0 {
+	if len(saved) == 0 && len(current.Addresses) == 0 {
 		return login.UnreachableError(current)
 	}
 	if len(current.Addresses) > 0 {
-		known[current.Label()] = current
+		saved[current.Label()] = current
 	}
 	rows := [][]string{{"", "CLUSTER", "ADDRESS"}}
-	for _, name := range slices.Sorted(maps.Keys(known)) {
+	for _, name := range slices.Sorted(maps.Keys(saved)) {
 		mark := ""
 		if name == current.Label() && len(current.Addresses) > 0 {
 			mark = "*"
 		}
-		rows = append(rows, []string{mark, name, strings.Join(known[name].Addresses, ", ")})
+		rows = append(rows, []string{mark, name, strings.Join(saved[name].Addresses, ", ")})
 	}
 	return output.Table(out, rows)
 }
 
 // parseLoginTarget returns the cluster that an argument of login names.
 func parseLoginTarget(cmd *cobra.Command, target string) (login.Cluster, error) {
-	before, hosts, given := strings.Cut(target, "@")
-	if !given {
-		before, hosts = "", target
+	credential, hosts, hasCredential := strings.Cut(target, "@")
+	if !hasCredential {
+		credential, hosts = "", target
 	}
 	var c login.Cluster
 	for host := range strings.SplitSeq(hosts, ",") {
@@ -143,16 +143,16 @@ func parseLoginTarget(cmd *cobra.Command, target string) (login.Cluster, error) 
 		}
 		c.Addresses = append(c.Addresses, host)
 	}
-	if authority, err := pki.ParseDigest(before); err == nil && given {
+	if authority, err := pki.ParseDigest(credential); err == nil && hasCredential {
 		c.Token, err = browserLogin(cmd, c.Addresses[0], authority)
 		return c, err
 	}
-	if !given {
+	if !hasCredential {
 		var err error
 		c.Token, err = browserLogin(cmd, c.Addresses[0], "")
 		return c, err
 	}
-	c.Token = before
+	c.Token = credential
 	return c, nil
 }
 
@@ -169,12 +169,12 @@ machines unless you pass --revoke.`,
 		Args: cobra.NoArgs,
 		RunE: opts.run,
 	}
-	cmd.Flags().BoolVar(&opts.end, "revoke", false, "also revoke the token")
+	cmd.Flags().BoolVar(&opts.revoke, "revoke", false, "also revoke the token")
 	cmdline.AliasFlag(cmd.Flags(), "revoke", "end")
 	return cmd
 }
 
-type logoutOptions struct{ end bool }
+type logoutOptions struct{ revoke bool }
 
 func (opts *logoutOptions) run(cmd *cobra.Command, _ []string) error {
 	path, err := login.Path()
@@ -187,7 +187,7 @@ func (opts *logoutOptions) run(cmd *cobra.Command, _ []string) error {
 	} else if err != nil {
 		return err
 	}
-	if token, err := pki.ParseToken(c.Token); err == nil && opts.end {
+	if token, err := pki.ParseToken(c.Token); err == nil && opts.revoke {
 		if err := c.With(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 			_, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: token.ID})
 			return err
@@ -195,11 +195,11 @@ func (opts *logoutOptions) run(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	folder, err := login.SavedDir()
+	dir, err := login.SavedDir()
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(folder, c.Name+".json")); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, c.Name+".json")); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if err := os.Remove(path); err != nil {

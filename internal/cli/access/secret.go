@@ -92,18 +92,19 @@ func (opts *setSecretOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		what := "was created"
+		outcome := "was created"
 		if response.GetReplaced() {
-			what = "was updated"
+			outcome = "was updated"
 		}
-		return output.Printf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], what)
+		return output.Printf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], outcome)
 	})
 }
 
-// maxSecretInput is more than any secret has.
+// maxSecretInput limits how much is read from standard input. It is above the size of any valid secret.
 const maxSecretInput = 1 << 20
 
-// readSecret gets a value from a file, from a person who types it, or from standard input. It is no argument: everybody on a machine sees those.
+// readSecret reads a value from a file, a prompt or standard input. Secrets are never passed as arguments, which all
+// users of the machine can see.
 func readSecret(cmd *cobra.Command, name, file string) (value []byte, err error) {
 	input, isFile := cmd.InOrStdin().(*os.File)
 	switch {

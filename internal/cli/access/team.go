@@ -47,33 +47,33 @@ With single sign-on, you can also grant membership by OpenID Connect claim. For 
 
 func listTeams(response *weirv1.ListTeamsResponse) output.List {
 	l := output.List{Value: output.Messages(response.GetTeams()), EmptyMessage: "you are not a member of any team", Header: []string{"TEAM", "MEMBER", "ROLE"}}
-	in := make(map[string]bool)
+	inTeam := make(map[string]bool)
 	for _, team := range response.GetTeams() {
 		for _, member := range slices.Sorted(maps.Keys(team.GetMembers())) {
-			in[member] = true
+			inTeam[member] = true
 			l.Rows = append(l.Rows, []string{team.GetName(), member, rbac.Right(team.Members[member]).String()})
 		}
 		if len(team.GetMembers()) == 0 {
 			l.Rows = append(l.Rows, []string{team.GetName(), "-", "-"})
 		}
 	}
-	for _, person := range response.GetPeople() {
-		if !in[person.GetName()] {
-			l.Rows = append(l.Rows, []string{"-", person.GetName(), "-"})
+	for _, user := range response.GetPeople() {
+		if !inTeam[user.GetName()] {
+			l.Rows = append(l.Rows, []string{"-", user.GetName(), "-"})
 		}
 	}
 	return l
 }
 
-// changeMembers gives people a right in a team, and says so.
-func changeMembers(cmd *cobra.Command, team string, members []string, right rbac.Right) error {
+// changeMembers assigns a role in a team to each member and prints the result.
+func changeMembers(cmd *cobra.Command, team string, members []string, role rbac.Right) error {
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		for _, member := range members {
-			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(right)})
+			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(role)})
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s is now %s in %s\n%s", member, right, team, describeSuspended(response.GetSuspendedSchedules()))
+			fmt.Fprintf(cmd.OutOrStdout(), "%s is now %s in %s\n%s", member, role, team, describeSuspended(response.GetSuspendedSchedules()))
 		}
 		return nil
 	})
@@ -99,15 +99,15 @@ func newTeamAddCommand() *cobra.Command {
 		Args: cobra.MinimumNArgs(1),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.right, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
+	cmd.Flags().StringVar(&opts.role, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
 	cmdline.AliasFlag(cmd.Flags(), "role", "right")
 	return cmd
 }
 
-type teamAddOptions struct{ right string }
+type teamAddOptions struct{ role string }
 
 func (opts *teamAddOptions) run(cmd *cobra.Command, args []string) error {
-	parsed, err := rbac.ParseRight(opts.right)
+	parsed, err := rbac.ParseRight(opts.role)
 	if err != nil {
 		return exitcode.Usagef("--role: %w", err)
 	}
@@ -129,11 +129,11 @@ func newTeamSetCommand() *cobra.Command {
 		Example: "  weir team set vision anna operator\n  weir team set " + rbac.Cluster + " anna admin",
 		Args:    cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			right, err := rbac.ParseRight(args[2])
+			role, err := rbac.ParseRight(args[2])
 			if err != nil {
 				return exitcode.Usagef("%w", err)
 			}
-			return changeMembers(cmd, args[0], args[1:2], right)
+			return changeMembers(cmd, args[0], args[1:2], role)
 		},
 	}
 }
@@ -156,25 +156,25 @@ lists them.`,
   weir team rm --user bob`,
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.person, "user", "", "user to remove from the cluster")
+	cmd.Flags().StringVar(&opts.user, "user", "", "user to remove from the cluster")
 	cmdline.AliasFlag(cmd.Flags(), "user", "person")
 	return cmd
 }
 
-type teamRemoveOptions struct{ person string }
+type teamRemoveOptions struct{ user string }
 
 func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
-	if (len(args) == 0) == (opts.person == "") {
+	if (len(args) == 0) == (opts.user == "") {
 		return exitcode.Usagef("pass either a team or --user NAME")
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		out := cmd.OutOrStdout()
-		if opts.person != "" {
-			response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: opts.person})
+		if opts.user != "" {
+			response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: opts.user})
 			if err != nil {
 				return err
 			}
-			return output.Printf(out, "removed user %s\n%s", opts.person, describeSuspended(response.GetSuspendedSchedules()))
+			return output.Printf(out, "removed user %s\n%s", opts.user, describeSuspended(response.GetSuspendedSchedules()))
 		}
 		if len(args) == 1 {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})

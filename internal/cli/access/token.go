@@ -64,19 +64,19 @@ and user management.`,
 	flags := cmd.Flags()
 	flags.StringVar(&opts.request.Person, "user", "", "user or service account that owns the token (default: you)")
 	cmdline.AliasFlag(flags, "user", "for")
-	flags.StringVar(&opts.right, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
+	flags.StringVar(&opts.role, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
 	cmdline.AliasFlag(flags, "role", "right")
 	flags.StringVar(&opts.request.Team, "team", "", "team in which the role applies")
 	flags.StringVar(&opts.request.Note, "note", "", "description of the token's purpose")
-	flags.Var(&opts.life, "ttl", "how long the token is valid, such as 30d, 12h or never")
+	flags.Var(&opts.ttl, "ttl", "how long the token is valid, such as 30d, 12h or never")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
 
 type tokenCreateOptions struct {
 	request weirv1.CreateTokenRequest
-	right   string
-	life    cmdline.Lifetime
+	role    string
+	ttl     cmdline.Lifetime
 	format  output.Format
 }
 
@@ -84,14 +84,14 @@ func (opts *tokenCreateOptions) run(cmd *cobra.Command, _ []string) error {
 	if err := opts.format.Validate(); err != nil {
 		return err
 	}
-	if opts.right != "" {
-		parsed, err := rbac.ParseRight(opts.right)
+	if opts.role != "" {
+		parsed, err := rbac.ParseRight(opts.role)
 		if err != nil {
 			return exitcode.Usagef("--role: %w", err)
 		}
 		opts.request.Right = weirv1.Right(parsed)
 	}
-	opts.request.Lifetime = opts.life.Proto()
+	opts.request.Lifetime = opts.ttl.Proto()
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		response, err := client.CreateToken(ctx, &opts.request)
 		if err != nil {
@@ -103,14 +103,14 @@ func (opts *tokenCreateOptions) run(cmd *cobra.Command, _ []string) error {
 		}
 		out := cmd.OutOrStdout()
 		return opts.format.Write(out, response, func(w io.Writer) error {
-			about := response.GetAbout()
+			info := response.GetAbout()
 			return output.Printf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
-				about.GetPerson(), command, about.GetId(), formatExpiry(about.GetExpiresAt()))
+				info.GetPerson(), command, info.GetId(), formatExpiry(info.GetExpiresAt()))
 		})
 	})
 }
 
-// loginCommandLine returns the line with which the holder of a token logs in.
+// loginCommandLine returns the 'weir login' command for a token.
 func loginCommandLine(ctx context.Context, client weirv1.ControlClient, c login.Cluster, token string) (string, error) {
 	cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
@@ -132,17 +132,17 @@ func listTokens(tokens []*weirv1.PersonToken, now time.Time) output.List {
 		Header: []string{"TOKEN", "USER", "EXPIRES IN", "SCOPE", "NOTE", "AGE", "BY"}, DefaultColumns: 5,
 	}
 	for _, token := range tokens {
-		good, most := "never", "all roles"
+		expiresIn, scope := "never", "all roles"
 		if token.GetExpiresAt() != nil {
-			good = output.Duration(token.ExpiresAt.AsTime().Sub(now))
+			expiresIn = output.Duration(token.ExpiresAt.AsTime().Sub(now))
 		}
 		if token.GetAtMost() > 0 {
-			most = rbac.Right(token.GetAtMost()).String()
+			scope = rbac.Right(token.GetAtMost()).String()
 		}
 		if token.GetTeam() != "" {
-			most += " in " + token.GetTeam()
+			scope += " in " + token.GetTeam()
 		}
-		l.Rows = append(l.Rows, []string{token.GetId(), token.GetPerson(), good, most, output.OrDash(token.GetNote()), output.Age(token.GetCreatedAt(), now), output.OrDash(token.GetCreatedBy())})
+		l.Rows = append(l.Rows, []string{token.GetId(), token.GetPerson(), expiresIn, scope, output.OrDash(token.GetNote()), output.Age(token.GetCreatedAt(), now), output.OrDash(token.GetCreatedBy())})
 	}
 	return l
 }
@@ -160,25 +160,25 @@ immediately, even from open log streams. Runs that they started continue.`,
   weir token rm --user anna`,
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.person, "user", "", "revoke all tokens of this user or service account")
+	cmd.Flags().StringVar(&opts.user, "user", "", "revoke all tokens of this user or service account")
 	cmdline.AliasFlag(cmd.Flags(), "user", "for")
 	return cmd
 }
 
-type tokenRemoveOptions struct{ person string }
+type tokenRemoveOptions struct{ user string }
 
 func (opts *tokenRemoveOptions) run(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 && opts.person == "" {
+	if len(args) == 0 && opts.user == "" {
 		return exitcode.Usagef("missing token ID; list tokens with 'weir token ls'")
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-		if opts.person != "" {
-			response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: opts.person})
+		if opts.user != "" {
+			response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: opts.user})
 			if err != nil {
 				return err
 			}
 			if len(response.GetTokens()) == 0 {
-				return fmt.Errorf("user %q has no tokens that you can revoke; list tokens with 'weir token ls'", opts.person)
+				return fmt.Errorf("user %q has no tokens that you can revoke; list tokens with 'weir token ls'", opts.user)
 			}
 			for _, token := range response.GetTokens() {
 				args = append(args, token.GetId())

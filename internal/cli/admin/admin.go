@@ -48,12 +48,12 @@ need a CLI that supports TLS, and API clients must use https:// URLs.`,
 		Example: "  weir admin require-tls",
 		Args:    cobra.NoArgs,
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
-			answer, err := client.RequireTLS(ctx, &weirv1.RequireTLSRequest{RequestId: cmdline.NewRequestID(), Force: force})
+			response, err := client.RequireTLS(ctx, &weirv1.RequireTLSRequest{RequestId: cmdline.NewRequestID(), Force: force})
 			if err != nil {
 				return err
 			}
 			text := "TLS is now required for connections from other machines"
-			if answer.GetUnchanged() {
+			if response.GetUnchanged() {
 				text = "TLS is already required for connections from other machines"
 			}
 			return output.Println(cmd.OutOrStdout(), text)
@@ -83,25 +83,25 @@ a token.`,
   weir admin rotate-secret --finish`,
 		Args: cobra.NoArgs,
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
-			answer, err := client.RotateSecret(ctx, &weirv1.RotateSecretRequest{RequestId: cmdline.NewRequestID(), Finish: finish})
+			response, err := client.RotateSecret(ctx, &weirv1.RotateSecretRequest{RequestId: cmdline.NewRequestID(), Finish: finish})
 			if err != nil {
 				return err
 			}
-			return writeRotation(cmd.OutOrStdout(), answer)
+			return writeRotation(cmd.OutOrStdout(), response)
 		}),
 	}
 	cmd.Flags().BoolVar(&finish, "finish", false, "complete the rotation without waiting for nodes; nodes without a new certificate must rejoin")
 	return cmd
 }
 
-func writeRotation(out io.Writer, now *weirv1.RotateSecretResponse) error {
-	if now.GetStep() == state.ForgetSecret {
+func writeRotation(out io.Writer, rotation *weirv1.RotateSecretResponse) error {
+	if rotation.GetStep() == state.ForgetSecret {
 		return output.Printf(out, "the cluster has a new secret, and the old one is no longer valid. New tokens begin with %s\nSave the new secret now, because a restore needs it: it is the value of \"new\" in secrets.json in each coordinator's directory\n",
-			now.GetAuthority())
+			rotation.GetAuthority())
 	}
-	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", now.GetStep(), state.ForgetSecret)
-	for _, obstacle := range now.GetWaiting() {
-		fmt.Fprintf(out, "  %s\n", obstacle)
+	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", rotation.GetStep(), state.ForgetSecret)
+	for _, reason := range rotation.GetWaiting() {
+		fmt.Fprintf(out, "  %s\n", reason)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (opts *auditOptions) run(cmd *cobra.Command, _ []string) error {
 		if err := listAudit(response.GetRecords()).Write(cmd.OutOrStdout(), opts.format); err != nil {
 			return err
 		}
-		if response.GetDamage() != "" { // A script has to notice.
+		if response.GetDamage() != "" { // Fail, so that scripts notice.
 			return fmt.Errorf("audit log failed its integrity check: %s", response.Damage)
 		}
 		return nil
@@ -232,7 +232,7 @@ func printBuckets(w io.Writer, policy *weirv1.BucketAccess) error {
 	return output.Table(w, rows)
 }
 
-func newBucketGrantCommand(verb, short string, removes bool) *cobra.Command {
+func newBucketGrantCommand(verb, short string, revoke bool) *cobra.Command {
 	var team string
 	cmd := &cobra.Command{
 		Use:   verb + " URL",
@@ -242,7 +242,7 @@ func newBucketGrantCommand(verb, short string, removes bool) *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			grants := []*weirv1.BucketGrant{{Url: args[0], Team: team}}
-			if removes {
+			if revoke {
 				return changeBuckets(cmd, &weirv1.ChangeBucketAccessRequest{Remove: grants})
 			}
 			if cmd.Flags().Changed("team") && team == "" {

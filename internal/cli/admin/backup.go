@@ -78,33 +78,33 @@ func (opts *backupOptions) run(ctx context.Context, cmd *cobra.Command, client w
 	return nil
 }
 
-// saveBackup writes a file that nobody else can read, or an object of a bucket: whole or not at all.
-func saveBackup(ctx context.Context, to string, content io.Reader) (written int64, err error) {
-	if bucket.IsURL(to) {
-		folder, name, err := splitURL(to)
+// saveBackup atomically writes content to a bucket URL, or to a file that only its owner can read.
+func saveBackup(ctx context.Context, target string, content io.Reader) (written int64, err error) {
+	if bucket.IsURL(target) {
+		dir, name, err := splitURL(target)
 		if err != nil {
 			return 0, err
 		}
-		store, err := bucket.Open(ctx, folder)
+		store, err := bucket.Open(ctx, dir)
 		if err != nil {
 			return 0, err
 		}
 		defer store.Close()
-		whole, err := io.ReadAll(content)
+		data, err := io.ReadAll(content)
 		if err == nil {
-			err = store.Put(ctx, name, whole)
+			err = store.Put(ctx, name, data)
 		}
-		return int64(len(whole)), err
+		return int64(len(data)), err
 	}
-	err = atomicfile.Write(to, 0o600, func(w io.Writer) (err error) {
+	err = atomicfile.Write(target, 0o600, func(w io.Writer) (err error) {
 		written, err = io.Copy(w, content)
 		return err
 	})
 	return written, err
 }
 
-// splitURL divides the URL of an object into that of its folder and its name.
-func splitURL(object string) (folder, name string, err error) {
+// splitURL splits an object's URL into the URL of its directory and its name.
+func splitURL(object string) (dir, name string, err error) {
 	u, err := url.Parse(object)
 	if err != nil || strings.Trim(u.Path, "/") == "" {
 		return "", "", exitcode.Usagef("%s: URL has no object name; use the form s3://bucket/name", object)
@@ -114,22 +114,22 @@ func splitURL(object string) (folder, name string, err error) {
 	return u.String(), name, nil
 }
 
-// openBackup opens a file or an object.
+// openBackup opens a backup in a local file or a bucket.
 func openBackup(ctx context.Context, from string) (io.ReadCloser, error) {
 	if !bucket.IsURL(from) {
 		return os.Open(from)
 	}
-	folder, name, err := splitURL(from)
+	dir, name, err := splitURL(from)
 	if err != nil {
 		return nil, err
 	}
-	store, err := bucket.Open(ctx, folder)
+	store, err := bucket.Open(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer store.Close()
-	const most = 64 << 30
-	content, err := store.Get(ctx, name, most)
+	const maxBytes = 64 << 30
+	content, err := store.Get(ctx, name, maxBytes)
 	return io.NopCloser(bytes.NewReader(content)), err
 }
 
@@ -189,12 +189,12 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	if directory, err = filepath.Abs(directory); err != nil {
 		return err
 	}
-	// A coordinator that has founded or joined a cluster by itself has noted who it is.
+	// Only a coordinator that was started with --host or a join token has a record.
 	record, err := bootstrap.ReadRecord(directory)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if record.ID != "" { // It also has what opens the store.
+	if record.ID != "" { // Such a coordinator has also saved the blob store credentials.
 		if _, err := bootstrap.LoadCredentials(directory); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 		if err != nil {
 			return err
 		}
-		defer file.Close() // was only read
+		defer file.Close() // read-only
 		if r.Backup, err = backup.Open(file); err != nil {
 			return fmt.Errorf("%s: %w", from, err)
 		}
@@ -245,7 +245,7 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	if err != nil {
 		return err
 	}
-	if record.ID == "" { // Otherwise the next start of the coordinator is an ordinary one.
+	if record.ID == "" { // A coordinator with a record needs no setup instructions at its next start.
 		if err := os.WriteFile(filepath.Join(directory, bootstrap.RestoredFile), nil, 0o600); err != nil {
 			return err
 		}
@@ -253,10 +253,11 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	return printRestoreReport(out, r, storage, restored)
 }
 
-// openExistingStore opens a store, nil for a folder that does not exist.
+// openExistingStore opens a blob store. It returns nil for a local directory that does not exist, instead of creating
+// it.
 func openExistingStore(ctx context.Context, storage string) (blob.Store, error) {
-	if folder, local := blob.DirectoryOf(storage); local {
-		if _, err := os.Stat(folder); errors.Is(err, fs.ErrNotExist) {
+	if dir, local := blob.DirectoryOf(storage); local {
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
 		}
 	}
@@ -265,28 +266,28 @@ func openExistingStore(ctx context.Context, storage string) (blob.Store, error) 
 
 func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, restored *coordinator.Restored) error {
 	var text strings.Builder
-	say := func(format string, arguments ...any) { fmt.Fprintf(&text, format+"\n", arguments...) }
+	printf := func(format string, arguments ...any) { fmt.Fprintf(&text, format+"\n", arguments...) }
 	if !restored.StateTime.IsZero() {
-		say("Restored the cluster state as of %s:", restored.StateTime.Local().Format("2006-01-02 15:04:05"))
+		printf("Restored the cluster state as of %s:", restored.StateTime.Local().Format("2006-01-02 15:04:05"))
 	}
-	say("  runs: %d (%d active); model versions: %d; deployments: %d; schedules: %d",
+	printf("  runs: %d (%d active); model versions: %d; deployments: %d; schedules: %d",
 		restored.Runs, restored.Going, restored.Models, restored.Deployments, restored.Schedules)
 	if len(restored.Missing) > 0 {
-		say("  models that are missing from the store and cannot be served: %s", strings.Join(restored.Missing, ", "))
+		printf("  models that are missing from the store and cannot be served: %s", strings.Join(restored.Missing, ", "))
 	}
 	text.WriteString(describeLosses(restored))
 	if r.Backup == nil && !restored.FromStore || restored.ID != "c1" {
-		say("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.", restored.ID, shell.Quote(r.Directory))
+		printf("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.", restored.ID, shell.Quote(r.Directory))
 	} else {
-		say("Start the coordinator with the address at which other machines reach it:\n  weir coordinator --host ADDRESS --storage %s --dir %s",
+		printf("Start the coordinator with the address at which other machines reach it:\n  weir coordinator --host ADDRESS --storage %s --dir %s",
 			shell.Quote(storage), shell.Quote(r.Directory))
-		say("It is the only coordinator; join the others with empty directories.")
+		printf("It is the only coordinator; join the others with empty directories.")
 	}
 	if r.Backup != nil && r.Backup.Secret == "" {
-		say("The backup does not contain the cluster secret. Write the previous secret to %s so that nodes and users keep their access.", filepath.Join(r.Directory, bootstrap.SecretFile))
-		say("Otherwise the coordinator generates a new secret and prints how to rejoin nodes and create tokens.")
+		printf("The backup does not contain the cluster secret. Write the previous secret to %s so that nodes and users keep their access.", filepath.Join(r.Directory, bootstrap.SecretFile))
+		printf("Otherwise the coordinator generates a new secret and prints how to rejoin nodes and create tokens.")
 		if len(restored.Secrets) > 0 {
-			say("In that case, set these secrets again: %s", strings.Join(restored.Secrets, ", "))
+			printf("In that case, set these secrets again: %s", strings.Join(restored.Secrets, ", "))
 		}
 	}
 	_, err := io.WriteString(out, text.String())

@@ -29,7 +29,7 @@ import (
 	"github.com/weir-ml/weir/internal/login"
 )
 
-// finding is what one check of 'weir doctor' came to.
+// finding is the result of one check of 'weir doctor'.
 type finding struct {
 	Check string `json:"check"`
 	// State is "ok", "warning" or "error".
@@ -71,7 +71,7 @@ func (opts *doctorOptions) run(cmd *cobra.Command, _ []string) error {
 		}
 	}
 	findings := slices.Concat([]finding{
-		checkProgram(), checkResources(), checkDisk(opts.directory), checkFsync(opts.directory), checkClock(), checkIsolation(), checkDevPorts(),
+		checkBinary(), checkResources(), checkDisk(opts.directory), checkFsync(opts.directory), checkClock(), checkIsolation(), checkDevPorts(),
 	}, checkSandbox(), checkCluster(cmd.Context()))
 	err := opts.format.Write(cmd.OutOrStdout(), findings, func(w io.Writer) error {
 		marks := map[string]string{"ok": "✓", "warning": "!", "error": "✗"}
@@ -86,7 +86,7 @@ func (opts *doctorOptions) run(cmd *cobra.Command, _ []string) error {
 	return err
 }
 
-func checkProgram() finding {
+func checkBinary() finding {
 	v := cmdline.CurrentVersion()
 	return finding{"program", "ok", fmt.Sprintf("weir %s on %s, kernels %s, numerics %s", v.Version, v.Platform, v.CPU, v.Numerics)}
 }
@@ -103,7 +103,8 @@ func checkResources() finding {
 	return f
 }
 
-// existingAncestor returns the nearest folder above path that exists, since a data directory is made on the first start.
+// existingAncestor returns path or its nearest ancestor that is an existing directory. A data directory does not exist
+// before the first start.
 func existingAncestor(path string) string {
 	for {
 		if info, err := os.Stat(path); err == nil && info.IsDir() || path == filepath.Dir(path) {
@@ -116,19 +117,19 @@ func existingAncestor(path string) string {
 func checkDisk(directory string) finding {
 	const low = 5 << 30
 	var s unix.Statfs_t
-	folder := existingAncestor(directory)
-	if err := unix.Statfs(folder, &s); err != nil {
-		return finding{"disk", "error", fmt.Sprintf("%s: %v", folder, err)}
+	dir := existingAncestor(directory)
+	if err := unix.Statfs(dir, &s); err != nil {
+		return finding{"disk", "error", fmt.Sprintf("%s: %v", dir, err)}
 	}
 	free := s.Bavail * uint64(s.Bsize)
-	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", humanize.Bytes(free), folder)}
+	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", humanize.Bytes(free), dir)}
 	if free < low {
 		f.State, f.Detail = "warning", f.Detail+"; coordinators stop writing when the disk is full"
 	}
 	return f
 }
 
-// checkFsync measures what every decision of a coordinator waits for.
+// checkFsync measures the fsync latency, which every Raft commit waits for.
 func checkFsync(directory string) finding {
 	const (
 		writes = 50
@@ -143,14 +144,14 @@ func checkFsync(directory string) finding {
 	times := make([]time.Duration, writes)
 	block := make([]byte, 4096)
 	for i := range times {
-		began := time.Now()
+		start := time.Now()
 		if _, err := file.Write(block); err != nil {
 			return finding{"fsync", "error", err.Error()}
 		}
 		if err := file.Sync(); err != nil {
 			return finding{"fsync", "error", err.Error()}
 		}
-		times[i] = time.Since(began)
+		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
 	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", times[writes/2].Round(time.Microsecond), times[writes-1].Round(time.Microsecond), writes)}
@@ -160,7 +161,7 @@ func checkFsync(directory string) finding {
 	return f
 }
 
-// checkIsolation finds out as an agent does, by making a control group.
+// checkIsolation tests for cgroup support as an agent does, by creating a cgroup.
 func checkIsolation() finding {
 	groups, err := agent.OpenGroups(false)
 	if err != nil {
@@ -172,7 +173,7 @@ func checkIsolation() finding {
 	return finding{"isolation", "ok", "each task gets its own cgroup under " + filepath.Dir(groups.String())}
 }
 
-// checkSandbox reports whether an agent on this machine could give runs their own namespaces. Only root can find out.
+// checkSandbox reports whether an agent on this machine could give runs their own namespaces. The check requires root.
 func checkSandbox() []finding {
 	if !uid.Possible() {
 		return nil
@@ -184,9 +185,9 @@ func checkSandbox() []finding {
 }
 
 func checkDevPorts() finding {
-	context, err := login.Load()
-	if err == nil && len(context.Addresses) > 0 {
-		return finding{"ports", "ok", "a cluster is already configured at " + strings.Join(context.Addresses, ", ")}
+	current, err := login.Load()
+	if err == nil && len(current.Addresses) > 0 {
+		return finding{"ports", "ok", "a cluster is already configured at " + strings.Join(current.Addresses, ", ")}
 	}
 	for port := 7070; port < 7070+2*devcluster.NumCoordinators; port++ {
 		if devcluster.CheckPorts([]int{port}, "") != nil {
@@ -196,18 +197,18 @@ func checkDevPorts() finding {
 	return finding{"ports", "ok", fmt.Sprintf("7070 to %d are free for 'weir dev'", 7070+2*devcluster.NumCoordinators-1)}
 }
 
-// checkCluster says how the coordinators find the cluster.
+// checkCluster returns the coordinators' assessment of the current cluster, and warnings about its settings.
 func checkCluster(ctx context.Context) []finding {
-	known, err := login.Load()
+	current, err := login.Load()
 	if err != nil {
 		return []finding{{"cluster", "error", err.Error()}}
 	}
-	if len(known.Addresses) == 0 {
+	if len(current.Addresses) == 0 {
 		return []finding{{"cluster", "ok", "no cluster is configured; start one with 'weir dev'"}}
 	}
 	var cluster *weirv1.ShowClusterResponse
 	var settings []finding
-	err = known.With(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
+	err = current.With(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
 		if cluster, err = client.ShowCluster(ctx, &weirv1.ShowClusterRequest{}); err != nil {
 			return err
 		}
@@ -222,17 +223,18 @@ func checkCluster(ctx context.Context) []finding {
 	if err != nil {
 		return []finding{{"cluster", "error", strings.ReplaceAll(err.Error(), "\n", " ")}}
 	}
-	return append(findingsOf(cluster, cmdline.CurrentVersion().Version), settings...)
+	return append(clusterFindings(cluster, cmdline.CurrentVersion().Version), settings...)
 }
 
-// findingsOf returns those of the coordinators, in the order of their names; here is the release of this program.
-func findingsOf(cluster *weirv1.ShowClusterResponse, here string) (findings []finding) {
+// clusterFindings converts the coordinators' findings and sorts them by check. It adds a warning if the cluster's
+// version differs from clientVersion.
+func clusterFindings(cluster *weirv1.ShowClusterResponse, clientVersion string) (findings []finding) {
 	for _, f := range cluster.GetFindings() {
 		found := finding{f.GetAbout(), f.GetState(), strings.ReplaceAll(f.GetText(), "\n", "\n             ")}
 		if f.GetAbout() == "coordinators" {
 			found.Check = "cluster"
-			if cluster.GetVersion() != here {
-				found.State, found.Detail = cmp.Or(strings.TrimPrefix(found.State, "ok"), "warning"), found.Detail+", but this client is "+here
+			if cluster.GetVersion() != clientVersion {
+				found.State, found.Detail = cmp.Or(strings.TrimPrefix(found.State, "ok"), "warning"), found.Detail+", but this client is "+clientVersion
 			}
 		}
 		findings = append(findings, found)
@@ -241,10 +243,10 @@ func findingsOf(cluster *weirv1.ShowClusterResponse, here string) (findings []fi
 	return findings
 }
 
-// uncheckedNote is what no machine of a cluster can find out by itself.
+// uncheckedNote describes what cannot be checked from inside the cluster.
 const uncheckedNote = "whether your applications can reach port 8000 on the nodes, and users can reach port 7070 on the coordinators"
 
-// checkAllMachines lets all machines of the cluster be checked, and says what came of it.
+// checkAllMachines runs diagnostics on every machine of the cluster and prints the findings.
 func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) error {
 	if err := format.Validate(); err != nil {
 		return err
@@ -282,7 +284,8 @@ func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) 
 	return nil
 }
 
-// printMachineFindings has a line for each machine, and one for each thing that is amiss there.
+// printMachineFindings prints a line for each machine, followed by one for each of its problems. findings must be
+// sorted by machine.
 func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 	var unknown []string
 	for len(findings) > 0 {
@@ -291,29 +294,29 @@ func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 		if end < 0 {
 			end = len(findings)
 		}
-		var well, amiss []string
+		var passed, problems []string
 		mark := "✓"
 		for _, f := range findings[:end] {
 			switch f.State {
 			case "ok":
-				well = append(well, f.Check)
+				passed = append(passed, f.Check)
 			case "unknown":
 				unknown = append(unknown, fmt.Sprintf("%s of %s: %s", f.Check, about, f.Text))
 			case "error":
 				mark = "✗"
-				amiss = append(amiss, fmt.Sprintf("  ✗ %s: %s", f.Check, f.Text))
+				problems = append(problems, fmt.Sprintf("  ✗ %s: %s", f.Check, f.Text))
 			default:
 				if mark == "✓" {
 					mark = "!"
 				}
-				amiss = append(amiss, fmt.Sprintf("  ! %s: %s", f.Check, f.Text))
+				problems = append(problems, fmt.Sprintf("  ! %s: %s", f.Check, f.Text))
 			}
 		}
 		line := mark + " " + about
-		if len(well) > 0 {
-			line += ": " + strings.Join(well, ", ") + " ok"
+		if len(passed) > 0 {
+			line += ": " + strings.Join(passed, ", ") + " ok"
 		}
-		if _, err := fmt.Fprintln(w, strings.Join(append([]string{line}, amiss...), "\n")); err != nil {
+		if _, err := fmt.Fprintln(w, strings.Join(append([]string{line}, problems...), "\n")); err != nil {
 			return err
 		}
 		findings = findings[end:]

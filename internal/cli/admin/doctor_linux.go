@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkClock asks the kernel whether something keeps the clock right. Weir's safety does not rest on clocks, but people
-// compare times of logs.
+// checkClock reports whether the kernel's clock is synchronized. Weir's safety does not depend on clocks, but comparing
+// log timestamps across machines does.
 func checkClock() finding {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)

@@ -59,7 +59,7 @@ func listNodes(nodes []*weirv1.Node) output.List {
 	return l
 }
 
-// usedDevices says how many devices of each kind are in use, as in "3 of 4 GPUs".
+// usedDevices formats how many devices of each kind are in use, as in "3 of 4 GPUs".
 func usedDevices(n *weirv1.Node) string {
 	var all []string
 	used := schedule.FromProto(n.GetUsed())
@@ -69,7 +69,7 @@ func usedDevices(n *weirv1.Node) string {
 	return cmp.Or(strings.Join(all, ", "), "-")
 }
 
-// labelsOf returns the labels of a node as people give them, but for its name.
+// labelsOf returns a node's labels as sorted NAME=VALUE strings, without the implicit label "name".
 func labelsOf(n *weirv1.Node) (labels []string) {
 	all := schedule.Labels(n)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -101,8 +101,8 @@ func labelNode(cmd *cobra.Command, args []string) error {
 	for _, text := range args[1:] {
 		name, value, given := strings.Cut(text, "=")
 		if !given {
-			var away bool
-			if name, away = strings.CutSuffix(text, "-"); !away {
+			var remove bool
+			if name, remove = strings.CutSuffix(text, "-"); !remove {
 				return exitcode.Usagef("invalid label %q; use NAME=VALUE, or NAME- to remove a label", text)
 			}
 		}
@@ -136,13 +136,13 @@ retries.
 	}
 	cmd.Flags().DurationVar(&opts.deadline, "deadline", 0, "how long command steps can keep running on the node, such as 30m (default: until they finish)")
 	cmd.Flags().StringVar(&opts.reason, "reason", "", "reason for the drain, shown by 'weir sinfo -R'")
-	cmd.Flags().BoolVar(&opts.atOnce, "no-wait", false, "return without waiting until the node is empty")
+	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "return without waiting until the node is empty")
 	return cmd
 }
 
 type drainOptions struct {
 	deadline time.Duration
-	atOnce   bool
+	noWait   bool
 	reason   string
 }
 
@@ -156,20 +156,20 @@ func (opts *drainOptions) run(ctx context.Context, cmd *cobra.Command, client we
 		return err
 	}
 	out := cmd.OutOrStdout()
-	if opts.atOnce && response.GetNode().GetTasks() > 0 {
+	if opts.noWait && response.GetNode().GetTasks() > 0 {
 		return output.Printf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
 	}
 	return awaitDrained(ctx, client, out, args[0])
 }
 
-// drainPollInterval is the time between two looks at a node that is drained.
+// drainPollInterval is the interval between checks of a draining node.
 const drainPollInterval = 500 * time.Millisecond
 
-// awaitDrained returns when a node has nothing left, and says what it has until then whenever that changes.
+// awaitDrained blocks until the node is empty, and prints its remaining work whenever that changes.
 func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Writer, name string) error {
 	ticker := time.NewTicker(drainPollInterval)
 	defer ticker.Stop()
-	for said := ""; ; {
+	for printed := ""; ; {
 		cluster, err := client.ShowCluster(ctx, &weirv1.ShowClusterRequest{})
 		if err != nil {
 			return err
@@ -185,9 +185,9 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 		if len(left) == 0 {
 			return output.Printf(out, "%s is drained; you can stop its agent, or return it to service with 'weir node undrain %[1]s'\n", name)
 		}
-		if now := strings.Join(left, ", "); now != said {
-			said = now
-			if _, err := fmt.Fprintf(out, "still on %s: %s\n", name, now); err != nil {
+		if remaining := strings.Join(left, ", "); remaining != printed {
+			printed = remaining
+			if _, err := fmt.Fprintf(out, "still on %s: %s\n", name, remaining); err != nil {
 				return err
 			}
 		}
@@ -290,7 +290,8 @@ func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, clien
 	return err
 }
 
-// explainToken says beside the line, which others may read from a pipe, what it is good for.
+// explainToken prints instructions for a join command. w is standard error, so that scripts can capture the command
+// alone.
 func explainToken(w io.Writer, role string, token *weirv1.CreateJoinTokenResponse) {
 	until := token.GetExpiresAt().AsTime().Local().Format("2 Jan 15:04")
 	if role == state.RoleCoordinator {

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxShownShares is how many parts of the store are listed unless all are asked for.
+// maxShownShares is the number of runs and models that are listed without --all.
 const maxShownShares = 20
 
 // NewStoreCommand returns the command 'weir store'.
@@ -59,12 +59,12 @@ inputs and outputs of steps are listed as "objects". Identical content is stored
 }
 
 func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, response *weirv1.ShowStoreResponse, shown []*weirv1.StoreShare) error {
-	total, doomed := uint64(0), uint64(0)
+	total, garbage := uint64(0), uint64(0)
 	for _, share := range response.GetShares() {
 		total += share.GetBytes()
 	}
 	for _, o := range response.GetDoomed() {
-		doomed += o.GetBytes()
+		garbage += o.GetBytes()
 	}
 	rows := [][]string{{"KIND", "OWNER", "OBJECTS", "SIZE"}}
 	for _, share := range shown {
@@ -79,10 +79,10 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	if err := printTeamUsage(w, response.GetTeams()); err != nil {
 		return err
 	}
-	doomed = max(doomed, response.GetGarbageBytes()) // Older coordinators send only the list.
+	garbage = max(garbage, response.GetGarbageBytes()) // Older coordinators send only the list.
 	_, err := fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
-	if err == nil && doomed > 0 {
-		_, err = fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(doomed))
+	if err == nil && garbage > 0 {
+		_, err = fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(garbage))
 	}
 	if err == nil {
 		_, err = fmt.Fprintln(w)
@@ -141,13 +141,13 @@ func setStoreQuota(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// ownerName names the run or model that has a share.
+// ownerName returns a display name for the run or model that owns a share of the store.
 func ownerName(ctx context.Context, client weirv1.ControlClient, share *weirv1.StoreShare) string {
 	if !slices.Contains([]string{"checkpoints", "logs", "points", "history", "artifacts"}, share.GetKind()) {
 		return share.GetOwner()
 	}
 	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: share.GetOwner()})
-	if err != nil { // logs of deployments, say
+	if err != nil { // not a run, such as for deployment logs
 		return share.GetOwner()
 	}
 	return fmt.Sprintf("run %d (%s)", response.GetRun().GetNumber(), response.GetRun().GetWorkflow())

@@ -38,7 +38,8 @@ func NewTopCommand() *cobra.Command {
 	}
 }
 
-// refreshTop redraws the whole screen, on the terminal's second page, so that the first one comes back as it was.
+// refreshTop redraws the display every second. It uses the terminal's alternate screen, so that the previous content is
+// restored on exit.
 func refreshTop(ctx context.Context, client weirv1.ControlClient, file *os.File) error {
 	fmt.Fprint(file, "\x1b[?1049h\x1b[?25l")
 	defer fmt.Fprint(file, "\x1b[?25h\x1b[?1049l")
@@ -61,7 +62,7 @@ func refreshTop(ctx context.Context, client weirv1.ControlClient, file *os.File)
 	}
 }
 
-// drawScreen clears line by line, since clearing all first flickers.
+// drawScreen overwrites the screen line by line, because clearing it first causes flicker.
 func drawScreen(file *os.File, text string) {
 	width, height, err := term.GetSize(int(file.Fd()))
 	if err != nil {
@@ -75,7 +76,7 @@ func drawScreen(file *os.File, text string) {
 		fmt.Fprintf(&out, "%s\x1b[K\r\n", output.Truncate(line, width))
 	}
 	out.WriteString("\x1b[J")
-	_, _ = io.WriteString(file, out.String()) // nothing useful can be done about a terminal that is gone
+	_, _ = io.WriteString(file, out.String()) // A closed terminal cannot show an error either.
 }
 
 func printTop(ctx context.Context, client weirv1.ControlClient, out io.Writer) error {

@@ -21,7 +21,8 @@ import (
 	"github.com/weir-ml/weir/internal/login"
 )
 
-// NewList is the common shape of the commands that ask the cluster for a list.
+// NewList returns a command that connects to the cluster, calls list, and prints the result in the format that -o
+// selects.
 func NewList(use, short string, args cobra.PositionalArgs, list func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error)) *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{

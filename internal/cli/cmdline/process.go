@@ -19,7 +19,7 @@ func IsVerbose(cmd *cobra.Command) bool {
 	return verbose
 }
 
-// LogLevel is what --verbose or --log-level asks for.
+// LogLevel returns the log level that --verbose or --log-level selects.
 func LogLevel(cmd *cobra.Command) string {
 	if IsVerbose(cmd) {
 		return "debug"
@@ -30,11 +30,11 @@ func LogLevel(cmd *cobra.Command) string {
 
 // LogFormat returns the value of --log-format.
 func LogFormat(cmd *cobra.Command) string {
-	format, _ := cmd.Flags().GetString("log-format") // the root command has this flag
+	format, _ := cmd.Flags().GetString("log-format") // Every command inherits the flag.
 	return format
 }
 
-// NewLogger writes to stderr.
+// NewLogger returns a logger that writes to standard error, as configured by the global flags.
 func NewLogger(cmd *cobra.Command) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(LogLevel(cmd))); err != nil {
@@ -56,7 +56,7 @@ func LogHandler(w io.Writer, format string, level slog.Level) slog.Handler {
 	return slog.NewTextHandler(w, options)
 }
 
-// SelectKernels lets WEIR_CPU override what the processor offers.
+// SelectKernels applies WEIR_CPU, which overrides the compute kernels that were detected for the CPU.
 func SelectKernels() error {
 	if class := os.Getenv("WEIR_CPU"); class != "" {
 		if err := kernel.SetClass(class); err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 )
 
-// NewRequestID names a request, so that a repeated one has one effect.
+// NewRequestID returns a random idempotency key, so that a retried request takes effect only once.
 func NewRequestID() string { return rand.Text() }
 
-// PrepareWorkflow is client.Prepare, whose errors are mistakes of the user.
+// PrepareWorkflow calls client.Prepare and marks its errors as usage errors.
 func PrepareWorkflow(ctx context.Context, path string, parameters []string) (*client.Submission, error) {
 	submission, err := client.Prepare(ctx, path, parameters)
 	if err != nil {
@@ -23,7 +23,7 @@ func PrepareWorkflow(ctx context.Context, path string, parameters []string) (*cl
 	return submission, err
 }
 
-// PrintWarnings shows what a workflow may do, and hardly means.
+// PrintWarnings prints the warnings of a submission.
 func PrintWarnings(out io.Writer, submission *client.Submission) {
 	for _, warning := range submission.Warnings() {
 		fmt.Fprintln(out, "warning:", warning)
@@ -33,7 +33,7 @@ func PrintWarnings(out io.Writer, submission *client.Submission) {
 // RunHelp is the help text of an optional RUN argument.
 const RunHelp = "RUN is a run number, an ID or an ID prefix. The default is the last run that you submitted."
 
-// RunOrLast names the run that a command means.
+// RunOrLast returns the optional RUN argument, or "last" if there is none.
 func RunOrLast(args []string) string {
 	if len(args) == 0 {
 		return "last"

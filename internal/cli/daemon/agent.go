@@ -32,10 +32,10 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// numServePorts is how many ports a node has for the gateway and its serving processes.
+// numServePorts is the number of ports that a node reserves for its gateway and serving processes.
 const numServePorts = 100
 
-// defaultTaskPorts lie below the range from which systems give ports to outgoing connections, and beside those of common services.
+// defaultTaskPorts is below the ephemeral port range and avoids the ports of common services.
 const defaultTaskPorts = "20000-20999"
 
 // NewAgentCommand returns the command 'weir agent'.
@@ -114,13 +114,14 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
 		return err
 	}
-	var groups *agent.Groups
+	var cgroups *agent.Groups
 	if opts.engines.name == "" {
-		if groups, err = openGroups(opts.quota, cfg.Logger); err != nil {
+		if cgroups, err = openCgroups(opts.quota, cfg.Logger); err != nil {
 			return err
 		}
-		defer closeGroups(groups, cfg.Logger)
-		// After the tasks of a killed agent are gone: their memory is free again.
+		defer closeCgroups(cgroups, cfg.Logger)
+		// Detect resources only now: opening the cgroups kills a previous agent's leftover tasks, which frees their
+		// memory.
 		if cfg.Resources, err = agent.Detect(); err != nil {
 			return err
 		}
@@ -177,10 +178,10 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	renewing.Go(func() { renew(renewCtx) })
 	defer renewing.Wait()
 	defer stopRenewing()
-	var fatalErr error // why this agent gives up
+	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
 	cfg.Admit = check.check
-	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.Processes{Groups: groups})
+	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.Processes{Groups: cgroups})
 	if err != nil {
 		return err
 	}
@@ -193,14 +194,14 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	return errors.Join(err, fatalErr)
 }
 
-// userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who
-// the agent is.
-func userIDs(given string, joined bool, logger *slog.Logger) (uid.Range, error) {
+// userIDs returns the range of UIDs that the agent assigns to runs. By default, only agents that joined with a token
+// use one: on older setups, commands may rely on running as the agent's user.
+func userIDs(flagValue string, joined bool, logger *slog.Logger) (uid.Range, error) {
 	ids := uid.None
 	switch {
-	case given != "":
+	case flagValue != "":
 		var err error
-		if ids, err = uid.ParseRange(given); err != nil {
+		if ids, err = uid.ParseRange(flagValue); err != nil {
 			return ids, exitcode.Usagef("--user-ids: %w", err)
 		}
 	case joined && uid.Possible():
@@ -212,29 +213,31 @@ func userIDs(given string, joined bool, logger *slog.Logger) (uid.Range, error) 
 	return ids, nil
 }
 
-// defaultCacheDir returns a folder that outlives the agent, or none.
+// defaultCacheDir returns a persistent directory for the dataset cache, or "" if the user has no cache directory.
 func defaultCacheDir(logger *slog.Logger) string {
-	folder, err := os.UserCacheDir()
+	dir, err := os.UserCacheDir()
 	if err != nil {
 		logger.Warn("dataset cache disabled: each task keeps its datasets in memory; set --cache to enable it", "error", err)
 		return ""
 	}
-	return filepath.Join(folder, "weir", "tables")
+	return filepath.Join(dir, "weir", "tables")
 }
 
-// defaultServingDir returns a folder that outlives the agent and belongs to this one alone: agents of several clusters may share a machine.
+// defaultServingDir returns a persistent directory that is specific to the node and its blob store, because agents of
+// several clusters may share a machine.
 func defaultServingDir(node, storage string) string {
 	digest := sha256.Sum256([]byte(node + "\x00" + storage))
 	return filepath.Join(bootstrap.StateDir(), "serving", hex.EncodeToString(digest[:6]))
 }
 
-// openGroups makes control groups for tasks. Where there can be none, tasks run without, unless the user insists on a quota.
-func openGroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
-	groups, err := agent.OpenGroups(quota)
+// openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless quota
+// requires them.
+func openCgroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
+	cgroups, err := agent.OpenGroups(quota)
 	switch {
 	case err == nil:
-		logger.Info("each task runs in its own cgroup", "in", groups.String())
-		return groups, nil
+		logger.Info("each task runs in its own cgroup", "in", cgroups.String())
+		return cgroups, nil
 	case quota:
 		return nil, fmt.Errorf("--cpu-quota: cgroups are unavailable: %w", err)
 	}
@@ -242,19 +245,20 @@ func openGroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
 	return nil, nil
 }
 
-// NoCgroupsWarning is what the user of an agent without control groups must know.
+// NoCgroupsWarning describes the consequences of running an agent without cgroups.
 const NoCgroupsWarning = "CPU use is not limited, and a task is killed only if its measured memory use far exceeds its request"
 
-func closeGroups(groups *agent.Groups, logger *slog.Logger) {
-	if groups == nil {
+func closeCgroups(cgroups *agent.Groups, logger *slog.Logger) {
+	if cgroups == nil {
 		return
 	}
-	if err := groups.Close(); err != nil {
+	if err := cgroups.Close(); err != nil {
 		logger.Warn("cannot remove cgroups; the next agent will clean them up", "error", err)
 	}
 }
 
-// removalWatcher ends an agent whose node was removed from the cluster.
+// removalWatcher is a client that calls removed when the coordinators reject the node's credentials, which means that
+// the node was removed from the cluster.
 type removalWatcher struct {
 	*control.Client
 	removed func(error)
@@ -268,48 +272,48 @@ func (r removalWatcher) Node(ctx context.Context) (weirv1.NodeService_ConnectCli
 	return stream, err
 }
 
-// storeCheck finds out whether an agent has the store of the coordinators: it looks for the object that the leader has named. Only the
-// goroutine that connects the agent calls check.
+// storeCheck verifies that an agent uses the same blob store as the coordinators, by reading a marker object that the
+// leader has written. Only the agent's connection goroutine calls check.
 type storeCheck struct {
 	url   string
 	store blob.Store
 	mark  func() string
-	abort func(error) // ends the agent
+	abort func(error) // stops the agent
 
-	found bool
-	since time.Time // of the first look in vain
+	found        bool
+	missingSince time.Time // when the marker was first found missing
 }
 
-// check returns an error while the object is not there. It gives the agent up if that stays so from the start; one that has worked
-// already keeps its tasks, whatever a later leader has.
+// check returns an error while the marker is missing, and aborts the agent after markGracePeriod. Once a marker has
+// been found, check always succeeds, so that a working agent keeps its tasks across leader changes.
 func (s *storeCheck) check(ctx context.Context) error {
 	mark := s.mark()
-	if mark == "" || s.found { // It is empty for a leader of an older release, or one that has not written it yet.
+	if mark == "" || s.found { // No marker: the leader runs an older release, or has not written it yet.
 		return nil
 	}
-	looking, cancel := context.WithTimeout(ctx, markReadTimeout)
+	readCtx, cancel := context.WithTimeout(ctx, markReadTimeout)
 	defer cancel()
-	_, err := s.store.Get(looking, mark, 1)
+	_, err := s.store.Get(readCtx, mark, 1)
 	switch {
 	case err == nil:
 		s.found = true
 		return nil
 	case !errors.Is(err, blob.ErrNotFound):
-		return nil // Trouble of the store is told by those who use it.
+		return nil // Other store errors are reported by the code that uses the store.
 	}
-	if s.since.IsZero() {
-		s.since = time.Now()
+	if s.missingSince.IsZero() {
+		s.missingSince = time.Now()
 	}
 	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
-	if time.Since(s.since) > markGracePeriod {
+	if time.Since(s.missingSince) > markGracePeriod {
 		s.abort(err)
 	}
 	return err
 }
 
 const (
-	// markGracePeriod is how long the object of a leader may be missing, since leaders change.
+	// markGracePeriod is how long the marker may be missing, to allow for a leader change.
 	markGracePeriod = 3 * time.Second
-	// markReadTimeout bounds a look: a node whose agent waits for the store would count as silent.
+	// markReadTimeout bounds a read of the marker, because a blocked agent would miss its heartbeats.
 	markReadTimeout = time.Second
 )

@@ -10,24 +10,24 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-func TestAgentWithAnotherStoreGivesUpBeforeItWorks(t *testing.T) {
+func TestStoreCheckAbortsAgentWithWrongStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ours, err := blob.Open(t.Context(), "mem://")
+		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer ours.Close()
-		var gaveUp error
+		defer store.Close()
+		var abortErr error
 		mark := "cluster/c1/a"
-		s := &storeCheck{url: "file:///srv/weir", store: ours, mark: func() string { return mark }, abort: func(err error) { gaveUp = err }}
-		if err := s.check(t.Context()); err == nil || gaveUp != nil {
-			t.Errorf("the first look: %v, gave up: %v; leaders may have changed", err, gaveUp)
+		s := &storeCheck{url: "file:///srv/weir", store: store, mark: func() string { return mark }, abort: func(err error) { abortErr = err }}
+		if err := s.check(t.Context()); err == nil || abortErr != nil {
+			t.Errorf("first check: got %v, abort %v; want an error but no abort within the grace period", err, abortErr)
 		}
 		time.Sleep(2 * markGracePeriod)
-		if err := s.check(t.Context()); err == nil || gaveUp == nil || !strings.Contains(gaveUp.Error(), "file:///srv/weir: not the coordinators' blob store") {
-			t.Errorf("after a while: %v, gave up: %v", err, gaveUp)
+		if err := s.check(t.Context()); err == nil || abortErr == nil || !strings.Contains(abortErr.Error(), "file:///srv/weir: not the coordinators' blob store") {
+			t.Errorf("after the grace period: got %v, abort %v", err, abortErr)
 		}
-		if err := ours.Put(t.Context(), mark, nil); err != nil {
+		if err := store.Put(t.Context(), mark, nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.check(t.Context()); err != nil {
@@ -35,26 +35,26 @@ func TestAgentWithAnotherStoreGivesUpBeforeItWorks(t *testing.T) {
 		}
 		mark = "cluster/c2/b"
 		if err := s.check(t.Context()); err != nil {
-			t.Errorf("an agent that has worked before leaves its tasks: %v", err)
+			t.Errorf("check after a leader change: %v", err)
 		}
 	})
 }
 
-// hanging is a store that cannot be reached.
-type hanging struct{ blob.Store }
+// hangingStore is a store whose reads block until their context is done.
+type hangingStore struct{ blob.Store }
 
-func (hanging) Get(ctx context.Context, _ string, _ int64) ([]byte, error) {
+func (hangingStore) Get(ctx context.Context, _ string, _ int64) ([]byte, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func TestAgentReachesItsLeaderWhileTheStoreHangs(t *testing.T) {
+func TestStoreCheckDoesNotBlockOnHangingStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		giveUp := func(err error) { t.Errorf("gave up: %v", err) }
-		s := &storeCheck{store: hanging{}, mark: func() string { return "cluster/c1/a" }, abort: giveUp}
-		began := time.Now()
-		if err := s.check(t.Context()); err != nil || time.Since(began) > 2*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		abort := func(err error) { t.Errorf("aborted: %v", err) }
+		s := &storeCheck{store: hangingStore{}, mark: func() string { return "cluster/c1/a" }, abort: abort}
+		start := time.Now()
+		if err := s.check(t.Context()); err != nil || time.Since(start) > 2*time.Second {
+			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
 }

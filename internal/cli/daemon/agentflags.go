@@ -49,7 +49,7 @@ func (f *logLimitFlag) Set(text string) error {
 	return nil
 }
 
-// deviceFlags say what a node offers, and by what steps ask for it.
+// deviceFlags specify a node's resources and labels.
 type deviceFlags struct {
 	cpus    uint16
 	memory  string
@@ -66,7 +66,7 @@ func (f *deviceFlags) register(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.labels, "label", nil, "node label as NAME=VALUE, for use in a step's 'where' setting (repeatable); the label 'only=serving' reserves the node for serving")
 }
 
-// apply fills in what the agent offers.
+// apply overrides the detected resources in cfg, and sets its devices and labels.
 func (f *deviceFlags) apply(cfg *agent.Config) error {
 	if f.cpus > 0 {
 		cfg.Resources.CpuMillis = 1000 * uint32(f.cpus)
@@ -112,7 +112,7 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 	return nil
 }
 
-// engineFlags say who gives machines to the tasks of an agent, if they do not run on its own.
+// engineFlags configure an engine (Slurm or Kubernetes) that runs the agent's tasks on other machines.
 type engineFlags struct {
 	name, limit, program string
 	slurm                slurm.Config
@@ -137,7 +137,7 @@ func (f *engineFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.kubeContext, "kube-context", "", "Kubernetes: kubeconfig context (default: the current context)")
 }
 
-// open returns the engine for a node, nil if its tasks run on this machine.
+// open returns the node's engine, or nil if its tasks run on this machine.
 func (f *engineFlags) open(ctx context.Context, node string, store blob.Store, logger *slog.Logger) (engine.Engine, error) {
 	limit, err := parseLimit(f.limit)
 	if err != nil {
@@ -181,7 +181,7 @@ func (f *engineFlags) open(ctx context.Context, node string, store blob.Store, l
 	return nil, exitcode.Usagef("--engine: unknown engine %q; use slurm or kubernetes", f.name)
 }
 
-// parseLimit reads what a step could ask for, as people write it for either side: cpu=64,memory=256GiB, or 256G.
+// parseLimit parses a resource limit such as cpu=64,memory=256GiB. It also accepts Slurm's size suffixes, as in 256G.
 func parseLimit(text string) (*weirv1.Resources, error) {
 	limit := new(weirv1.Resources)
 	for part := range strings.SplitSeq(text, ",") {

@@ -70,7 +70,7 @@ is needed.`,
 	flags.StringVar(&opts.cfg.Profile, "profile", "", "Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
 	flags.DurationVar(&opts.cfg.Keep, "keep-files", coordinator.Keep, "retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
-	opts.signIn.add(flags)
+	opts.oidc.register(flags)
 	cmd.AddCommand(newCoordinatorListCommand(), newCoordinatorRemoveCommand())
 	return cmd
 }
@@ -80,7 +80,7 @@ type coordinatorOptions struct {
 	endpoint       bootstrap.Coordinator
 	peers          string
 	metricsAddress string
-	signIn         oidcFlags
+	oidc           oidcFlags
 }
 
 func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
@@ -115,8 +115,8 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	} else if err := bootstrap.CheckStorageURL(cfg.Storage); err != nil {
 		logger.Warn(err.Error())
 	}
-	if folder := os.Getenv("WEIR_CONSOLE_FILES"); folder != "" {
-		cfg.Console = os.DirFS(folder) // for those who work on the console
+	if dir := os.Getenv("WEIR_CONSOLE_FILES"); dir != "" {
+		cfg.Console = os.DirFS(dir) // for console development
 	}
 	store, err := bucket.Open(ctx, cfg.Storage)
 	if err != nil {
@@ -128,7 +128,7 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	if err := coordinator.CollectRaft(registry); err != nil {
 		return err
 	}
-	if cfg.SignIn, err = opts.signIn.provider(); err != nil {
+	if cfg.SignIn, err = opts.oidc.provider(); err != nil {
 		return err
 	}
 	cfg.Faults = watchFaultFile(ctx, logger)
@@ -151,7 +151,7 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	return c.Run(ctx)
 }
 
-// configurePeers is for coordinators that are told who the others are, and have the secret of the cluster.
+// configurePeers configures a coordinator of a static cluster from --peers, --join and the secret in WEIR_TOKEN.
 func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {
 	if cfg.Peers, err = parsePeers(peers); err != nil {
 		return err
@@ -168,7 +168,7 @@ func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {
 	return nil
 }
 
-// parsePeers reads "c1=host:7070/host:7073,c2=…".
+// parsePeers parses "c1=host:7070/host:7073,c2=…".
 func parsePeers(text string) ([]coordinator.Peer, error) {
 	var peers []coordinator.Peer
 	for _, part := range strings.Split(text, ",") {
@@ -182,13 +182,13 @@ func parsePeers(text string) ([]coordinator.Peer, error) {
 	return peers, nil
 }
 
-// oidcFlags name the provider of identities that coordinators ask.
+// oidcFlags configure the OpenID Connect provider for single sign-on.
 type oidcFlags struct {
 	oidc.Config
 	secretFile string
 }
 
-func (f *oidcFlags) add(flags *pflag.FlagSet) {
+func (f *oidcFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.Issuer, "oidc-issuer", "", "issuer URL of the OpenID Connect provider for single sign-on")
 	flags.StringVar(&f.ClientID, "oidc-client-id", "", "OpenID Connect client ID of this cluster")
 	flags.StringVar(&f.secretFile, "oidc-secret-file", "", "file with the OpenID Connect client secret, if there is one (default: $WEIR_OIDC_SECRET)")
@@ -196,7 +196,7 @@ func (f *oidcFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.Scopes, "oidc-scopes", nil, "additional scopes to request, such as groups")
 }
 
-// provider returns nil if nobody is named.
+// provider returns the configured provider, or nil if --oidc-issuer is not set.
 func (f *oidcFlags) provider() (*oidc.Provider, error) {
 	if f.Issuer == "" {
 		return nil, nil
@@ -240,7 +240,7 @@ func listCoordinators(coordinators []*weirv1.Coordinator) output.List {
 	return l
 }
 
-// removeTimeout bounds the wait for the others to go on without a member; one that leads has to hand over first.
+// removeTimeout bounds the removal of a coordinator, including a leadership transfer if it is the leader.
 const removeTimeout = time.Minute
 
 func newCoordinatorRemoveCommand() *cobra.Command {

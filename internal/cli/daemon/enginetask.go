@@ -36,7 +36,7 @@ func NewEngineTaskCommand() *cobra.Command {
 	flags := run.Flags()
 	flags.StringVar(&opts.file, "order", "-", "file with the task specifications; - reads stdin")
 	flags.IntVar(&opts.part, "part", 0, "which part of the task file to run on this machine, starting at 0")
-	flags.StringVar(&opts.letters, "letters", "", "job to poll for replacement tasks, using the key in "+letterKeyVariable)
+	flags.StringVar(&opts.messageJob, "letters", "", "job to poll for replacement tasks, using the key in "+messageKeyVariable)
 	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
 	flags.StringVar(&opts.cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
 	flags.StringVar(&opts.cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
@@ -45,9 +45,9 @@ func NewEngineTaskCommand() *cobra.Command {
 }
 
 type engineTaskOptions struct {
-	file, letters string
-	part          int
-	cfg           agent.Place
+	file, messageJob string
+	part             int
+	cfg              agent.Place
 }
 
 func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
@@ -56,7 +56,7 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	settings := orders[0].Settings
-	_ = cmd.Flags().Set("log-level", settings.LogLevel) // the root command has these flags, and they were checked where they come from
+	_ = cmd.Flags().Set("log-level", settings.LogLevel) // Both flags are inherited from the root, and the agent has validated the values.
 	_ = cmd.Flags().Set("log-format", settings.LogFormat)
 	if opts.cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
 		return err
@@ -72,12 +72,12 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer store.Close()
-	if opts.letters != "" {
-		key, err := hex.DecodeString(os.Getenv(letterKeyVariable))
+	if opts.messageJob != "" {
+		key, err := hex.DecodeString(os.Getenv(messageKeyVariable))
 		if err != nil {
-			return exitcode.Usagef("%s: %w", letterKeyVariable, err)
+			return exitcode.Usagef("%s: %w", messageKeyVariable, err)
 		}
-		if opts.cfg.Letters, err = engine.OpenLetters(store, opts.letters, key); err != nil {
+		if opts.cfg.Letters, err = engine.OpenLetters(store, opts.messageJob, key); err != nil {
 			return err
 		}
 	}
@@ -93,13 +93,13 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		agent.RefuseOrders(orders, store, err, opts.cfg.Logger)
 		return err
 	}
-	if lost != nil && parts == 1 { // The cluster knows why. Where there are other parts, an engine may end them for such a code.
+	if lost != nil && parts == 1 { // The cluster already has the reason. With several parts, a nonzero exit could make the engine kill the others.
 		return exitcode.Silent(max(int(lost.GetCode()), exitcode.Failed))
 	}
 	return nil
 }
 
-// newInstallCommand returns what puts this program into images that do not have it.
+// newInstallCommand returns the command that copies this binary into a pod whose image lacks it.
 func newInstallCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "install PATH", Short: "Copy the weir binary to a path", Args: cobra.ExactArgs(1),
@@ -108,7 +108,7 @@ func newInstallCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer program.Close() // was only read
+			defer program.Close() // read-only
 			copied, err := os.OpenFile(args[0], os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o755)
 			if err != nil {
 				return err
@@ -119,17 +119,17 @@ func newInstallCommand() *cobra.Command {
 	}
 }
 
-// letterKeyVariable has the key of a job's letters.
-const letterKeyVariable = "WEIR_LETTERS_KEY"
+// messageKeyVariable is the environment variable that holds the key for a job's messages from its agent.
+const messageKeyVariable = "WEIR_LETTERS_KEY"
 
-// readOrders returns the orders of one part of a file, and how many parts there are.
+// readOrders returns the task orders in one part of a file, and the number of parts.
 func readOrders(input io.Reader, file string, part int) (orders []agent.Order, parts int, err error) {
 	if file != "-" {
 		opened, err := os.Open(file)
 		if err != nil {
 			return nil, 0, err
 		}
-		defer opened.Close() // was only read
+		defer opened.Close() // read-only
 		input = opened
 	}
 	unpacked, err := engine.Unpack(input)

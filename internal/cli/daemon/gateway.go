@@ -35,33 +35,33 @@ Signals:
 		Args:    cobra.NoArgs,
 		RunE:    opts.run,
 	}
-	cmd.Flags().StringVar(&opts.folder, "dir", "", "the agent's --serving directory, which contains the routing table")
+	cmd.Flags().StringVar(&opts.dir, "dir", "", "the agent's --serving directory, which contains the routing table")
 	cmd.Flags().StringVar(&opts.address, "listen", "127.0.0.1:8000", "listen address for prediction requests")
 	return cmd
 }
 
-type gatewayOptions struct{ folder, address string }
+type gatewayOptions struct{ dir, address string }
 
 func (opts *gatewayOptions) run(cmd *cobra.Command, _ []string) error {
 	logger, err := cmdline.NewLogger(cmd)
 	if err != nil {
 		return err
 	}
-	if opts.folder == "" {
+	if opts.dir == "" {
 		return exitcode.Usagef("--dir is missing; pass the agent's --serving directory")
 	}
-	if opts.folder, err = filepath.Abs(opts.folder); err != nil {
+	if opts.dir, err = filepath.Abs(opts.dir); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(opts.folder, 0o700); err != nil {
+	if err := os.MkdirAll(opts.dir, 0o700); err != nil {
 		return err
 	}
 	if !gateway.IsChild() {
-		return gateway.Supervise(cmd.Context(), opts.folder, opts.address, logger)
+		return gateway.Supervise(cmd.Context(), opts.dir, opts.address, logger)
 	}
 	registry := telemetry.NewTaskRegistry()
-	cfg := gateway.Config{Folder: opts.folder, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
+	cfg := gateway.Config{Folder: opts.dir, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
 	return gateway.RunChild(cmd.Context(), cfg, func(ctx context.Context) {
-		telemetry.Record(ctx, filepath.Join(opts.folder, discovery.MetricsFile), registry, logger)
+		telemetry.Record(ctx, filepath.Join(opts.dir, discovery.MetricsFile), registry, logger)
 	})
 }

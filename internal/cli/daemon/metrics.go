@@ -23,7 +23,8 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// serveMetrics lets operators look into this process until stop is called. It is ready for work until ctx ends.
+// serveMetrics serves the metrics, health and debug endpoints until stop is called. The readiness check fails once ctx
+// is canceled.
 func serveMetrics(
 	ctx context.Context, address string, series prometheus.Gatherer, checks []telemetry.Check, guard *telemetry.Guard, logger *slog.Logger,
 ) (stop func(), err error) {
@@ -34,8 +35,9 @@ func serveMetrics(
 	return stop, nil
 }
 
-// startTaskMetrics lets people look into this task, at a port of loopback that its log names, and keeps its series where the agent
-// reads them. Whatever of it is impossible is left out. stop records the series a last time.
+// startTaskMetrics serves a task's metrics and debug endpoints on a random loopback port, which it logs, and
+// periodically writes the metrics to the file $WEIR_METRICS for the agent. Failures are not fatal. stop writes the
+// metrics a last time.
 func startTaskMetrics(ctx context.Context, logger *slog.Logger) (registry prometheus.Registerer, stop func()) {
 	path := os.Getenv("WEIR_METRICS")
 	if path == "" {
@@ -47,10 +49,10 @@ func startTaskMetrics(ctx context.Context, logger *slog.Logger) (registry promet
 		logger.Warn("cannot start the task's metrics and debug endpoint", "error", err)
 		stopServing = func() {}
 	}
-	// It outlives ctx: what a task does at its end counts too.
-	recorded, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// Recording outlives ctx, so that it includes the task's shutdown.
+	recordCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var recording sync.WaitGroup
-	recording.Go(func() { telemetry.Record(recorded, path, series, logger) })
+	recording.Go(func() { telemetry.Record(recordCtx, path, series, logger) })
 	return series, func() {
 		stopServing()
 		cancel()
@@ -58,12 +60,13 @@ func startTaskMetrics(ctx context.Context, logger *slog.Logger) (registry promet
 	}
 }
 
-// metricsAuthorizer remembers who may look at the metrics of a node: the coordinators know, and Prometheus asks every few seconds.
+// metricsAuthorizer authorizes access to a node's metrics. It caches the coordinators' decisions, because Prometheus
+// scrapes every few seconds.
 type metricsAuthorizer struct {
 	client *control.Client
 	keys   *pki.Keyring
 
-	mu    sync.Mutex // guards known
+	mu    sync.Mutex // guards cache
 	cache map[[sha256.Size]byte]authResult
 }
 
@@ -73,17 +76,17 @@ type authResult struct {
 }
 
 const (
-	// authCacheTTL is how long somebody may look on after their token was removed.
+	// authCacheTTL bounds how long a revoked token keeps working.
 	authCacheTTL        = time.Minute
 	maxAuthCacheEntries = 1000
 )
 
-// newAgentGuard lets those look at a node who may look at the cluster.
+// newAgentGuard returns a guard that admits callers with at least the cluster-wide viewer role.
 func newAgentGuard(client *control.Client, keys *pki.Keyring, certificate func() *tls.Certificate) *telemetry.Guard {
 	w := &metricsAuthorizer{client: client, keys: keys, cache: make(map[[sha256.Size]byte]authResult)}
 	return &telemetry.Guard{May: w.authorize, Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		if own := certificate(); own != nil {
-			return own, nil
+		if cert := certificate(); cert != nil {
+			return cert, nil
 		}
 		return nil, errors.New("this agent has no certificate")
 	}}
@@ -110,42 +113,43 @@ func (w *metricsAuthorizer) authorize(ctx context.Context, token string) error {
 	return err
 }
 
-// verify lets the coordinators say whose a token is. decided is false if none has answered.
+// verify checks a token with the coordinators. decided is false if none responded, in which case the result must not be
+// cached.
 func (w *metricsAuthorizer) verify(ctx context.Context, token string) (err error, decided bool) {
 	pins, err := w.keys.Pins()
 	if err != nil {
 		return err, false
 	}
-	asking, err := control.New(control.Config{Addresses: w.client.Addresses(), Token: token, Keys: pki.NewKeyring(pins, nil)})
+	client, err := control.New(control.Config{Addresses: w.client.Addresses(), Token: token, Keys: pki.NewKeyring(pins, nil)})
 	if err != nil {
 		return err, false
 	}
-	defer asking.Close()
+	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, login.ConnectTimeout)
 	defer cancel()
-	who, err := asking.Control().GetCaller(ctx, &weirv1.GetCallerRequest{})
+	caller, err := client.Control().GetCaller(ctx, &weirv1.GetCallerRequest{})
 	if control.Refused(err) {
 		return errors.New(status.Convert(err).Message()), true
 	} else if err != nil {
 		return fmt.Errorf("cannot verify the token with the coordinators: %s", status.Convert(err).Message()), false
 	}
-	if who.GetEverywhere() < weirv1.Right_RIGHT_VIEWER {
+	if caller.GetEverywhere() < weirv1.Right_RIGHT_VIEWER {
 		return errors.New("permission denied: the token needs the viewer role for the whole cluster"), true
 	}
 	return nil, true
 }
 
-// watchFaultFile returns a plan for this process if somebody may plan faults for it: WEIR_FAULTS names a file that is read as soon as it is there,
-// and then deleted. So a process that has died does not do so again when it is started again.
+// watchFaultFile returns a fault injection plan that is fed from the file $WEIR_FAULTS, or nil if the variable is
+// unset. The file is deleted once it is read, so that a restarted process does not inject the same fault again.
 func watchFaultFile(ctx context.Context, logger *slog.Logger) *fault.Plan {
 	path := os.Getenv("WEIR_FAULTS")
 	if path == "" {
 		return nil
 	}
 	plan := fault.New(inject.Process{Out: os.Stderr})
-	go func() { // ends with ctx
-		const pause = 10 * time.Millisecond
-		for ; ctx.Err() == nil; time.Sleep(pause) {
+	go func() { // exits when ctx is canceled
+		const pollInterval = 10 * time.Millisecond
+		for ; ctx.Err() == nil; time.Sleep(pollInterval) {
 			content, err := os.ReadFile(path)
 			if err != nil {
 				continue

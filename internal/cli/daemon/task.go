@@ -80,7 +80,7 @@ The agent starts this process and configures it through environment variables:
 	}
 }
 
-// runTask joins the coordinators as the task that the environment names and does its work.
+// runTask opens a session with the coordinators as the task $WEIR_TASK_ID, and runs the given role in it.
 func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	id := os.Getenv("WEIR_TASK_ID")
 	if id == "" {
@@ -107,7 +107,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	hello := &weirv1.TaskHello{TaskId: id, Pid: uint32(os.Getpid()), CpuClass: kernel.Class(), Numerics: kernel.Numerics}
 	hello.Frames, hello.Copies = role == "serve", role != "serve"
 	var listener net.Listener
-	var toGateways *tls.Config
+	var gatewayTLS *tls.Config
 	if role != "worker" {
 		if listener, err = listen(role); err != nil {
 			return fmt.Errorf("listen for other tasks: %w", err)
@@ -118,7 +118,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		} else if certificate, digest, err := pki.NewBare(); err != nil {
 			return err
 		} else {
-			hello.Certificate, toGateways = digest, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
+			hello.Certificate, gatewayTLS = digest, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
 		}
 	}
 	client, err := newTaskClient()
@@ -136,7 +136,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		}
 	}
 	return runInSession(ctx, session, func(ctx context.Context, session *control.Session) error {
-		go reportStoreErrors(ctx, store, session) // ends with ctx
+		go reportStoreErrors(ctx, store, session) // exits when ctx is canceled
 		switch role {
 		case "worker":
 			tables, err := openCache(logger)
@@ -156,19 +156,19 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 				Listener: listener, Store: store, TaskID: id, Folder: os.Getenv("WEIR_CACHE"), Faults: faults, Logger: logger, Registry: registry,
 			}, session)
 		default:
-			// Requests are read and answered while all processors compute: goroutines that do so find a place at once, and the system
-			// gives them the processor sooner than Go would.
-			places := runtime.GOMAXPROCS(0)
-			runtime.GOMAXPROCS(places + 2)
+			// Add two Ps beyond the inference slots, so that I/O goroutines can run while all slots are busy. The OS
+			// preempts a computing thread sooner than the Go scheduler would.
+			slots := runtime.GOMAXPROCS(0)
+			runtime.GOMAXPROCS(slots + 2)
 			return serve.Run(ctx, serve.Config{
-				Places: places, Listener: listener, Store: store, Logger: logger, Registry: registry, Version: cmdline.CurrentVersion().Version,
-				TLS: toGateways, Closed: true,
+				Places: slots, Listener: listener, Store: store, Logger: logger, Registry: registry, Version: cmdline.CurrentVersion().Version,
+				TLS: gatewayTLS, Closed: true,
 			}, session)
 		}
 	})
 }
 
-// newTaskClient connects to those that the environment names.
+// newTaskClient returns a client for the coordinators, with the addresses and credentials in the environment.
 func newTaskClient() (*control.Client, error) {
 	cfg := control.Config{Addresses: strings.Split(os.Getenv("WEIR_COORDINATORS"), ","), Token: os.Getenv("WEIR_TASK_TOKEN")}
 	if authority := os.Getenv("WEIR_AUTHORITY"); authority != "" {
@@ -177,27 +177,27 @@ func newTaskClient() (*control.Client, error) {
 			return nil, exitcode.Usagef("WEIR_AUTHORITY: %w", err)
 		}
 		cfg.Keys = pki.NewKeyring(pins, nil)
-	} else { // The agent is of a release without TLS, and its coordinators take calls in clear.
+	} else { // The agent runs a release without TLS, whose coordinators accept plaintext.
 		cfg.Keys, cfg.Older = pki.NewKeyring(nil, nil), func() bool { return true }
 	}
 	return control.New(cfg)
 }
 
-// listen opens the port of a task: that of its environment, or a free one of the range there.
+// listen opens the task's port: $WEIR_PORT, or else a free port in the range $WEIR_PORTS.
 func listen(role string) (net.Listener, error) {
-	within, err := portrange.Parse(cmp.Or(strings.TrimPrefix(os.Getenv("WEIR_PORT"), "0"), os.Getenv("WEIR_PORTS")))
+	ports, err := portrange.Parse(cmp.Or(strings.TrimPrefix(os.Getenv("WEIR_PORT"), "0"), os.Getenv("WEIR_PORTS")))
 	if err != nil {
 		return nil, err
 	}
-	return within.Listen(cmp.Or(os.Getenv("WEIR_HOST"), "127.0.0.1"), func(address string) (net.Listener, error) {
-		if role == "ps" { // Workers on its machine have a shorter way to it.
+	return ports.Listen(cmp.Or(os.Getenv("WEIR_HOST"), "127.0.0.1"), func(address string) (net.Listener, error) {
+		if role == "ps" { // This listener also offers a faster transport to workers on the same machine.
 			return transport.Listen(address)
 		}
 		return net.Listen("tcp", address)
 	})
 }
 
-// openCache returns the cache that the environment names, or nil.
+// openCache returns the dataset cache in $WEIR_CACHE, or nil if the variable is unset.
 func openCache(logger *slog.Logger) (*cache.Folder, error) {
 	path := os.Getenv("WEIR_CACHE")
 	if path == "" {
@@ -210,25 +210,25 @@ func openCache(logger *slog.Logger) (*cache.Folder, error) {
 	return &cache.Folder{Path: path, MaxBytes: size, Logger: logger}, nil
 }
 
-// runInSession runs work while the session is kept, and ends the session after it.
+// runInSession runs work and the session concurrently. When either returns, it cancels the other and waits for it.
 func runInSession(ctx context.Context, session *control.Session, work func(context.Context, *control.Session) error) error {
-	keeping, stop := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- session.Run(keeping) }()
-	working, cancel := context.WithCancel(ctx)
+	sessionCtx, stop := context.WithCancel(ctx)
+	sessionDone := make(chan error, 1)
+	go func() { sessionDone <- session.Run(sessionCtx) }()
+	workCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- work(working, session) }()
+	go func() { done <- work(workCtx, session) }()
 	select {
 	case err := <-done:
 		stop()
-		<-ended
+		<-sessionDone
 		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-			return nil // SIGTERM is how an agent ends a task
+			return nil // The agent stops a task with SIGTERM, so this is a clean exit.
 		}
 		return err
-	case err := <-ended:
-		// The session ends by itself only when the coordinators refuse this task for good.
+	case err := <-sessionDone:
+		// The session returns first only if the coordinators reject the task permanently.
 		cancel()
 		stop()
 		<-done
@@ -236,15 +236,16 @@ func runInSession(ctx context.Context, session *control.Session, work func(conte
 	}
 }
 
-// reportStoreErrors tells the leader, until ctx ends, when the store cannot be written. A new leader hears it again.
+// reportStoreErrors reports to the leader when the blob store becomes unwritable or recovers, until ctx is canceled. An
+// ongoing failure is repeated, so that a new leader learns of it.
 func reportStoreErrors(ctx context.Context, store *blob.Watched, session *control.Session) {
 	const (
-		lookEvery = 500 * time.Millisecond
-		repeat    = 2 * time.Second
+		pollInterval = 500 * time.Millisecond
+		repeat       = 2 * time.Second
 	)
-	ticker := time.NewTicker(lookEvery)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	said, at := "", time.Time{}
+	reported, at := "", time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -252,10 +253,10 @@ func reportStoreErrors(ctx context.Context, store *blob.Watched, session *contro
 		case <-ticker.C:
 		}
 		reason := store.Obstacle()
-		if reason == said && (reason == "" || time.Since(at) < repeat) {
+		if reason == reported && (reason == "" || time.Since(at) < repeat) {
 			continue
 		}
-		said, at = reason, time.Now()
+		reported, at = reason, time.Now()
 		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: reason}}})
 	}
 }

@@ -173,7 +173,7 @@ PyTorch must be installed for python3, or for the interpreter in WEIR_PYTHON.`,
 	})
 }
 
-// asBenchmark makes a command print the rows that run returns, and gives it the flags of all benches.
+// asBenchmark makes cmd print the rows that run returns, and adds the flags that all benchmarks share.
 func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error)) *cobra.Command {
 	var (
 		format  output.Format
@@ -195,9 +195,9 @@ func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Optio
 			return exec.CommandContext(ctx, executable, arguments...)
 		}
 		options.Version = cmdline.CurrentVersion().Version
-		text := benchTable{out: cmd.OutOrStdout()}
+		table := benchTable{out: cmd.OutOrStdout()}
 		if format == "text" {
-			options.Report = text.show
+			options.Report = table.printRow
 		}
 		stop, err := startProfile(profile)
 		if err != nil {
@@ -210,7 +210,7 @@ func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Optio
 		if len(rows) == 0 {
 			return exitcode.Usagef("--only: '%s' has no benchmark whose name contains %q", cmd.CommandPath(), options.Only)
 		}
-		return format.Write(cmd.OutOrStdout(), rows, func(io.Writer) error { return text.end(rows[0].Conditions) })
+		return format.Write(cmd.OutOrStdout(), rows, func(io.Writer) error { return table.printFooter(rows[0].Conditions) })
 	}
 	flags := cmd.Flags()
 	flags.Float64Var(&options.Seconds, "seconds", 2, "approximate duration of each benchmark in seconds, including the baseline")
@@ -220,7 +220,7 @@ func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Optio
 	return cmd
 }
 
-// startProfile does nothing without a path.
+// startProfile starts a CPU profile that is written to path. It does nothing if path is empty.
 func startProfile(path string) (stop func() error, err error) {
 	if path == "" {
 		return func() error { return nil }, nil
@@ -235,27 +235,27 @@ func startProfile(path string) (stop func() error, err error) {
 	return func() error { pprof.StopCPUProfile(); return file.Close() }, nil
 }
 
-// benchTable prints rows as they come, since the last one may take minutes.
+// benchTable prints each row as soon as it is measured, because a benchmark may take minutes.
 type benchTable struct {
-	out  io.Writer
-	head bool
+	out           io.Writer
+	headerPrinted bool
 }
 
-func (t *benchTable) show(row bench.Row) {
-	const form = "%-32s %10s %10s %8s  %-11s %s\n"
-	if !t.head {
-		t.head = true
-		fmt.Fprintf(t.out, form, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
+func (t *benchTable) printRow(row bench.Row) {
+	const layout = "%-32s %10s %10s %8s  %-11s %s\n"
+	if !t.headerPrinted {
+		t.headerPrinted = true
+		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
 	}
-	fmt.Fprintf(t.out, form, row.Name, significant(row.Value), significant(row.Reference), significant(row.Ratio), row.Unit, row.Conditions.Reference)
+	fmt.Fprintf(t.out, layout, row.Name, significant(row.Value), significant(row.Reference), significant(row.Ratio), row.Unit, row.Conditions.Reference)
 }
 
-// end says what all rows have in common.
-func (t *benchTable) end(c bench.Conditions) error {
+// printFooter prints the conditions that all rows share.
+func (t *benchTable) printFooter(c bench.Conditions) error {
 	return output.Printf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
 }
 
-// significant shows a number with three digits that mean something.
+// significant formats a number with about three significant digits.
 func significant(value float64) string {
 	switch {
 	case value >= 100:

@@ -50,19 +50,19 @@ type drillPointsOptions struct {
 
 func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
 	list := output.List{Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, agent or coordinator"}
-	var places []fault.Place
-	for _, place := range fault.Places() {
-		if opts.role != "" && !place.In(fault.Role(opts.role)) {
+	var points []fault.Place
+	for _, point := range fault.Places() {
+		if opts.role != "" && !point.In(fault.Role(opts.role)) {
 			continue
 		}
-		places = append(places, place)
+		points = append(points, point)
 		var roles []string
-		for _, r := range place.Roles {
+		for _, r := range point.Roles {
 			roles = append(roles, string(r))
 		}
-		list.Rows = append(list.Rows, []string{string(place.Point), strings.Join(roles, ", "), place.Says, place.Only})
+		list.Rows = append(list.Rows, []string{string(point.Point), strings.Join(roles, ", "), point.Says, point.Only})
 	}
-	list.Value = places
+	list.Value = points
 	return list.Write(cmd.OutOrStdout(), opts.format)
 }
 

@@ -55,11 +55,11 @@ its files are deleted at the end.`,
 type quickstartOptions struct{ format output.Format }
 
 func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
-	story := cmd.OutOrStdout()
+	narration := cmd.OutOrStdout()
 	if opts.format != "text" {
-		story = io.Discard
+		narration = io.Discard
 	}
-	result, err := quickstart(cmd.Context(), story, cmdline.IsVerbose(cmd))
+	result, err := quickstart(cmd.Context(), narration, cmdline.IsVerbose(cmd))
 	if err != nil {
 		return err
 	}
@@ -74,27 +74,28 @@ func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
 
 // quickstartResult is what 'weir quickstart -o json' prints.
 type quickstartResult struct {
-	// Accuracy on held-out records.
+	// Accuracy is measured on the test set.
 	Accuracy float64 `json:"accuracy"`
-	// ModelDigest is that of the training that lost a server, CleanDigest that of the undisturbed one.
+	// ModelDigest is the digest of the model trained with the fault, and CleanDigest that of the fault-free model.
 	ModelDigest string `json:"model_digest"`
 	CleanDigest string `json:"clean_digest"`
 	Match       bool   `json:"match"`
 	// Versions is the number of training steps.
 	Versions uint64 `json:"versions"`
 	Restarts uint32 `json:"restarts"`
-	// FenceBefore and FenceAfter number the assignments on both sides of the loss.
+	// FenceBefore and FenceAfter are the fences of the assignments before and after the fault.
 	FenceBefore uint64     `json:"fence_before"`
 	FenceAfter  uint64     `json:"fence_after"`
 	Killed      killedTask `json:"killed"`
-	// Pids of the disturbed training's processes by role, the killed one included.
+	// Pids lists the process IDs of the faulty run by role, including the killed process.
 	Pids map[string][]uint32 `json:"pids"`
-	// Contributions are the gradients that the servers counted, by worker.
+	// Contributions is the number of gradients that the parameter servers accepted from each worker.
 	Contributions map[string]uint64 `json:"contributions"`
-	// TrainSeconds is the time of the undisturbed training, RecoverySeconds that from the death to the next training step.
+	// TrainSeconds is the duration of the fault-free training. RecoverySeconds is the time from the kill to the next
+	// training step.
 	TrainSeconds    float64 `json:"train_seconds"`
 	RecoverySeconds float64 `json:"recovery_seconds"`
-	// Prediction is the deployed model's answer for a held-out picture whose true class is Label.
+	// Prediction is the deployed model's prediction for a test image whose true class is Label.
 	Prediction   string `json:"prediction"`
 	Label        string `json:"label"`
 	ModelVersion string `json:"model_version"`
@@ -107,17 +108,17 @@ type killedTask struct {
 }
 
 func quickstart(ctx context.Context, out io.Writer, verbose bool) (*quickstartResult, error) {
-	folder, err := os.MkdirTemp("", "weir-quickstart-")
+	dir, err := os.MkdirTemp("", "weir-quickstart-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
-	if err := os.CopyFS(filepath.Join(folder, "examples"), examples.Digits); err != nil {
+	defer os.RemoveAll(dir)
+	if err := os.CopyFS(filepath.Join(dir, "examples"), examples.Digits); err != nil {
 		return nil, fmt.Errorf("unpack the example: %w", err)
 	}
 	fmt.Fprintln(out, "[1/5] Starting a temporary cluster: 3 coordinators and 1 agent")
-	tour := demo{out: out, verbose: verbose, spec: filepath.Join(folder, "examples", "digits", "digits.yaml")}
-	if err := devcluster.With(ctx, devcluster.Options{Directory: filepath.Join(folder, "cluster")}, tour.run); err != nil {
+	d := demo{out: out, verbose: verbose, spec: filepath.Join(dir, "examples", "digits", "digits.yaml")}
+	if err := devcluster.With(ctx, devcluster.Options{Directory: filepath.Join(dir, "cluster")}, d.run); err != nil {
 		return nil, err
 	}
 	program := "weir"
@@ -131,10 +132,10 @@ The temporary cluster has been deleted. To train on your own data:
   %[1]s init my-model --data my-data.csv
   %[1]s submit my-model/workflow.yaml --watch
 `, program)
-	return &tour.result, nil
+	return &d.result, nil
 }
 
-// demo is the quickstart after the cluster has started.
+// demo holds the state of the quickstart while its cluster runs.
 type demo struct {
 	out     io.Writer
 	verbose bool
@@ -142,47 +143,47 @@ type demo struct {
 	result  quickstartResult
 }
 
-func (t *demo) run(ctx context.Context, client weirv1.ControlClient) error {
-	submission, err := cmdline.PrepareWorkflow(ctx, t.spec, nil)
+func (d *demo) run(ctx context.Context, client weirv1.ControlClient) error {
+	submission, err := cmdline.PrepareWorkflow(ctx, d.spec, nil)
 	if err != nil {
 		return err
 	}
 	w, request := submission.Workflow, submission.Request
-	request.Fresh = true // It shows the work, and kills a process in the middle of it.
-	plan, test, err := t.planTraining(ctx, w, request.GetFiles())
+	request.Fresh = true // Bypass the step cache: both runs must really train.
+	plan, test, err := d.planTraining(ctx, w, request.GetFiles())
 	if err != nil {
 		return err
 	}
-	t.result.Versions = plan.Steps()
-	t.result.Killed = killedTask{Role: "ps", Version: plan.Steps() / 2}
-	fmt.Fprintf(t.out, "\n[2/5] Training a digit classifier on %d images, with a fault:\n      a parameter server will be killed at step %d of %d\n\n",
-		plan.Records, t.result.Killed.Version, plan.Steps())
-	request.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_PS, Version: t.result.Killed.Version}}
-	disturbed, err := t.submit(ctx, client, request)
+	d.result.Versions = plan.Steps()
+	d.result.Killed = killedTask{Role: "ps", Version: plan.Steps() / 2}
+	fmt.Fprintf(d.out, "\n[2/5] Training a digit classifier on %d images, with a fault:\n      a parameter server will be killed at step %d of %d\n\n",
+		plan.Records, d.result.Killed.Version, plan.Steps())
+	request.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_PS, Version: d.result.Killed.Version}}
+	faulty, err := d.submit(ctx, client, request)
 	if err != nil {
 		return err
 	}
-	if err := t.recordFaultyRun(disturbed); err != nil {
+	if err := d.recordFaultyRun(faulty); err != nil {
 		return err
 	}
-	if err := t.predict(ctx, client, test); err != nil {
+	if err := d.predict(ctx, client, test); err != nil {
 		return err
 	}
 
-	fmt.Fprint(t.out, "\n[4/5] Training again, without the fault\n\n")
+	fmt.Fprint(d.out, "\n[4/5] Training again, without the fault\n\n")
 	request.RequestId, request.Faults = cmdline.NewRequestID(), nil
-	clean, err := t.submit(ctx, client, request)
+	clean, err := d.submit(ctx, client, request)
 	if err != nil {
 		return err
 	}
-	return t.compare(clean)
+	return d.compare(clean)
 }
 
-// planTraining finds out how long the training will be, and which records it will never see.
-func (t *demo) planTraining(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) (dataloader.Plan, dataloader.Dataset, error) {
+// planTraining computes the training plan, which determines the number of steps, and the test set.
+func (d *demo) planTraining(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) (dataloader.Plan, dataloader.Dataset, error) {
 	var (
 		split workflow.SplitConfig
-		// The data of the real type is a reference as yet.
+		// The full config type would fail to decode, because its data setting is still an unresolved reference.
 		train struct{ Replicas, Batch, Epochs int }
 	)
 	for _, step := range w.Steps() {
@@ -201,17 +202,17 @@ func (t *demo) planTraining(ctx context.Context, w *workflow.Workflow, files []*
 	for _, file := range files {
 		description.Files = append(description.Files, dataloader.File{Path: file.GetPath(), SHA256: file.GetSha256()})
 	}
-	trained, held, err := dataloader.Describe(ctx, source.Open, description)
-	return dataloader.Plan{Records: trained.Records, Replicas: train.Replicas, Batch: train.Batch, Epochs: train.Epochs, Seed: w.Seed}, held, err
+	trainSet, testSet, err := dataloader.Describe(ctx, source.Open, description)
+	return dataloader.Plan{Records: trainSet.Records, Replicas: train.Replicas, Batch: train.Batch, Epochs: train.Epochs, Seed: w.Seed}, testSet, err
 }
 
-// submit runs the workflow to its end and tells what happens.
-func (t *demo) submit(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
+// submit submits the workflow and prints its events until it finishes. It returns an error unless the run succeeds.
+func (d *demo) submit(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
 	response, err := client.SubmitRun(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	view := &demoWatcher{demo: t, lines: runs.NewWatcher(t.out, t.verbose)}
+	view := &demoWatcher{demo: d, lines: runs.NewWatcher(d.out, d.verbose)}
 	run, err := runs.Follow(ctx, client, response.GetRun().GetId(), view)
 	if err != nil {
 		return nil, err
@@ -224,12 +225,12 @@ func (t *demo) submit(ctx context.Context, client weirv1.ControlClient, request 
 		return nil, fmt.Errorf("run %s %s%s", run.GetId(), output.Enum(run.GetState()), text.String())
 	}
 	if view.recovery.duration > 0 {
-		t.result.RecoverySeconds = view.recovery.duration.Seconds()
+		d.result.RecoverySeconds = view.recovery.duration.Seconds()
 	}
 	return run, nil
 }
 
-// demoWatcher prints the events of a run and measures it.
+// demoWatcher prints the events of a run and records its measurements.
 type demoWatcher struct {
 	demo     *demo
 	lines    runs.Watcher
@@ -243,15 +244,15 @@ func (v *demoWatcher) Show(run *weirv1.Run, progress []*weirv1.Progress, leaderl
 	v.demo.recordContributions(progress)
 }
 
-// recordContributions keeps the newest contributions of the first training.
-func (t *demo) recordContributions(progress []*weirv1.Progress) {
-	if t.result.ModelDigest != "" {
+// recordContributions stores the latest contribution counts of the first, faulty run.
+func (d *demo) recordContributions(progress []*weirv1.Progress) {
+	if d.result.ModelDigest != "" {
 		return
 	}
 	for _, p := range progress {
-		t.result.Contributions = make(map[string]uint64)
+		d.result.Contributions = make(map[string]uint64)
 		for worker, n := range p.GetContributions() {
-			t.result.Contributions[strconv.Itoa(int(worker))] = n
+			d.result.Contributions[strconv.Itoa(int(worker))] = n
 		}
 	}
 }
@@ -279,11 +280,11 @@ func (r *recoveryTimer) observe(run *weirv1.Run, progress []*weirv1.Progress) {
 	}
 }
 
-// recordFaultyRun takes the facts of the disturbed training from the run.
-func (t *demo) recordFaultyRun(run *weirv1.Run) error {
+// recordFaultyRun copies the processes, fences, digest and accuracy of the faulty run into the result.
+func (d *demo) recordFaultyRun(run *weirv1.Run) error {
 	train := runview.Step(run, "train")
-	t.result.Restarts = train.GetRestarts()
-	t.result.Pids = make(map[string][]uint32)
+	d.result.Restarts = train.GetRestarts()
+	d.result.Pids = make(map[string][]uint32)
 	for _, event := range run.GetEvents() {
 		if event.GetStep() != train.GetName() {
 			continue
@@ -291,52 +292,52 @@ func (t *demo) recordFaultyRun(run *weirv1.Run) error {
 		switch event.GetKind() {
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
 			role := strings.Split(event.GetTaskId(), "/")[3]
-			t.result.Pids[role] = append(t.result.Pids[role], event.GetPid())
+			d.result.Pids[role] = append(d.result.Pids[role], event.GetPid())
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
-			t.result.Killed.PID = event.GetPid()
+			d.result.Killed.PID = event.GetPid()
 		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
-			if t.result.Killed.PID == 0 {
-				t.result.FenceBefore = event.GetFence().GetIndex()
+			if d.result.Killed.PID == 0 {
+				d.result.FenceBefore = event.GetFence().GetIndex()
 			}
-			t.result.FenceAfter = event.GetFence().GetIndex()
+			d.result.FenceAfter = event.GetFence().GetIndex()
 		}
 	}
-	if t.result.Killed.PID == 0 {
+	if d.result.Killed.PID == 0 {
 		return fmt.Errorf("run %s: the injected fault did not kill a parameter server", run.GetId())
 	}
 	return errors.Join(
-		runview.DecodeOutput(train, "digest", &t.result.ModelDigest),
-		runview.DecodeOutput(runview.Step(run, "evaluate"), "accuracy", &t.result.Accuracy))
+		runview.DecodeOutput(train, "digest", &d.result.ModelDigest),
+		runview.DecodeOutput(runview.Step(run, "evaluate"), "accuracy", &d.result.Accuracy))
 }
 
-// predict shows a picture that the training never saw to the deployed model.
-func (t *demo) predict(ctx context.Context, client weirv1.ControlClient, test dataloader.Dataset) error {
+// predict sends a test image to the deployed model and prints the prediction.
+func (d *demo) predict(ctx context.Context, client weirv1.ControlClient, test dataloader.Dataset) error {
 	table, err := dataloader.Open(ctx, source.Open, test)
 	if err != nil {
 		return err
 	}
-	picture := table.Block(0, 1)
+	image := table.Block(0, 1)
 	var record []string
-	for _, value := range picture.Features {
+	for _, value := range image.Features {
 		record = append(record, strconv.FormatFloat(float64(value), 'g', -1, 32))
 	}
-	answer, err := serving.Predict(ctx, client, "digits", [][]string{record})
+	response, err := serving.Predict(ctx, client, "digits", [][]string{record})
 	if err != nil {
 		return err
 	}
-	t.result.Prediction, t.result.ModelVersion = answer.Labels[0], answer.ModelVersion
-	t.result.Label = test.Schema.Classes[picture.Labels[0]]
-	fmt.Fprintf(t.out, "\n[3/5] Sending a test image to the deployed model\n\n%s\n", drawPicture(picture))
-	fmt.Fprintf(t.out, "  digits@%s predicts %s (true label: %s). Accuracy on %d test images: %.1f%%\n",
-		t.result.ModelVersion, t.result.Prediction, t.result.Label, test.Records, 100*t.result.Accuracy)
+	d.result.Prediction, d.result.ModelVersion = response.Labels[0], response.ModelVersion
+	d.result.Label = test.Schema.Classes[image.Labels[0]]
+	fmt.Fprintf(d.out, "\n[3/5] Sending a test image to the deployed model\n\n%s\n", drawImage(image))
+	fmt.Fprintf(d.out, "  digits@%s predicts %s (true label: %s). Accuracy on %d test images: %.1f%%\n",
+		d.result.ModelVersion, d.result.Prediction, d.result.Label, test.Records, 100*d.result.Accuracy)
 	return nil
 }
 
-// drawPicture shows 8 × 8 grey values from 0 to 16.
-func drawPicture(picture model.Batch) string {
+// drawImage renders an 8×8 image with gray levels from 0 to 16 as text.
+func drawImage(image model.Batch) string {
 	shades := []rune(" ░▒▓█")
 	var text strings.Builder
-	for row := range slices.Chunk(picture.Features, 8) {
+	for row := range slices.Chunk(image.Features, 8) {
 		line := "  "
 		for _, value := range row {
 			line += strings.Repeat(string(shades[int(value)*(len(shades)-1)/16]), 2)
@@ -346,18 +347,18 @@ func drawPicture(picture model.Batch) string {
 	return text.String()
 }
 
-// compare tells whether the loss of a server changed a bit of the model.
-func (t *demo) compare(clean *weirv1.Run) error {
+// compare reports whether the faulty and the fault-free run produced the same model.
+func (d *demo) compare(clean *weirv1.Run) error {
 	train := runview.Step(clean, "train")
-	if err := runview.DecodeOutput(train, "digest", &t.result.CleanDigest); err != nil {
+	if err := runview.DecodeOutput(train, "digest", &d.result.CleanDigest); err != nil {
 		return err
 	}
-	t.result.TrainSeconds = runs.Elapsed(train.GetStartedAt(), train.GetEndedAt(), time.Now()).Seconds()
-	t.result.Match = t.result.ModelDigest == t.result.CleanDigest
+	d.result.TrainSeconds = runs.Elapsed(train.GetStartedAt(), train.GetEndedAt(), time.Now()).Seconds()
+	d.result.Match = d.result.ModelDigest == d.result.CleanDigest
 	verdict := "The models are bit-for-bit identical: the fault did not change the result."
-	if !t.result.Match {
+	if !d.result.Match {
 		verdict = "The models are DIFFERENT."
 	}
-	fmt.Fprintf(t.out, "\n[5/5] Comparing the SHA-256 digests of the two models\n\n  with fault  %s\n  no fault    %s\n\n  %s\n", t.result.ModelDigest, t.result.CleanDigest, verdict)
+	fmt.Fprintf(d.out, "\n[5/5] Comparing the SHA-256 digests of the two models\n\n  with fault  %s\n  no fault    %s\n\n  %s\n", d.result.ModelDigest, d.result.CleanDigest, verdict)
 	return nil
 }

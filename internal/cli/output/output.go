@@ -36,7 +36,7 @@ func AddFlag(cmd *cobra.Command, format *Format) {
 	cmd.Flags().StringVarP((*string)(format), "output", "o", "text", "output format: text, json or yaml")
 }
 
-// Validate refuses a format before there is anything to write.
+// Validate rejects an unknown format, so that a command can fail before it has any effect.
 func (f Format) Validate() error {
 	return f.Write(io.Discard, nil, func(io.Writer) error { return nil })
 }
@@ -63,16 +63,16 @@ func (f Format) Write(w io.Writer, value any, text func(io.Writer) error) error 
 	}
 }
 
-// List is a table with its source.
+// List is a table, together with the value from which it was built.
 type List struct {
 	// Value is what -o json and -o yaml print.
 	Value any
-	// Header names the columns; the first one is the name of a row.
+	// Header names the columns. The first column identifies a row, and is what -o name prints.
 	Header []string
 	Rows   [][]string
 	// DefaultColumns is the number of columns that are shown without -o wide; 0 means all.
 	DefaultColumns int
-	// EmptyMessage says what to do where there are no rows.
+	// EmptyMessage is printed instead of a table without rows.
 	EmptyMessage string
 }
 
@@ -120,7 +120,7 @@ func Messages[M proto.Message](list []M) []any {
 	return out
 }
 
-// Table prints rows in aligned columns; the first row is the head.
+// Table prints rows in aligned columns.
 func Table(w io.Writer, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
@@ -144,10 +144,10 @@ func TerminalWidth(file *os.File) int {
 	return width
 }
 
-// Enum is plain.Enum for a value in hand.
+// Enum returns the name of an enum value as it appears in the JSON API.
 func Enum(value protoreflect.Enum) string { return apijson.Enum(value.Descriptor(), value.Number()) }
 
-// Age says how long ago t was, in one unit.
+// Age formats the time since t, as in "5m02s ago", or returns "-" if t is nil.
 func Age(t *timestamppb.Timestamp, now time.Time) string {
 	if t == nil {
 		return "-"
@@ -158,7 +158,7 @@ func Age(t *timestamppb.Timestamp, now time.Time) string {
 // Duration formats d compactly for tables and progress lines.
 func Duration(d time.Duration) string { return progress.Duration(d) }
 
-// ShortDigest is how a digest is shown in tables.
+// ShortDigest abbreviates a digest for tables.
 func ShortDigest(digest string) string {
 	if len(digest) > 12 {
 		return digest[:12]
@@ -166,26 +166,27 @@ func ShortDigest(digest string) string {
 	return digest
 }
 
-// OneLine makes a text fit for a line of its own: names of columns may have ends of lines in them. No text may steer the terminal.
+// OneLine replaces each run of whitespace and control characters with one space. User data, such as column names, may
+// contain newlines or terminal escape sequences.
 func OneLine(text string) string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
 }
 
-// MaxExcerpt is how much of a long text is shown beside others. Programs get all of it by -o json.
+// MaxExcerpt is the number of characters of a long string that text output shows. -o json prints all of it.
 const MaxExcerpt = 200
 
-// Excerpt is OneLine of no more than MaxExcerpt letters.
+// Excerpt returns OneLine(text), truncated to MaxExcerpt characters.
 func Excerpt(text string) string { return Truncate(OneLine(text), MaxExcerpt) }
 
-// Truncate shortens a text to some letters, of which the last one says so.
-func Truncate(text string, most int) string {
-	if letters := []rune(text); len(letters) > most {
-		return string(letters[:most-1]) + "…"
+// Truncate shortens text to at most limit characters, including a final ellipsis.
+func Truncate(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
 	}
 	return text
 }
 
-// ThreeDigits writes a number with three digits that count, and without an exponent.
+// ThreeDigits formats a number with three significant digits and no exponent.
 func ThreeDigits(x float64) string {
 	rounded, err := strconv.ParseFloat(fmt.Sprintf("%.3g", x), 64)
 	if err != nil {
@@ -200,25 +201,25 @@ func OrDash(text string) string { return cmp.Or(text, "-") }
 // Join returns a comma-separated list, or "-" if there are no names.
 func Join(names []string) string { return OrDash(strings.Join(names, ", ")) }
 
-// JoinFirst is commas for names of which there may be thousands.
+// JoinFirst is like Join, but abbreviates a long list to its first names and a count.
 func JoinFirst(names []string) string {
-	const most = 5
-	if len(names) <= most {
+	const limit = 5
+	if len(names) <= limit {
 		return Join(names)
 	}
-	return fmt.Sprintf("%s and %d more", Join(names[:most-1]), len(names)-most+1)
+	return fmt.Sprintf("%s and %d more", Join(names[:limit-1]), len(names)-limit+1)
 }
 
-// ShortJSON keeps a JSON value short enough for a column.
+// ShortJSON unquotes and truncates a JSON value for a table column.
 func ShortJSON(value string) string {
-	const most = 40
-	if value = strings.Trim(value, `"`); len(value) > most {
-		return strings.ToValidUTF8(value[:most], "") + "…"
+	const limit = 40
+	if value = strings.Trim(value, `"`); len(value) > limit {
+		return strings.ToValidUTF8(value[:limit], "") + "…"
 	}
 	return value
 }
 
-// MaxTitle keeps names on the screen. Those of experiments may have 500 letters.
+// MaxTitle is the number of characters of a name that tables show. Experiment names may have up to 500.
 const MaxTitle = 60
 
 // Printf is fmt.Fprintf for callers that need only the error.

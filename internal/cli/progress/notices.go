@@ -76,7 +76,7 @@ func precedesStateChange(event *weirv1.Event, later []*weirv1.Event) bool {
 	return false
 }
 
-// history is what the events so far show about one step.
+// history is the fault and checkpoint history of one step, accumulated from its events.
 type history struct {
 	step *weirv1.Step
 	// lost lists the tasks that failed since the last recovery.
@@ -112,7 +112,7 @@ func (h *history) assigned(event *weirv1.Event) (text string, recovered bool) {
 	lost, rolledBack := h.lost, event.GetVersion() != h.restore
 	h.lost, h.restore = nil, event.GetVersion()
 	a := h.step.GetAssignment()
-	for _, task := range lost { // Without backup copies, a lost server takes its partitions with it.
+	for _, task := range lost { // Without backup copies, the partitions of a failed server are lost.
 		rolledBack = rolledBack || task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1
 	}
 	switch {

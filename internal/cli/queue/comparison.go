@@ -71,7 +71,7 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, figur
 	return c
 }
 
-// unusedAllowanceWarnings warns of settings for names that have no job.
+// unusedAllowanceWarnings warns about teams or users that have settings but no jobs in the trace.
 func unusedAllowanceWarnings(owners []trace.Owner, allowances map[string]*weirv1.Allowance, kind string) []string {
 	left := maps.Clone(allowances)
 	delete(left, schedule.Everybody)
@@ -86,15 +86,15 @@ func unusedAllowanceWarnings(owners []trace.Owner, allowances map[string]*weirv1
 
 func omissions(leftOut map[trace.Omission]int) string {
 	var parts []string
-	for _, why := range slices.Sorted(maps.Keys(leftOut)) {
-		parts = append(parts, fmt.Sprintf("%s %s", humanize.Count(leftOut[why]), why))
+	for _, reason := range slices.Sorted(maps.Keys(leftOut)) {
+		parts = append(parts, fmt.Sprintf("%s %s", humanize.Count(leftOut[reason]), reason))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// write prints the figures side by side, and with by those of each "team" or "user".
+// write prints the results of the policies side by side. If by is "team" or "user", it adds a table of wait times.
 func (c *comparison) write(w io.Writer, by string) error {
-	c.writeHead(w)
+	c.writeHeader(w)
 	if err := output.Table(w, c.figureRows()); err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (c *comparison) write(w io.Writer, by string) error {
 	return nil
 }
 
-func (c *comparison) writeHead(w io.Writer) {
+func (c *comparison) writeHeader(w io.Writer) {
 	first, cluster := c.Results[0], fmt.Sprintf("%.10g CPU", c.CPU)
 	if c.Memory > 0 {
 		cluster += ", " + humanize.Bytes(c.Memory)
@@ -132,7 +132,7 @@ func (c *comparison) writeHead(w io.Writer) {
 	fmt.Fprintln(w)
 }
 
-// row returns some labels, and a cell for each policy.
+// row returns a table row: the labels, followed by a cell for each policy.
 func (c *comparison) row(cell func(r policyResult) string, labels ...string) []string {
 	for _, r := range c.Results {
 		labels = append(labels, cell(r))
@@ -185,10 +185,11 @@ func (c *comparison) ownerRows(by string) [][]string {
 	return rows
 }
 
-// formatWait writes a figure of some jobs, or a dash if none of them ran. Days have their hours, since policies differ by less than a day.
-func formatWait(of trace.Waits, seconds float64) string {
+// formatWait formats a duration for a group of jobs, or returns "-" if none of them ran. Durations of days include the
+// hours, because policies often differ by less than a day.
+func formatWait(waits trace.Waits, seconds float64) string {
 	switch d := time.Duration(seconds * float64(time.Second)); {
-	case of.Jobs == 0:
+	case waits.Jobs == 0:
 		return "-"
 	case d == 0:
 		return "0s"

@@ -65,7 +65,7 @@ the step is waiting behind a job whose end time cannot be estimated.`,
 	return cmd
 }
 
-// waitCauses are reasons in two or three words.
+// waitCauses holds the short descriptions for the REASON column.
 var waitCauses = map[weirv1.WaitCause]string{
 	weirv1.WaitCause_WAIT_CAUSE_RESERVATION:  "next: nodes are reserved",
 	weirv1.WaitCause_WAIT_CAUSE_PREEMPTION:   "next: preempting other work",
@@ -138,8 +138,8 @@ func newQueueWhyCommand() *cobra.Command {
 type whyOptions struct{ format output.Format }
 
 func (opts *whyOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	const explained = 3
-	response, err := client.ListQueue(ctx, &weirv1.ListQueueRequest{Run: cmdline.RunOrLast(args), Limit: explained})
+	const maxSteps = 3
+	response, err := client.ListQueue(ctx, &weirv1.ListQueueRequest{Run: cmdline.RunOrLast(args), Limit: maxSteps})
 	if err != nil {
 		return err
 	}
@@ -178,26 +178,26 @@ func printWaitReason(w io.Writer, g *weirv1.QueuedGang, total uint32, now time.T
 	}
 }
 
-// printNotQueued says how a run is that has no gang in the queue, and how often it was preempted.
+// printNotQueued prints the status of a run that has no queued step, and its latest preemptions.
 func printNotQueued(ctx context.Context, client weirv1.ControlClient, name string, w io.Writer) error {
 	found, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: name})
 	if err != nil {
 		return err
 	}
 	run := found.GetRun()
-	explained, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
+	explanation, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Run %d has no step in the queue: %s\n", run.GetNumber(), output.OneLine(explained.GetSentence()))
-	const told = 5
-	var decisions []*weirv1.Event
+	fmt.Fprintf(w, "Run %d has no step in the queue: %s\n", run.GetNumber(), output.OneLine(explanation.GetSentence()))
+	const maxEvents = 5
+	var preemptions []*weirv1.Event
 	for _, event := range run.GetEvents() {
 		if event.Kind == weirv1.EventKind_EVENT_KIND_PREEMPTED {
-			decisions = append(decisions, event)
+			preemptions = append(preemptions, event)
 		}
 	}
-	for _, event := range decisions[max(len(decisions)-told, 0):] {
+	for _, event := range preemptions[max(len(preemptions)-maxEvents, 0):] {
 		fmt.Fprintf(w, "  %s: %s\n", output.Age(event.Time, time.Now()), output.OneLine(event.Message))
 	}
 	return nil
@@ -225,11 +225,11 @@ func setPriority(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		bounded := ""
+		capped := ""
 		if response.Granted != priority {
-			bounded = ", the highest that the queue settings allow for its owner"
+			capped = ", the highest that the queue settings allow for its owner"
 		}
-		return output.Printf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
+		return output.Printf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), capped)
 	})
 }
 

@@ -25,7 +25,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// queueFile is weirv1.QueueSettings as people write it. Values with units stay nodes until they are read, so that a mistake has its line.
+// queueFile is the YAML form of weirv1.QueueSettings. Scalars are kept as AST nodes, so that errors can report their
+// position.
 type queueFile struct {
 	HalfLife ast.Node                  `yaml:"half_life"`
 	MaxWait  ast.Node                  `yaml:"max_wait"`
@@ -73,7 +74,7 @@ func readQueueSettings(path string) (*weirv1.QueueSettings, error) {
 		if in, err = os.Open(path); err != nil {
 			return nil, err
 		}
-		defer in.Close() // was only read
+		defer in.Close() // read-only
 	}
 	content, err := io.ReadAll(io.LimitReader(in, maxQueueFileBytes+1))
 	switch {
@@ -92,9 +93,9 @@ func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, err
 	if err := decoder.Decode(&file); errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s is empty; to restore the defaults, use a file that contains {}", name)
 	} else if err != nil {
-		if mistake, placed := errors.AsType[yaml.Error](err); placed && mistake.GetToken() != nil {
-			at := mistake.GetToken().Position
-			return nil, fmt.Errorf("%s:%d:%d: %s\n%s", name, at.Line, at.Column, mistake.GetMessage(), queueFileFields)
+		if yamlErr, ok := errors.AsType[yaml.Error](err); ok && yamlErr.GetToken() != nil {
+			at := yamlErr.GetToken().Position
+			return nil, fmt.Errorf("%s:%d:%d: %s\n%s", name, at.Line, at.Column, yamlErr.GetMessage(), queueFileFields)
 		}
 		return nil, fmt.Errorf("%s: %w\n%s", name, err, queueFileFields)
 	}
@@ -121,13 +122,14 @@ func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, err
 	return settings, nil
 }
 
-// settingsReader reads values, and keeps the first mistake.
+// settingsReader parses YAML values and records the first error.
 type settingsReader struct {
 	name string
 	err  error
 }
 
-// read calls parse with the text of a value, if there is one. parse reports whether it is as wanted.
+// read calls parse with the text of a scalar, unless the value is absent. If parse returns false, it records an error
+// that describes the expected value with want.
 func (r *settingsReader) read(field string, node ast.Node, want string, parse func(text string) bool) {
 	if node == nil || node.Type() == ast.NullType || r.err != nil {
 		return
@@ -155,7 +157,7 @@ func (r *settingsReader) choice(field string, node ast.Node, words ...string) (w
 	return word
 }
 
-// number reads one that is a whole number when it is multiplied by scale.
+// number parses a nonnegative number and multiplies it by scale. The product must be an integer.
 func (r *settingsReader) number(field string, node ast.Node, want string, scale float64) (n *uint64) {
 	r.read(field, node, want, func(text string) bool {
 		x, err := strconv.ParseFloat(text, 64)
@@ -192,14 +194,14 @@ func (r *settingsReader) allowances(files map[string]*allowanceFile) map[string]
 			return err == nil && a.Weight > 0
 		})
 		if word := r.choice("highest_priority", file.HighestPriority, "low", "normal", "high"); word != "" {
-			a.HighestPriority, _ = workflow.ParsePriority(word) // choice has checked it
+			a.HighestPriority, _ = workflow.ParsePriority(word) // validated by choice
 		}
 		all[name] = a
 	}
 	return all
 }
 
-// formatQueueSettings writes what parseQueueSettings reads, with the defaults filled in.
+// formatQueueSettings is the inverse of parseQueueSettings, with the defaults filled in.
 func formatQueueSettings(s *weirv1.QueueSettings) string {
 	order := "fair"
 	if s.GetByArrival() {
@@ -258,7 +260,7 @@ func amountFields(a *weirv1.Amount) (fields []string) {
 	return fields
 }
 
-// exactDuration writes a time in the largest unit that leaves no rest.
+// exactDuration formats d in the largest unit that divides it evenly.
 func exactDuration(d time.Duration) string {
 	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute} {
 		if d%unit == 0 {

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-const someQueueSettings = `order: arrival
+const sampleQueueSettings = `order: arrival
 backfill: false
 half_life: 36h
 patience: 2d
@@ -22,8 +22,8 @@ people:
   "ann@example.org": {limit: {steps: 20}}
 `
 
-func TestQueueSettingsAreReadAsTheyAreShown(t *testing.T) {
-	for _, saved := range []string{someQueueSettings, "\ufeff" + strings.ReplaceAll(someQueueSettings, "\n", "\r\n")} {
+func TestQueueSettingsRoundTrip(t *testing.T) {
+	for _, saved := range []string{sampleQueueSettings, "\ufeff" + strings.ReplaceAll(sampleQueueSettings, "\n", "\r\n")} {
 		settings, err := parseQueueSettings("queue.yaml", []byte(saved))
 		if err != nil {
 			t.Fatal(err)
@@ -31,13 +31,13 @@ func TestQueueSettingsAreReadAsTheyAreShown(t *testing.T) {
 		if quota := settings.Teams["vision"].Quota; quota.GetCpuMillis() != 500 || quota.GetMemoryBytes() != 3<<30 || settings.Teams["*"].Limit.Steps == nil {
 			t.Errorf("got %v", settings)
 		}
-		if shown := formatQueueSettings(settings); shown != someQueueSettings {
-			t.Errorf("they are shown as\n%s", shown)
+		if shown := formatQueueSettings(settings); shown != sampleQueueSettings {
+			t.Errorf("formatted as\n%s", shown)
 		}
 	}
 }
 
-func TestMistakesInQueueSettingsHaveTheirPlace(t *testing.T) {
+func TestQueueSettingsErrorsHavePositions(t *testing.T) {
 	for text, want := range map[string]string{
 		"halflife: 7d":                            `q:1:1: unknown field "halflife"`,
 		"# nothing\n":                             "q is empty",
@@ -60,7 +60,7 @@ func TestMistakesInQueueSettingsHaveTheirPlace(t *testing.T) {
 }
 
 func FuzzQueueSettings(f *testing.F) {
-	f.Add(someQueueSettings)
+	f.Add(sampleQueueSettings)
 	f.Add("teams: {a: &x {weight: 2}, b: *x}")
 	f.Fuzz(func(t *testing.T, text string) {
 		settings, err := parseQueueSettings("q", []byte(text))
@@ -71,13 +71,13 @@ func FuzzQueueSettings(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again.HalfLife, again.Patience = settings.HalfLife, settings.Patience; !proto.Equal(settings, again) { // Defaults are shown.
+		if again.HalfLife, again.Patience = settings.HalfLife, settings.Patience; !proto.Equal(settings, again) { // Formatting fills in the defaults.
 			t.Errorf("%v is shown as %v", settings, again)
 		}
 	})
 }
 
-func TestMaxWaitIsAnotherNameForPatience(t *testing.T) {
+func TestMaxWaitIsAliasOfPatience(t *testing.T) {
 	old, err := parseQueueSettings("q", []byte("patience: 2d"))
 	if err != nil {
 		t.Fatal(err)
@@ -99,13 +99,13 @@ func TestMaxWaitIsAnotherNameForPatience(t *testing.T) {
 	}
 }
 
-// queueWith is a cluster that has these queue settings.
-type queueWith struct {
+// fakeQueue is a cluster that returns fixed queue settings.
+type fakeQueue struct {
 	weirv1.ControlClient
 	settings *weirv1.QueueSettings
 }
 
-func (q queueWith) ShowShares(context.Context, *weirv1.ShowSharesRequest, ...grpc.CallOption) (*weirv1.ShowSharesResponse, error) {
+func (q fakeQueue) ShowShares(context.Context, *weirv1.ShowSharesRequest, ...grpc.CallOption) (*weirv1.ShowSharesResponse, error) {
 	return &weirv1.ShowSharesResponse{Settings: q.settings}, nil
 }
 
@@ -115,7 +115,7 @@ func TestDoctorWarnsUntilCrossTeamPreemptionIsSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if warning := PreemptionWarning(t.Context(), queueWith{settings: settings}); (warning != "") != warns {
+		if warning := PreemptionWarning(t.Context(), fakeQueue{settings: settings}); (warning != "") != warns {
 			t.Errorf("%s: warning %q", file, warning)
 		}
 		if printed := formatQueueSettings(settings); strings.Contains(printed, "cross_team") == warns || !warns && !strings.Contains(printed, file) {

@@ -29,12 +29,12 @@ import (
 )
 
 const (
-	// historySource stands for the cluster's runs in place of a file, and clusterNodes for its nodes.
+	// historySource as TRACE selects the cluster's finished runs, and clusterNodes as --nodes selects its nodes.
 	historySource, clusterNodes = "history", "cluster"
 	defaultHistory              = 30 * 24 * time.Hour
 )
 
-// simulation is the command line of 'weir queue simulate'.
+// simulation holds the arguments and flags of 'weir queue simulate'.
 type simulation struct {
 	source          string
 	settings, nodes []string
@@ -102,7 +102,8 @@ of time that their jobs spend running rather than waiting.`,
 	return cmd
 }
 
-// defaultCosts fills in those of a preemption that are not stated. Weir's own trainings save and restart far sooner than most programs.
+// defaultCosts sets the preemption costs that no flag specifies. They are lower for the cluster's history, because
+// Weir's training jobs checkpoint and restart much faster than most programs.
 func (s *simulation) defaultCosts(cmd *cobra.Command) {
 	assumed := 30 * time.Second
 	if s.source == historySource {
@@ -116,7 +117,7 @@ func (s *simulation) defaultCosts(cmd *cobra.Command) {
 	}
 }
 
-// check returns the part of the jobs that --preemptible names.
+// check validates the flags and returns the fraction of jobs that --preemptible selects.
 func (s *simulation) check() (preemptible float64, err error) {
 	number, isPercent := strings.CutSuffix(cmp.Or(s.preemptible, "0"), "%")
 	if preemptible, err = strconv.ParseFloat(number, 64); isPercent {
@@ -141,13 +142,13 @@ func (s *simulation) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	var tried []trace.Policy
+	var custom []trace.Policy
 	for _, path := range s.settings {
 		settings, err := readQueueSettings(path)
 		if err != nil {
 			return err
 		}
-		tried = append(tried, trace.Policy{Name: path, Settings: settings})
+		custom = append(custom, trace.Policy{Name: path, Settings: settings})
 	}
 	nodes, err := s.resolveNodes(ctx)
 	if err != nil {
@@ -178,10 +179,10 @@ func (s *simulation) run(cmd *cobra.Command) error {
 	if s.noLimits {
 		t.DropLimits()
 	}
-	for _, policy := range tried { // As with 'weir queue set', a file without this setting keeps the current value.
+	for _, policy := range custom { // As with 'weir queue set', a file without this setting keeps the current value.
 		policy.Settings.CrossTeamPreemption = cmp.Or(policy.Settings.CrossTeamPreemption, current.GetCrossTeamPreemption())
 	}
-	policies = append(policies, tried...)
+	policies = append(policies, custom...)
 	figures, err := replayAll(ctx, t, policies, s.costs, cmd.ErrOrStderr())
 	if err != nil {
 		return err
@@ -190,7 +191,7 @@ func (s *simulation) run(cmd *cobra.Command) error {
 	return s.format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, strings.Replace(s.by, "person", "user", 1)) })
 }
 
-// checkTrace refuses a trace without jobs or nodes.
+// checkTrace rejects a trace without jobs or nodes.
 func (s *simulation) checkTrace(t *trace.Trace, nodes []schedule.Node) error {
 	switch {
 	case len(t.Jobs) == 0 && len(t.LeftOut) > 0:
@@ -207,7 +208,7 @@ func (s *simulation) checkTrace(t *trace.Trace, nodes []schedule.Node) error {
 	return exitcode.Usagef("%s: header has neither MaxNodes nor MaxProcs; add --nodes, such as 128x32cpu", s.source)
 }
 
-// resolveNodes returns nil if those of the trace count.
+// resolveNodes returns the nodes to simulate, or nil to use the nodes of the trace.
 func (s *simulation) resolveNodes(ctx context.Context) (nodes []schedule.Node, err error) {
 	if !slices.Equal(s.nodes, []string{clusterNodes}) && (len(s.nodes) > 0 || s.source != historySource) {
 		if nodes, err = trace.ParseNodes(s.nodes); err != nil {
@@ -230,7 +231,8 @@ func (s *simulation) resolveNodes(ctx context.Context) (nodes []schedule.Node, e
 	return nodes, err
 }
 
-// readHistory returns the runs that have ended lately, or all for 0, and the settings of the queue.
+// readHistory returns a trace of the runs that finished within since (all runs if it is 0), and the cluster's queue
+// settings.
 func readHistory(ctx context.Context, since time.Duration) (t *trace.Trace, settings *weirv1.QueueSettings, err error) {
 	from := time.Unix(0, 0)
 	if since > 0 {
@@ -244,7 +246,7 @@ func readHistory(ctx context.Context, since time.Duration) (t *trace.Trace, sett
 		}
 		settings = shares.GetSettings()
 		ended := filter.Filter{Conditions: []filter.Condition{filter.Since(filter.Ended, from)}}
-		// In this order a run that ends meanwhile cannot push another one off a page.
+		// Ascending end time keeps pagination stable while more runs finish.
 		request := &weirv1.ListRunsRequest{Summaries: true, Whole: true, Children: true, Filter: ended.String(), Order: "ended asc", Limit: 1000}
 		for {
 			page, err := client.ListRuns(ctx, request)
@@ -269,30 +271,31 @@ func readTrace(ctx context.Context, path string, stdin io.Reader) (*trace.Trace,
 		if output.IsTerminal(stdin) {
 			return nil, exitcode.Usagef("standard input is a terminal; pipe in a trace, or pass a file")
 		}
-		return trace.Read("standard input", stoppableReader{ctx.Err, stdin})
+		return trace.Read("standard input", cancelableReader{ctx.Err, stdin})
 	}
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w; pass a trace file, or %q for this cluster's runs", err, historySource)
 	}
 	defer file.Close()
-	return trace.Read(path, stoppableReader{ctx.Err, file})
+	return trace.Read(path, cancelableReader{ctx.Err, file})
 }
 
-// stoppableReader reads until there is a cause to stop.
-type stoppableReader struct {
+// cancelableReader fails reads once cause returns an error.
+type cancelableReader struct {
 	cause func() error
 	io.Reader
 }
 
-func (r stoppableReader) Read(p []byte) (int, error) {
+func (r cancelableReader) Read(p []byte) (int, error) {
 	if err := r.cause(); err != nil {
 		return 0, err
 	}
 	return r.Reader.Read(p)
 }
 
-// replayAll returns the figures of each policy. Replays run side by side. A terminal sees how far they are.
+// replayAll replays the trace under all policies in parallel and returns their results. It shows progress if status is
+// a terminal.
 func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Figures, error) {
 	var started atomic.Int64
 	figures, done := make([]trace.Figures, len(policies)), make(chan error)

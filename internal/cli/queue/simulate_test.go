@@ -18,7 +18,7 @@ func simulate(t *testing.T, stdin, line string) (string, error) {
 	return out.String(), err
 }
 
-func TestTheExampleOfTheQueueDoesWhatItSays(t *testing.T) {
+func TestSimulateQuotaExample(t *testing.T) {
 	t.Chdir("../../../examples/queue")
 	results := func(flags string) (defaults, quota policyResult) {
 		out, err := simulate(t, "", "jobs.txt --nodes 4x32cpu,256GiB,8gpu --settings quota.yaml -o json "+flags)
@@ -32,8 +32,8 @@ func TestTheExampleOfTheQueueDoesWhatItSays(t *testing.T) {
 	if vision := quota.Teams[0]; vision.Name != "vision" || vision.Waits.Mean >= defaults.Teams[0].Waits.Mean || quota.Preemptions == 0 {
 		t.Errorf("with its quota: %+v, without: %+v", vision, defaults.Teams[0])
 	}
-	if _, rigid := results(""); rigid.GPUs >= quota.GPUs {
-		t.Errorf("use of GPUs is %g without preemption, and %g with it", rigid.GPUs, quota.GPUs)
+	if _, withoutPreemption := results(""); withoutPreemption.GPUs >= quota.GPUs {
+		t.Errorf("GPU utilization is %g without preemption and %g with it, want an increase", withoutPreemption.GPUs, quota.GPUs)
 	}
 }
 
@@ -45,7 +45,7 @@ const smallTrace = `; MaxProcs: 2
 5 0  0  -1 1 -1 -1 1  60 -1 5 1 1 -1 -1 -1 -1 -1
 `
 
-func TestASimulationIsShownSideBySide(t *testing.T) {
+func TestSimulateOutput(t *testing.T) {
 	for flags, lines := range map[string][]string{
 		"--by person": {
 			"4 jobs from 3 users in 1 team, on 2 nodes (2 CPU) Skipped: 1 never started recorded fcfs backfill defaults mean wait 39.8s 1m00s 20.0s 20.0s",
@@ -65,7 +65,7 @@ func TestASimulationIsShownSideBySide(t *testing.T) {
 	}
 }
 
-func TestASimulationSaysWhatIsWrong(t *testing.T) {
+func TestSimulateErrors(t *testing.T) {
 	for line, want := range map[string]string{
 		"- --preemptible=30":               "such as 30% or 0.3",
 		"- --by node":                      "use team or user",

@@ -107,7 +107,7 @@ func explainStoreAccess(err error) error {
 	return err
 }
 
-// checkpointName is the manifest's key without what all of them share.
+// checkpointName returns the name that users see: the manifest's key without the common prefix and suffix.
 func checkpointName(c *weirv1.Checkpoint) string {
 	if c.GetFile() != "" {
 		return path.Dir(strings.TrimPrefix(c.GetManifest(), checkpointPrefix))
@@ -130,19 +130,20 @@ func findCommandCheckpoint(ctx context.Context, client weirv1.ControlClient, nam
 	return nil, err
 }
 
-// verifyCommandCheckpoint reads what a command has saved.
+// verifyCommandCheckpoint downloads the checkpoint of a command step to a temporary directory, which verifies its
+// digest.
 func verifyCommandCheckpoint(ctx context.Context, client weirv1.ControlClient, w io.Writer, c *weirv1.Checkpoint) error {
 	store, err := openStorage(ctx, client)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	folder, err := os.MkdirTemp("", "weir-verify-*")
+	dir, err := os.MkdirTemp("", "weir-verify-*")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(folder)
-	if _, _, err := command.Fetch(ctx, store, []*weirv1.Checkpoint{c}, folder); err != nil {
+	defer os.RemoveAll(dir)
+	if _, _, err := command.Fetch(ctx, store, []*weirv1.Checkpoint{c}, dir); err != nil {
 		return explainStoreAccess(err)
 	}
 	return output.Printf(w, "checkpoint %s is intact: %s, sha256 %s\n", checkpointName(c), c.GetFile(), c.GetModelDigest())
@@ -154,7 +155,7 @@ func printCommandCheckpoint(w io.Writer, c *weirv1.Checkpoint) error {
 		c.GetCommittedAt().AsTime().Local().Format(time.DateTime))
 }
 
-// openStorage opens the store where the cluster keeps checkpoints and models.
+// openStorage opens the cluster's blob store directly, with the user's own credentials.
 func openStorage(ctx context.Context, client weirv1.ControlClient) (blob.Store, error) {
 	cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
@@ -167,7 +168,7 @@ func openStorage(ctx context.Context, client weirv1.ControlClient) (blob.Store, 
 	return store, nil
 }
 
-// withCheckpoint reads a manifest from the cluster's storage.
+// withCheckpoint calls f with the cluster's blob store and the manifest of the named checkpoint.
 func withCheckpoint(ctx context.Context, client weirv1.ControlClient, name string, f func(blob.Store, *checkpoint.Manifest) error) error {
 	store, err := openStorage(ctx, client)
 	if err != nil {

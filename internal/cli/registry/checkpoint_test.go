@@ -24,7 +24,7 @@ func (c clusterWithStore) GetCluster(context.Context, *weirv1.GetClusterRequest,
 	return &weirv1.GetClusterResponse{Storage: c.url}, nil
 }
 
-func TestCheckpointCommandsDoNotAskUsersForStoreKeys(t *testing.T) {
+func TestCheckpointCommandsExplainMissingStoreAccess(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
 	defer server.Close()
 	cluster := clusterWithStore{url: "s3://store?use_path_style=true&region=any&endpoint=" + server.URL}

@@ -88,12 +88,12 @@ func (opts *synthOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// clicksWriter returns what writes clicks in the format that a name tells.
+// clicksWriter returns a function that writes clicks in the format that the file name's extension selects.
 func clicksWriter(clicks synth.Clicks, name string) (func(io.Writer) (synth.Truth, error), error) {
 	if strings.HasSuffix(name, ".parquet") {
 		return clicks.WriteParquet, nil
 	}
-	if !slices.ContainsFunc([]string{".csv", ".csv.gz", ".csv.zst"}, func(ending string) bool { return strings.HasSuffix(name, ending) }) {
+	if !slices.ContainsFunc([]string{".csv", ".csv.gz", ".csv.zst"}, func(suffix string) bool { return strings.HasSuffix(name, suffix) }) {
 		return nil, exitcode.Usagef("%s: unsupported format; the file name must end in .csv, .csv.gz, .csv.zst or .parquet", name)
 	}
 	return func(w io.Writer) (synth.Truth, error) {
@@ -133,10 +133,9 @@ content of an older version creates a new version, which becomes the latest.`,
 	}
 }
 
-// replaceFile writes a file as a whole or not at all: it gets its name when it is complete. Whatever had the name before stays if write
-// fails or ctx ends.
+// replaceFile writes a file atomically. An existing file is left unchanged if write fails or ctx is canceled.
 func replaceFile(ctx context.Context, path string, write func(io.Writer) error) error {
-	mode := os.FileMode(0o666) // less what the user's mask takes
+	mode := os.FileMode(0o666) // before the umask
 	if info, err := os.Stat(path); err == nil {
 		if !info.Mode().IsRegular() {
 			return exitcode.Usagef("%s: not a regular file", path)
@@ -160,7 +159,7 @@ func replaceFile(ctx context.Context, path string, write func(io.Writer) error) 
 	return err
 }
 
-// contextWriter is a writer that ends with its context.
+// contextWriter fails writes once its context is canceled.
 type contextWriter struct {
 	ctx context.Context
 	io.Writer

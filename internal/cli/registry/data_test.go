@@ -14,12 +14,12 @@ import (
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 )
 
-// A file that is made up is what its name says: every reader finds the same records in it.
-func TestSynthWritesWhatTheNameSays(t *testing.T) {
-	folder := t.TempDir()
+// The extension selects the format, and every format holds the same records.
+func TestSynthFormatFollowsExtension(t *testing.T) {
+	dir := t.TempDir()
 	var want *dataloader.Profile
 	for _, name := range []string{"a.csv", "a.csv.gz", "a.csv.zst", "a.parquet"} {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if _, err := run(t, "data", "synth", path, "--records", "3000", "--users", "50"); err != nil {
 			t.Fatal(err)
 		}
@@ -34,18 +34,18 @@ func TestSynthWritesWhatTheNameSays(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, p, want)
 		}
 	}
-	if _, err := run(t, "data", "synth", filepath.Join(folder, "a.tsv")); err == nil || !strings.Contains(err.Error(), "the file name must end in .csv, ") {
-		t.Errorf("a format that is not written: %v", err)
+	if _, err := run(t, "data", "synth", filepath.Join(dir, "a.tsv")); err == nil || !strings.Contains(err.Error(), "the file name must end in .csv, ") {
+		t.Errorf("unsupported format: got %v", err)
 	}
 }
 
-func TestFailedWritesLeaveTheFile(t *testing.T) {
+func TestFailedWriteKeepsExistingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keep.csv")
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := run(t, "data", "synth", path, "--records", "0"); err == nil {
-		t.Error("no records are no mistake")
+		t.Error("got no error for --records 0")
 	}
 	stopped, cancel := context.WithCancel(t.Context())
 	for name, c := range map[string]struct {
@@ -69,7 +69,7 @@ func TestFailedWritesLeaveTheFile(t *testing.T) {
 		entries, err := os.ReadDir(filepath.Dir(path))
 		content, readErr := os.ReadFile(path)
 		if err != nil || readErr != nil || len(entries) != 1 || string(content) != "precious" {
-			t.Errorf("after %s there are %v with %q", name, entries, content)
+			t.Errorf("after %s: got files %v with content %q", name, entries, content)
 		}
 	}
 }

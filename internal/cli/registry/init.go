@@ -21,7 +21,7 @@ import (
 
 // NewInitCommand returns the command 'weir init'.
 func NewInitCommand() *cobra.Command {
-	var from initOptions
+	var opts initOptions
 	cmd := &cobra.Command{
 		Use:   "init DIR",
 		Short: "Generate a workflow for a data file",
@@ -39,30 +39,30 @@ have to adjust the workflow for values that appear only later in the data.`,
   weir init digits --data digits.csv --class net:Net  # train your own PyTorch module`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return writeWorkflow(cmd.Context(), args[0], from, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return writeWorkflow(cmd.Context(), args[0], opts, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	cmd.Flags().StringVar(&from.data, "data", "", "data file, directory or glob; see 'weir data --help' for formats")
-	cmd.Flags().StringVar(&from.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
-	cmd.Flags().StringVar(&from.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
-	from.addFlags(cmd)
+	cmd.Flags().StringVar(&opts.data, "data", "", "data file, directory or glob; see 'weir data --help' for formats")
+	cmd.Flags().StringVar(&opts.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
+	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	opts.addFlags(cmd)
 	return cmd
 }
 
-// initOptions says what to write a workflow for: a column of some data, and how to look at that.
+// initOptions holds the flags of 'weir init'.
 type initOptions struct {
 	data, label string
-	// class is a model of the user's own; empty for one that fits the data.
+	// class is the user's PyTorch module; if it is empty, a built-in model is chosen for the data.
 	class string
 	readOptions
 }
 
-func writeWorkflow(ctx context.Context, directory string, from initOptions, out, progress io.Writer) error {
+func writeWorkflow(ctx context.Context, directory string, opts initOptions, out, progress io.Writer) error {
 	target := filepath.Join(directory, "workflow.yaml")
 	if _, err := os.Stat(target); err == nil {
 		return exitcode.Usagef("%s already exists; delete it or choose another directory", target)
 	}
-	data := from.data
+	data := opts.data
 	if data == "" {
 		found, err := source.Find(ctx, directory)
 		if err != nil {
@@ -73,18 +73,18 @@ func writeWorkflow(ctx context.Context, directory string, from initOptions, out,
 		}
 		data = found[0]
 	}
-	_, profile, err := inspectFiles(ctx, []string{data}, from.readOptions, progress)
+	_, profile, err := inspectFiles(ctx, []string{data}, opts.readOptions, progress)
 	if bucket.NoAccess(err) {
 		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', which reads the bucket with the team's or the cluster's credentials", data, target)
 	}
 	if err != nil {
 		return err
 	}
-	p, err := proposal.New(data, profile, from.label)
+	p, err := proposal.New(data, profile, opts.label)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	p.Read = from.read
+	p.Read = opts.read
 	absolute, err := filepath.Abs(directory)
 	if err != nil {
 		return err
@@ -94,8 +94,8 @@ func writeWorkflow(ctx context.Context, directory string, from initOptions, out,
 			return err
 		}
 	}
-	text, err := p.WorkflowFor(proposal.Wishes{Name: proposal.NameOf(filepath.Base(absolute)), Class: from.class})
-	if err != nil && from.class != "" {
+	text, err := p.WorkflowFor(proposal.Wishes{Name: proposal.NameOf(filepath.Base(absolute)), Class: opts.class})
+	if err != nil && opts.class != "" {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	if err != nil {
@@ -110,7 +110,7 @@ func writeWorkflow(ctx context.Context, directory string, from initOptions, out,
 	return printProposal(p, out, target, profile)
 }
 
-// printProposal says what a workflow was made of.
+// printProposal summarizes the generated workflow and prints its warnings.
 func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *dataloader.Profile) error {
 	kind := fmt.Sprintf("%d classes", p.Classes)
 	if p.Deviation > 0 {

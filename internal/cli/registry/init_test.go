@@ -19,8 +19,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestInitTellsNumbersFromClasses looks at the workflow for labels of several kinds. writeWorkflow compiles what it writes.
-func TestInitTellsNumbersFromClasses(t *testing.T) {
+// TestInitDetectsRegressionOrClassification checks the workflow for several kinds of labels. writeWorkflow also
+// compiles it.
+func TestInitDetectsRegressionOrClassification(t *testing.T) {
 	for name, test := range map[string]struct {
 		label func(i int) string
 		want  string
@@ -54,8 +55,9 @@ func TestInitTellsNumbersFromClasses(t *testing.T) {
 	}
 }
 
-// splitOf runs the split step of the workflow that init writes for a file, and returns the workflow and how many records it read.
-func splitOf(t *testing.T, path string, arguments ...string) (text string, records int) {
+// initAndSplit runs 'weir init' on a file and then the workflow's split step. It returns the workflow and the number of
+// records read.
+func initAndSplit(t *testing.T, path string, arguments ...string) (text string, records int) {
 	t.Helper()
 	directory := filepath.Join(t.TempDir(), "x")
 	if _, err := run(t, append([]string{"init", directory, "--data", path}, arguments...)...); err != nil {
@@ -77,8 +79,8 @@ func splitOf(t *testing.T, path string, arguments ...string) (text string, recor
 	return string(written), outputs["records"].(int)
 }
 
-// numbersWith returns a file with 2000 records, of which some have another x.
-func numbersWith(t *testing.T, values map[int]string) string {
+// writeNumbersCSV writes a file with 2000 records and returns its path. values overrides column x, by record index.
+func writeNumbersCSV(t *testing.T, values map[int]string) string {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString("x,z,y\n")
@@ -96,7 +98,7 @@ func numbersWith(t *testing.T, values map[int]string) string {
 	return path
 }
 
-// What init and inspect propose is the same, and it runs, wherever in a file the values are that make it difficult.
+// init and inspect must suggest the same split step, and it must run wherever in the file the irregular values are.
 func TestProposalsRun(t *testing.T) {
 	for name, c := range map[string]struct {
 		values  map[int]string
@@ -108,8 +110,8 @@ func TestProposalsRun(t *testing.T) {
 		"a late gap":   {map[int]string{1000: ""}, "missing: mean # Imputes missing numbers (found in 1 column).\n      missing_indicator: true #", 2000},
 		"gap and word": {map[int]string{1000: "", 1001: "word"}, "bad_records: 1 #", 1999},
 	} {
-		path := numbersWith(t, c.values)
-		text, records := splitOf(t, path)
+		path := writeNumbersCSV(t, c.values)
+		text, records := initAndSplit(t, path)
 		if !strings.Contains(text, c.want) || records != c.records {
 			t.Errorf("%s: %d records, want %d and %q in\n%s", name, records, c.records, c.want, text)
 		}
@@ -123,20 +125,20 @@ func TestProposalsRun(t *testing.T) {
 	}
 }
 
-// A record without a label teaches nothing, so it is left out as well.
+// Records without a label are skipped like other invalid records.
 func TestLabelsMayBeMissing(t *testing.T) {
-	path := numbersWith(t, map[int]string{5: "", 7: "n/a", 1999: "1e39"})
-	if text, records := splitOf(t, path, "--label", "x"); records != 1997 || !strings.Contains(text, "predict: number") || !strings.Contains(text, "bad_records: 3 #") {
-		t.Errorf("%d records by\n%s", records, text)
+	path := writeNumbersCSV(t, map[int]string{5: "", 7: "n/a", 1999: "1e39"})
+	if text, records := initAndSplit(t, path, "--label", "x"); records != 1997 || !strings.Contains(text, "predict: number") || !strings.Contains(text, "bad_records: 3 #") {
+		t.Errorf("got %d records with the workflow\n%s", records, text)
 	}
 }
 
-func TestInspectNamesOddValues(t *testing.T) {
-	text, err := run(t, "data", "inspect", numbersWith(t, map[int]string{41: "hello", 50: "inf"}))
+func TestInspectReportsUnexpectedValues(t *testing.T) {
+	text, err := run(t, "data", "inspect", writeNumbersCSV(t, map[int]string{41: "hello", 50: "inf"}))
 	if want := `2 of 2000 values do not match the column's type: a.csv:43: column x: "hello" is not a number`; err != nil || !strings.Contains(text, want) {
 		t.Errorf("%v, want %q in\n%s", err, want, text)
 	}
-	text, err = run(t, "data", "inspect", numbersWith(t, map[int]string{41: "hello"}), "--records", "20", "-o", "json")
+	text, err = run(t, "data", "inspect", writeNumbersCSV(t, map[int]string{41: "hello"}), "--records", "20", "-o", "json")
 	var got struct {
 		Records int
 		Partial bool
@@ -150,8 +152,8 @@ func TestInspectNamesOddValues(t *testing.T) {
 	}
 }
 
-// Many files for practice have no header.
-func TestFirstLineMayBeARecord(t *testing.T) {
+// Many example datasets have no header row.
+func TestInspectDetectsMissingHeader(t *testing.T) {
 	for content, want := range map[string]string{
 		"5.1,3.5,Iris-setosa\n4.9,3,Iris-setosa\n5.9,3,Iris-virginica\n": "if the first line is data",
 		"0,1,2\n4.9,3,a\n5.9,3,b\n":                                      "",
@@ -170,8 +172,8 @@ func TestFirstLineMayBeARecord(t *testing.T) {
 	}
 }
 
-// Nothing that a file lacks ends in a panic, or in a workflow that nobody can run.
-func TestFilesThatGiveNoProposal(t *testing.T) {
+// Empty or unusable files must cause an error, not a panic or an invalid workflow.
+func TestUnusableFilesAreRejected(t *testing.T) {
 	var rows bytes.Buffer
 	if err := parquet.Write(&rows, []struct{ X, Y int64 }{}); err != nil {
 		t.Fatal(err)
@@ -203,7 +205,7 @@ func TestFilesThatGiveNoProposal(t *testing.T) {
 			t.Errorf("%s: init: %v, want %q", name, err, c.want)
 		}
 		if _, err := os.Stat(directory); err == nil {
-			t.Errorf("%s: init wrote something", name)
+			t.Errorf("%s: init created the directory despite the error", name)
 		}
 	}
 }

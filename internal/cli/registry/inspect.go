@@ -46,15 +46,15 @@ the data size. For very large data, use --records to read only the first records
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
-	opts.look.addFlags(cmd)
+	opts.reading.addFlags(cmd)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
 
 type inspectOptions struct {
-	label  string
-	look   readOptions
-	format output.Format
+	label   string
+	reading readOptions
+	format  output.Format
 }
 
 func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
@@ -62,17 +62,17 @@ func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
 	if isStoredData(args) {
 		return inspectStored(cmd.Context(), data, opts.label, opts.format, cmd.OutOrStdout())
 	}
-	if len(args) > 1 { // A shell has replaced a glob by what it means.
+	if len(args) > 1 { // The shell has expanded a glob.
 		data = source.CommonDirectory(args)
 	}
-	files, profile, err := inspectFiles(cmd.Context(), args, opts.look, cmd.ErrOrStderr())
+	files, profile, err := inspectFiles(cmd.Context(), args, opts.reading, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
 	i := inspection{Files: files, Profile: profile}
 	i.proposal, i.problem = proposal.New(data, profile, opts.label)
 	if i.problem == nil {
-		i.proposal.Read = opts.look.read
+		i.proposal.Read = opts.reading.read
 		i.Split = i.proposal.Settings()
 	} else if opts.label != "" {
 		return exitcode.Wrap(exitcode.Usage, i.problem)
@@ -80,7 +80,8 @@ func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
 	return opts.format.Write(cmd.OutOrStdout(), i, i.print)
 }
 
-// readOptions says how to look at files: how many records to read, 0 for all, and what names the columns have if the first line is a record.
+// readOptions holds the flags that control how data files are read. records limits the number of records, with 0 for
+// all, and header names the columns of files without a header row.
 type readOptions struct {
 	records  int
 	header   []string
@@ -103,7 +104,7 @@ func (l *readOptions) addFlags(cmd *cobra.Command) {
 	})
 }
 
-// asFlags rewrites the advice to use the setting read, for commands that have a flag for each option.
+// asFlags rewrites advice of the form "read: {name: value}" as the equivalent flag.
 func asFlags(text string) string {
 	return regexp.MustCompile(`read: \{(\w+): ([^}]+)\}`).ReplaceAllStringFunc(text, func(setting string) string {
 		name, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(setting, "read: {"), "}"), ": ")
@@ -111,18 +112,19 @@ func asFlags(text string) string {
 	})
 }
 
-// inspectFiles reads the files that names mean, and says on a terminal how far it is.
-func inspectFiles(ctx context.Context, names []string, look readOptions, out io.Writer) (files []string, profile *dataloader.Profile, err error) {
-	if look.records < 0 {
-		return nil, nil, exitcode.Usagef("--records must be at least 0, got %d", look.records)
+// inspectFiles computes the column statistics of the files that names match. It prints warnings to out, and progress if
+// out is a terminal.
+func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.Writer) (files []string, profile *dataloader.Profile, err error) {
+	if opts.records < 0 {
+		return nil, nil, exitcode.Usagef("--records must be at least 0, got %d", opts.records)
 	}
-	if look.noHeader && look.header != nil {
+	if opts.noHeader && opts.header != nil {
 		return nil, nil, exitcode.Usagef("--header and --no-header are mutually exclusive")
 	}
-	if look.noHeader {
-		look.header = []string{}
+	if opts.noHeader {
+		opts.header = []string{}
 	}
-	table, err := source.New(nil, nil).Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: look.read, Header: look.header}, names...)
+	table, err := source.New(nil, nil).Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: opts.read, Header: opts.header}, names...)
 	if err != nil && strings.Contains(err.Error(), "read: {") {
 		err = errors.New(asFlags(err.Error()))
 	}
@@ -136,7 +138,7 @@ func inspectFiles(ctx context.Context, names []string, look readOptions, out io.
 		fmt.Fprintf(out, "warning: %s\n", asFlags(note))
 	}
 	progress := &transfer.ReadProgress{Out: out, Files: len(files)}
-	profile, err = dataloader.Look{Records: look.records, Header: look.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
+	profile, err = dataloader.Look{Records: opts.records, Header: opts.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
 	progress.Clear()
 	if err != nil {
 		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
@@ -147,7 +149,7 @@ func inspectFiles(ctx context.Context, names []string, look readOptions, out io.
 	return files, profile, nil
 }
 
-// describeRecordCount says how many records a profile is about.
+// describeRecordCount formats the number of records that a profile covers.
 func describeRecordCount(p *dataloader.Profile) string {
 	if p.Partial {
 		return "the first " + humanize.Amount(p.Records, "record")
@@ -155,7 +157,7 @@ func describeRecordCount(p *dataloader.Profile) string {
 	return humanize.Amount(p.Records, "record")
 }
 
-// describeEmptyFiles names the files that hold nothing.
+// describeEmptyFiles formats a note about the empty files that were skipped.
 func describeEmptyFiles(p *dataloader.Profile) string {
 	return fmt.Sprintf("skipped %s with no content, such as %s", humanize.Amount(len(p.Empty), "file"), p.Empty[0])
 }
@@ -164,16 +166,16 @@ func describeEmptyFiles(p *dataloader.Profile) string {
 type inspection struct {
 	Files []string `json:"files"`
 	*dataloader.Profile
-	// Split has the settings that would fit, if there are any.
+	// Split holds the suggested settings of a split step, if there are any.
 	Split map[string]any `json:"split,omitempty"`
 
 	proposal *proposal.Proposal
 	problem  error // why there is no proposal
 }
 
-var inspectionHead = []string{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}
+var inspectionHeader = []string{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}
 
-// maxListedColumns keeps a table of pixels readable.
+// maxListedColumns keeps the output readable for wide tables, such as images with a column per pixel.
 const maxListedColumns = 40
 
 func (i inspection) print(w io.Writer) error {
@@ -182,7 +184,7 @@ func (i inspection) print(w io.Writer) error {
 		name = humanize.Amount(len(i.Files), "file")
 	}
 	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, describeRecordCount(i.Profile), humanize.Amount(len(i.Columns), "column"))
-	rows := [][]string{inspectionHead}
+	rows := [][]string{inspectionHeader}
 	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
 		rows = append(rows, columnRow(c, i.Records))
 	}
@@ -217,24 +219,24 @@ func (i inspection) print(w io.Writer) error {
 	return err
 }
 
-// printUnexpectedValues names the first odd value of each column that has any.
+// printUnexpectedValues prints, for each column, the first value that does not match its type.
 func (i inspection) printUnexpectedValues(w io.Writer) {
-	head := "\nunexpected values:\n"
+	heading := "\nunexpected values:\n"
 	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
 		if c.Odd > 0 {
-			fmt.Fprintf(w, "%s  %s\n", head, asFlags(proposal.OddValues(c, i.Records)))
-			head = ""
+			fmt.Fprintf(w, "%s  %s\n", heading, asFlags(proposal.OddValues(c, i.Records)))
+			heading = ""
 		}
 	}
 }
 
-// printSpellings tells which values are one although they are written differently, and which are not.
+// printSpellings prints each column's spelling variants, and whether they count as the same value.
 func (i inspection) printSpellings(w io.Writer) {
-	head := "\nspelling variants:\n"
+	heading := "\nspelling variants:\n"
 	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
 		for _, text := range proposal.Spellings(c) {
-			fmt.Fprintf(w, "%s  %s: %s\n", head, output.OneLine(c.Name), text)
-			head = ""
+			fmt.Fprintf(w, "%s  %s: %s\n", heading, output.OneLine(c.Name), text)
+			heading = ""
 		}
 	}
 }
@@ -256,14 +258,14 @@ func columnRow(c dataloader.Column, records int) []string {
 	}
 	var frequent []string
 	for _, value := range c.Frequent[:min(len(c.Frequent), 3)] {
-		if share := 100 * float64(value.Records) / float64(records); share >= 5 { // Others say little.
+		if share := 100 * float64(value.Records) / float64(records); share >= 5 { // Rarer values are not informative.
 			frequent = append(frequent, fmt.Sprintf("%s (%.0f%%)", output.OneLine(value.Value), share))
 		}
 	}
 	return append(row, strings.Join(frequent, ", "))
 }
 
-// shortNumber writes whole numbers as they are, and others with four digits that count.
+// shortNumber formats integers and numbers of at least 1000 without decimals, and others with four significant digits.
 func shortNumber(x float64) string {
 	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
 		return strconv.FormatFloat(x, 'f', 0, 64)
@@ -274,7 +276,8 @@ func shortNumber(x float64) string {
 	return strconv.FormatFloat(x, 'g', 4, 64)
 }
 
-// isStoredData reports whether a command is about a data set of the cluster, such as clicks@3, and about no file of that name.
+// isStoredData reports whether args name a registered dataset, such as clicks@3. A local file of that name takes
+// precedence.
 func isStoredData(args []string) bool {
 	if _, isName := workflow.ParseName(args[0]); !isName || len(args) > 1 {
 		return false
@@ -283,7 +286,7 @@ func isStoredData(args []string) bool {
 	return err != nil
 }
 
-// inspectStored asks the cluster what a data set holds.
+// inspectStored prints the statistics of a registered dataset, which the cluster computes.
 func inspectStored(ctx context.Context, data, label string, format output.Format, out io.Writer) error {
 	return login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		response, err := client.InspectData(ctx, &weirv1.InspectDataRequest{Data: data, Label: label})
@@ -296,7 +299,7 @@ func inspectStored(ctx context.Context, data, label string, format output.Format
 
 func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 	fmt.Fprintf(w, "%s (%s): %s\n\n", r.GetData(), r.GetFormat(), r.GetSummary())
-	rows := [][]string{inspectionHead}
+	rows := [][]string{inspectionHeader}
 	columns := r.GetColumns()
 	for _, c := range columns[:min(len(columns), maxListedColumns)] {
 		rows = append(rows, columnRow(columnOf(c), int(r.GetRecords())))
@@ -307,11 +310,11 @@ func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 	if more := len(columns) - maxListedColumns; more > 0 {
 		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
 	}
-	head := "\nnotes:\n"
+	heading := "\nnotes:\n"
 	for _, c := range columns {
 		for _, remark := range c.GetRemarks() {
-			fmt.Fprintf(w, "%s  %s: %s\n", head, output.OneLine(c.GetName()), remark)
-			head = ""
+			fmt.Fprintf(w, "%s  %s: %s\n", heading, output.OneLine(c.GetName()), remark)
+			heading = ""
 		}
 	}
 	for _, note := range r.GetNotes() {
@@ -323,7 +326,7 @@ func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 	return output.Printf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n", r.GetLabel(), shell.Quote(r.GetData()))
 }
 
-// columnOf returns what a row of the table shows.
+// columnOf converts a column of the API's response for columnRow.
 func columnOf(c *weirv1.DataColumn) dataloader.Column {
 	column := dataloader.Column{Name: c.GetName(), Type: c.GetType(), Missing: int(c.GetMissing()), Distinct: int(c.GetDistinct()), Estimated: c.GetEstimated()}
 	if c.Mean != nil {

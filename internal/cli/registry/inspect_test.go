@@ -12,8 +12,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// passengers is a table with everything that real ones have: names, words, numbers that are missing, and a number for each line.
-func passengers(t *testing.T) string {
+// writePassengersCSV writes a realistic table, with IDs, names, categories, missing numbers and an invalid line, and
+// returns its path.
+func writePassengersCSV(t *testing.T) string {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString("PassengerId,when,name,sex,age,fare,empty,decks,y\n")
@@ -35,7 +36,7 @@ func passengers(t *testing.T) string {
 }
 
 func TestInspectProposesASplit(t *testing.T) {
-	path := passengers(t)
+	path := writePassengersCSV(t)
 	text, err := run(t, "data", "inspect", path, "-o", "json")
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +60,7 @@ func TestInspectProposesASplit(t *testing.T) {
 		t.Errorf("%d records, %+v, split %v, want %v", got.Records, got.Columns, got.Split, want)
 	}
 
-	// What is shown is the beginning of a valid workflow.
+	// The suggested step must form a valid workflow.
 	if text, err = run(t, "data", "inspect", path, "--label", "fare"); err != nil {
 		t.Fatal(err)
 	}
@@ -69,8 +70,8 @@ func TestInspectProposesASplit(t *testing.T) {
 	}
 }
 
-func TestInspectSaysWhatIsWrong(t *testing.T) {
-	path := passengers(t)
+func TestInspectErrors(t *testing.T) {
+	path := writePassengersCSV(t)
 	for _, c := range []struct{ args, message string }{
 		{path + " --label z", `label column "z" not found (available: PassengerId, when`},
 		{filepath.Dir(path) + "/*.x", "no such file"},

@@ -71,7 +71,8 @@ func listModels(versions []*weirv1.ModelVersion, digest func(string) string) out
 	return l
 }
 
-// showModel shows the versions of a model, and what the newest one takes, or the one that is named as in flats@2 or flats@champion.
+// showModel prints the versions of a model, and the signature of the version that name selects, as in flats@2 or
+// flats@champion. The default is the latest version.
 func showModel(ctx context.Context, client weirv1.ControlClient, name string, format output.Format, out io.Writer) error {
 	response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{})
 	if err != nil {
@@ -102,45 +103,46 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		}
 		version = versions[i]
 	}
-	asked, err := servingName(ctx, client, version)
+	servedAs, err := servingName(ctx, client, version)
 	if err != nil {
 		return err
 	}
-	description, unknown := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: asked})
+	description, describeErr := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: servedAs})
 	described := apijson.Value(version).(map[string]any)
-	if unknown != nil {
-		described["signature_error"] = exitcode.FromRPC(unknown).Error()
+	if describeErr != nil {
+		described["signature_error"] = exitcode.FromRPC(describeErr).Error()
 	} else {
-		takes := signatureOf(description)
-		described["inputs"], described["outputs"] = takes.Inputs, takes.Outputs
-		if takes.Classes != nil {
-			described["classes"] = takes.Classes
+		signature := signatureOf(description)
+		described["inputs"], described["outputs"] = signature.Inputs, signature.Outputs
+		if signature.Classes != nil {
+			described["classes"] = signature.Classes
 		}
 	}
 	l.Value.([]any)[slices.Index(versions, version)] = described
 	if err := l.Write(out, format); err != nil || format != "text" && format != "" {
 		return err
 	}
-	if unknown != nil {
-		return output.Printf(out, "\ncannot read the signature of version %d: %v\n", version.GetVersion(), exitcode.FromRPC(unknown))
+	if describeErr != nil {
+		return output.Printf(out, "\ncannot read the signature of version %d: %v\n", version.GetVersion(), exitcode.FromRPC(describeErr))
 	}
-	return printSignature(out, description, asked)
+	return printSignature(out, description, servedAs)
 }
 
-// notFoundError says which names there are.
-func notFoundError(what, name string, names []string) error {
+// notFoundError returns a usage error that suggests the closest name and lists all names.
+func notFoundError(kind, name string, names []string) error {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	hint := ""
 	if best := humanize.Closest(name, names); best != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", best)
 	}
-	return exitcode.Usagef("%s %q not found%s; available: %s", what, name, hint, strings.Join(names, ", "))
+	return exitcode.Usagef("%s %q not found%s; available: %s", kind, name, hint, strings.Join(names, ", "))
 }
 
-// servingName returns how a model version is asked: by the name of a deployment that answers with it, or else by its number.
+// servingName returns the name with which to request predictions from a model version: that of a deployment that serves
+// it, or else MODEL@VERSION.
 func servingName(ctx context.Context, client weirv1.ControlClient, version *weirv1.ModelVersion) (string, error) {
-	for _, name := range version.GetDeployments() { // They may also try it, or wait for it.
+	for _, name := range version.GetDeployments() { // The list includes deployments for which the version is only a candidate or pending.
 		response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Name: name})
 		if err != nil {
 			return "", err
@@ -154,7 +156,7 @@ func servingName(ctx context.Context, client weirv1.ControlClient, version *weir
 	return fmt.Sprintf("%s@%d", version.GetModel(), version.GetVersion()), nil
 }
 
-// signatureOf returns what a description says of the inputs and outputs of a model.
+// signatureOf converts the inputs and outputs in a DescribeModel response to a signature.
 func signatureOf(d *weirv1.DescribeModelResponse) *model.Signature {
 	s := &model.Signature{Numbers: int(d.GetNumbers()), Classes: d.GetClasses()}
 	for _, in := range d.GetTakes() {
@@ -166,10 +168,10 @@ func signatureOf(d *weirv1.DescribeModelResponse) *model.Signature {
 	return s
 }
 
-// maxListed keeps what is printed readable.
+// maxListed limits the number of inputs and classes that are printed.
 const maxListed = 100
 
-// printSignature says what a model version takes and answers, and how to ask it.
+// printSignature prints the inputs and outputs of a model version, and an example request.
 func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) error {
 	s := signatureOf(d)
 	if d.GetAbout() != "" {
@@ -209,7 +211,7 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 	return nil
 }
 
-// printOutputs says which probability of an answer is whose.
+// printOutputs prints the classes in the order of their probabilities, or the outputs of a model without classes.
 func printOutputs(w io.Writer, s *model.Signature) {
 	var names []string
 	if len(s.Classes) > 0 {
@@ -249,14 +251,14 @@ The model is first tested on synthetic records, and is rejected if it cannot be 
 		Args: cobra.ExactArgs(2),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.chosen, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
+	cmd.Flags().StringVar(&opts.runtime, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
 	return cmd
 }
 
-type modelPushOptions struct{ chosen string }
+type modelPushOptions struct{ runtime string }
 
 func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
-	found, err := runtime.Inspect(cmd.Context(), args[1], opts.chosen)
+	found, err := runtime.Inspect(cmd.Context(), args[1], opts.runtime)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
@@ -279,9 +281,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// printPorts says what a model takes and answers.
+// printPorts prints the names, types and shapes of a model's inputs and outputs.
 func printPorts(w io.Writer, s *model.Signature) error {
-	line := func(what string, ports []model.Port) string {
+	line := func(kind string, ports []model.Port) string {
 		var list []string
 		for _, p := range ports {
 			form := p.Datatype
@@ -290,7 +292,7 @@ func printPorts(w io.Writer, s *model.Signature) error {
 			}
 			list = append(list, fmt.Sprintf("%s %s", output.OneLine(p.Name), form))
 		}
-		return fmt.Sprintf("%s  %s\n", what, strings.Join(list, ", "))
+		return fmt.Sprintf("%s  %s\n", kind, strings.Join(list, ", "))
 	}
 	_, err := fmt.Fprint(w, line("inputs  ", s.Inputs), line("outputs ", s.Outputs))
 	return err
@@ -326,15 +328,15 @@ func (opts *modelPullOptions) run(cmd *cobra.Command, args []string) error {
 		if !strings.Contains(name, "@") {
 			name += "@" + workflow.Latest
 		}
-		folder, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Model: name})
+		dir, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Model: name})
 		if err != nil {
 			return err
 		}
-		path := folder.GetName()
+		path := dir.GetName()
 		if len(args) > 1 {
 			path = args[1]
 		}
-		if err := transfer.Save(folder, content, path); err != nil {
+		if err := transfer.Save(dir, content, path); err != nil {
 			return err
 		}
 		if opts.format == formatONNX {
@@ -348,19 +350,19 @@ func (opts *modelPullOptions) run(cmd *cobra.Command, args []string) error {
 
 const formatONNX = "onnx"
 
-// writeONNX adds a model.onnx to the files of a model.
-func writeONNX(folder string) error {
-	file := filepath.Join(folder, foreign.ONNXFile)
-	if _, err := os.Stat(file); err == nil { // It came as one.
+// writeONNX converts the downloaded model in dir, and writes the result to model.onnx there.
+func writeONNX(dir string) error {
+	file := filepath.Join(dir, foreign.ONNXFile)
+	if _, err := os.Stat(file); err == nil { // The model was imported as ONNX.
 		return nil
 	}
-	description, err := os.ReadFile(filepath.Join(folder, model.DescriptionFile))
+	description, err := os.ReadFile(filepath.Join(dir, model.DescriptionFile))
 	if err != nil {
 		return err
 	}
-	weights, err := os.ReadFile(filepath.Join(folder, model.WeightsFile))
+	weights, err := os.ReadFile(filepath.Join(dir, model.WeightsFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("downloaded the model to %s, but an imported model cannot be converted to ONNX", folder)
+		return fmt.Errorf("downloaded the model to %s, but an imported model cannot be converted to ONNX", dir)
 	}
 	if err != nil {
 		return err
@@ -369,12 +371,12 @@ func writeONNX(folder string) error {
 	if err != nil {
 		return err
 	}
-	if bundle.Graph, err = os.ReadFile(filepath.Join(folder, model.NetworkFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if bundle.Graph, err = os.ReadFile(filepath.Join(dir, model.NetworkFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	content, err := onnx.Write(bundle, m)
 	if err != nil {
-		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", folder, err)
+		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)
 	}
 	return os.WriteFile(file, content, 0o644)
 }

@@ -12,7 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// fakeRegistry is a cluster that knows models and nothing else.
+// fakeRegistry is a cluster with fixed model versions and one deployment.
 type fakeRegistry struct {
 	weirv1.ControlClient
 	versions []*weirv1.ModelVersion
@@ -30,8 +30,8 @@ func (r fakeRegistry) ListNodes(context.Context, *weirv1.ListNodesRequest, ...gr
 	return &weirv1.ListNodesResponse{Nodes: []*weirv1.Node{{Name: "a"}, {Name: "b", Connected: true, Gateway: "node:8000"}}}, nil
 }
 
-// Whoever goes back to an older version must learn that the newer one still answers.
-func TestAliasTellsWhatIsStillServed(t *testing.T) {
+// A user who moves an alias to an older version must be warned that deployments still serve the newer one.
+func TestAliasReportsStaleDeployments(t *testing.T) {
 	for _, c := range []struct {
 		model   string
 		version uint64
@@ -50,7 +50,7 @@ func TestAliasTellsWhatIsStillServed(t *testing.T) {
 
 func (r fakeRegistry) DescribeModel(_ context.Context, request *weirv1.DescribeModelRequest, _ ...grpc.CallOption) (*weirv1.DescribeModelResponse, error) {
 	if request.Model != "live" {
-		return nil, fmt.Errorf("asked about %s", request.Model)
+		return nil, fmt.Errorf("unexpected model %s", request.Model)
 	}
 	return &weirv1.DescribeModelResponse{
 		Version: 4, Takes: []*weirv1.ModelInput{{Name: "distance", Kind: "number"}, {Name: "when", Kind: "time", Optional: true}},

@@ -47,7 +47,7 @@ func listOperators(cmd *cobra.Command, _ []string) error {
 		sentence, _, _ := strings.Cut(operator.Doc, ". ")
 		rows = append(rows, []string{operator.Name, strings.TrimSuffix(sentence, ".")})
 	}
-	known := login.WithCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
+	listErr := login.WithCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
 		response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: workflows.Name})
 		for _, v := range response.GetVersions() {
 			rows = append(rows, []string{fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), "a registered workflow " + output.Join(v.GetAliases())})
@@ -57,8 +57,8 @@ func listOperators(cmd *cobra.Command, _ []string) error {
 	if err := output.Table(cmd.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	if known != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "cannot list registered workflows: %v\n", known)
+	if listErr != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "cannot list registered workflows: %v\n", listErr)
 	}
 	return nil
 }
@@ -87,14 +87,14 @@ func showOperator(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	about, err := workflow.Describe(args[0], text, files)
+	iface, err := workflow.Describe(args[0], text, files)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	return printInterface(out, args[0], about)
+	return printInterface(out, args[0], iface)
 }
 
-// readWorkflow returns the text of a workflow that a person names, and of those that it names.
+// readWorkflow returns the text of a workflow file or a registered workflow, and the workflows that it references.
 func readWorkflow(ctx context.Context, name string) (text string, files map[string]string, err error) {
 	if content, err := os.ReadFile(name); err == nil {
 		return string(content), workflow.Gather(string(content), func(other string) (string, error) {
@@ -115,7 +115,7 @@ func readWorkflow(ctx context.Context, name string) (text string, files map[stri
 		if err != nil {
 			return err
 		}
-		for _, v := range response.GetVersions() { // the newest one is the last
+		for _, v := range response.GetVersions() { // oldest first, so the last match wins
 			if registered.Version == workflow.Latest || registered.Number() == v.GetVersion() || slices.Contains(v.GetAliases(), registered.Version) {
 				if err := json.Unmarshal([]byte(v.GetValue()), &found); err != nil {
 					return err
@@ -131,17 +131,17 @@ func readWorkflow(ctx context.Context, name string) (text string, files map[stri
 	return text, files, err
 }
 
-// printOperator writes what the tables say of an operator.
+// printOperator prints the documentation of a built-in operator.
 func printOperator(w io.Writer, operator *workflow.Operator) error {
 	fmt.Fprintf(w, "%s: %s\n\nsettings\n", operator.Name, operator.Doc)
 	for _, field := range operator.Settings.Fields() {
-		about := []string{}
+		details := []string{}
 		for _, text := range []string{strings.ReplaceAll(field.Value, "`", ""), field.Default} {
 			if text != "" {
-				about = append(about, text)
+				details = append(details, text)
 			}
 		}
-		fmt.Fprintf(w, "  %s (%s)\n", field.Name, strings.Join(about, "; "))
+		fmt.Fprintf(w, "  %s (%s)\n", field.Name, strings.Join(details, "; "))
 		writeWrapped(w, "      ", field.Doc)
 	}
 	fmt.Fprintln(w, "\noutputs")
@@ -155,7 +155,7 @@ func printOperator(w io.Writer, operator *workflow.Operator) error {
 	return output.Println(w)
 }
 
-// writeWrapped writes a text in lines that fit a terminal.
+// writeWrapped writes text, wrapped at 96 columns and indented.
 func writeWrapped(w io.Writer, indent, text string) {
 	const width = 96
 	line := indent
@@ -171,26 +171,26 @@ func writeWrapped(w io.Writer, indent, text string) {
 	}
 }
 
-// printInterface writes what a workflow takes and gives, and how a step uses it.
-func printInterface(w io.Writer, name string, about *workflow.Interface) error {
-	fmt.Fprintf(w, "%s: %s\n\ninputs\n", about.Name, about.Description)
+// printInterface prints the inputs and outputs of a workflow, and an example of a step that uses it.
+func printInterface(w io.Writer, name string, iface *workflow.Interface) error {
+	fmt.Fprintf(w, "%s: %s\n\ninputs\n", iface.Name, iface.Description)
 	rows := [][]string{}
 	example := []string{}
-	for _, input := range about.Inputs {
-		standard := "required"
+	for _, input := range iface.Inputs {
+		defaultText := "required"
 		if input.Default != "" {
-			standard = "default " + output.ShortJSON(input.Default)
+			defaultText = "default " + output.ShortJSON(input.Default)
 		} else {
 			example = append(example, input.Name+": …")
 		}
-		rows = append(rows, []string{"  " + input.Name, string(input.Kind), standard, input.Description})
+		rows = append(rows, []string{"  " + input.Name, string(input.Kind), defaultText, input.Description})
 	}
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
 	fmt.Fprintln(w, "\noutputs")
 	rows = rows[:0]
-	for _, output := range about.Outputs {
+	for _, output := range iface.Outputs {
 		rows = append(rows, []string{"  " + output.Name, string(output.Kind), output.Doc})
 	}
 	if len(rows) == 0 {
@@ -206,7 +206,7 @@ func printInterface(w io.Writer, name string, about *workflow.Interface) error {
 	if len(example) > 0 {
 		with = ", with: {" + strings.Join(example, ", ") + "}"
 	}
-	return output.Printf(w, "\nusage in a workflow\n  %s: {operator: %s%s}\n", about.Name, name, with)
+	return output.Printf(w, "\nusage in a workflow\n  %s: {operator: %s%s}\n", iface.Name, name, with)
 }
 
 func newOperatorAddCommand() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// describeChildren says in a few words how far the runs of a step are.
+// describeChildren summarizes the progress of a step's child runs.
 func describeChildren(children *weirv1.Children) string {
 	if !children.GetLoop() {
 		return fmt.Sprintf("run %d", children.GetList()[0].GetNumber())
@@ -55,7 +55,7 @@ func finishedChildren(children *weirv1.Children) (n int) {
 	return n
 }
 
-// describeEach writes the value of a loop as "rate 0.1, units 16".
+// describeEach formats the value of a loop iteration, as in "rate 0.1, units 16".
 func describeEach(each string) string {
 	var values map[string]json.RawMessage
 	if json.Unmarshal([]byte(each), &values) != nil {
@@ -68,7 +68,7 @@ func describeEach(each string) string {
 	return strings.Join(words, ", ")
 }
 
-// roundNumber keeps the digits of a JSON number that people compare.
+// roundNumber rounds a JSON number to five significant digits. Other values are returned unchanged.
 func roundNumber(value string) string {
 	x, err := strconv.ParseFloat(value, 64)
 	if err != nil {
@@ -77,7 +77,7 @@ func roundNumber(value string) string {
 	return strconv.FormatFloat(x, 'g', 5, 64)
 }
 
-// isScalar reports whether a value is fit for a table: data sets, models and lists are not.
+// isScalar reports whether a JSON value fits in a table cell. Objects, such as datasets and models, and lists do not.
 func isScalar(value string) bool {
 	return value != "" && !strings.HasPrefix(value, "{") && !strings.HasPrefix(value, "[")
 }

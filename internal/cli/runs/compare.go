@@ -48,11 +48,12 @@ eight runs, the output shows hyperparameter importance and the best runs.`,
 }
 
 const (
-	// maxCell keeps a column of a comparison on the screen.
+	// maxCell is the maximum width of a cell in a comparison.
 	maxCell = 40
-	// maxSideBySide stand side by side. Of more there are the best ones, in rows.
+	// maxSideBySide is the maximum number of runs that are shown as columns. Larger comparisons list only the best
+	// runs, as rows.
 	maxSideBySide = 8
-	// bestRuns is how many those are, and maxColumns how many settings they are shown with.
+	// bestRuns is the number of such rows, and maxColumns the number of parameters in each.
 	bestRuns   = 10
 	maxColumns = 6
 )
@@ -62,21 +63,21 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 		fmt.Fprintln(w, "warning: "+warning)
 	}
 	fmt.Fprintln(w, c.GetSentence())
-	if len(c.GetRuns()) > 1 && comparedBy(c).GetDirectionUnknown() {
+	if len(c.GetRuns()) > 1 && rankingMetric(c).GetDirectionUnknown() {
 		fmt.Fprintln(w, "To rank them, add --best highest or --best lowest.")
 	} else if len(c.GetRuns()) > 1 && c.GetMetric() == "" && len(c.GetMetrics()) > 1 {
 		fmt.Fprintln(w, "To rank them, name a metric with --metric.")
 	}
 	fmt.Fprintln(w)
 	if len(c.GetRuns()) > maxSideBySide {
-		return printManyCompared(w, c)
+		return printLargeComparison(w, c)
 	}
-	head := []string{""}
+	header := []string{""}
 	for _, run := range c.GetRuns() {
-		head = append(head, fmt.Sprintf("run %d", run.GetNumber()))
+		header = append(header, fmt.Sprintf("run %d", run.GetNumber()))
 	}
-	rows := [][]string{head}
-	part := func(name string, n int, row func(i int) (string, []string)) {
+	rows := [][]string{header}
+	section := func(name string, n int, row func(i int) (string, []string)) {
 		for i := range n {
 			if i == 0 {
 				rows = append(rows, []string{name})
@@ -84,14 +85,14 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 			name, values := row(i)
 			cells := []string{"  " + output.OneLine(name)}
 			for _, value := range values {
-				cells = append(cells, comparedCell(value))
+				cells = append(cells, comparisonCell(value))
 			}
 			rows = append(rows, cells)
 		}
 	}
-	part("parameters", len(c.GetSettings()), func(i int) (string, []string) { return c.Settings[i].GetLabel(), c.Settings[i].GetValues() })
-	part("data", len(c.GetData()), func(i int) (string, []string) { return c.Data[i].GetName(), c.Data[i].GetValues() })
-	part("metrics", len(c.GetMetrics()), func(i int) (string, []string) {
+	section("parameters", len(c.GetSettings()), func(i int) (string, []string) { return c.Settings[i].GetLabel(), c.Settings[i].GetValues() })
+	section("data", len(c.GetData()), func(i int) (string, []string) { return c.Data[i].GetName(), c.Data[i].GetValues() })
+	section("metrics", len(c.GetMetrics()), func(i int) (string, []string) {
 		values := make([]string, len(c.Runs))
 		for j := range values {
 			values[j] = formatMetric(c.Metrics[i], j)
@@ -101,8 +102,8 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	return output.Table(w, rows)
 }
 
-// comparedBy returns the metric that ranks the runs, or nil.
-func comparedBy(c *weirv1.CompareRunsResponse) *weirv1.ComparedMetric {
+// rankingMetric returns the metric that ranks the runs, or nil.
+func rankingMetric(c *weirv1.CompareRunsResponse) *weirv1.ComparedMetric {
 	for _, m := range c.GetMetrics() {
 		if m.GetName() == c.GetMetric() {
 			return m
@@ -111,7 +112,7 @@ func comparedBy(c *weirv1.CompareRunsResponse) *weirv1.ComparedMetric {
 	return nil
 }
 
-func comparedCell(value string) string {
+func comparisonCell(value string) string {
 	value = output.OneLine(value)
 	if value == "" {
 		return "-"
@@ -119,7 +120,7 @@ func comparedCell(value string) string {
 	return output.Truncate(value, maxCell)
 }
 
-// formatMetric writes the value of a metric in a run; "" if it has none.
+// formatMetric formats the value of a metric for the run with the given index, or returns "" if the run has none.
 func formatMetric(m *weirv1.ComparedMetric, run int) string {
 	if x := m.GetValues()[run]; !math.IsNaN(x) {
 		return summary.Digits(x)
@@ -127,27 +128,27 @@ func formatMetric(m *weirv1.ComparedMetric, run int) string {
 	return ""
 }
 
-// printManyCompared shows which settings matter, and the best runs with those.
-func printManyCompared(w io.Writer, c *weirv1.CompareRunsResponse) error {
+// printLargeComparison prints the hyperparameter importance, followed by the best runs.
+func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	rows := [][]string{{"PARAMETER", "IMPORTANCE", "VALUES"}}
 	for _, s := range c.GetSettings() {
-		explains := "-"
+		importance := "-"
 		if s.Explains != nil {
-			explains = fmt.Sprintf("%.0f%%", 100*s.GetExplains())
+			importance = fmt.Sprintf("%.0f%%", 100*s.GetExplains())
 		}
 		values := slices.Clone(s.GetValues())
 		slices.Sort(values)
 		values = slices.Compact(values)
-		told := strings.Join(values, ", ")
+		listed := strings.Join(values, ", ")
 		if len(values) > maxSideBySide {
-			told = fmt.Sprintf("%d distinct values", len(values))
+			listed = fmt.Sprintf("%d distinct values", len(values))
 		}
-		rows = append(rows, []string{output.OneLine(s.GetLabel()), explains, comparedCell(told)})
+		rows = append(rows, []string{output.OneLine(s.GetLabel()), importance, comparisonCell(listed)})
 	}
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
-	metric, order, rest := comparedBy(c), c.GetRanking(), "more that ranked no higher"
+	metric, order, rest := rankingMetric(c), c.GetRanking(), "more that ranked no higher"
 	switch {
 	case metric == nil:
 		return nil
@@ -167,7 +168,7 @@ func printManyCompared(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	for _, i := range order[:min(len(order), bestRuns)] {
 		row := []string{fmt.Sprint(c.Runs[i].GetNumber()), formatMetric(metric, int(i))}
 		for _, s := range settings {
-			row = append(row, comparedCell(s.GetValues()[i]))
+			row = append(row, comparisonCell(s.GetValues()[i]))
 		}
 		rows = append(rows, row)
 	}

@@ -7,8 +7,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Of many runs the best ones are shown. The others are not left out without a word.
-func TestComparisonCountsWhatItLeavesOut(t *testing.T) {
+// A large comparison shows the best runs and reports how many it omits.
+func TestComparisonReportsOmittedRuns(t *testing.T) {
 	for runs, want := range map[int]string{bestRuns: "", bestRuns + 2: "… and 2 more that ranked no higher"} {
 		c := &weirv1.CompareRunsResponse{Metric: "auc", Metrics: []*weirv1.ComparedMetric{{Name: "auc"}}}
 		for i := range runs {
@@ -19,7 +19,7 @@ func TestComparisonCountsWhatItLeavesOut(t *testing.T) {
 		if err := printComparison(&out, c); err != nil {
 			t.Fatal(err)
 		}
-		if _, told, _ := strings.Cut(out.String(), "…"); (told != "") != (want != "") || !strings.Contains(out.String(), want) {
+		if _, footer, _ := strings.Cut(out.String(), "…"); (footer != "") != (want != "") || !strings.Contains(out.String(), want) {
 			t.Errorf("%d runs: %q, want %q", runs, out.String(), want)
 		}
 	}

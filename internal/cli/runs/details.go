@@ -21,10 +21,10 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// maxShownFiles is how many files of a run a person wants to see at once.
+// maxShownFiles is the maximum number of logged files that 'weir run show' lists.
 const maxShownFiles = 20
 
-// printLogged shows what programs have logged to a run.
+// printLogged prints the metrics, datasets and files that were logged to a run through the MLflow API.
 func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total uint64) {
 	logged := run.GetLogged()
 	if len(logged.GetMetrics()) > 0 {
@@ -38,7 +38,7 @@ func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total
 			}
 			rows = append(rows, row)
 		}
-		// The writer's error comes back from the last print of the caller, here and below.
+		// Write errors are ignored: this output is informational.
 		_ = output.Table(w, rows)
 	}
 	for _, d := range logged.GetData() {
@@ -58,13 +58,13 @@ func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total
 	}
 }
 
-// printNested says how many runs a program has nested in one, and how to see them.
+// printNested prints how many runs are nested in an MLflow run, and how to list them.
 func printNested(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
 	if !run.GetLogged().GetAlone() {
 		return nil
 	}
-	within := filter.Filter{Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/")}}
-	list, err := client.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: within.String(), Limit: 1})
+	nested := filter.Filter{Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/")}}
+	list, err := client.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: nested.String(), Limit: 1})
 	if err != nil || list.GetTotal() == 0 {
 		return err
 	}
@@ -72,7 +72,7 @@ func printNested(ctx context.Context, client weirv1.ControlClient, w io.Writer, 
 	return nil
 }
 
-// fewPackages are listed without --packages.
+// fewPackages is the largest number of packages that is listed without --packages.
 const fewPackages = 8
 
 // printSoftware shows the interpreters and packages of a run, once for all steps that share them.
@@ -123,8 +123,8 @@ func softwareWarning(step *weirv1.Step) string {
 	return ""
 }
 
-// printUsage shows what the processes of each step have used of their resources, to set those by. Processes that lived too
-// briefly for anybody to see their memory are left out.
+// printUsage prints the CPU time and peak memory of each step, to help users size their resource requests. Roles whose
+// processes exited before their memory was sampled are omitted.
 func printUsage(w io.Writer, run *weirv1.Run) {
 	type usage struct {
 		cpu         float64 // seconds, of all processes
@@ -151,26 +151,25 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 	}
 	if len(rows) > 0 {
 		fmt.Fprintln(w, "\nresource usage")
-		// The writer's error comes back from the last print of the caller.
 		_ = output.Table(w, rows)
 	}
 }
 
-// printSlices shows how well a model does on parts of the records, if its evaluation has any. A metric that no part has gets no
-// column.
+// printSlices prints the metrics of an evaluation per data slice, if there are any. Metrics that no slice has are
+// omitted.
 func printSlices(w io.Writer, step *weirv1.Step) {
-	var parts []map[string]any
-	if json.Unmarshal([]byte(step.GetOutputs()["slices"]), &parts) != nil || len(parts) == 0 {
+	var dataSlices []map[string]any
+	if json.Unmarshal([]byte(step.GetOutputs()["slices"]), &dataSlices) != nil || len(dataSlices) == 0 {
 		return
 	}
 	columns := slices.DeleteFunc([]string{"slice", "value", "records", "accuracy", "log_loss", "auc", "group_auc", "calibration", "rmse"}, func(column string) bool {
-		return !slices.ContainsFunc(parts, func(part map[string]any) bool { return part[column] != nil })
+		return !slices.ContainsFunc(dataSlices, func(slice map[string]any) bool { return slice[column] != nil })
 	})
 	rows := [][]string{strings.Split(strings.ToUpper(strings.ReplaceAll(strings.Join(columns, " "), "_", "-")), " ")}
-	for _, part := range parts {
+	for _, slice := range dataSlices {
 		row := make([]string, len(columns))
 		for i, column := range columns {
-			switch value := part[column].(type) {
+			switch value := slice[column].(type) {
 			case string:
 				row[i] = value
 			case float64:
@@ -183,15 +182,15 @@ func printSlices(w io.Writer, step *weirv1.Step) {
 		rows = append(rows, row)
 	}
 	fmt.Fprintf(w, "\nslices of %s\n", step.GetName())
-	// The writer's error comes back from the last print of the caller.
 	_ = output.Table(w, rows)
 }
 
-// PrintExplanation says what came of a run: if it has failed why, with the lines of the log that tell it, and what to do.
+// PrintExplanation prints the outcome of a finished run. For a failure, it adds the root cause, the relevant log lines
+// and suggested next steps.
 func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
 	explained, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
 	switch status.Code(err) {
-	case codes.Unimplemented, codes.PermissionDenied: // by coordinators of an earlier release
+	case codes.Unimplemented, codes.PermissionDenied: // from coordinators of an earlier release
 		if run.GetFailure() != nil {
 			return output.Printf(w, "\n%s failed: %s\n", run.GetFailure().GetStep(), run.GetFailure().GetMessage())
 		}
@@ -201,7 +200,7 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 		return err
 	}
 	if run.GetEndedAt() == nil {
-		return nil // Its steps say how they go.
+		return nil // The step lines already show the status.
 	}
 	fmt.Fprintf(w, "\n%s\n", explained.GetSentence())
 	if explained.GetCause() == nil {
@@ -226,7 +225,7 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	return output.Table(w, rows)
 }
 
-// describeCause says where and when it happened, and how the process ended.
+// describeCause formats where and when a failure occurred, and how the process exited.
 func describeCause(c *weirv1.Cause) string {
 	words := []string{"step " + c.GetStep()}
 	if c.GetStep() == "" {

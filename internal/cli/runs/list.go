@@ -47,7 +47,7 @@ Attributes: ` + strings.Join(filter.Attributes(), ", ") + ".",
 	flags.StringSliceVarP(&opts.columns, "columns", "c", nil, "extra columns, such as params.batch,metrics.auc")
 	flags.StringVar(&opts.sort, "sort", "", `sort order, such as "metrics.auc desc"`)
 	flags.IntVarP(&opts.limit, "limit", "n", 50, "maximum number of runs to list; 0 lists all")
-	flags.StringVar(&opts.of, "of", "", "list only the child runs of this `run`")
+	flags.StringVar(&opts.parent, "of", "", "list only the child runs of this `run`")
 	flags.BoolVar(&opts.mine, "mine", false, "list only runs that you submitted")
 	flags.BoolVar(&opts.children, "children", false, "also list child runs, such as the runs of a sweep")
 	flags.StringVarP((*string)(&opts.format), "output", "o", "text", "output format: text, wide, name, json, yaml or csv")
@@ -60,22 +60,22 @@ type listOptions struct {
 	limit    int
 	children bool
 	mine     bool
-	of       string
+	parent   string
 	format   output.Format
 }
 
 func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
-	wanted, err := filter.Parse(strings.Join(args, " "))
+	query, err := filter.Parse(strings.Join(args, " "))
 	if err != nil {
 		return exitcode.Usagef("filter: %w", err)
 	}
 	if opts.sort != "" {
-		if wanted.Order, err = filter.ParseOrder(opts.sort); err != nil {
+		if query.Order, err = filter.ParseOrder(opts.sort); err != nil {
 			return exitcode.Usagef("--sort: %w", err)
 		}
 	}
 	if opts.mine {
-		wanted.Conditions = append(wanted.Conditions, filter.Is(filter.User, login.User()))
+		query.Conditions = append(query.Conditions, filter.Is(filter.User, login.User()))
 	}
 	request := &weirv1.ListRunsRequest{Summaries: true, Children: opts.children, Whole: opts.format == "json" || opts.format == "yaml"}
 	fields := make([]filter.Field, len(opts.columns))
@@ -85,14 +85,14 @@ func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-		if opts.of != "" {
-			response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: opts.of})
+		if opts.parent != "" {
+			response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: opts.parent})
 			if err != nil {
 				return err
 			}
-			wanted.Conditions = append(wanted.Conditions, filter.Begins(filter.Parent, response.GetRun().GetId()+"/"))
+			query.Conditions = append(query.Conditions, filter.Begins(filter.Parent, response.GetRun().GetId()+"/"))
 		}
-		request.Filter = wanted.String()
+		request.Filter = query.String()
 		list, err := findRuns(ctx, client, request, opts.limit)
 		if err != nil {
 			return err
@@ -113,18 +113,18 @@ func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// runList is what a cluster has found.
+// runList is the result of a search for runs.
 type runList struct {
 	runs []*weirv1.RunSummary
-	// whole has the runs themselves, if they were asked for.
-	whole []*weirv1.Run
+	// full holds the complete runs, if they were requested.
+	full  []*weirv1.Run
 	total uint64
 	hint  string
-	// filtered is whether some of the cluster's runs may have been left out.
+	// filtered reports whether the search had a filter.
 	filtered bool
 }
 
-// findRuns asks for one page after the other until it has limit runs, or all if that is 0.
+// findRuns fetches pages until it has limit runs, or all runs if limit is 0.
 func findRuns(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListRunsRequest, limit int) (list runList, err error) {
 	list.filtered = request.Filter != ""
 	for {
@@ -135,18 +135,18 @@ func findRuns(ctx context.Context, client weirv1.ControlClient, request *weirv1.
 		if err != nil {
 			return list, err
 		}
-		if len(response.GetSummaries()) == 0 && len(response.GetRuns()) > 0 { // a coordinator of the first release
+		if len(response.GetSummaries()) == 0 && len(response.GetRuns()) > 0 { // The first release has no summaries.
 			if request.Filter != "" {
 				return list, errors.New("the coordinators run an older release that cannot filter or sort runs; upgrade them")
 			}
 			for _, run := range response.GetRuns() {
 				list.runs = append(list.runs, summary.Of(run))
 			}
-			list.whole = response.GetRuns()
+			list.full = response.GetRuns()
 			return list, nil
 		}
 		list.runs = append(list.runs, response.GetSummaries()...)
-		list.whole = append(list.whole, response.GetRuns()...)
+		list.full = append(list.full, response.GetRuns()...)
 		list.total, list.hint = response.GetTotal(), response.GetHint()
 		request.PageToken = response.GetNextPageToken()
 		if request.PageToken == "" || limit > 0 && len(list.runs) >= limit {
@@ -155,7 +155,7 @@ func findRuns(ctx context.Context, client weirv1.ControlClient, request *weirv1.
 	}
 }
 
-// ActiveRuns returns all runs that have not ended.
+// ActiveRuns returns the unfinished runs, up to 1000.
 func ActiveRuns(ctx context.Context, client weirv1.ControlClient) ([]*weirv1.RunSummary, error) {
 	list, err := findRuns(ctx, client, &weirv1.ListRunsRequest{Summaries: true}, 1000)
 	return slices.DeleteFunc(list.runs, func(run *weirv1.RunSummary) bool { return run.GetEndedAt() != nil }), err
@@ -179,7 +179,7 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 	l.Header = append(l.Header, "ID", "SPEC", "USER", "TAGS", "NOTE")
 	for _, run := range list.runs {
 		row := []string{
-			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), output.Enum(run.GetState()), stepsOf(run),
+			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), output.Enum(run.GetState()), formatStepCount(run),
 			output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)), output.Age(run.GetSubmittedAt(), now),
 		}
 		if severalTeams {
@@ -192,12 +192,12 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 			}
 			row = append(row, value)
 		}
-		l.Rows = append(l.Rows, append(row, run.GetId(), output.ShortDigest(run.GetSpecSha256()), output.OneLine(run.GetUser()), tagText(run.GetTags()), output.OneLine(run.GetNote())))
+		l.Rows = append(l.Rows, append(row, run.GetId(), output.ShortDigest(run.GetSpecSha256()), output.OneLine(run.GetUser()), formatTags(run.GetTags()), output.OneLine(run.GetNote())))
 	}
 	return l
 }
 
-// titleOf returns the workflow of a run, and what its program calls it.
+// titleOf returns a run's workflow name, followed by its MLflow run name if it has one.
 func titleOf(run interface {
 	GetWorkflow() string
 	GetName() string
@@ -209,17 +209,17 @@ func titleOf(run interface {
 	return output.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle) + " / " + output.Truncate(output.OneLine(run.GetName()), output.MaxTitle)
 }
 
-func stepsOf(run *weirv1.RunSummary) string {
-	if run.GetSteps() == 0 { // A program logs it.
+func formatStepCount(run *weirv1.RunSummary) string {
+	if run.GetSteps() == 0 { // an MLflow run
 		return "-"
 	}
 	return fmt.Sprintf("%d/%d", run.GetStepsEnded(), run.GetSteps())
 }
 
-// runValues are runs as programs read them: all that there is, and params and metrics by name.
+// runValues returns the JSON form of the complete runs, extended with the params and metrics of their summaries.
 func runValues(list runList) []any {
-	values := make([]any, len(list.whole))
-	for i, run := range list.whole {
+	values := make([]any, len(list.full))
+	for i, run := range list.full {
 		value := apijson.Value(run).(map[string]any)
 		if i < len(list.runs) {
 			found := apijson.Value(list.runs[i]).(map[string]any)
@@ -230,7 +230,7 @@ func runValues(list runList) []any {
 	return values
 }
 
-// fieldOf returns what a run has in a column, or "".
+// fieldOf returns the value of a field of a run, or "".
 func fieldOf(run *weirv1.RunSummary, field filter.Field) string {
 	switch field.Kind {
 	case filter.Metric:
@@ -247,7 +247,8 @@ func fieldOf(run *weirv1.RunSummary, field filter.Field) string {
 	return summary.Attribute(run, field.Name)
 }
 
-// writeRunCSV writes the columns that were asked for, or all that the runs have. Each run has its attributes as well.
+// writeRunCSV writes each run's attributes and the given fields. Without fields, it writes all params, metrics and
+// tags.
 func writeRunCSV(out io.Writer, runs []*weirv1.RunSummary, fields []filter.Field) error {
 	attributes := []filter.Field{}
 	for _, name := range filter.Attributes() {
@@ -262,7 +263,7 @@ func writeRunCSV(out io.Writer, runs []*weirv1.RunSummary, fields []filter.Field
 	for i, field := range fields {
 		line[i] = strings.ReplaceAll(field.String(), "`", "")
 	}
-	_ = w.Write(line) // Error says it at the end.
+	_ = w.Write(line) // w.Error reports any failure below.
 	for _, run := range runs {
 		for i, field := range fields {
 			line[i] = escapeFormula(fieldOf(run, field))
@@ -273,7 +274,7 @@ func writeRunCSV(out io.Writer, runs []*weirv1.RunSummary, fields []filter.Field
 	return w.Error()
 }
 
-// escapeFormula keeps a spreadsheet from taking a text for a formula.
+// escapeFormula prevents CSV injection: it keeps a spreadsheet from evaluating a string as a formula.
 func escapeFormula(text string) string {
 	if text == "" || !strings.ContainsRune("=+-@\t\r", rune(text[0])) {
 		return text

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 )
 
-// What people write stays text in a spreadsheet, and numbers stay numbers.
+// Strings must not become spreadsheet formulas, and negative numbers must not be escaped.
 func TestRunsAsCSV(t *testing.T) {
 	run := &weirv1.RunSummary{
 		Number: 7, Workflow: "digits", Note: `=HYPERLINK("x")`, Tags: map[string]string{"a b": "x,y"},
@@ -27,12 +27,12 @@ func TestRunsAsCSV(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 	if got := fieldOf(run, filter.Field{Kind: filter.Param, Name: "rate"}); got != "-0.5" {
-		t.Errorf("the short name gives %q", got)
+		t.Errorf("short name: got %q", got)
 	}
 }
 
-// Programs log what they like as names and values. A list stays a list, and nothing steers the terminal.
-func TestLoggedTextsStayInTheirPlace(t *testing.T) {
+// Logged names and values are arbitrary. They must not break the table or control the terminal.
+func TestLoggedStringsAreSanitized(t *testing.T) {
 	run := &weirv1.RunSummary{Workflow: strings.Repeat("é", 300), Name: "a\x1b[2J\nb"}
 	title := titleOf(run)
 	if strings.ContainsAny(title, "\x1b\n") || !strings.HasSuffix(title, "… / a [2J b") || len([]rune(title)) > 2*output.MaxTitle+3 {

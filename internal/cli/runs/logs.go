@@ -53,23 +53,23 @@ type logsOptions struct {
 
 func (opts *logsOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
 	opts.request.Run = cmdline.RunOrLast(args)
-	out, most := cmd.OutOrStdout(), uint64(opts.request.GetTail())
+	out, limit := cmd.OutOrStdout(), uint64(opts.request.GetTail())
 	switch {
 	case opts.search != "" && opts.line > 0, (opts.search != "" || opts.line > 0) && opts.request.GetFollow():
 		return exitcode.Usagef("--search, --from-line and --follow are mutually exclusive")
 	case opts.search != "":
 		return searchLog(ctx, client, &opts.request, opts.search, out)
 	case opts.line > 0:
-		return printLines(ctx, client, &opts.request, opts.line, most, out)
+		return printLines(ctx, client, &opts.request, opts.line, limit, out)
 	}
 	stream, err := client.ReadLogs(ctx, &opts.request)
 	if err != nil {
 		return err
 	}
-	for silent := true; ; silent = false {
+	for empty := true; ; empty = false {
 		response, err := stream.Recv()
 		if err == io.EOF {
-			if silent {
+			if empty {
 				return explainEmptyLog(ctx, client, &opts.request, cmd.ErrOrStderr())
 			}
 			return nil
@@ -83,12 +83,12 @@ func (opts *logsOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	}
 }
 
-// printLines prints the log from a line on, with the numbers of lines. most is 0 for all.
-func printLines(ctx context.Context, client weirv1.ControlClient, part *weirv1.ReadLogsRequest, line, most uint64, w io.Writer) error {
-	request := &weirv1.ReadLogLinesRequest{Run: part.GetRun(), Step: part.GetStep(), Line: line, Limit: 2000}
-	for printed := uint64(0); most == 0 || printed < most; {
-		if most > 0 {
-			request.Limit = uint32(min(most-printed, 2000))
+// printLines prints numbered log lines, starting at line. limit is the maximum number of lines, or 0 for all.
+func printLines(ctx context.Context, client weirv1.ControlClient, selection *weirv1.ReadLogsRequest, line, limit uint64, w io.Writer) error {
+	request := &weirv1.ReadLogLinesRequest{Run: selection.GetRun(), Step: selection.GetStep(), Line: line, Limit: 2000}
+	for printed := uint64(0); limit == 0 || printed < limit; {
+		if limit > 0 {
+			request.Limit = uint32(min(limit-printed, 2000))
 		}
 		response, err := client.ReadLogLines(ctx, request)
 		if err != nil {
@@ -113,9 +113,9 @@ func printNumbered(w io.Writer, lines []*weirv1.NumberedLine) {
 	}
 }
 
-// searchLog prints the lines that have a text.
-func searchLog(ctx context.Context, client weirv1.ControlClient, part *weirv1.ReadLogsRequest, text string, w io.Writer) error {
-	response, err := client.SearchLog(ctx, &weirv1.SearchLogRequest{Run: part.GetRun(), Step: part.GetStep(), Text: text, Lines: 2000})
+// searchLog prints the log lines that contain text, and their count.
+func searchLog(ctx context.Context, client weirv1.ControlClient, selection *weirv1.ReadLogsRequest, text string, w io.Writer) error {
+	response, err := client.SearchLog(ctx, &weirv1.SearchLogRequest{Run: selection.GetRun(), Step: selection.GetStep(), Text: text, Lines: 2000})
 	if err != nil {
 		return err
 	}
@@ -127,13 +127,13 @@ func searchLog(ctx context.Context, client weirv1.ControlClient, part *weirv1.Re
 	return output.Printf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, more)
 }
 
-// explainEmptyLog says why a run, or a step of it, has no logs.
+// explainEmptyLog prints why a run or step has no logs.
 func explainEmptyLog(ctx context.Context, client weirv1.ControlClient, request *weirv1.ReadLogsRequest, w io.Writer) error {
 	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: request.GetRun()})
 	if err != nil {
 		return err
 	}
-	run, worked := response.GetRun(), false
+	run, started := response.GetRun(), false
 	for _, step := range run.GetSteps() {
 		if request.GetStep() != "" && request.GetStep() != step.GetName() {
 			continue
@@ -141,12 +141,12 @@ func explainEmptyLog(ctx context.Context, client weirv1.ControlClient, request *
 		if number, name, ok := strings.Cut(step.GetReusedFrom(), "/"); ok {
 			fmt.Fprintf(w, "%s was cached from an earlier run; see 'weir run logs %s --step %s'\n", step.GetName(), number, name)
 		}
-		worked = worked || step.GetReusedFrom() == "" && step.GetStartedAt() != nil
+		started = started || step.GetReusedFrom() == "" && step.GetStartedAt() != nil
 	}
 	switch {
-	case worked && run.GetEndedAt() != nil:
+	case started && run.GetEndedAt() != nil:
 		fmt.Fprintln(w, "no logs: the tasks wrote no output, or the logs have expired")
-	case worked:
+	case started:
 		fmt.Fprintln(w, "no logs yet: the tasks have not written any output")
 	case run.GetEndedAt() == nil:
 		fmt.Fprintln(w, "no logs yet: no task has started")

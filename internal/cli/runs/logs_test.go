@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// oneRun is a client of a cluster with this run alone.
+// oneRun is a cluster that returns the same run for every name.
 type oneRun struct {
 	weirv1.ControlClient
 	run *weirv1.Run
@@ -21,7 +21,7 @@ func (c oneRun) GetRun(context.Context, *weirv1.GetRunRequest, ...grpc.CallOptio
 	return &weirv1.GetRunResponse{Run: c.run}, nil
 }
 
-func TestRunsWithoutLogsSayWhy(t *testing.T) {
+func TestExplainEmptyLog(t *testing.T) {
 	now := timestamppb.Now()
 	run := &weirv1.Run{Steps: []*weirv1.Step{
 		{Name: "train", ReusedFrom: "5/train", StartedAt: now}, {Name: "report", StartedAt: now}, {Name: "later"},

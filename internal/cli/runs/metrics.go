@@ -30,10 +30,10 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-// metricsPollInterval is the time between two looks for new points.
+// metricsPollInterval is the interval between polls for new metric values.
 const metricsPollInterval = time.Second
 
-// metricsOptions is what the flags of "run metrics" ask for.
+// metricsOptions holds the flags of 'weir run metrics'.
 type metricsOptions struct {
 	step    string
 	metrics []string
@@ -42,7 +42,7 @@ type metricsOptions struct {
 }
 
 func newRunMetricsCommand() *cobra.Command {
-	var view metricsOptions
+	var opts metricsOptions
 	cmd := &cobra.Command{
 		Use:   "metrics [RUN]",
 		Short: "Show the training metrics of a run",
@@ -56,29 +56,29 @@ metrics that command steps write to $WEIR_METRICS.
   weir run metrics 12 -o csv > metrics.csv`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !slices.Contains([]string{"text", "csv", "json"}, view.format) {
-				return exitcode.Usagef("unknown output format %q; use text, csv or json", view.format)
+			if !slices.Contains([]string{"text", "csv", "json"}, opts.format) {
+				return exitcode.Usagef("unknown output format %q; use text, csv or json", opts.format)
 			}
-			if view.follow && view.format == "csv" {
+			if opts.follow && opts.format == "csv" {
 				return exitcode.Usagef("--follow cannot write CSV, because the columns are not known until the run finishes; use -o json")
 			}
 			return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				return view.print(ctx, client, cmdline.RunOrLast(args), cmd.OutOrStdout())
+				return opts.print(ctx, client, cmdline.RunOrLast(args), cmd.OutOrStdout())
 			})
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&view.step, "step", "", "workflow step to show; required if several steps log metrics")
-	flags.StringSliceVar(&view.metrics, "metric", nil, "metrics to show, such as loss,validation_auc; a single metric is plotted")
-	flags.StringVarP(&view.format, "output", "o", "text", "output format: text, csv or json")
-	flags.BoolVarP(&view.follow, "follow", "f", false, "stream new values until the run finishes")
+	flags.StringVar(&opts.step, "step", "", "workflow step to show; required if several steps log metrics")
+	flags.StringSliceVar(&opts.metrics, "metric", nil, "metrics to show, such as loss,validation_auc; a single metric is plotted")
+	flags.StringVarP(&opts.format, "output", "o", "text", "output format: text, csv or json")
+	flags.BoolVarP(&opts.follow, "follow", "f", false, "stream new values until the run finishes")
 	return cmd
 }
 
-func (v *metricsOptions) print(ctx context.Context, client weirv1.ControlClient, run string, out io.Writer) error {
-	request := &weirv1.ListPointsRequest{Run: run, Step: v.step}
+func (opts *metricsOptions) print(ctx context.Context, client weirv1.ControlClient, run string, out io.Writer) error {
+	request := &weirv1.ListPointsRequest{Run: run, Step: opts.step}
 	var all []*weirv1.Point
-	known := make(map[string]bool)
+	available := make(map[string]bool)
 	for {
 		response, err := client.ListPoints(ctx, request)
 		if err != nil {
@@ -86,11 +86,11 @@ func (v *metricsOptions) print(ctx context.Context, client weirv1.ControlClient,
 		}
 		request.Step = response.GetStep()
 		for _, name := range metricNames(response.GetPoints()) {
-			known[name] = true
+			available[name] = true
 		}
-		page := v.filter(response.GetPoints())
-		if v.follow {
-			if err := v.printLines(out, page); err != nil {
+		page := opts.filter(response.GetPoints())
+		if opts.follow {
+			if err := opts.printLines(out, page); err != nil {
 				return err
 			}
 		} else {
@@ -102,42 +102,42 @@ func (v *metricsOptions) print(ctx context.Context, client weirv1.ControlClient,
 		switch {
 		case response.GetMore():
 			continue
-		case v.follow && !response.GetOver():
+		case opts.follow && !response.GetOver():
 			select {
 			case <-time.After(metricsPollInterval):
 				continue
 			case <-ctx.Done():
 				return exitcode.ErrInterrupted
 			}
-		case v.follow:
+		case opts.follow:
 			return nil
 		}
-		if len(all) == 0 && v.format == "text" {
-			return output.Println(out, v.emptyMessage(slices.Sorted(maps.Keys(known)), response.GetOver()))
+		if len(all) == 0 && opts.format == "text" {
+			return output.Println(out, opts.emptyMessage(slices.Sorted(maps.Keys(available)), response.GetOver()))
 		}
-		return v.printAll(out, request.Step, all)
+		return opts.printAll(out, request.Step, all)
 	}
 }
 
-// emptyMessage says why there are no points to show. known are the metrics that there are.
-func (v *metricsOptions) emptyMessage(known []string, over bool) string {
+// emptyMessage explains why there is nothing to show. available lists the metrics that the run has.
+func (opts *metricsOptions) emptyMessage(available []string, finished bool) string {
 	switch {
-	case len(known) > 0:
-		return fmt.Sprintf("no metric is named %s; available metrics: %s", strings.Join(v.metrics, ", "), strings.Join(known, ", "))
-	case over:
+	case len(available) > 0:
+		return fmt.Sprintf("no metric is named %s; available metrics: %s", strings.Join(opts.metrics, ", "), strings.Join(available, ", "))
+	case finished:
 		return "no metrics logged; if this run is a sweep, see its child runs, which 'weir run show' lists"
 	}
 	return "no metrics logged yet; training jobs log them automatically, and command steps write them to $WEIR_METRICS"
 }
 
-// filter leaves out what was not asked for.
-func (v *metricsOptions) filter(list []*weirv1.Point) []*weirv1.Point {
-	if len(v.metrics) == 0 {
+// filter removes the metrics that --metric does not select, and the points that are left empty.
+func (opts *metricsOptions) filter(list []*weirv1.Point) []*weirv1.Point {
+	if len(opts.metrics) == 0 {
 		return list
 	}
 	for _, p := range list {
 		for name := range p.GetValues() {
-			if !slices.Contains(v.metrics, name) {
+			if !slices.Contains(opts.metrics, name) {
 				delete(p.Values, name)
 			}
 		}
@@ -145,19 +145,19 @@ func (v *metricsOptions) filter(list []*weirv1.Point) []*weirv1.Point {
 	return slices.DeleteFunc(list, func(p *weirv1.Point) bool { return len(p.GetValues()) == 0 })
 }
 
-// seriesPoint is a point as it is printed and stored.
+// seriesPoint converts a point to the form in which it is stored and printed as JSON.
 func seriesPoint(p *weirv1.Point) *series.Point {
-	plain := &series.Point{Step: p.GetStep(), Values: p.GetValues()}
+	point := &series.Point{Step: p.GetStep(), Values: p.GetValues()}
 	if p.GetTime() != nil {
-		plain.Time = p.GetTime().AsTime()
+		point.Time = p.GetTime().AsTime()
 	}
-	return plain
+	return point
 }
 
 // printLines prints a line for each point.
-func (v *metricsOptions) printLines(out io.Writer, list []*weirv1.Point) error {
+func (opts *metricsOptions) printLines(out io.Writer, list []*weirv1.Point) error {
 	for _, p := range list {
-		if v.format == "json" {
+		if opts.format == "json" {
 			if err := json.NewEncoder(out).Encode(seriesPoint(p)); err != nil {
 				return err
 			}
@@ -174,15 +174,15 @@ func (v *metricsOptions) printLines(out io.Writer, list []*weirv1.Point) error {
 	return nil
 }
 
-func (v *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.Point) error {
+func (opts *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.Point) error {
 	switch {
-	case v.format == "json":
+	case opts.format == "json":
 		list := make([]*series.Point, len(all))
 		for i, p := range all {
 			list[i] = seriesPoint(p)
 		}
 		return json.NewEncoder(out).Encode(list)
-	case v.format == "csv":
+	case opts.format == "csv":
 		return writeCSV(out, all)
 	}
 	names, width := metricNames(all), 80
@@ -209,7 +209,7 @@ func (v *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.Poin
 	return output.Table(out, rows)
 }
 
-// metricNames returns those of all points: loss, then the scores, then the others.
+// metricNames returns the names of all metrics in the points: the loss first, then the scores, then the rest.
 func metricNames(all []*weirv1.Point) []string {
 	var names []string
 	for _, p := range all {
@@ -223,10 +223,10 @@ func metricNames(all []*weirv1.Point) []string {
 	return names
 }
 
-// curve returns the finite values of a metric and their steps; one 0 if there is none.
+// curve returns the finite values of a metric and their steps. If there are none, it returns a single zero.
 func curve(all []*weirv1.Point, name string) (steps []uint64, values []float64) {
 	for _, p := range all {
-		if value, told := p.GetValues()[name]; told && !math.IsNaN(value) && !math.IsInf(value, 0) {
+		if value, ok := p.GetValues()[name]; ok && !math.IsNaN(value) && !math.IsInf(value, 0) {
 			steps, values = append(steps, p.GetStep()), append(values, value)
 		}
 	}
@@ -244,7 +244,7 @@ func writeCSV(out io.Writer, all []*weirv1.Point) error {
 		record := []string{strconv.FormatUint(p.GetStep(), 10), formatTimestamp(p.GetTime())}
 		for _, name := range names {
 			text := ""
-			if value, told := p.GetValues()[name]; told {
+			if value, ok := p.GetValues()[name]; ok {
 				text = strconv.FormatFloat(value, 'g', -1, 64)
 			}
 			record = append(record, text)
@@ -261,7 +261,7 @@ func formatTimestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// downsample returns the means of so many equal parts of some values, or the values if they are fewer.
+// downsample reduces values to the means of the given number of equal buckets. Shorter slices are returned unchanged.
 func downsample(values []float64, parts int) []float64 {
 	if len(values) <= parts {
 		return values
@@ -276,7 +276,7 @@ func downsample(values []float64, parts int) []float64 {
 	return means
 }
 
-// sparkline draws values in one line.
+// sparkline draws values as one line of block characters.
 func sparkline(values []float64, width int) string {
 	const bars = "▁▂▃▄▅▆▇█"
 	values = downsample(values, width)
@@ -292,10 +292,10 @@ func sparkline(values []float64, width int) string {
 	return b.String()
 }
 
-// curveHeight is the number of lines of a large curve.
+// curveHeight is the height of a plot in lines.
 const curveHeight = 12
 
-// drawCurve draws a metric with dots of Braille letters, of which each has two columns and four lines.
+// drawCurve plots a metric with Braille characters, each of which is a grid of 2×4 dots.
 func drawCurve(all []*weirv1.Point, name string, width int) []string {
 	steps, raw := curve(all, name)
 	lowest := slices.Min(raw)
@@ -303,7 +303,7 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 	low, high := slices.Min(values), slices.Max(values)
 	scale := func(value float64) float64 { return value }
 	note := ""
-	if low > 0 && high/low > 100 { // Otherwise most of the curve would lie on the ground.
+	if low > 0 && high/low > 100 { // A linear scale would flatten most of the curve.
 		scale, note = math.Log, " (log scale)"
 	}
 	height := scale(high) - scale(low)
@@ -321,8 +321,8 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		bits := [4][2]rune{{0x01, 0x08}, {0x02, 0x10}, {0x04, 0x20}, {0x40, 0x80}}
 		dots[line/4][column/2] |= bits[line%4][column%2]
 	}
-	before := -1
-	for column := range columns { // between two values lies a straight line
+	previous := -1
+	for column := range columns { // Interpolate linearly between values.
 		at := float64(column) / float64(max(columns-1, 1)) * float64(len(values)-1)
 		i := int(at)
 		value := values[i]
@@ -330,13 +330,13 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 			value += (values[i+1] - value) * (at - float64(i))
 		}
 		line := lineOf(value)
-		if before < 0 {
-			before = line
+		if previous < 0 {
+			previous = line
 		}
-		for l := min(before, line); l <= max(before, line); l++ {
+		for l := min(previous, line); l <= max(previous, line); l++ {
 			set(column, l)
 		}
-		before = line
+		previous = line
 	}
 	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, output.ThreeDigits(raw[len(raw)-1]), output.ThreeDigits(lowest), steps[slices.Index(raw, lowest)])}
 	for i, row := range dots {
@@ -358,11 +358,11 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		fmt.Sprintf("%*s  %-*s%s", margin, "", columns/2-len(last), strconv.FormatUint(steps[0], 10), last))
 }
 
-// maxEventReaders is how many runs are asked for at once.
+// maxEventReaders is the number of runs that are exported concurrently.
 const maxEventReaders = 8
 
 func newRunTensorBoardCommand() *cobra.Command {
-	var folder string
+	var dir string
 	var noFollow bool
 	cmd := &cobra.Command{
 		Use:   "tensorboard [RUN...]",
@@ -382,19 +382,19 @@ command overwrites the same files.
 				group, ctx := errgroup.WithContext(ctx)
 				group.SetLimit(maxEventReaders)
 				for _, run := range args {
-					group.Go(func() error { return writeEvents(ctx, control, run, folder, !noFollow, cmd.OutOrStdout()) })
+					group.Go(func() error { return writeEvents(ctx, control, run, dir, !noFollow, cmd.OutOrStdout()) })
 				}
 				return group.Wait()
 			})
 		},
 	}
-	cmd.Flags().StringVar(&folder, "dir", "logs", "output directory; each run and step gets a subdirectory")
+	cmd.Flags().StringVar(&dir, "dir", "logs", "output directory; each run and step gets a subdirectory")
 	cmd.Flags().BoolVar(&noFollow, "no-follow", false, "write the metrics logged so far and exit")
 	return cmd
 }
 
-// writeEvents writes the event files of a run as they grow.
-func writeEvents(ctx context.Context, control weirv1.ControlClient, run, folder string, follows bool, out io.Writer) error {
+// writeEvents writes a run's TensorBoard event files to dir. With follow, it keeps appending until the run finishes.
+func writeEvents(ctx context.Context, control weirv1.ControlClient, run, dir string, follow bool, out io.Writer) error {
 	request := &weirv1.ReadEventsRequest{Run: run}
 	for {
 		response, err := control.ReadEvents(ctx, request)
@@ -402,7 +402,7 @@ func writeEvents(ctx context.Context, control weirv1.ControlClient, run, folder 
 			return err
 		}
 		for _, file := range response.GetFiles() {
-			path := filepath.Join(folder, filepath.FromSlash(file.GetPath()))
+			path := filepath.Join(dir, filepath.FromSlash(file.GetPath()))
 			if file.GetOffset() == 0 {
 				fmt.Fprintln(out, path)
 			}
@@ -415,7 +415,7 @@ func writeEvents(ctx context.Context, control weirv1.ControlClient, run, folder 
 			}
 		}
 		request.Next = response.GetNext()
-		if response.GetOver() || len(response.GetFiles()) == 0 && !follows {
+		if response.GetOver() || len(response.GetFiles()) == 0 && !follow {
 			return nil
 		}
 		if len(response.GetFiles()) > 0 {
@@ -429,7 +429,7 @@ func writeEvents(ctx context.Context, control weirv1.ControlClient, run, folder 
 	}
 }
 
-// writeAt writes a part of a file, which ends there.
+// writeAt writes content to a file at offset, and truncates the file after it.
 func writeAt(path string, offset int64, content []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -438,7 +438,7 @@ func writeAt(path string, offset int64, content []byte) error {
 	if err != nil {
 		return err
 	}
-	defer file.Close() // Sync or the write itself tells what matters.
+	defer file.Close() // WriteAt and Truncate report write errors.
 	if _, err := file.WriteAt(content, offset); err != nil {
 		return err
 	}

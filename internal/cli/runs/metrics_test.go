@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhyThereIsNothingToDraw(t *testing.T) {
+func TestEmptyMetricsMessage(t *testing.T) {
 	view := &metricsOptions{metrics: []string{"los"}}
 	for _, c := range []struct {
 		known []string

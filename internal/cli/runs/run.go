@@ -72,7 +72,7 @@ execute; cancel again to stop them too.`,
 }
 
 func cancelRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	var failed []error // one that is misspelt keeps no other from ending
+	var failed []error // One mistyped name must not prevent canceling the other runs.
 	for _, name := range args {
 		response, err := client.CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: cmdline.NewRequestID(), Run: name})
 		if err != nil {
@@ -182,12 +182,12 @@ type scaleOptions struct {
 
 func (opts *scaleOptions) run(cmd *cobra.Command, args []string) error {
 	if opts.workers != "" && opts.workers != "0" {
-		wanted, err := workflow.ParseWorkers(opts.workers)
+		workers, err := workflow.ParseWorkers(opts.workers)
 		if err != nil {
 			return fmt.Errorf("--workers must be %w, got %q", err, opts.workers)
 		}
-		if opts.request.Workers = uint32(wanted.Least); wanted.Most > wanted.Least {
-			opts.request.MostWorkers = uint32(wanted.Most)
+		if opts.request.Workers = uint32(workers.Least); workers.Most > workers.Least {
+			opts.request.MostWorkers = uint32(workers.Most)
 		}
 	}
 	if opts.request.GetWorkers() == 0 && opts.request.GetServers() == 0 {
@@ -293,8 +293,8 @@ func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlC
 	return output.Println(cmd.OutOrStdout(), path)
 }
 
-// fetchLargeOutputs puts into a run the outputs that were too large for the response that described it. One that
-// cannot be read stays a reference, with a warning.
+// fetchLargeOutputs replaces references to outputs that were too large for the GetRun response with their values. An
+// output that cannot be read stays a reference, with a warning.
 func fetchLargeOutputs(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run, stderr io.Writer) {
 	fetch := func(prefix string, outputs map[string]string) {
 		for name, value := range outputs {
@@ -364,9 +364,9 @@ func labelRun(cmd *cobra.Command, request *weirv1.LabelRunRequest) error {
 	})
 }
 
-// printLabels shows what people say of a run, if they do.
+// printLabels prints a run's tags and note, if it has any.
 func printLabels(w io.Writer, tags map[string]string, note string) {
-	if text := tagText(tags); text != "" {
+	if text := formatTags(tags); text != "" {
 		fmt.Fprintf(w, "tags      %s\n", text)
 	}
 	if note != "" {
@@ -374,9 +374,9 @@ func printLabels(w io.Writer, tags map[string]string, note string) {
 	}
 }
 
-func parseTags(texts []string) (map[string]string, error) {
+func parseTags(values []string) (map[string]string, error) {
 	tags := make(map[string]string)
-	for _, text := range texts {
+	for _, text := range values {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
 			return nil, exitcode.Usagef("tag %q: invalid format; use name=value", text)
@@ -386,13 +386,13 @@ func parseTags(texts []string) (map[string]string, error) {
 	return tags, nil
 }
 
-func tagText(tags map[string]string) string {
-	texts := make([]string, 0, len(tags))
+func formatTags(tags map[string]string) string {
+	values := make([]string, 0, len(tags))
 	for _, name := range slices.Sorted(maps.Keys(tags)) {
-		if strings.HasPrefix(name, "mlflow.") { // What its client tells itself.
+		if strings.HasPrefix(name, "mlflow.") { // system tags that the MLflow client sets
 			continue
 		}
-		texts = append(texts, output.Excerpt(name+"="+tags[name]))
+		values = append(values, output.Excerpt(name+"="+tags[name]))
 	}
-	return strings.Join(texts, " ")
+	return strings.Join(values, " ")
 }

@@ -115,25 +115,26 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// missingTriggerSources says what there is not yet of that for which a workflow starts. It may come, or be misspelt: then nothing would ever start.
+// missingTriggerSources returns a note for each trigger whose dataset, model, alias or workflow does not exist yet. It
+// may be created later, but if the name is misspelled, the schedule never fires.
 func missingTriggerSources(ctx context.Context, client weirv1.ControlClient, starts []*weirv1.Start) (notes []string, err error) {
 	for _, start := range starts {
-		for _, awaited := range []struct {
+		for _, source := range []struct {
 			of   registry.Kind
 			text string
 		}{{registry.Datasets, start.GetData()}, {registry.Models, start.GetModel()}} {
-			if awaited.text == "" {
+			if source.text == "" {
 				continue
 			}
-			base, alias, _ := strings.Cut(awaited.text, "@")
-			numbers, aliases, err := awaited.of.Versions(ctx, client, base)
+			base, alias, _ := strings.Cut(source.text, "@")
+			numbers, aliases, err := source.of.Versions(ctx, client, base)
 			switch {
 			case err != nil:
 				return notes, err
 			case len(numbers) == 0:
-				notes = append(notes, fmt.Sprintf("%s %s does not exist yet (see 'weir %s ls')", awaited.of.Noun, base, awaited.of.Name))
+				notes = append(notes, fmt.Sprintf("%s %s does not exist yet (see 'weir %s ls')", source.of.Noun, base, source.of.Name))
 			case alias != "" && alias != workflow.Latest && aliases[alias] == 0:
-				notes = append(notes, fmt.Sprintf("%s %s has no alias %s yet", awaited.of.Noun, base, alias))
+				notes = append(notes, fmt.Sprintf("%s %s has no alias %s yet", source.of.Noun, base, alias))
 			}
 		}
 		if start.GetRun() != "" {
@@ -163,7 +164,7 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 	}
 }
 
-// formatNext says when a workflow starts next, on the clock of whoever asks.
+// formatNext formats the next firing of a schedule in local time.
 func formatNext(s *weirv1.Schedule, now time.Time) string {
 	switch next := s.GetNext().AsTime(); {
 	case s.GetSuspended() != "":

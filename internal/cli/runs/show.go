@@ -83,7 +83,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	})
 }
 
-// printGoodput says where the time of trainings went, once there is something to say.
+// printGoodput prints the breakdown of each training job's time, if it is available.
 func printGoodput(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		if text := step.GetLedger().GetSummary(); text != "" {
@@ -92,7 +92,7 @@ func printGoodput(w io.Writer, run *weirv1.Run) {
 	}
 }
 
-// Elapsed is how long something took that may not have begun or ended.
+// Elapsed returns the time from begin to end. It returns 0 if begin is nil, and measures up to now if end is nil.
 func Elapsed(begin, end *timestamppb.Timestamp, now time.Time) time.Duration {
 	if begin == nil {
 		return 0
@@ -103,7 +103,7 @@ func Elapsed(begin, end *timestamppb.Timestamp, now time.Time) time.Duration {
 	return now.Sub(begin.AsTime())
 }
 
-// printProvenance shows what the result depends on, and nothing else.
+// printProvenance prints a run's origin and the inputs that determine its result.
 func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 	fmt.Fprintln(w)
 	if run.GetUser() != "" {
@@ -167,7 +167,7 @@ func printWarnings(w io.Writer, run *weirv1.Run) {
 	}
 }
 
-// fileOutput describes an output that is a file or folder; it is empty for others.
+// fileOutput formats an output that is a file or directory. It returns "" for other outputs.
 func fileOutput(value string) string {
 	var file cas.File
 	if json.Unmarshal([]byte(value), &file) != nil || file.Name == "" {
@@ -180,7 +180,8 @@ func fileOutput(value string) string {
 	return fmt.Sprintf("%s (%s, sha256 %s)", name, humanize.Bytes(uint64(file.Bytes)), output.ShortDigest(file.Digest))
 }
 
-// printOutputs shows the small outputs of every step; data sets and models are for machines (-o json).
+// printOutputs prints the scalar and file outputs of every step, and the workflow's outputs. Structured values, such as
+// datasets and models, are available with -o json.
 func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 	display := func(value string) string {
 		if !exact {
@@ -203,32 +204,31 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 	}
 	if len(rows) > 0 {
 		fmt.Fprintln(w, "\noutputs")
-		// The writer's error comes back from the last print of the caller.
 		_ = output.Table(w, rows)
 	}
 	if len(run.GetOutputs()) > 0 {
 		fmt.Fprintln(w, "\nworkflow outputs")
-		handed := [][]string{}
+		workflowRows := [][]string{}
 		for _, name := range slices.Sorted(maps.Keys(run.GetOutputs())) {
 			value := run.GetOutputs()[name]
 			if strings.HasPrefix(value, "{") || strings.HasPrefix(value, "[") {
 				value = "(use -o json to see the value)"
 			}
-			handed = append(handed, []string{"  " + name, display(value)})
+			workflowRows = append(workflowRows, []string{"  " + name, display(value)})
 		}
-		_ = output.Table(w, handed) // as above
+		_ = output.Table(w, workflowRows)
 	}
 	for _, step := range run.GetSteps() {
 		printSlices(w, step)
 	}
 }
 
-// printNotes shows what steps say although they succeeded.
+// printNotes prints the warnings that steps return in their "notes" output.
 func printNotes(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		var notes []string
 		if json.Unmarshal([]byte(step.GetOutputs()["notes"]), &notes) != nil {
-			continue // There are none, or a command has an output of this name that is something else.
+			continue // The output is absent, or is a command's unrelated output of the same name.
 		}
 		for _, note := range notes {
 			fmt.Fprintf(w, "note: %s: %s\n", step.GetName(), note)
@@ -250,7 +250,7 @@ func watchToEnd(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 	return runExit(last)
 }
 
-// printChildren lists the runs that steps have started, in the order of their values. The chosen one has a mark.
+// printChildren lists the child runs of each loop in iteration order, and marks the best one.
 func printChildren(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		children := step.GetChildren()
@@ -284,27 +284,26 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 			}
 			rows = append(rows, row)
 		}
-		// The writer's error comes back from the last print of the caller.
 		_ = output.Table(w, rows)
 	}
 }
 
-// printOrigin says what started a run, and what the names in its spec meant then.
+// printOrigin prints the schedule that started a run, and the versions to which its registry names resolved.
 func printOrigin(w io.Writer, run *weirv1.Run) {
 	if run.GetSchedule() != "" {
 		cause := cmp.Or(run.GetCause(), "the clock at "+run.GetFiredAt().AsTime().Local().Format("Mon 2 Jan 15:04"))
 		fmt.Fprintf(w, "schedule  %s, started by %s\n", run.GetSchedule(), cause)
 	}
 	for _, use := range run.GetNames() {
-		meant := "no version yet"
+		resolved := "no version yet"
 		if use.GetVersion() > 0 {
-			meant = fmt.Sprintf("version %d", use.GetVersion())
+			resolved = fmt.Sprintf("version %d", use.GetVersion())
 		}
-		fmt.Fprintf(w, "name      %s %s: %s\n", use.GetKind(), use.GetWritten(), meant)
+		fmt.Fprintf(w, "name      %s %s: %s\n", use.GetKind(), use.GetWritten(), resolved)
 	}
 }
 
-// datasetName returns the name of a data set by which a value was given, or "".
+// datasetName returns the NAME@VERSION of the dataset that an input value was resolved from, or "".
 func datasetName(run *weirv1.Run, value string) string {
 	for _, use := range run.GetNames() {
 		if use.GetValue() == value && strings.HasPrefix(value, "{") {

@@ -40,7 +40,7 @@ This command does not need a cluster.`,
 			if err != nil {
 				return err
 			}
-			if problems := submission.Workflow.UnreachableHandlers(); problems != nil { // submit only warns.
+			if problems := submission.Workflow.UnreachableHandlers(); problems != nil { // 'weir submit' only warns about these.
 				return exitcode.Wrap(exitcode.Usage, problems)
 			}
 			cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
@@ -99,7 +99,7 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 	flags.StringVar(&opts.note, "note", "", "free-text note for the run")
 	flags.StringVar(&opts.priority, "priority", "", "queue priority: low, normal or high (default: the workflow's priority)")
 	flags.BoolVar(&opts.fresh, "fresh", false, "bypass the step cache and run every step")
-	flags.StringVar(&opts.like, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
+	flags.StringVar(&opts.fromRun, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
 	cmdline.AliasFlag(flags, "from-run", "like")
 	flags.BoolVar(&opts.dryRun, "dry-run", false, "print the steps with all their settings, without starting a run")
 	output.AddFlag(cmd, &opts.format)
@@ -110,24 +110,24 @@ type submitOptions struct {
 	priority             string
 	parameters, faults   []string
 	tags, settings       []string
-	note, like           string
+	note, fromRun        string
 	watch, dryRun, fresh bool
 	format               output.Format
 }
 
 func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 && (opts.like == "" || opts.dryRun) {
+	if len(args) == 0 && (opts.fromRun == "" || opts.dryRun) {
 		return exitcode.Usagef("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
 	}
 	var submission *client.Submission
 	var err error
 	switch {
-	case opts.like == "":
+	case opts.fromRun == "":
 		submission, err = cmdline.PrepareWorkflow(cmd.Context(), args[0], opts.parameters)
 	case len(args) > 0:
-		submission, err = prepareFromRun(cmd.Context(), args[0], opts.parameters, opts.like)
+		submission, err = prepareFromRun(cmd.Context(), args[0], opts.parameters, opts.fromRun)
 	default:
-		submission, err = deriveRun(cmd.Context(), opts.like, opts.parameters, cmd.ErrOrStderr())
+		submission, err = deriveRun(cmd.Context(), opts.fromRun, opts.parameters, cmd.ErrOrStderr())
 	}
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	if w != nil {
 		cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
 	}
-	request.Like = opts.like
+	request.Like = opts.fromRun
 	if request.Settings, err = parseSettings(opts.settings); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		request.Faults = append(request.Faults, f)
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
-		ctx, err := withTeamOfRun(ctx, cmd, control, opts.like) // before the upload, which belongs to a team too
+		ctx, err := withTeamOfRun(ctx, cmd, control, opts.fromRun) // before the upload, which belongs to a team too
 		if err != nil {
 			return err
 		}
@@ -182,7 +182,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 			return opts.format.Write(out, run, func(w io.Writer) error { return printSubmitted(w, run, false) })
 		}
 		if opts.format != "text" {
-			// One document on standard output: the run as it ended.
+			// Print a single document: the finished run.
 			run, err = Follow(ctx, control, run.GetId(), silentWatcher{})
 			if err != nil {
 				return err
@@ -197,7 +197,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// printPlan shows what would run. Settings are those of the spec with every default filled in.
+// printPlan prints the steps that a workflow would run, with all defaults filled in.
 func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRequest) error {
 	fmt.Fprintf(w, "workflow %s, seed %d\n", plan.Name, plan.Seed)
 	for _, file := range request.GetFiles() {
@@ -236,16 +236,16 @@ func printSubmitted(w io.Writer, run *weirv1.Run, watching bool) error {
 	return err
 }
 
-// parseSettings reads values of settings, such as train.optimizer.rate=0.2, as JSON by name.
-func parseSettings(texts []string) (map[string]string, error) {
+// parseSettings parses --set values, such as train.optimizer.rate=0.2, into JSON values by name.
+func parseSettings(values []string) (map[string]string, error) {
 	settings := make(map[string]string)
-	for _, text := range texts {
+	for _, text := range values {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || !strings.Contains(name, ".") {
 			return nil, exitcode.Usagef("--set %s: invalid format; use step.name=value, such as train.optimizer.learning_rate=0.2", text)
 		}
 		if !json.Valid([]byte(value)) {
-			text, _ := json.Marshal(value) // A text always marshals.
+			text, _ := json.Marshal(value) // Marshaling a string cannot fail.
 			value = string(text)
 		}
 		settings[name] = value
@@ -253,21 +253,21 @@ func parseSettings(texts []string) (map[string]string, error) {
 	return settings, nil
 }
 
-// parseFault reads "train/ps/0@200".
+// parseFault parses a --fault value, such as "train/ps/0@200" or "train/ps/0@held:200".
 func parseFault(text string) (*weirv1.Fault, error) {
-	wrong := exitcode.Usagef("--fault %s: invalid format; use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
-	place, version, ok := strings.Cut(text, "@")
+	formatErr := exitcode.Usagef("--fault %s: invalid format; use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
+	target, version, ok := strings.Cut(text, "@")
 	point, atPoint, named := strings.Cut(version, ":")
 	if named {
 		version = atPoint
 	} else {
 		point = ""
 	}
-	parts := strings.Split(place, "/")
+	parts := strings.Split(target, "/")
 	if !ok || len(parts) < 3 {
-		return nil, wrong
+		return nil, formatErr
 	}
-	step := strings.Join(parts[:len(parts)-2], "/") // One of a run that a step starts is named trial/3/train.
+	step := strings.Join(parts[:len(parts)-2], "/") // A step of a child run has a name such as trial/3/train.
 	parts = parts[len(parts)-3:]
 	role := weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[1])])
 	if role != weirv1.Role_ROLE_PS && role != weirv1.Role_ROLE_WORKER {
@@ -275,11 +275,11 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	}
 	index, err := strconv.ParseUint(parts[2], 10, 32)
 	if err != nil {
-		return nil, wrong
+		return nil, formatErr
 	}
 	at, err := strconv.ParseUint(version, 10, 64)
 	if err != nil || at == 0 {
-		return nil, wrong
+		return nil, formatErr
 	}
 	if found, known := fault.Find(fault.Point(point)); named && (!known || !found.In(fault.Role(parts[1]))) {
 		var names []string

@@ -30,8 +30,8 @@ import (
 func watchRun(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, run string) (*weirv1.Run, error) {
 	out := cmd.OutOrStdout()
 	view, stopLogs := NewWatcher(out, cmdline.IsVerbose(cmd)), func() {}
-	if block, ok := view.(*terminalWatcher); ok {
-		stopLogs = block.followLogs(ctx, client, run)
+	if terminal, ok := view.(*terminalWatcher); ok {
+		stopLogs = terminal.followLogs(ctx, client, run)
 	}
 	last, err := Follow(ctx, client, run, view)
 	stopLogs()
@@ -54,26 +54,26 @@ func NewWatcher(out io.Writer, verbose bool) Watcher {
 	return newProgressWatcher(out)
 }
 
-// redrawInterval is the time between two looks at a run that stands still: whoever waits shall hear why.
+// redrawInterval is how often an unchanged run is shown again, so that elapsed times and wait reasons stay current.
 const redrawInterval = 500 * time.Millisecond
 
-// Follow shows every state of the run until it has ended, and the last one again while nothing changes. It outlives a change
-// of leader.
+// Follow passes every update of a run to view, and repeats the last one every redrawInterval, until the run finishes.
+// It survives leader changes, and returns the last state that it received.
 func Follow(ctx context.Context, client weirv1.ControlClient, run string, view Watcher) (*weirv1.Run, error) {
-	login.StopExplaining(client) // The view says it.
-	receiving, stop := context.WithCancel(ctx)
+	login.StopExplaining(client) // The view shows the reason instead.
+	watchCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
-	go func() { done <- runview.Watch(receiving, client, run, updates) }()
-	look := time.NewTicker(redrawInterval)
-	defer look.Stop()
+	go func() { done <- runview.Watch(watchCtx, client, run, updates) }()
+	ticker := time.NewTicker(redrawInterval)
+	defer ticker.Stop()
 	var last *weirv1.WatchRunResponse
 	for {
 		select {
 		case last = <-updates:
 		case err := <-done:
 			return last.GetRun(), err
-		case <-look.C:
+		case <-ticker.C:
 		}
 		if last != nil {
 			view.Show(last.GetRun(), last.GetProgress(), login.LeaderlessReason(client))
@@ -81,7 +81,7 @@ func Follow(ctx context.Context, client weirv1.ControlClient, run string, view W
 	}
 }
 
-// runExit is the exit code that tells how a run ended.
+// runExit returns the error that carries the exit code for a run's final state, or nil if it succeeded.
 func runExit(run *weirv1.Run) error {
 	switch run.GetState() {
 	case weirv1.RunState_RUN_STATE_FAILED:
@@ -93,8 +93,8 @@ func runExit(run *weirv1.Run) error {
 	}
 }
 
-// Watcher shows a run. It is called with the same state again while nothing changes. leaderless says why no coordinator leads;
-// it is empty if one does.
+// Watcher displays a run. Show is called repeatedly with the same state while nothing changes. leaderless is the reason
+// why the cluster has no leader, or empty if it has one.
 type Watcher interface {
 	Show(run *weirv1.Run, progress []*weirv1.Progress, leaderless string)
 }
@@ -105,7 +105,7 @@ type silentWatcher struct{}
 // Show implements Watcher.
 func (silentWatcher) Show(*weirv1.Run, []*weirv1.Progress, string) {}
 
-// terminalWatcher draws the state of the run over its last drawing.
+// terminalWatcher redraws the state of a run in place.
 type terminalWatcher struct {
 	out    *os.File
 	lines  int
@@ -114,9 +114,8 @@ type terminalWatcher struct {
 	lastLog atomic.Pointer[weirv1.LogLine]
 }
 
-// followLogs keeps the last line of the run's log until the returned function is called. A log that cannot be read
-// leaves its line out: the block is about the run.
-func (b *terminalWatcher) followLogs(ctx context.Context, client weirv1.ControlClient, run string) (stop func()) {
+// followLogs keeps lastLog up to date until stop is called. Errors are ignored, because the log line is optional.
+func (w *terminalWatcher) followLogs(ctx context.Context, client weirv1.ControlClient, run string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -127,7 +126,7 @@ func (b *terminalWatcher) followLogs(ctx context.Context, client weirv1.ControlC
 			response, err = stream.Recv()
 			for _, line := range response.GetLines() {
 				if !isRoutineLog(line.GetText()) {
-					b.lastLog.Store(line)
+					w.lastLog.Store(line)
 				}
 			}
 		}
@@ -142,29 +141,29 @@ func isRoutineLog(line string) bool {
 }
 
 // Show implements Watcher.
-func (b *terminalWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, leaderless string) {
-	width := output.TerminalWidth(b.out)
-	lines := drawRun(run, reports, b.meters, width, time.Now())
+func (w *terminalWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, leaderless string) {
+	width := output.TerminalWidth(w.out)
+	lines := drawRun(run, reports, w.meters, width, time.Now())
 	if leaderless != "" {
 		lines = append(lines, progress.Wrap("  ! ", leaderless, width)...)
 	}
-	if said := b.lastLog.Load(); said != nil && run.GetEndedAt() == nil {
-		lines = append(lines, fmt.Sprintf("  %s: %s", runview.TaskName(said), output.OneLine(said.GetText())))
+	if line := w.lastLog.Load(); line != nil && run.GetEndedAt() == nil {
+		lines = append(lines, fmt.Sprintf("  %s: %s", runview.TaskName(line), output.OneLine(line.GetText())))
 	}
-	if _, height, err := term.GetSize(int(b.out.Fd())); err == nil && height > 2 && run.GetEndedAt() == nil {
+	if _, height, err := term.GetSize(int(w.out.Fd())); err == nil && height > 2 && run.GetEndedAt() == nil {
 		lines = fitHeight(lines, height-1)
 	}
 	var text strings.Builder
-	if b.lines > 0 {
-		fmt.Fprintf(&text, "\x1b[%dA", b.lines)
+	if w.lines > 0 {
+		fmt.Fprintf(&text, "\x1b[%dA", w.lines)
 	}
 	for _, line := range lines {
 		fmt.Fprintf(&text, "\x1b[2K%s\n", output.Truncate(line, width)) // A wrapped line would break the count of lines to redraw.
 	}
-	text.WriteString("\x1b[J") // a line that was there before may be gone
-	b.lines = len(lines)
-	// Nothing useful can be done about a terminal that is gone.
-	_, _ = io.WriteString(b.out, text.String())
+	text.WriteString("\x1b[J") // Erase what is left of a taller drawing.
+	w.lines = len(lines)
+	// A closed terminal cannot show an error either.
+	_, _ = io.WriteString(w.out, text.String())
 }
 
 // maxNotices is how many of its latest notices a step shows on a terminal.
@@ -176,7 +175,7 @@ func drawRun(run *weirv1.Run, reports []*weirv1.Progress, m meters, width int, n
 	for _, n := range progress.Notices(run) {
 		notices[n.Event.GetStep()] = append(notices[n.Event.GetStep()], n)
 	}
-	lines := []string{describeHead(run, now)}
+	lines := []string{describeHeader(run, now)}
 	addNotices := func(indent string, list []progress.Notice) {
 		for _, n := range list[max(len(list)-maxNotices, 0):] {
 			mark := "! "
@@ -230,17 +229,17 @@ var stepMarks = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_CANCELLED: "–",
 }
 
-// DescribeRun gives a line for the run and one for each step.
+// DescribeRun returns a status line for the run, followed by one for each step.
 func DescribeRun(run *weirv1.Run, reports []*weirv1.Progress, now time.Time) []string {
-	lines := []string{describeHead(run, now)}
+	lines := []string{describeHeader(run, now)}
 	for _, step := range run.GetSteps() {
-		text := describeStep(step, reports, make(meters), lastLoss(run, step), now)
+		text := describeStep(step, reports, make(meters), lastFailure(run, step), now)
 		lines = append(lines, strings.TrimRight(stepLine(run, step, text+"  "+reasonOf(step)), " "))
 	}
 	return lines
 }
 
-func describeHead(run *weirv1.Run, now time.Time) string {
+func describeHeader(run *weirv1.Run, now time.Time) string {
 	return fmt.Sprintf("%s  run %d  %s  %s", titleOf(summary.Of(run)), run.GetNumber(), output.Enum(run.GetState()),
 		output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)))
 }
@@ -262,7 +261,8 @@ func reasonOf(step *weirv1.Step) string {
 	return step.GetReason()
 }
 
-// countReplaced counts the processes that had to make way for those of now. Restarts has only those that count against the limit of the step.
+// countReplaced returns the number of a step's processes that were replaced after a failure. Step.Restarts alone is not
+// enough: it includes only restarts that count against the step's limit.
 func countReplaced(step *weirv1.Step) int {
 	n := 0
 	for _, task := range step.GetTasks() {
@@ -271,9 +271,9 @@ func countReplaced(step *weirv1.Step) int {
 	return max(n, int(step.GetRestarts()))
 }
 
-// lastLoss says how the last process of a step ended that was lost while it runs; "" if there is none. Without that, a training that loses
-// one after the other looks slow and nothing else.
-func lastLoss(run *weirv1.Run, step *weirv1.Step) string {
+// lastFailure describes the most recent process failure of a running step, or returns "". Without it, a training job
+// that keeps losing processes would merely look slow.
+func lastFailure(run *weirv1.Run, step *weirv1.Step) string {
 	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
 		return ""
 	}
@@ -288,8 +288,8 @@ func lastLoss(run *weirv1.Run, step *weirv1.Step) string {
 	return ""
 }
 
-// describeStep gives the line of a step. lost says how its last process ended that was lost.
-func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, lost string, now time.Time) string {
+// describeStep formats the status of a step. failure describes its most recent process failure, if any.
+func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failure string, now time.Time) string {
 	var words []string
 	if run, _, reused := strings.Cut(step.GetReusedFrom(), "/"); reused {
 		words = append(words, "cached from run "+run)
@@ -317,15 +317,15 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, lost 
 	}
 	if n := countReplaced(step); n > 0 {
 		text := humanize.Plural(n, "process", "processes") + " replaced"
-		if lost != "" {
-			text += ", last: " + lost
+		if failure != "" {
+			text += ", last: " + failure
 		}
 		words = append(words, text)
 	}
 	return strings.Join(words, "  ")
 }
 
-// elasticWorkers returns the workers of a training with a range of them; nil for other steps.
+// elasticWorkers returns the worker group of an elastic training job, or nil for other steps.
 func elasticWorkers(step *weirv1.Step) *weirv1.TaskGroup {
 	for _, group := range step.GetGroups() {
 		if group.GetMost() > group.GetCount() {

@@ -10,12 +10,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestAStepThatLosesProcessesSaysWhy(t *testing.T) {
+func TestStepLineShowsLastProcessFailure(t *testing.T) {
 	step := &weirv1.Step{
 		Name: "train", State: weirv1.StepState_STEP_STATE_RUNNING, StartedAt: timestamppb.Now(), Tasks: []*weirv1.Task{{Incarnation: 3}},
 	}
-	lost := func(step, how string) *weirv1.Event {
-		return &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: step, Message: how}
+	lost := func(step, message string) *weirv1.Event {
+		return &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: step, Message: message}
 	}
 	run := &weirv1.Run{Steps: []*weirv1.Step{step}, Events: []*weirv1.Event{
 		lost("train", "worker 0 was killed by SIGKILL"), lost("train", "worker 0 ran out of memory"), lost("other", "worker 0 ended"),

@@ -18,84 +18,84 @@ import (
 )
 
 const (
-	// A reason is told when it has stood for reasonDelay: most are gone by then. A step whose reason changes is told of again after
-	// reasonRepeatInterval.
+	// A wait reason is printed only after it has lasted for reasonDelay, because most are transient. A changed reason
+	// for the same step is printed at most once per reasonRepeatInterval.
 	reasonDelay          = time.Second
 	reasonRepeatInterval = 10 * time.Second
-	// A training may have ten checkpoints a second. One line in checkpointReportInterval says that there are some.
+	// checkpointReportInterval rate-limits checkpoint lines, since a job may write ten checkpoints a second.
 	checkpointReportInterval = 5 * time.Second
 )
 
-// eventWatcher prints every event once, and why a step does not get on.
+// eventWatcher prints every event once, and the reasons why steps are blocked.
 type eventWatcher struct {
 	out io.Writer
-	// clock is the layout of timestamps; the default has milliseconds.
-	clock string
-	last  uint64
-	// reasons are those that stand now, by step; "" has why no coordinator leads.
+	// timeLayout is the layout of timestamps; the default has milliseconds.
+	timeLayout string
+	last       uint64
+	// reasons holds the current wait reason by step. The key "" holds the reason for having no leader.
 	reasons map[string]*waitReason
-	// checkpoints has the version of the last one and when one was told of, by step.
+	// checkpoints holds, by step, the version of the latest checkpoint and the time of the last one that was printed.
 	checkpoints map[string]*weirv1.Event
 	// leaks has the steps whose memory leak has been reported.
 	leaks []string
 }
 
-// waitReason is a reason and what was told of it.
+// waitReason tracks a step's current wait reason and when it was last printed.
 type waitReason struct {
-	text       string
-	since      time.Time
-	told       string
-	lastToldAt time.Time
-	event      string // the last one of this step, which may have said it already
+	text      string
+	since     time.Time
+	printed   string
+	printedAt time.Time
+	event     string // the step's last event, which may already state the reason
 }
 
-// isRepeat reports whether an event says no more than another one did a moment ago.
-func (l *eventWatcher) isRepeat(event *weirv1.Event) bool {
+// throttleCheckpoint reports whether event is a checkpoint that should be skipped because another was printed recently.
+func (w *eventWatcher) throttleCheckpoint(event *weirv1.Event) bool {
 	if event.GetKind() != weirv1.EventKind_EVENT_KIND_CHECKPOINT {
 		return false
 	}
-	if l.checkpoints == nil {
-		l.checkpoints = make(map[string]*weirv1.Event)
+	if w.checkpoints == nil {
+		w.checkpoints = make(map[string]*weirv1.Event)
 	}
-	last := l.checkpoints[event.GetStep()]
-	if last == nil || event.GetVersion() <= last.GetVersion() || // That is one which was damaged.
+	last := w.checkpoints[event.GetStep()]
+	if last == nil || event.GetVersion() <= last.GetVersion() || // a fallback from a damaged checkpoint
 		event.GetTime().AsTime().Sub(last.GetTime().AsTime()) >= checkpointReportInterval {
-		l.checkpoints[event.GetStep()] = event
+		w.checkpoints[event.GetStep()] = event
 		return false
 	}
-	l.checkpoints[event.GetStep()] = &weirv1.Event{Time: last.GetTime(), Version: event.GetVersion()}
+	w.checkpoints[event.GetStep()] = &weirv1.Event{Time: last.GetTime(), Version: event.GetVersion()}
 	return true
 }
 
 // Show implements Watcher.
-func (l *eventWatcher) Show(run *weirv1.Run, _ []*weirv1.Progress, leaderless string) {
+func (w *eventWatcher) Show(run *weirv1.Run, _ []*weirv1.Progress, leaderless string) {
 	for _, event := range run.GetEvents() {
-		if event.GetIndex() <= l.last || l.isRepeat(event) {
+		if event.GetIndex() <= w.last || w.throttleCheckpoint(event) {
 			continue
 		}
-		// Messages about a step as a whole begin with its name, which is there already.
-		l.print(event.GetTime().AsTime(), event.GetStep(), strings.TrimPrefix(event.GetMessage(), event.GetStep()+" "))
-		l.waitReason(event.GetStep()).event = event.GetMessage()
+		// Step messages begin with the step's name, which print adds anyway.
+		w.print(event.GetTime().AsTime(), event.GetStep(), strings.TrimPrefix(event.GetMessage(), event.GetStep()+" "))
+		w.waitReason(event.GetStep()).event = event.GetMessage()
 	}
 	if events := run.GetEvents(); len(events) > 0 {
-		l.last = events[len(events)-1].GetIndex()
+		w.last = events[len(events)-1].GetIndex()
 	}
-	l.explainAll(run, leaderless, time.Now())
+	w.explainAll(run, leaderless, time.Now())
 }
 
 // explainAll reports why steps wait, memory leaks, and the lack of a leader.
-func (l *eventWatcher) explainAll(run *weirv1.Run, leaderless string, now time.Time) {
+func (w *eventWatcher) explainAll(run *weirv1.Run, leaderless string, now time.Time) {
 	for _, step := range run.GetSteps() {
-		l.explain(step.GetName(), blockedReason(step), now, reasonDelay)
-		if leak := explain.Leak(run, step); leak != "" && !slices.Contains(l.leaks, step.GetName()) {
-			l.leaks = append(l.leaks, step.GetName())
-			fmt.Fprintf(l.out, "warning: %s: %s\n", step.GetName(), leak)
+		w.explain(step.GetName(), blockedReason(step), now, reasonDelay)
+		if leak := explain.Leak(run, step); leak != "" && !slices.Contains(w.leaks, step.GetName()) {
+			w.leaks = append(w.leaks, step.GetName())
+			fmt.Fprintf(w.out, "warning: %s: %s\n", step.GetName(), leak)
 		}
 	}
-	l.explain("", leaderless, now, 0)
+	w.explain("", leaderless, now, 0)
 }
 
-// blockedReason says why a step that should get on does not; it is empty if it does.
+// blockedReason returns why a queued or running step is not making progress, or "".
 func blockedReason(step *weirv1.Step) string {
 	switch step.GetState() {
 	case weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING:
@@ -104,19 +104,19 @@ func blockedReason(step *weirv1.Step) string {
 	return ""
 }
 
-func (l *eventWatcher) waitReason(step string) *waitReason {
-	if l.reasons == nil {
-		l.reasons = make(map[string]*waitReason)
+func (w *eventWatcher) waitReason(step string) *waitReason {
+	if w.reasons == nil {
+		w.reasons = make(map[string]*waitReason)
 	}
-	if l.reasons[step] == nil {
-		l.reasons[step] = new(waitReason)
+	if w.reasons[step] == nil {
+		w.reasons[step] = new(waitReason)
 	}
-	return l.reasons[step]
+	return w.reasons[step]
 }
 
-// explain tells a reason that has stood for so long.
-func (l *eventWatcher) explain(step, reason string, now time.Time, after time.Duration) {
-	s := l.waitReason(step)
+// explain prints a step's wait reason once the step has been waiting for at least delay.
+func (w *eventWatcher) explain(step, reason string, now time.Time, delay time.Duration) {
+	s := w.waitReason(step)
 	if reason == "" || strings.HasSuffix(s.event, reason) {
 		*s = waitReason{event: s.event}
 		return
@@ -125,22 +125,22 @@ func (l *eventWatcher) explain(step, reason string, now time.Time, after time.Du
 		s.since = now
 	}
 	s.text = reason
-	if now.Sub(s.since) < after || reason == s.told || s.told != "" && now.Sub(s.lastToldAt) < reasonRepeatInterval {
+	if now.Sub(s.since) < delay || reason == s.printed || s.printed != "" && now.Sub(s.printedAt) < reasonRepeatInterval {
 		return
 	}
-	s.told, s.lastToldAt = reason, now
+	s.printed, s.printedAt = reason, now
 	if step != "" {
 		reason = "waiting: " + reason
 	}
-	l.print(now, step, reason)
+	w.print(now, step, reason)
 }
 
 // print writes a line about a step, or about the whole run if step is empty.
-func (l *eventWatcher) print(at time.Time, step, text string) {
+func (w *eventWatcher) print(at time.Time, step, text string) {
 	if step != "" {
 		text = fmt.Sprintf("%-10s %s", step, text)
 	}
-	fmt.Fprintf(l.out, "%s  %s\n", at.Local().Format(cmp.Or(l.clock, "15:04:05.000")), text)
+	fmt.Fprintf(w.out, "%s  %s\n", at.Local().Format(cmp.Or(w.timeLayout, "15:04:05.000")), text)
 }
 
 // progressWatcher is the view of a run for pipes and log files. It prints when steps start and finish, faults and
@@ -154,7 +154,7 @@ type progressWatcher struct {
 
 func newProgressWatcher(out io.Writer) *progressWatcher {
 	return &progressWatcher{
-		waits:   eventWatcher{out: out, clock: time.TimeOnly},
+		waits:   eventWatcher{out: out, timeLayout: time.TimeOnly},
 		printed: make(map[string]bool), meters: make(meters), pacers: make(map[string]*progress.Pacer),
 	}
 }
@@ -168,13 +168,13 @@ type milestone struct {
 }
 
 // Show implements Watcher.
-func (l *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, leaderless string) {
+func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, leaderless string) {
 	now := time.Now()
 	for _, m := range milestones(run, now) {
-		if !l.printed[m.key] {
-			l.printed[m.key] = true
-			l.waits.print(m.at, m.step, m.text)
-			l.waits.waitReason(m.step).event = m.text
+		if !w.printed[m.key] {
+			w.printed[m.key] = true
+			w.waits.print(m.at, m.step, m.text)
+			w.waits.waitReason(m.step).event = m.text
 		}
 	}
 	for _, step := range run.GetSteps() {
@@ -183,18 +183,18 @@ func (l *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		}
 		text, share := "", 0.0
 		if p := reportOf(step, reports); p != nil {
-			text, share = progress.Training(p, l.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
+			text, share = progress.Training(p, w.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
 		} else if children := step.GetChildren(); children.GetLoop() && len(children.GetList()) > 0 {
 			text, share = describeChildren(children), float64(finishedChildren(children))/float64(len(children.GetList()))
 		}
-		if l.pacers[step.GetName()] == nil {
-			l.pacers[step.GetName()] = new(progress.Pacer)
+		if w.pacers[step.GetName()] == nil {
+			w.pacers[step.GetName()] = new(progress.Pacer)
 		}
-		if text != "" && l.pacers[step.GetName()].Due(share, now) {
-			l.waits.print(now, step.GetName(), text)
+		if text != "" && w.pacers[step.GetName()].Due(share, now) {
+			w.waits.print(now, step.GetName(), text)
 		}
 	}
-	l.waits.explainAll(run, leaderless, now)
+	w.waits.explainAll(run, leaderless, now)
 }
 
 // milestones returns the notices of a run, the start and end of each step and the end of the run, oldest first.
@@ -204,11 +204,11 @@ func milestones(run *weirv1.Run, now time.Time) []milestone {
 		key := fmt.Sprint(n.Event.GetIndex(), n.Event.GetKind(), n.Event.GetStep(), n.Event.GetTaskId())
 		list = append(list, milestone{key, n.Event.GetTime().AsTime(), n.Event.GetStep(), n.Text})
 	}
-	add := func(what string, at *timestamppb.Timestamp, step, text string) {
+	add := func(kind string, at *timestamppb.Timestamp, step, text string) {
 		if at == nil {
 			return
 		}
-		m := milestone{fmt.Sprint(what, step, at.AsTime().UnixNano()), at.AsTime(), step, text}
+		m := milestone{fmt.Sprint(kind, step, at.AsTime().UnixNano()), at.AsTime(), step, text}
 		if submitted := run.GetSubmittedAt().AsTime(); m.at.Before(submitted) { // A reused step keeps its original times.
 			m.at = submitted
 		}

@@ -14,41 +14,41 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 )
 
-func TestWatchersHearWhyAStepWaits(t *testing.T) {
+func TestWatcherPrintsWaitReasons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		lines := eventWatcher{out: &out}
 		step := &weirv1.Step{Name: "train", State: weirv1.StepState_STEP_STATE_QUEUED, Reason: "no node is connected"}
 		run := &weirv1.Run{Steps: []*weirv1.Step{step}, Events: []*weirv1.Event{{Index: 1, Step: "train", Message: "train is queued"}}}
-		told := func() string { defer out.Reset(); return out.String() }
+		takeOutput := func() string { defer out.Reset(); return out.String() }
 		lines.Show(run, nil, "")
-		if got := told(); !strings.Contains(got, "is queued") || strings.Contains(got, "waiting") {
-			t.Errorf("at first: %q; most reasons are gone in a moment", got)
+		if got := takeOutput(); !strings.Contains(got, "is queued") || strings.Contains(got, "waiting") {
+			t.Errorf("before reasonDelay: got %q, want no wait reason", got)
 		}
 		time.Sleep(reasonDelay)
 		lines.Show(run, nil, "")
-		if got := told(); !strings.Contains(got, "train      waiting: no node is connected") {
+		if got := takeOutput(); !strings.Contains(got, "train      waiting: no node is connected") {
 			t.Errorf("after a second: %q", got)
 		}
 		time.Sleep(time.Minute)
 		lines.Show(run, nil, "")
-		if got := told(); got != "" {
-			t.Errorf("the same again: %q", got)
+		if got := takeOutput(); got != "" {
+			t.Errorf("unchanged reason: got %q", got)
 		}
 		lines.Show(run, nil, "1 of 3 coordinators answer")
-		if got := told(); !strings.Contains(got, "1 of 3 coordinators answer") {
+		if got := takeOutput(); !strings.Contains(got, "1 of 3 coordinators answer") {
 			t.Errorf("without a leader: %q", got)
 		}
 		step.State, step.Reason = weirv1.StepState_STEP_STATE_SUCCEEDED, ""
 		time.Sleep(time.Minute)
 		lines.Show(run, nil, "")
-		if got := told(); got != "" {
-			t.Errorf("when all is well: %q", got)
+		if got := takeOutput(); got != "" {
+			t.Errorf("after success: got %q", got)
 		}
 	})
 }
 
-func TestWatchersHearOfCheckpointsNowAndThen(t *testing.T) {
+func TestWatcherThrottlesCheckpoints(t *testing.T) {
 	var out strings.Builder
 	lines := eventWatcher{out: &out}
 	run := new(weirv1.Run)
@@ -67,7 +67,7 @@ func TestWatchersHearOfCheckpointsNowAndThen(t *testing.T) {
 	run.Events = append(run.Events, damaged)
 	lines.Show(run, nil, "")
 	if !strings.Contains(out.String(), "damaged") {
-		t.Error("nothing was told of a damaged checkpoint")
+		t.Error("the damaged checkpoint was not printed")
 	}
 }
 
@@ -118,7 +118,7 @@ func TestProgressLinesPrintEachMilestoneOnce(t *testing.T) {
 	}
 }
 
-func TestTallRunsKeepTheirRunningSteps(t *testing.T) {
+func TestFitHeightKeepsRunningSteps(t *testing.T) {
 	lines := []string{"head", "  ✓ a", "  ✓ b", "  ▶ c", "  · d"}
 	if got, want := fitHeight(lines, 4), []string{"head", "  ▶ c", "  · d", "  … 2 more lines"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

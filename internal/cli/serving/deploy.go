@@ -28,7 +28,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxDeployments is how many go in one request: a list of 100,000 is sent in portions.
+// maxDeployments is the maximum number of deployments per request. Longer lists are sent in batches.
 const maxDeployments = 5000
 
 // NewDeployCommand returns the command 'weir deploy'.
@@ -130,19 +130,20 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 		}
 		settings[flag] = value
 	}
-	wishes, err := deploymentSpecs(args, opts.file, settings)
+	specs, err := deploymentSpecs(args, opts.file, settings)
 	if err != nil {
 		return err
 	}
-	for _, warning := range workflow.DeploymentWarnings(wishes) {
+	for _, warning := range workflow.DeploymentWarnings(specs) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-		return deploy(ctx, client, wishes, !opts.noWait, cmd.OutOrStdout())
+		return deploy(ctx, client, specs, !opts.noWait, cmd.OutOrStdout())
 	})
 }
 
-// deploymentSpecs returns the settings of all that shall be deployed, as JSON. Those of the command line count where a file says nothing.
+// deploymentSpecs returns the JSON spec of each deployment. The settings from flags are defaults for the entries of
+// file.
 func deploymentSpecs(args []string, file string, settings map[string]any) ([]string, error) {
 	switch {
 	case settings["follow_run"] != nil && (file != "" || len(args) > 0):
@@ -173,33 +174,33 @@ func deploymentSpecs(args []string, file string, settings map[string]any) ([]str
 	if err != nil {
 		return nil, exitcode.Usagef("%s: %w", cmp.Or(strings.TrimPrefix(file, "-"), "standard input"), err)
 	}
-	wishes := make([]string, len(list))
+	specs := make([]string, len(list))
 	for i, item := range list {
-		wish, ok := item.(map[string]any)
-		if text, isText := item.(string); isText {
-			wish, ok = map[string]any{"model": withDefaultVersion(text)}, true
+		spec, ok := item.(map[string]any)
+		if text, isString := item.(string); isString {
+			spec, ok = map[string]any{"model": withDefaultVersion(text)}, true
 		}
 		if !ok {
 			return nil, exitcode.Usagef("%s: entry %d is not a deployment; expected a model version such as digits@3, or a mapping such as {model: digits@3, replicas: 2}", file, i+1)
 		}
 		for name, value := range settings {
-			if _, given := wish[name]; !given {
-				wish[name] = value
+			if _, given := spec[name]; !given {
+				spec[name] = value
 			}
 		}
-		content, err := json.Marshal(wish)
+		content, err := json.Marshal(spec)
 		if err != nil {
 			return nil, exitcode.Usagef("%s: entry %d: %w", file, i+1, err)
 		}
-		wishes[i] = string(content)
+		specs[i] = string(content)
 	}
-	if len(wishes) == 0 {
+	if len(specs) == 0 {
 		return nil, exitcode.Usagef("%s: the list of deployments is empty", file)
 	}
-	return wishes, nil
+	return specs, nil
 }
 
-// withDefaultVersion returns the name of a version: people who type none mean the newest.
+// withDefaultVersion appends "@latest" to a model name without a version.
 func withDefaultVersion(model string) string {
 	if workflow.CheckBase(model) == "" {
 		return model + "@" + workflow.Latest
@@ -207,7 +208,7 @@ func withDefaultVersion(model string) string {
 	return model
 }
 
-// readList reads a list in JSON or YAML. JSON is quicker, which matters for a hundred thousand.
+// readList parses a JSON or YAML list. It tries the JSON parser first, which is much faster for 100,000 entries.
 func readList(content []byte) (list []any, err error) {
 	if trimmed := bytes.TrimSpace(content); bytes.HasPrefix(trimmed, []byte("[")) && json.Unmarshal(trimmed, &list) == nil {
 		return list, nil
@@ -218,21 +219,21 @@ func readList(content []byte) (list []any, err error) {
 	return list, nil
 }
 
-// deploy sends wishes, and waits until they are fulfilled.
-func deploy(ctx context.Context, client weirv1.ControlClient, wishes []string, waits bool, out io.Writer) error {
+// deploy submits deployment specs. If wait is set, it blocks until the new versions are serving.
+func deploy(ctx context.Context, client weirv1.ControlClient, specs []string, wait bool, out io.Writer) error {
 	var names []string
 	var changes []uint64
-	for portion := range slices.Chunk(wishes, maxDeployments) {
-		response, err := client.Deploy(ctx, &weirv1.DeployRequest{RequestId: cmdline.NewRequestID(), Deployments: portion})
+	for chunk := range slices.Chunk(specs, maxDeployments) {
+		response, err := client.Deploy(ctx, &weirv1.DeployRequest{RequestId: cmdline.NewRequestID(), Deployments: chunk})
 		if err != nil {
 			return err
 		}
 		names, changes = append(names, response.GetNames()...), append(changes, response.GetChange())
-		if len(wishes) > maxDeployments {
-			fmt.Fprintf(os.Stderr, "%d of %d deployments accepted\n", len(names), len(wishes))
+		if len(specs) > maxDeployments {
+			fmt.Fprintf(os.Stderr, "%d of %d deployments accepted\n", len(names), len(specs))
 		}
 	}
-	if !waits {
+	if !wait {
 		for _, name := range names[:min(len(names), 10)] {
 			fmt.Fprintf(out, "deploying %s; check its status with 'weir deployment show %[1]s'\n", name)
 		}
@@ -240,11 +241,11 @@ func deploy(ctx context.Context, client weirv1.ControlClient, wishes []string, w
 	}
 	for _, change := range changes {
 		if err := awaitDeployments(ctx, client, change); err != nil {
-			_ = printChangedSettings(ctx, client, changes, out) // Some apply although the version failed. err matters more.
+			_ = printChangedSettings(ctx, client, changes, out) // Some settings apply even if the version fails. err takes precedence.
 			return err
 		}
 	}
-	var changed strings.Builder // It is printed after the first line, which scripts may read.
+	var changed strings.Builder // Printed after the first line, which scripts may parse.
 	if err := printChangedSettings(ctx, client, changes, &changed); err != nil {
 		return err
 	}
@@ -281,34 +282,35 @@ const (
 	// gatewayTimeout is how long a command waits for gateways to apply the new routes.
 	gatewayTimeout     = 10 * time.Second
 	deployPollInterval = 100 * time.Millisecond
-	// deployReportInterval is the time between two lines that say what a deployment waits for.
+	// deployReportInterval is the interval between progress lines while a deployment loads.
 	deployReportInterval = 5 * time.Second
 )
 
-// awaitDeployments returns when all deployments of a change have their new version, or an error that says why one of them does not.
+// awaitDeployments blocks until all deployments of a change serve their new version. The error lists those that failed
+// to load it.
 func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change uint64) error {
-	told := time.Now()
+	lastReport := time.Now()
 	var loaded time.Time // when the wait for the gateways began
 	for {
-		asked := time.Now()
+		polledAt := time.Now()
 		loading, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Change: change, What: "deploying", Limit: 1})
 		if err != nil {
 			return err
 		}
-		if loading.GetTotal() == 0 { // The coordinator has waited a few seconds for the gateways.
+		if loading.GetTotal() == 0 { // All are loaded. The call has already waited a few seconds for the gateways.
 			if loaded.IsZero() {
-				loaded = asked
+				loaded = polledAt
 			}
 			lagging := loading.GetLaggingGateways()
 			if len(lagging) == 0 {
 				break
 			}
-			if time.Since(loaded)+time.Since(asked) > gatewayTimeout {
+			if time.Since(loaded)+time.Since(polledAt) > gatewayTimeout {
 				fmt.Fprintln(os.Stderr, laggingWarning(lagging))
 				break
 			}
-		} else if time.Since(told) > deployReportInterval {
-			told = time.Now()
+		} else if time.Since(lastReport) > deployReportInterval {
+			lastReport = time.Now()
 			d := loading.GetDeployments()[0]
 			text := fmt.Sprintf("%s is still loading its new version", d.GetName())
 			if loading.GetTotal() > 1 {
@@ -346,15 +348,15 @@ func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change u
 
 // laggingWarning names the nodes whose gateways have not confirmed the new routes.
 func laggingWarning(nodes []string) string {
-	const most = 10
-	names := strings.Join(nodes[:min(len(nodes), most)], ", ")
-	if len(nodes) > most {
-		names += fmt.Sprintf(" and %d more", len(nodes)-most)
+	const limit = 10
+	names := strings.Join(nodes[:min(len(nodes), limit)], ", ")
+	if len(nodes) > limit {
+		names += fmt.Sprintf(" and %d more", len(nodes)-limit)
 	}
 	return fmt.Sprintf("warning: gateway on %s: has not confirmed the change and may still use the previous routes; check the node with 'weir node ls'", names)
 }
 
-// noteOf returns what is told of a change.
+// noteOf returns a deployment's latest history entry for a change, or nil.
 func noteOf(d *weirv1.Deployment, change uint64) *weirv1.DeploymentNote {
 	for _, note := range slices.Backward(d.GetNotes()) {
 		if note.GetChange() == change {
@@ -364,13 +366,13 @@ func noteOf(d *weirv1.Deployment, change uint64) *weirv1.DeploymentNote {
 	return nil
 }
 
-// printDeployed says what became of one deployment, and how to go on.
-func printDeployed(out io.Writer, shown *weirv1.ShowDeploymentResponse, changedSettings string) error {
-	d := shown.GetDeployment()
-	if _, err := fmt.Fprintf(out, "%s\n%s", shown.GetSummary(), changedSettings); err != nil {
+// printDeployed prints the status of a deployment after a change, and the commands to use next.
+func printDeployed(out io.Writer, status *weirv1.ShowDeploymentResponse, changedSettings string) error {
+	d := status.GetDeployment()
+	if _, err := fmt.Fprintf(out, "%s\n%s", status.GetSummary(), changedSettings); err != nil {
 		return err
 	}
-	if checks := shown.GetTrial().GetChecks(); checks != "" {
+	if checks := status.GetTrial().GetChecks(); checks != "" {
 		fmt.Fprintln(out, checks)
 	}
 	if d.GetTrial() != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 )
 
-func TestWishedDeployments(t *testing.T) {
+func TestDeploymentSpecs(t *testing.T) {
 	file := func(name, content string) string {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -58,18 +58,18 @@ func TestWishedDeployments(t *testing.T) {
 	}
 }
 
-// servingCluster lets one deployment fail and all others succeed.
-type servingCluster struct {
+// failingCluster accepts all deployments, and then reports that some failed.
+type failingCluster struct {
 	weirv1.ControlClient
-	asked int
+	submitted int
 }
 
-func (c *servingCluster) Deploy(_ context.Context, request *weirv1.DeployRequest, _ ...grpc.CallOption) (*weirv1.DeployResponse, error) {
-	c.asked += len(request.GetDeployments())
+func (c *failingCluster) Deploy(_ context.Context, request *weirv1.DeployRequest, _ ...grpc.CallOption) (*weirv1.DeployResponse, error) {
+	c.submitted += len(request.GetDeployments())
 	return &weirv1.DeployResponse{Names: make([]string, len(request.GetDeployments())), Change: 9}, nil
 }
 
-func (c *servingCluster) ListDeployments(_ context.Context, request *weirv1.ListDeploymentsRequest, _ ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
+func (c *failingCluster) ListDeployments(_ context.Context, request *weirv1.ListDeploymentsRequest, _ ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
 	if request.GetWhat() != "failed" {
 		return &weirv1.ListDeploymentsResponse{}, nil
 	}
@@ -77,16 +77,16 @@ func (c *servingCluster) ListDeployments(_ context.Context, request *weirv1.List
 	return &weirv1.ListDeploymentsResponse{Deployments: []*weirv1.Deployment{d}, Total: 3}, nil
 }
 
-func TestDeploySaysWhyAVersionDoesNotAnswer(t *testing.T) {
-	cluster := new(servingCluster)
+func TestDeployReportsLoadFailures(t *testing.T) {
+	cluster := new(failingCluster)
 	err := deploy(t.Context(), cluster, make([]string, maxDeployments+1), true, new(strings.Builder))
 	const want = "price: version 2 cannot be served: weights.safetensors is damaged\nversion 1 is still serving\nand 2 more"
-	if err == nil || err.Error() != want || cluster.asked != maxDeployments+1 {
-		t.Errorf("%d are deployed, got %v, want %s", cluster.asked, err, want)
+	if err == nil || err.Error() != want || cluster.submitted != maxDeployments+1 {
+		t.Errorf("submitted %d deployments, got %v, want %s", cluster.submitted, err, want)
 	}
 }
 
-func TestShare(t *testing.T) {
+func TestParseFraction(t *testing.T) {
 	for text, want := range map[string]float64{"0.1": 0.1, "10%": 0.1, "25 %": 0.25, "1": 1, "0": 0, "110%": 0, "many": 0} {
 		if got, err := parseFraction(text); got != want || (err == nil) != (want > 0) {
 			t.Errorf("%s is %v (%v), want %v", text, got, err, want)
@@ -94,8 +94,9 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// TestShareFlags takes what people write for a share, and leaves it to the operator which ones it takes.
-func TestShareFlags(t *testing.T) {
+// TestFractionFlags checks that the flags accept fractions and percentages, and leave range checks to the deploy
+// operator.
+func TestFractionFlags(t *testing.T) {
 	for text, want := range map[string]float64{"0.1": 0.1, "10%": 0.1, "0": 0, "7": 7} {
 		for _, flag := range []string{"traffic", "log"} {
 			flags := NewDeployCommand().Flags()
@@ -109,7 +110,7 @@ func TestShareFlags(t *testing.T) {
 	}
 }
 
-func TestDeploymentIsShownAsASentenceFirst(t *testing.T) {
+func TestPrintDeployment(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var out strings.Builder
 	mean := func(x float64) *weirv1.RecordMean { return &weirv1.RecordMean{Records: 900, Mean: &x} }
@@ -183,24 +184,24 @@ func (c slowGateway) ListDeployments(_ context.Context, r *weirv1.ListDeployment
 }
 
 func TestWaitForGatewaysIsBounded(t *testing.T) {
-	for delay, least := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, time.Hour: 9 * time.Second} {
+	for delay, minWait := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, time.Hour: 9 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			err := awaitDeployments(t.Context(), slowGateway{confirms: began.Add(delay)}, 1)
-			if took := time.Since(began); err != nil || took < least || took > min(delay, gatewayTimeout) {
-				t.Errorf("a gateway that needs %v: returned after %v, %v", delay, took, err)
+			start := time.Now()
+			err := awaitDeployments(t.Context(), slowGateway{confirms: start.Add(delay)}, 1)
+			if elapsed := time.Since(start); err != nil || elapsed < minWait || elapsed > min(delay, gatewayTimeout) {
+				t.Errorf("a gateway that needs %v: returned after %v, %v", delay, elapsed, err)
 			}
 		})
 	}
 }
 
-// remover is a cluster with deployments.
-type remover struct {
+// removableDeployments is a cluster that supports only DeleteDeployment.
+type removableDeployments struct {
 	weirv1.ControlClient
 	names []string
 }
 
-func (r *remover) DeleteDeployment(_ context.Context, request *weirv1.DeleteDeploymentRequest, _ ...grpc.CallOption) (*weirv1.DeleteDeploymentResponse, error) {
+func (r *removableDeployments) DeleteDeployment(_ context.Context, request *weirv1.DeleteDeploymentRequest, _ ...grpc.CallOption) (*weirv1.DeleteDeploymentResponse, error) {
 	i := slices.Index(r.names, request.GetName())
 	if i < 0 {
 		return nil, status.Errorf(codes.NotFound, "there is no deployment %q", request.GetName())
@@ -209,18 +210,18 @@ func (r *remover) DeleteDeployment(_ context.Context, request *weirv1.DeleteDepl
 	return new(weirv1.DeleteDeploymentResponse), nil
 }
 
-func TestManyDeploymentsAreRemovedAtOnceWhateverIsMissing(t *testing.T) {
-	cluster := &remover{names: []string{"a", "b", "c"}}
+func TestRemoveDeploymentsContinuesAfterErrors(t *testing.T) {
+	cluster := &removableDeployments{names: []string{"a", "b", "c"}}
 	var out strings.Builder
 	err := removeDeployments(t.Context(), cluster, &out, []string{"a", "x", "c", "y"})
-	var exit exitcode.Error // is what people see
+	var exit exitcode.Error // the error that users see
 	if want := "there is no deployment \"x\"\nthere is no deployment \"y\""; !errors.As(err, &exit) || exit.Error() != want {
-		t.Errorf("it says %v, want %s", err, want)
+		t.Errorf("got %v, want %s", err, want)
 	}
 	if !slices.Equal(cluster.names, []string{"b"}) {
-		t.Errorf("%q are left, want b", cluster.names)
+		t.Errorf("remaining deployments: %q, want b", cluster.names)
 	}
 	if want := "stopping deployment a\nstopping deployment c\n"; out.String() != want {
-		t.Errorf("it prints %q, want %q", out.String(), want)
+		t.Errorf("got output %q, want %q", out.String(), want)
 	}
 }

@@ -60,7 +60,7 @@ zero), the model is loaded when a request arrives.`, weirv1.DeploymentAction_DEP
 	return cmd
 }
 
-// removeDeployments removes all that it can, and says which it cannot.
+// removeDeployments removes the named deployments. It continues after a failure and returns all errors.
 func removeDeployments(ctx context.Context, client weirv1.ControlClient, out io.Writer, names []string) error {
 	var problems []error
 	for _, name := range names {
@@ -76,7 +76,7 @@ func removeDeployments(ctx context.Context, client weirv1.ControlClient, out io.
 	}
 	err := errors.Join(problems...)
 	if exit := (exitcode.Error{}); errors.As(err, &exit) {
-		return exitcode.Wrap(exit.Code, errors.New(err.Error())) // all of them, with the code of the first
+		return exitcode.Wrap(exit.Code, errors.New(err.Error())) // all messages, with the first error's exit code
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func newDeploymentShowCommand() *cobra.Command {
 				return err
 			}
 			return format.Write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-				records, _ := client.ShowRecords(ctx, &weirv1.ShowRecordsRequest{Name: args[0]}) // Without them, the rest is shown.
+				records, _ := client.ShowRecords(ctx, &weirv1.ShowRecordsRequest{Name: args[0]}) // optional: on error, the section is omitted
 				return printDeployment(w, response, records, time.Now())
 			})
 		}),
@@ -117,23 +117,23 @@ func newDeploymentShowCommand() *cobra.Command {
 	return cmd
 }
 
-// printDeployment begins with a sentence; figures and history follow.
-func printDeployment(w io.Writer, shown *weirv1.ShowDeploymentResponse, records *weirv1.ShowRecordsResponse, now time.Time) error {
-	d := shown.GetDeployment()
-	fmt.Fprintln(w, shown.GetSummary())
-	if shown.GetVerdict() != "" {
-		fmt.Fprintln(w, shown.GetVerdict())
+// printDeployment prints a deployment's summary, followed by its metrics, replicas and history.
+func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records *weirv1.ShowRecordsResponse, now time.Time) error {
+	d := status.GetDeployment()
+	fmt.Fprintln(w, status.GetSummary())
+	if status.GetVerdict() != "" {
+		fmt.Fprintln(w, status.GetVerdict())
 	}
-	if checks := shown.GetTrial().GetChecks(); checks != "" {
+	if checks := status.GetTrial().GetChecks(); checks != "" {
 		fmt.Fprintln(w, checks)
 	}
 	rows := [][]string{{"VERSION", "TRAFFIC", "REQUESTS/S", "FAILED", "REFUSED", "P50", "P99", "REJECTED (4XX)"}}
-	for _, v := range shown.GetVersions() {
-		gets := percent(v.GetShare())
+	for _, v := range status.GetVersions() {
+		traffic := percent(v.GetShare())
 		if v.GetShadow() {
-			gets = "shadow " + gets
+			traffic = "shadow " + traffic
 		}
-		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), gets, "-", "-", "-", "-", "-", "-"}
+		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), traffic, "-", "-", "-", "-", "-", "-"}
 		if v.GetRequests() > 0 {
 			row = append(row[:2], output.ThreeDigits(v.GetRequestsPerSecond()), percent(v.GetFailed()), percent(v.GetRefused()), milliseconds(v.GetMedianSeconds()), milliseconds(v.GetP99Seconds()), percent(v.GetRejected()))
 		}
@@ -145,7 +145,7 @@ func printDeployment(w io.Writer, shown *weirv1.ShowDeploymentResponse, records 
 			return err
 		}
 	}
-	for _, v := range shown.GetVersions() {
+	for _, v := range status.GetVersions() {
 		if r := v.GetTopRejection(); r != nil {
 			fmt.Fprintf(w, "Most frequent 4xx of %s@%d: %d %s (%s)\n",
 				v.GetModel(), v.GetVersion(), r.GetStatus(), output.OneLine(r.GetMessage()), humanize.Amount(int(r.GetRequests()), "request"))
@@ -183,10 +183,10 @@ func printDeployment(w io.Writer, shown *weirv1.ShowDeploymentResponse, records 
 	return output.Table(w, history)
 }
 
-// maxShownProcesses bounds how many processes are shown. The list as JSON has all.
+// maxShownProcesses limits the serving processes in text output. JSON output has all of them.
 const maxShownProcesses = 8
 
-// printProcesses says where the processes run that answer, and which of them have the version in place in memory.
+// printProcesses lists a deployment's serving processes, and whether each has loaded the current version.
 func printProcesses(w io.Writer, d *weirv1.Deployment) {
 	for i, task := range d.GetTasks() {
 		if i == maxShownProcesses {
@@ -239,7 +239,7 @@ func (opts *deploymentChangeOptions) run(cmd *cobra.Command, args []string) erro
 	})
 }
 
-// fractionFlag is a flag that takes 0.1 and 10%. Whoever gets the number finds out whether it fits.
+// fractionFlag is a flag that accepts 0.1 or 10%. The range of a plain number is validated by its consumer.
 type fractionFlag float64
 
 func (s *fractionFlag) String() string { return strconv.FormatFloat(float64(*s), 'g', -1, 64) }
@@ -255,7 +255,7 @@ func (s *fractionFlag) Set(text string) error {
 	return err
 }
 
-// parseFraction reads 0.1 or 10%.
+// parseFraction parses a fraction in (0, 1], written as 0.1 or 10%.
 func parseFraction(text string) (float64, error) {
 	number, isPercent := strings.CutSuffix(text, "%")
 	share, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
@@ -273,18 +273,18 @@ func changeDeployment(ctx context.Context, client weirv1.ControlClient, request 
 	if err != nil {
 		return err
 	}
-	if response.GetChange() != 0 { // Another version has to be loaded.
+	if response.GetChange() != 0 { // The change loads another version.
 		if err := awaitDeployments(ctx, client, response.GetChange()); err != nil {
 			return err
 		}
 	}
-	shown, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: request.GetName()})
+	status, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: request.GetName()})
 	if err != nil {
 		return err
 	}
-	text := shown.GetSummary()
+	text := status.GetSummary()
 	if request.GetAction() == weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
-		text += " Replicas: " + describeReplicas(shown.GetDeployment()) + "."
+		text += " Replicas: " + describeReplicas(status.GetDeployment()) + "."
 	}
 	return output.Println(out, text)
 }
@@ -317,23 +317,23 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 		if len(d.GetAddresses()) > 0 {
 			address = login.BaseURL(d.GetAddresses()[0], d.GetClosed())
 		}
-		tries := "-"
+		candidate := "-"
 		if trial := d.GetTrial(); trial != nil {
-			tries = fmt.Sprintf("version %d", trial.GetVersion().GetVersion())
+			candidate = fmt.Sprintf("version %d", trial.GetVersion().GetVersion())
 		}
 		l.Rows = append(l.Rows, []string{
 			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()), address,
-			output.Age(d.GetUpdatedAt(), time.Now()), tries, d.GetRunId(),
+			output.Age(d.GetUpdatedAt(), time.Now()), candidate, d.GetRunId(),
 		})
 	}
 	return l
 }
 
-// maxShownValues is how many values of a column are shown of each version. Processes may have told of different ones.
+// maxShownValues limits the slices per column and version. Each serving process may report different values, so their
+// union can be large.
 const maxShownValues = 20
 
-// printRecords says how the records of a deployment differ from those of the training, with a table of its metrics, and one for each column
-// with slices.
+// printRecords prints a deployment's drift summary, a table of its custom metrics, and a table for each sliced column.
 func printRecords(w io.Writer, records *weirv1.ShowRecordsResponse) error {
 	if len(records.GetVersions()) == 0 && records.GetDrift() == "" {
 		return nil
@@ -357,12 +357,12 @@ func printRecords(w io.Writer, records *weirv1.ShowRecordsResponse) error {
 	for _, column := range slices.Sorted(maps.Keys(columns)) {
 		rows := [][]string{append([]string{column, "VERSION", "RECORDS", "PREDICTION"}, slices.Sorted(maps.Keys(names))...)}
 		for _, v := range records.Versions {
-			shown := 0
-			for _, s := range v.GetSlices() { // The most frequent ones come first.
-				if s.GetColumn() != column || shown == maxShownValues {
+			count := 0
+			for _, s := range v.GetSlices() { // sorted by descending frequency
+				if s.GetColumn() != column || count == maxShownValues {
 					continue
 				}
-				shown++
+				count++
 				row := []string{cmp.Or(output.OneLine(s.GetValue()), "(missing)"), versionOf(v), strconv.FormatUint(s.GetRecords(), 10), describeMean(s.GetPrediction())}
 				for _, name := range rows[0][4:] {
 					row = append(row, describeMean(s.GetMetrics()[name]))

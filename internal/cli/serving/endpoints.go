@@ -23,25 +23,27 @@ import (
 // httpClient sends requests to gateways and serving processes.
 type httpClient struct {
 	client http.Client
-	token  string // empty where none is asked for
+	token  string // empty if the cluster requires none
 }
 
-// newHTTPClient returns one for the cluster of the context. In a closed one, other machines take requests by TLS and with a token alone.
-func newHTTPClient(ctx context.Context, closed bool) *httpClient {
-	known := login.FromContext(ctx) // Without one, all is on this machine.
-	dialer := pki.Dialer{Keys: pki.KeyringOf(known.Token), Roles: []pki.Role{pki.Node}, Older: func() bool { return !closed }}
-	a := &httpClient{client: http.Client{Transport: &http.Transport{
+// newHTTPClient returns a client for the cluster in ctx. If authRequired is set, remote endpoints accept only TLS
+// requests with a token.
+func newHTTPClient(ctx context.Context, authRequired bool) *httpClient {
+	cluster := login.FromContext(ctx) // The zero Cluster works for local endpoints.
+	dialer := pki.Dialer{Keys: pki.KeyringOf(cluster.Token), Roles: []pki.Role{pki.Node}, Older: func() bool { return !authRequired }}
+	c := &httpClient{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },
 	}}}
-	if closed && known.Token != "" {
-		a.token = coordinator.ServingToken(known.Token)
+	if authRequired && cluster.Token != "" {
+		c.token = coordinator.ServingToken(cluster.Token)
 	}
-	return a
+	return c
 }
 
-// do sends a body, which may begin with so many bytes of JSON, and waits so long for the answer.
-func (a *httpClient) do(ctx context.Context, timeout time.Duration, method, url string, body []byte, header int) (code int, content []byte, err error) {
+// do sends a request and returns the response's status code and body. If header is positive, it is the length of the
+// JSON that precedes the binary tensor data in body.
+func (c *httpClient) do(ctx context.Context, timeout time.Duration, method, url string, body []byte, header int) (code int, content []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
@@ -51,10 +53,10 @@ func (a *httpClient) do(ctx context.Context, timeout time.Duration, method, url 
 	if header > 0 {
 		request.Header.Set("Inference-Header-Content-Length", strconv.Itoa(header))
 	}
-	if a.token != "" {
-		request.Header.Set("Authorization", "Bearer "+a.token)
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	response, err := a.client.Do(request)
+	response, err := c.client.Do(request)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -63,32 +65,33 @@ func (a *httpClient) do(ctx context.Context, timeout time.Duration, method, url 
 	return response.StatusCode, content, err
 }
 
-// endpoints say where a deployment answers. The coordinators learn of a loss after some seconds, so that none is certain.
+// endpoints lists the addresses that may serve a deployment. Any of them may be down, because the coordinators take a
+// few seconds to detect a failure.
 type endpoints struct {
-	// ready are gateways and replicas that answer, others those that run.
+	// ready lists the gateways and the ready replicas; others lists the replicas that are running but not ready.
 	ready, others []string
-	// closed is set if other machines take requests by TLS and with a token alone.
-	closed bool
+	// authRequired is set if remote endpoints accept only TLS requests with a token.
+	authRequired bool
 }
 
-// findEndpoints looks for a deployment, or for a version such as flats@2.
+// findEndpoints returns the endpoints for a deployment, or for a model version such as flats@2.
 func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment string) (found endpoints, err error) {
 	name, version, hasVersion := strings.Cut(deployment, "@")
 	response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Name: name})
 	if err != nil {
 		return found, err
 	}
-	if found.ready, found.closed, err = findGateways(ctx, client); err != nil {
+	if found.ready, found.authRequired, err = findGateways(ctx, client); err != nil {
 		return found, err
 	}
 	if len(response.GetDeployments()) == 0 {
-		if hasVersion && len(found.ready) > 0 { // It need not be deployed.
+		if hasVersion && len(found.ready) > 0 { // Gateways serve any registered version, deployed or not.
 			return found, nil
 		}
 		return found, exitcode.Usagef("deployment %s not found; list deployments with 'weir deployment ls'", name)
 	}
 	d := response.GetDeployments()[0]
-	if found.closed || hasVersion && version != strconv.FormatUint(d.GetVersion(), 10) {
+	if found.authRequired || hasVersion && version != strconv.FormatUint(d.GetVersion(), 10) {
 		return found, nil
 	}
 	for i, task := range d.GetTasks() {
@@ -103,8 +106,9 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 	return found, nil
 }
 
-// findGateways returns the addresses of the nodes' gateways, which answer for all models. Clusters of the first release have none.
-func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses []string, closed bool, err error) {
+// findGateways returns the addresses of the connected nodes' gateways, which serve all models. Clusters of the first
+// release have none.
+func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses []string, authRequired bool, err error) {
 	response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
 	if err != nil {
 		return nil, false, err
@@ -117,7 +121,7 @@ func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses [
 	return addresses, response.GetClosed(), nil
 }
 
-// statusError is an answer that is no success.
+// statusError is an HTTP response with a status other than 200.
 type statusError struct {
 	address string
 	code    int
@@ -129,15 +133,15 @@ func (e *statusError) Error() string {
 }
 
 const (
-	// hedgeDelay is how long a replica may keep a question before the next one is asked too.
+	// hedgeDelay is how long to wait for an endpoint before also trying the next one.
 	hedgeDelay = 500 * time.Millisecond
-	// metadataTimeout bounds the question what a model takes.
+	// metadataTimeout bounds a request for model metadata.
 	metadataTimeout = 5 * time.Second
 )
 
-// hedgedGet gets a path from the replicas in their order, each as soon as the one before has failed or is late, and returns the first
-// answer and whose it is.
-func (a *httpClient) hedgedGet(ctx context.Context, addresses []string, path string) (address string, content []byte, err error) {
+// hedgedGet sends a hedged GET request: it tries the addresses in order, starting the next as soon as one fails or
+// hedgeDelay passes. It returns the first successful response and its address.
+func (c *httpClient) hedgedGet(ctx context.Context, addresses []string, path string) (address string, content []byte, err error) {
 	type reply struct {
 		address string
 		content []byte
@@ -146,34 +150,34 @@ func (a *httpClient) hedgedGet(ctx context.Context, addresses []string, path str
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	replies := make(chan reply, len(addresses))
-	late := time.NewTicker(hedgeDelay)
-	defer late.Stop()
+	hedgeTimer := time.NewTicker(hedgeDelay)
+	defer hedgeTimer.Stop()
 	err = errors.New("no replicas")
 	for next, waiting := 0, 0; next < len(addresses) || waiting > 0; {
 		if next < len(addresses) {
 			go func(address string) {
-				code, content, err := a.do(ctx, metadataTimeout, http.MethodGet, "http://"+address+path, nil, 0)
+				code, content, err := c.do(ctx, metadataTimeout, http.MethodGet, "http://"+address+path, nil, 0)
 				if err == nil && code != http.StatusOK {
-					var answer struct{ Error string }
-					if json.Unmarshal(content, &answer) != nil || answer.Error == "" {
-						answer.Error = fmt.Sprintf("%.200s", content)
+					var body struct{ Error string }
+					if json.Unmarshal(content, &body) != nil || body.Error == "" {
+						body.Error = fmt.Sprintf("%.200s", content)
 					}
-					err = &statusError{address, code, answer.Error}
+					err = &statusError{address, code, body.Error}
 				}
 				replies <- reply{address, content, err}
 			}(addresses[next])
 			next, waiting = next+1, waiting+1
-			late.Reset(hedgeDelay)
+			hedgeTimer.Reset(hedgeDelay)
 		}
-		for answered := false; !answered; {
+		for advance := false; !advance; {
 			select {
 			case r := <-replies:
 				if r.err == nil {
 					return r.address, r.content, nil
 				}
-				err, waiting, answered = r.err, waiting-1, true
-			case <-late.C:
-				answered = next < len(addresses)
+				err, waiting, advance = r.err, waiting-1, true
+			case <-hedgeTimer.C:
+				advance = next < len(addresses)
 			}
 		}
 	}

@@ -53,25 +53,25 @@ exits with a non-zero code.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVarP(&opts.from.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
+	cmd.Flags().StringVarP(&opts.source.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
 
 type predictOptions struct {
-	from   recordSource
+	source recordSource
 	format output.Format
 }
 
 func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
-	opts.from.values, opts.from.stdin, opts.from.out = args[1:], cmd.InOrStdin(), cmd.OutOrStdout()
-	if opts.from.file == "" && len(opts.from.values) == 0 {
+	opts.source.values, opts.source.stdin, opts.source.out = args[1:], cmd.InOrStdin(), cmd.OutOrStdout()
+	if opts.source.file == "" && len(opts.source.values) == 0 {
 		return exitcode.Usagef("no records; pass them as arguments or with --file")
 	}
-	if opts.from.file != "" && len(opts.from.values) > 0 {
+	if opts.source.file != "" && len(opts.source.values) > 0 {
 		return exitcode.Usagef("pass records either as arguments or with --file, not both")
 	}
-	opts.from.progress.Out, opts.from.progress.Files = cmd.ErrOrStderr(), 1
+	opts.source.progress.Out, opts.source.progress.Files = cmd.ErrOrStderr(), 1
 	if err := opts.format.Validate(); err != nil {
 		return err
 	}
@@ -80,11 +80,11 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		return opts.from.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
+		return opts.source.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
 	})
 }
 
-// recordSource are records to ask about: values of the command line, or a file.
+// recordSource provides the records to predict: command-line values or a file.
 type recordSource struct {
 	values   []string
 	file     string
@@ -93,88 +93,88 @@ type recordSource struct {
 	progress transfer.ReadProgress
 }
 
-// predictAll sends the records in portions, in their order, and writes the answers as they come.
-func (q *recordSource) predictAll(ctx context.Context, p *predictor, to *predictionWriter) error {
+// predictAll sends the records in batches, in order, and writes the predictions as they arrive.
+func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predictionWriter) error {
 	next := p.newBatch()
 	send := func() error {
-		answer, err := p.predict(ctx, next)
+		predictions, err := p.predict(ctx, next)
 		switch {
 		case err != nil:
-		case answer.records() != next.records:
-			err = fmt.Errorf("sent %d records but received %d predictions", next.records, answer.records())
+		case predictions.records() != next.records:
+			err = fmt.Errorf("sent %d records but received %d predictions", next.records, predictions.records())
 		default:
 			next = p.newBatch()
-			q.progress.Clear()
-			return to.add(answer)
+			s.progress.Clear()
+			return w.add(predictions)
 		}
-		if to.records > 0 {
-			err = fmt.Errorf("after the first %s: %w", humanize.Amount(to.records, "record"), err)
+		if w.records > 0 {
+			err = fmt.Errorf("after the first %s: %w", humanize.Amount(w.records, "record"), err)
 		}
 		return err
 	}
-	unsent := error(nil) // the error of a request, and not of the file
-	err := q.read(ctx, p.columns(), func(fields []string, wrong func(int, error) error) error {
+	sendErr := error(nil) // a request error, as opposed to a read error
+	err := s.read(ctx, p.columns(), func(fields []string, fieldError func(int, error) error) error {
 		if field, err := next.add(fields); err != nil {
-			return wrong(field, err)
+			return fieldError(field, err)
 		}
 		if p.isFull(next) {
-			unsent = send()
+			sendErr = send()
 		}
-		return unsent
+		return sendErr
 	})
-	q.progress.Clear()
-	if unsent != nil {
-		return unsent
+	s.progress.Clear()
+	if sendErr != nil {
+		return sendErr
 	}
-	if next.records > 0 { // Those before a wrong one have answers, too.
-		if unsent = send(); unsent != nil {
-			return errors.Join(err, unsent)
+	if next.records > 0 { // Also predict the records that precede an invalid one.
+		if sendErr = send(); sendErr != nil {
+			return errors.Join(err, sendErr)
 		}
 	}
 	if err != nil {
-		if len(q.values) == 1 {
-			if info, missing := os.Stat(q.values[0]); missing == nil && info.Mode().IsRegular() {
-				err = fmt.Errorf("%s is a file; to read records from a file, use --file %s", q.values[0], shell.Quote(q.values[0]))
+		if len(s.values) == 1 {
+			if info, statErr := os.Stat(s.values[0]); statErr == nil && info.Mode().IsRegular() {
+				err = fmt.Errorf("%s is a file; to read records from a file, use --file %s", s.values[0], shell.Quote(s.values[0]))
 			}
 		}
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	if to.records == 0 {
-		return exitcode.Usagef("%s: no records", q.file)
+	if w.records == 0 {
+		return exitcode.Usagef("%s: no records", s.file)
 	}
-	return to.flush()
+	return w.flush()
 }
 
-// read visits the records. Those of the command line have no header.
-func (q *recordSource) read(ctx context.Context, columns []string, visit func(fields []string, wrong func(int, error) error) error) error {
-	path, open := q.file, q.open
-	if q.values != nil && q.file == "" {
+// read calls visit for each record. Command-line values have no header row.
+func (s *recordSource) read(ctx context.Context, columns []string, visit func(fields []string, fieldError func(int, error) error) error) error {
+	path, open := s.file, s.open
+	if s.values != nil && s.file == "" {
 		path, open = "values", func(context.Context, string) (dataloader.Input, error) {
-			return newStreamInput(strings.NewReader(strings.Join(q.values, "\n"))), nil
+			return newStreamInput(strings.NewReader(strings.Join(s.values, "\n"))), nil
 		}
 	}
-	warn := func(note string) { fmt.Fprintln(q.progress.Out, "warning:", note) }
-	return dataloader.ReadRecordsWithNotes(ctx, open, path, columns, q.file == "", warn, visit)
+	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", note) }
+	return dataloader.ReadRecordsWithNotes(ctx, open, path, columns, s.file == "", warn, visit)
 }
 
-// open opens the file. Its progress is shown where the answers do not show it.
-func (q *recordSource) open(ctx context.Context, path string) (dataloader.Input, error) {
+// open opens the input file. It shows read progress unless the predictions already go to a terminal.
+func (s *recordSource) open(ctx context.Context, path string) (dataloader.Input, error) {
 	if path == "-" {
-		return newStreamInput(q.stdin), nil
+		return newStreamInput(s.stdin), nil
 	}
 	if !bucket.IsURL(path) {
-		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() { // such as <(a command)
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() { // a pipe, as from process substitution
 			file, err := os.Open(path)
 			return newStreamInput(file), err
 		}
 	}
-	if output.IsTerminal(q.out) {
+	if output.IsTerminal(s.out) {
 		return source.Open(ctx, path)
 	}
-	return q.progress.Open(ctx, path)
+	return s.progress.Open(ctx, path)
 }
 
-// streamInput is an input that can only be read from front to back.
+// streamInput is an input that supports only sequential reads.
 type streamInput struct{ *bufio.Reader }
 
 func newStreamInput(r io.Reader) streamInput { return streamInput{bufio.NewReader(r)} }
@@ -184,7 +184,7 @@ func (streamInput) ReadAt([]byte, int64) (int, error) {
 	return 0, errors.New("this format must be read from a file, not from a stream")
 }
 
-// Size implements dataloader.Input. Nothing knows it.
+// Size implements dataloader.Input. The size of a stream is unknown.
 func (streamInput) Size() int64 { return -1 }
 
 // Close implements io.Closer.

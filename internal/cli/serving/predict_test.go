@@ -23,12 +23,13 @@ import (
 	"github.com/weir-ml/weir/internal/cli/transfer"
 )
 
-// adder is a model of the numbers a and b and of the text c that predicts a + b, and one more for each byte of c.
-func adder(t *testing.T) *predictor {
+// newAdder returns a predictor for a fake model with the numbers a and b and the string c, which predicts a + b +
+// len(c).
+func newAdder(t *testing.T) *predictor {
 	t.Helper()
 	requests := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if requests++; requests == 3 { // as a server that ends
+		if requests++; requests == 3 { // Simulate a server that is shutting down.
 			http.Error(w, `{"error": "not now"}`, http.StatusServiceUnavailable)
 			return
 		}
@@ -41,7 +42,7 @@ func adder(t *testing.T) *predictor {
 		if err != nil || json.Unmarshal(body[:header], &request) != nil {
 			t.Errorf("%v in %.100q", err, body)
 		}
-		numbers, texts := body[header:], body[header+request.Inputs[0].Parameters.BinaryDataSize:]
+		numbers, stringData := body[header:], body[header+request.Inputs[0].Parameters.BinaryDataSize:]
 		var sums []string
 		for range request.Inputs[0].Shape[0] {
 			value := func() float32 {
@@ -49,8 +50,8 @@ func adder(t *testing.T) *predictor {
 				numbers = numbers[4:]
 				return v
 			}
-			a, b, length := value(), value(), binary.LittleEndian.Uint32(texts)
-			texts = texts[4+length:]
+			a, b, length := value(), value(), binary.LittleEndian.Uint32(stringData)
+			stringData = stringData[4+length:]
 			if b != b {
 				b = -1
 			}
@@ -67,8 +68,8 @@ func adder(t *testing.T) *predictor {
 	return q
 }
 
-// answersTo returns the lines of the answers to a file, and how the asking ended.
-func answersTo(t *testing.T, name, content string) ([]string, error) {
+// predictFile runs predictAll on a file with the given content, and returns the output lines and the error.
+func predictFile(t *testing.T, name, content string) ([]string, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -76,12 +77,12 @@ func answersTo(t *testing.T, name, content string) ([]string, error) {
 	}
 	var out strings.Builder
 	q := recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
-	err := q.predictAll(t.Context(), adder(t), &predictionWriter{out: &out})
+	err := q.predictAll(t.Context(), newAdder(t), &predictionWriter{out: &out})
 	return strings.Split(strings.TrimSpace(out.String()), "\n"), err
 }
 
-// Every record of a file has its answer, in its place, however large the file is and wherever its columns are.
-func TestFilesHaveAllAnswers(t *testing.T) {
+// Every record gets a prediction, in order, for any file size and column order.
+func TestPredictFileCoversAllRecords(t *testing.T) {
 	const records = 3*maxBatchRecords + 5
 	var bare, table, lines strings.Builder
 	table.WriteString("label;c;b;a\n")
@@ -94,13 +95,13 @@ func TestFilesHaveAllAnswers(t *testing.T) {
 	}
 	want = append(want, "served by version 1 of adder")
 	for name, content := range map[string]string{"bare.csv": bare.String(), "records": bare.String(), "table.csv": table.String(), "a.jsonl": lines.String()} {
-		if got, err := answersTo(t, name, content); err != nil || !slices.Equal(got, want) {
+		if got, err := predictFile(t, name, content); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %d lines, %v; want %d", name, len(got), err, len(want))
 		}
 	}
 }
 
-func TestRecordsThatCannotBeAsked(t *testing.T) {
+func TestPredictRejectsInvalidRecords(t *testing.T) {
 	for content, want := range map[string]string{
 		"a,b,c\n1,2,x\n1,two,x\n": `a.csv:3: column b: "two" is not a number`,
 		"1,2,x\n1,2\n":            "a.csv:2: the record has 2 columns",
@@ -109,12 +110,12 @@ func TestRecordsThatCannotBeAsked(t *testing.T) {
 		"1,2\n":                   "a.csv: the first record has 2 values, but there are 3 columns: a, b, c",
 		"a,b,c\n":                 "a.csv: no records",
 	} {
-		got, err := answersTo(t, "a.csv", content)
+		got, err := predictFile(t, "a.csv", content)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		}
 		if whole := strings.HasSuffix(content, "two,x\n") || strings.HasPrefix(content, "1,2,x"); whole && !slices.Equal(got, []string{"PREDICTION", "4"}) {
-			t.Errorf("%q: the record before has the answers %q", content, got)
+			t.Errorf("%q: output for the preceding record is %q", content, got)
 		}
 	}
 	path := filepath.Join(t.TempDir(), "records.csv")
@@ -122,30 +123,30 @@ func TestRecordsThatCannotBeAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := recordSource{values: []string{path}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
-	if err := named.predictAll(t.Context(), adder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "use --file "+path) {
-		t.Errorf("a file in the place of values: %v", err)
+	if err := named.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "use --file "+path) {
+		t.Errorf("file name passed as values: got %v", err)
 	}
-	if got, err := answersTo(t, "a.csv", "a,b,c\n1,NA,NA\n"); err != nil || got[1] != "2" {
+	if got, err := predictFile(t, "a.csv", "a,b,c\n1,NA,NA\n"); err != nil || got[1] != "2" {
 		t.Errorf("a missing value: %q, %v", got, err)
 	}
 }
 
-// nodesAlone is a cluster whose nodes have a gateway, without a deployment.
-type nodesAlone struct {
+// gatewayOnlyCluster is a cluster with a gateway and no deployments.
+type gatewayOnlyCluster struct {
 	weirv1.ControlClient
 	gateway string
 }
 
-func (c nodesAlone) ListDeployments(context.Context, *weirv1.ListDeploymentsRequest, ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
+func (c gatewayOnlyCluster) ListDeployments(context.Context, *weirv1.ListDeploymentsRequest, ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
 	return &weirv1.ListDeploymentsResponse{}, nil
 }
 
-func (c nodesAlone) ListNodes(context.Context, *weirv1.ListNodesRequest, ...grpc.CallOption) (*weirv1.ListNodesResponse, error) {
+func (c gatewayOnlyCluster) ListNodes(context.Context, *weirv1.ListNodesRequest, ...grpc.CallOption) (*weirv1.ListNodesResponse, error) {
 	return &weirv1.ListNodesResponse{Nodes: []*weirv1.Node{{Connected: true, Gateway: c.gateway}}}, nil
 }
 
-// An output is no other one for having the name that ours have.
-func TestOutputsOfOthersMayHaveOurNames(t *testing.T) {
+// An imported model must not be mistaken for a native one because its outputs have the same names.
+func TestImportedOutputsMayUseNativeNames(t *testing.T) {
 	for _, outputs := range []string{
 		`{"name": "probabilities", "datatype": "FP32", "shape": [1, 3], "data": [0, 0.5, 0.5]}`,
 		`{"name": "label", "datatype": "INT64", "shape": [1], "data": [2]}, {"name": "probabilities", "datatype": "FP32", "shape": [1, 3], "data": [0, 0.5, 0.5]}`,
@@ -158,8 +159,8 @@ func TestOutputsOfOthersMayHaveOurNames(t *testing.T) {
 	}
 }
 
-// A version answers without a deployment, and a model from elsewhere has outputs of its own.
-func TestVersionsAreAskedByTheirNames(t *testing.T) {
+// A version can be requested without a deployment, and an imported model's outputs are printed by name.
+func TestPredictByModelVersion(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v2/models/iris/versions/champion":
@@ -167,7 +168,7 @@ func TestVersionsAreAskedByTheirNames(t *testing.T) {
 		case "/v2/models/iris/versions/champion/infer":
 			body, err := io.ReadAll(r.Body)
 			if err != nil || !bytes.HasSuffix(body, []byte("\x01\x00\x00\x003\x02\x00\x00\x0042")) {
-				t.Errorf("asked %q, %v", body, err)
+				t.Errorf("got request %q, %v", body, err)
 			}
 			fmt.Fprint(w, `{"model_name": "iris", "model_version": "7", "outputs": [{"name": "scores", "datatype": "FP64", "shape": [1, 2], "data": [0.5, 2]}, {"name": "label", "datatype": "INT64", "shape": [1], "data": [1]}]}`)
 		default:
@@ -176,7 +177,7 @@ func TestVersionsAreAskedByTheirNames(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	client := nodesAlone{gateway: strings.TrimPrefix(server.URL, "http://")}
+	client := gatewayOnlyCluster{gateway: strings.TrimPrefix(server.URL, "http://")}
 	var out strings.Builder
 	q := recordSource{values: []string{"3,42"}, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
 	p, err := newPredictor(t.Context(), client, "iris@champion")
@@ -195,12 +196,12 @@ func TestVersionsAreAskedByTheirNames(t *testing.T) {
 	}
 }
 
-func TestAnswersSayWhatTheModelHasNeverSeen(t *testing.T) {
-	const portion = `{"model_name":"m","model_version":"1","parameters":{"unknown_share":0.5,"unknown_categories":"store, city"},"outputs":[{"name":"prediction","data":[1,2]}]}`
+func TestPredictReportsUnseenCategories(t *testing.T) {
+	const withUnseen = `{"model_name":"m","model_version":"1","parameters":{"unknown_share":0.5,"unknown_categories":"store, city"},"outputs":[{"name":"prediction","data":[1,2]}]}`
 	known := `{"model_name":"m","model_version":"1","outputs":[{"name":"prediction","data":[1,2,3,4,5,6]}]}`
 	var out strings.Builder
 	all := &predictionWriter{out: &out}
-	for _, content := range []string{known, portion, strings.Replace(portion, "store, city", "city", 1)} {
+	for _, content := range []string{known, withUnseen, strings.Replace(withUnseen, "store, city", "city", 1)} {
 		a, err := parsePredictions(200, []byte(content))
 		if err != nil {
 			t.Fatal(err)

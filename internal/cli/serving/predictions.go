@@ -15,21 +15,21 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 )
 
-// Predictions is what a model says about some records.
+// Predictions holds a model's predictions for a sequence of records.
 type Predictions struct {
 	Model        string `json:"model"`
 	ModelVersion string `json:"model_version"`
-	// Labels are the most probable classes, and Probabilities those of the labels.
+	// Labels are the most probable classes, and Probabilities are their probabilities.
 	Labels        []string  `json:"labels,omitempty"`
 	Probabilities []float32 `json:"probabilities,omitempty"`
-	// Predictions are there instead if the model predicts a number.
+	// Predictions is set instead for a regression model.
 	Predictions []float32 `json:"predictions,omitempty"`
-	// Outputs are those of a model from elsewhere, by their names.
+	// Outputs is set instead for an imported model. It holds one value per record, by output name.
 	Outputs map[string][]json.RawMessage `json:"outputs,omitempty"`
 	unseenCategories
 }
 
-// tensor is one of the Open Inference Protocol.
+// tensor holds the data of an Open Inference Protocol tensor.
 type tensor[T any] struct {
 	Data []T `json:"data,omitempty"`
 }
@@ -49,24 +49,24 @@ func parsePredictions(code int, content []byte) (*Predictions, error) {
 		return nil, errors.New(response.Error)
 	}
 	result := &Predictions{Model: response.ModelName, ModelVersion: response.ModelVersion, unseenCategories: response.Parameters}
-	heads := make([]outputHeader, len(response.Outputs))
+	headers := make([]outputHeader, len(response.Outputs))
 	for i, output := range response.Outputs {
-		if err := json.Unmarshal(output, &heads[i]); err != nil {
+		if err := json.Unmarshal(output, &headers[i]); err != nil {
 			return nil, err
 		}
 	}
-	areOurs := isNativeModel(heads)
+	native := isNativeModel(headers)
 	var probabilities tensor[float32]
 	for i, output := range response.Outputs {
-		head, err := heads[i], error(nil)
+		header, err := headers[i], error(nil)
 		switch {
-		case !areOurs:
-			err = result.addOutput(head.Name, head.Shape, output)
-		case head.Name == "label":
+		case !native:
+			err = result.addOutput(header.Name, header.Shape, output)
+		case header.Name == "label":
 			var labels tensor[string]
 			err = json.Unmarshal(output, &labels)
 			result.Labels = labels.Data
-		case head.Name == "probabilities":
+		case header.Name == "probabilities":
 			err = json.Unmarshal(output, &probabilities)
 		default:
 			var predictions tensor[float32]
@@ -74,7 +74,7 @@ func parsePredictions(code int, content []byte) (*Predictions, error) {
 			result.Predictions = predictions.Data
 		}
 		if err != nil {
-			return nil, fmt.Errorf("output %s: %w", head.Name, err)
+			return nil, fmt.Errorf("output %s: %w", header.Name, err)
 		}
 	}
 	if result.Predictions != nil || result.Outputs != nil {
@@ -89,13 +89,14 @@ func parsePredictions(code int, content []byte) (*Predictions, error) {
 	return result, nil
 }
 
-// outputHeader is what an answer says of an output besides its values.
+// outputHeader is the metadata of an output tensor.
 type outputHeader struct {
 	Name, Datatype string
 	Shape          []int
 }
 
-// isNativeModel reports whether a model of Weir's own has answered: with a label and probabilities, or with one number a record.
+// isNativeModel reports whether the outputs are those of a model that Weir trained: a label and probabilities, or one
+// number per record.
 func isNativeModel(outputs []outputHeader) bool {
 	has := func(name, datatype string) bool {
 		return slices.ContainsFunc(outputs, func(o outputHeader) bool { return o.Name == name && (o.Datatype == datatype || o.Datatype == "") })
@@ -109,14 +110,14 @@ func isNativeModel(outputs []outputHeader) bool {
 	return false
 }
 
-// addOutput takes an output of a model from elsewhere: a value for each record, or a list.
-func (a *Predictions) addOutput(name string, shape []int, content []byte) error {
+// addOutput adds an output tensor of an imported model, split into a scalar or a list for each record.
+func (p *Predictions) addOutput(name string, shape []int, content []byte) error {
 	var values tensor[json.RawMessage]
 	if err := json.Unmarshal(content, &values); err != nil {
 		return err
 	}
-	if a.Outputs == nil {
-		a.Outputs = make(map[string][]json.RawMessage)
+	if p.Outputs == nil {
+		p.Outputs = make(map[string][]json.RawMessage)
 	}
 	list := values.Data
 	if len(shape) > 1 && shape[0] > 0 {
@@ -129,106 +130,106 @@ func (a *Predictions) addOutput(name string, shape []int, content []byte) error 
 			list = append(list, row)
 		}
 	}
-	a.Outputs[name] = list
+	p.Outputs[name] = list
 	return nil
 }
 
-func (a *Predictions) records() int {
-	n := len(a.Labels) + len(a.Predictions)
-	for _, list := range a.Outputs {
-		return max(n, len(list)) // all have as many
+func (p *Predictions) records() int {
+	n := len(p.Labels) + len(p.Predictions)
+	for _, list := range p.Outputs {
+		return max(n, len(list)) // All outputs have the same length.
 	}
 	return n
 }
 
-// predictionWriter prints what a model says, portion by portion, or keeps it for a format that is one document.
+// predictionWriter prints predictions batch by batch as text, or accumulates them for a JSON or YAML document.
 type predictionWriter struct {
 	out      io.Writer
 	format   output.Format
 	all      Predictions
 	versions []string
-	labels   map[string]string // each once, since answers may be very many
+	labels   map[string]string // interns labels, since there may be very many predictions
 	records  int
 	width    int // of the first column
 }
 
-func (w *predictionWriter) add(a *Predictions) error {
-	if w.records += a.records(); !slices.Contains(w.versions, a.ModelVersion) {
-		w.versions = append(w.versions, a.ModelVersion)
+func (w *predictionWriter) add(p *Predictions) error {
+	if w.records += p.records(); !slices.Contains(w.versions, p.ModelVersion) {
+		w.versions = append(w.versions, p.ModelVersion)
 	}
-	w.all.Model, w.all.ModelVersion = a.Model, strings.Join(w.versions, ", ")
-	w.all.unseenCategories.add(a.unseenCategories, a.records(), w.records)
+	w.all.Model, w.all.ModelVersion = p.Model, strings.Join(w.versions, ", ")
+	w.all.unseenCategories.add(p.unseenCategories, p.records(), w.records)
 	if w.format == "text" || w.format == "" {
-		return w.print(a)
+		return w.print(p)
 	}
 	if w.labels == nil {
 		w.labels = make(map[string]string)
 	}
-	for _, label := range a.Labels {
+	for _, label := range p.Labels {
 		if _, known := w.labels[label]; !known {
 			w.labels[label] = label
 		}
 		w.all.Labels = append(w.all.Labels, w.labels[label])
 	}
-	w.all.Probabilities = append(w.all.Probabilities, a.Probabilities...)
-	w.all.Predictions = append(w.all.Predictions, a.Predictions...)
-	if a.Outputs != nil && w.all.Outputs == nil {
+	w.all.Probabilities = append(w.all.Probabilities, p.Probabilities...)
+	w.all.Predictions = append(w.all.Predictions, p.Predictions...)
+	if p.Outputs != nil && w.all.Outputs == nil {
 		w.all.Outputs = make(map[string][]json.RawMessage)
 	}
-	for name, list := range a.Outputs {
+	for name, list := range p.Outputs {
 		w.all.Outputs[name] = append(w.all.Outputs[name], list...)
 	}
 	return nil
 }
 
-// print writes a line for each record, and what the columns are before the first one.
-func (w *predictionWriter) print(a *Predictions) error {
+// print writes a line for each record, preceded by a header for the first batch.
+func (w *predictionWriter) print(p *Predictions) error {
 	var text strings.Builder
-	isFirst := w.records == a.records()
-	if a.Predictions != nil {
+	isFirst := w.records == p.records()
+	if p.Predictions != nil {
 		if isFirst {
 			text.WriteString("PREDICTION\n")
 		}
-		for _, value := range a.Predictions {
+		for _, value := range p.Predictions {
 			text.WriteString(strconv.FormatFloat(float64(value), 'g', -1, 32) + "\n")
 		}
 		_, err := io.WriteString(w.out, text.String())
 		return err
 	}
-	if a.Outputs != nil {
-		return w.printOutputs(a, isFirst)
+	if p.Outputs != nil {
+		return w.printOutputs(p, isFirst)
 	}
-	const head = "LABEL"
-	w.width = max(w.width, len(head))
-	for _, label := range a.Labels {
+	const header = "LABEL"
+	w.width = max(w.width, len(header))
+	for _, label := range p.Labels {
 		w.width = max(w.width, utf8.RuneCountInString(label))
 	}
 	if isFirst {
-		fmt.Fprintf(&text, "%-*s  PROBABILITY\n", w.width, head)
+		fmt.Fprintf(&text, "%-*s  PROBABILITY\n", w.width, header)
 	}
-	for i, label := range a.Labels {
-		fmt.Fprintf(&text, "%-*s  %.4f\n", w.width, label, a.Probabilities[i])
+	for i, label := range p.Labels {
+		fmt.Fprintf(&text, "%-*s  %.4f\n", w.width, label, p.Probabilities[i])
 	}
 	_, err := io.WriteString(w.out, text.String())
 	return err
 }
 
-// printOutputs writes what a model from elsewhere answers, with a column for each output.
-func (w *predictionWriter) printOutputs(a *Predictions, isFirst bool) error {
-	names := slices.Sorted(maps.Keys(a.Outputs))
+// printOutputs writes the predictions of an imported model, with a column for each output.
+func (w *predictionWriter) printOutputs(p *Predictions, isFirst bool) error {
+	names := slices.Sorted(maps.Keys(p.Outputs))
 	var rows [][]string
 	if isFirst {
-		head := make([]string, len(names))
+		header := make([]string, len(names))
 		for i, name := range names {
-			head[i] = strings.ToUpper(output.OneLine(name))
+			header[i] = strings.ToUpper(output.OneLine(name))
 		}
-		rows = append(rows, head)
+		rows = append(rows, header)
 	}
-	for record := range a.records() {
+	for record := range p.records() {
 		row := make([]string, len(names))
 		for i, name := range names {
-			value := a.Outputs[name][record]
-			if json.Unmarshal(value, &row[i]) != nil { // It is no text.
+			value := p.Outputs[name][record]
+			if json.Unmarshal(value, &row[i]) != nil { // not a string
 				row[i] = string(value)
 			}
 		}
@@ -237,7 +238,7 @@ func (w *predictionWriter) printOutputs(a *Predictions, isFirst bool) error {
 	return output.Table(w.out, rows)
 }
 
-// flush writes what is left to say.
+// flush writes the accumulated document, or the footer of text output.
 func (w *predictionWriter) flush() error {
 	return w.format.Write(w.out, &w.all, func(out io.Writer) error {
 		if err := w.all.unseenCategories.print(out); err != nil {
@@ -251,16 +252,17 @@ func (w *predictionWriter) flush() error {
 	})
 }
 
-// unseenCategories says how much of what a model was asked about it has never seen in training.
+// unseenCategories summarizes the categorical values in requests that did not occur in the training data.
 type unseenCategories struct {
-	// UnknownShare is that of the values of categories, and UnknownCategories names the categories that have any.
+	// UnknownShare is the fraction of categorical values that were unseen, and UnknownCategories lists the affected
+	// columns.
 	UnknownShare      float64 `json:"unknown_share,omitempty"`
 	UnknownCategories string  `json:"unknown_categories,omitempty"`
 }
 
-// add takes what an answer says about some more records, of so many in all.
-func (s *unseenCategories) add(more unseenCategories, records, all int) {
-	s.UnknownShare += (more.UnknownShare - s.UnknownShare) * float64(records) / float64(all)
+// add merges the summary of a batch of records into the running average. total includes the batch.
+func (s *unseenCategories) add(more unseenCategories, records, total int) {
+	s.UnknownShare += (more.UnknownShare - s.UnknownShare) * float64(records) / float64(total)
 	if more.UnknownCategories == "" || more.UnknownCategories == s.UnknownCategories {
 		return
 	}
@@ -272,7 +274,7 @@ func (s *unseenCategories) add(more unseenCategories, records, all int) {
 	s.UnknownCategories = strings.Join(slices.Compact(names), ", ")
 }
 
-// print says so in a line, if there is anything to say.
+// print writes a warning if there were unseen values.
 func (s *unseenCategories) print(w io.Writer) error {
 	if s.UnknownCategories == "" {
 		return nil

@@ -19,16 +19,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// predictor asks a deployed model about records, by the Open Inference Protocol v2. The model itself says what it takes.
+// predictor is an Open Inference Protocol v2 client for one model. It reads the model's inputs from its metadata
+// endpoint.
 type predictor struct {
 	client     weirv1.ControlClient
 	http       *httpClient
-	deployment string // with a version, if one is named: flats@2
-	url        string // of the model at an address that answers
+	deployment string // a deployment name, or a model version such as flats@2
+	url        string // the model's URL at a working endpoint
 	inputs     []modelTensor
 	outputs    []modelTensor
-	classes    int  // of an answer; 1 for a number
-	wasReady   bool // at some time, so the model is there, and will be again
+	classes    int  // width of the widest output; 1 for a regression model
+	wasReady   bool // an endpoint has been ready before, so failures are worth retrying
 }
 
 // modelTensor is an input or output of a model.
@@ -39,12 +40,12 @@ type modelTensor struct {
 	Parameters tensorParameters `json:"parameters"`
 }
 
-// tensorParameters say what the protocol does not.
+// tensorParameters are Weir's extensions to a tensor's metadata.
 type tensorParameters struct {
-	// Columns and MissingValues are there for the input that has all numbers.
+	// Columns and MissingValues are set on the input that holds all numeric features.
 	Columns       []string `json:"columns,omitempty"`
 	MissingValues []string `json:"missing_values,omitempty"`
-	// Optional, Kind and Classes are for people.
+	// Optional, Kind and Classes are informational.
 	Optional       []string   `json:"optional,omitempty"`
 	Kind           model.Kind `json:"kind,omitempty"`
 	Classes        []string   `json:"classes,omitempty"`
@@ -53,7 +54,7 @@ type tensorParameters struct {
 
 func (t *modelTensor) isNumeric() bool { return t.Datatype == "FP32" }
 
-// width is the number of values of a record.
+// width returns the number of values per record.
 func (t *modelTensor) width() int {
 	width := 1
 	for _, n := range t.Shape[min(len(t.Shape), 1):] {
@@ -62,80 +63,80 @@ func (t *modelTensor) width() int {
 	return width
 }
 
-// newPredictor finds who answers for a deployment, or for a version such as flats@2, and asks what the model takes.
+// newPredictor connects to a deployment, or a model version such as flats@2, and fetches the model's metadata.
 func newPredictor(ctx context.Context, client weirv1.ControlClient, deployment string) (*predictor, error) {
-	q := &predictor{client: client, deployment: deployment}
-	return q, q.connect(ctx)
+	p := &predictor{client: client, deployment: deployment}
+	return p, p.connect(ctx)
 }
 
-// path returns that of the model in the address of whoever answers.
-func (q *predictor) path() string {
-	name, version, hasVersion := strings.Cut(q.deployment, "@")
+// path returns the model's URL path.
+func (p *predictor) path() string {
+	name, version, hasVersion := strings.Cut(p.deployment, "@")
 	if !hasVersion {
 		return "/v2/models/" + url.PathEscape(name)
 	}
 	return "/v2/models/" + url.PathEscape(name) + "/versions/" + url.PathEscape(version)
 }
 
-// connect finds an address that says what the model takes. When those that were ready do not answer any more, it waits until the coordinators
-// have replaced them.
-func (q *predictor) connect(ctx context.Context) error {
-	began := time.Now()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		found, err := findEndpoints(ctx, q.client, q.deployment)
+// connect finds a working endpoint and fetches the model's metadata. If the replicas were ready but no longer respond,
+// it retries for up to retryTimeout while the coordinators replace them.
+func (p *predictor) connect(ctx context.Context) error {
+	start := time.Now()
+	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
+		found, err := findEndpoints(ctx, p.client, p.deployment)
 		if err != nil {
 			return err
 		}
-		if q.http == nil {
-			q.http = newHTTPClient(ctx, found.closed)
+		if p.http == nil {
+			p.http = newHTTPClient(ctx, found.authRequired)
 		}
-		q.wasReady = q.wasReady || len(found.ready) > 0
-		address, content, err := q.http.hedgedGet(ctx, slices.Concat(found.ready, found.others), q.path())
+		p.wasReady = p.wasReady || len(found.ready) > 0
+		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.others), p.path())
 		if err == nil {
-			q.url = "http://" + address + q.path()
-			return q.parseMetadata(content)
+			p.url = "http://" + address + p.path()
+			return p.parseMetadata(content)
 		}
-		if unknown := (*statusError)(nil); errors.As(err, &unknown) && unknown.code == http.StatusNotFound {
-			return exitcode.Usagef("%s", unknown.message)
+		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
+			return exitcode.Usagef("%s", statusErr.message)
 		}
-		if !q.wasReady {
-			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", q.deployment, q.deployment))
+		if !p.wasReady {
+			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", p.deployment, p.deployment))
 		}
-		if time.Since(began) > retryTimeout {
-			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("request to %s: %w", q.deployment, err))
+		if time.Since(start) > retryTimeout {
+			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("request to %s: %w", p.deployment, err))
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 	}
 }
 
-// parseMetadata reads what the model takes.
-func (q *predictor) parseMetadata(content []byte) error {
+// parseMetadata sets the model's inputs and outputs from a metadata response.
+func (p *predictor) parseMetadata(content []byte) error {
 	var metadata struct{ Inputs, Outputs []modelTensor }
 	if err := json.Unmarshal(content, &metadata); err != nil {
-		return fmt.Errorf("%s: invalid model metadata: %w in %.200q", q.deployment, err, content)
+		return fmt.Errorf("%s: invalid model metadata: %w in %.200q", p.deployment, err, content)
 	}
-	q.inputs, q.outputs, q.classes = metadata.Inputs, metadata.Outputs, 1
+	p.inputs, p.outputs, p.classes = metadata.Inputs, metadata.Outputs, 1
 	for i := range metadata.Outputs {
-		q.classes = max(q.classes, metadata.Outputs[i].width())
+		p.classes = max(p.classes, metadata.Outputs[i].width())
 	}
 	return nil
 }
 
-// columns names the values of a record, in the order in which the model takes them.
-func (q *predictor) columns() []string {
+// columns returns the names of a record's values, in the model's input order.
+func (p *predictor) columns() []string {
 	var names []string
-	for i := range q.inputs {
-		input := &q.inputs[i]
-		switch known := input.Parameters.Columns; {
-		case input.width() == 1 && len(known) == 0:
+	for i := range p.inputs {
+		input := &p.inputs[i]
+		switch columns := input.Parameters.Columns; {
+		case input.width() == 1 && len(columns) == 0:
 			names = append(names, input.Name)
-		case len(known) == input.width():
-			names = append(names, known...)
-		default: // The replica is of the first release, or the model from elsewhere.
+		case len(columns) == input.width():
+			names = append(names, columns...)
+		default: // No column names: an imported model, or a replica of the first release.
 			for j := range input.width() {
 				names = append(names, fmt.Sprintf("%s[%d]", input.Name, j))
 			}
@@ -144,126 +145,126 @@ func (q *predictor) columns() []string {
 	return names
 }
 
-// batch has the records of one request, as binary tensors.
+// batch holds the records of one request as binary tensors.
 type batch struct {
 	inputs  []modelTensor
-	data    [][]byte // of each input
+	data    [][]byte // by input
 	records int
 	bytes   int
 }
 
-func (q *predictor) newBatch() *batch {
-	return &batch{inputs: q.inputs, data: make([][]byte, len(q.inputs))}
+func (p *predictor) newBatch() *batch {
+	return &batch{inputs: p.inputs, data: make([][]byte, len(p.inputs))}
 }
 
-// Bounds of a request: servers take 16 MiB, and answers have a number for each class.
+// Limits of a batch. Servers accept requests of up to 16 MiB, and a response has one number per record and class.
 const (
 	maxBatchRecords = 4096
 	maxBatchBytes   = 4 << 20
 	maxBatchOutputs = 1 << 20
 )
 
-func (q *predictor) isFull(p *batch) bool {
-	return p.records >= min(maxBatchRecords, max(maxBatchOutputs/q.classes, 1)) || p.bytes >= maxBatchBytes
+func (p *predictor) isFull(b *batch) bool {
+	return b.records >= min(maxBatchRecords, max(maxBatchOutputs/p.classes, 1)) || b.bytes >= maxBatchBytes
 }
 
-// add takes the fields of a record. An error comes with the place of the one that is wrong.
-func (p *batch) add(fields []string) (wrong int, err error) {
+// add appends a record. If a field is invalid, it returns the field's index and the error.
+func (b *batch) add(fields []string) (field int, err error) {
 	next := 0
-	for i := range p.inputs {
-		input, before := &p.inputs[i], len(p.data[i])
+	for i := range b.inputs {
+		input, before := &b.inputs[i], len(b.data[i])
 		for _, text := range fields[next : next+input.width()] {
 			if !input.isNumeric() {
-				p.data[i] = append(binary.LittleEndian.AppendUint32(p.data[i], uint32(len(text))), text...)
+				b.data[i] = append(binary.LittleEndian.AppendUint32(b.data[i], uint32(len(text))), text...)
 				next++
 				continue
 			}
-			value := float32(math.NaN()) // The model knows whether it can do without.
+			value := float32(math.NaN()) // NaN marks a missing value; the model decides whether it is allowed.
 			if text = strings.TrimSpace(text); text != "" && !slices.Contains(input.Parameters.MissingValues, text) {
 				if value, err = dataloader.Number(text); err != nil {
 					return next, err
 				}
 			}
-			p.data[i] = binary.LittleEndian.AppendUint32(p.data[i], math.Float32bits(value))
+			b.data[i] = binary.LittleEndian.AppendUint32(b.data[i], math.Float32bits(value))
 			next++
 		}
-		p.bytes += len(p.data[i]) - before
+		b.bytes += len(b.data[i]) - before
 	}
-	p.records++
+	b.records++
 	return 0, nil
 }
 
-// body returns a request, which begins with so many bytes of JSON.
-func (p *batch) body() (body []byte, header int, err error) {
-	inputs := slices.Clone(p.inputs)
+// body encodes the request: header bytes of JSON, followed by the binary tensors.
+func (b *batch) body() (body []byte, header int, err error) {
+	inputs := slices.Clone(b.inputs)
 	for i := range inputs {
 		input := &inputs[i]
 		input.Shape = slices.Clone(input.Shape)
-		input.Shape[0] = p.records
+		input.Shape[0] = b.records
 		if !input.isNumeric() {
-			input.Datatype = "BYTES" // Texts become values of any type, without loss.
+			input.Datatype = "BYTES" // The server converts strings to any type without loss.
 		}
-		input.Parameters = tensorParameters{BinaryDataSize: len(p.data[i])}
+		input.Parameters = tensorParameters{BinaryDataSize: len(b.data[i])}
 	}
 	if body, err = json.Marshal(map[string]any{"inputs": inputs}); err != nil {
 		return nil, 0, err
 	}
-	return slices.Concat(append([][]byte{body}, p.data...)...), len(body), nil
+	return slices.Concat(append([][]byte{body}, b.data...)...), len(body), nil
 }
 
-// retryTimeout is how long an inquiry that was answered before waits for a model that has gone, as when its replicas are replaced.
+// retryTimeout is how long to retry a model that was ready before, such as while its replicas are being replaced.
 const retryTimeout = 30 * time.Second
 
-// predictTimeout is more than a replica allows itself to read a request, compute the answer and send it.
+// predictTimeout exceeds a replica's own deadline for reading, computing and responding.
 const predictTimeout = 40 * time.Second
 
-// predict sends the records of a portion.
-func (q *predictor) predict(ctx context.Context, p *batch) (*Predictions, error) {
-	body, header, err := p.body()
+// predict sends a batch. It retries with backoff after connection errors and the statuses 429 and 503.
+func (p *predictor) predict(ctx context.Context, b *batch) (*Predictions, error) {
+	body, header, err := b.body()
 	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		code, content, err := q.http.do(ctx, predictTimeout, http.MethodPost, q.url+"/infer", body, header)
+	start := time.Now()
+	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
+		code, content, err := p.http.do(ctx, predictTimeout, http.MethodPost, p.url+"/infer", body, header)
 		if err == nil && code != http.StatusServiceUnavailable && code != http.StatusTooManyRequests {
-			q.wasReady = true
+			p.wasReady = true
 			return parsePredictions(code, content)
 		}
-		if !q.wasReady || time.Since(began) > retryTimeout || ctx.Err() != nil {
+		if !p.wasReady || time.Since(start) > retryTimeout || ctx.Err() != nil {
 			if err == nil {
 				return parsePredictions(code, content)
 			}
-			return nil, fmt.Errorf("request to %s: %w", q.deployment, err)
+			return nil, fmt.Errorf("request to %s: %w", p.deployment, err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 		if err != nil {
-			_ = q.connect(ctx) // Otherwise the next try fails as well, and says why.
+			_ = p.connect(ctx) // If this fails, so does the next attempt, which reports the error.
 		}
 	}
 }
 
-// maxResponseBytes bounds what is read of an answer.
+// maxResponseBytes limits how much of a response is read.
 const maxResponseBytes = 64 << 20
 
-// Predict asks about a few records, whose fields are in the order of the model's inputs.
+// Predict returns the predictions for a few records, whose fields are in the order of the model's inputs.
 func Predict(ctx context.Context, client weirv1.ControlClient, deployment string, records [][]string) (*Predictions, error) {
-	q, err := newPredictor(ctx, client, deployment)
+	p, err := newPredictor(ctx, client, deployment)
 	if err != nil {
 		return nil, err
 	}
-	p, width := q.newBatch(), len(q.columns())
+	b, width := p.newBatch(), len(p.columns())
 	for _, record := range records {
 		if len(record) != width {
 			return nil, exitcode.Usagef("record has %d values, but the model expects %d", len(record), width)
 		}
-		if _, err := p.add(record); err != nil {
+		if _, err := b.add(record); err != nil {
 			return nil, exitcode.Wrap(exitcode.Usage, err)
 		}
 	}
-	return q.predict(ctx, p)
+	return p.predict(ctx, b)
 }

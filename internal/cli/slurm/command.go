@@ -25,8 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// commands are called as 'weir squeue', or as 'squeue' through a link. They read options, complain and exit as Slurm's do, so neither
-// cobra's flags nor Weir's exit codes apply to them.
+// commands returns all Slurm commands. Each is invoked as 'weir squeue', or as 'squeue' through a symbolic link.
 func commands() []command {
 	return []command{
 		sbatchCommand(),
@@ -41,24 +40,26 @@ func commands() []command {
 	}
 }
 
-// command is one of Slurm's programs.
+// command is a Slurm-compatible command.
 type command struct {
 	name string
 	// usage follows the name in the help, such as "[OPTIONS] SCRIPT [ARGS]".
 	usage string
-	// short is a line in 'weir --help', and about the rest of the command's own help.
+	// short is the summary in 'weir --help', and about is the description in the command's own help.
 	short, about string
 	// examples are command lines for the help.
 	examples []string
-	// options are without --help, --usage and --version, which all commands have.
+	// options excludes --help, --usage and --version, which all commands have.
 	options slurm.Options
-	// launches is for commands that start a program: its name ends the options, and a mistake in them exits with 255.
+	// launches is set for commands that start a program. Option parsing stops at the program's name, and an option
+	// error exits with 255.
 	launches bool
-	// run does the work. An error is printed as "name: error: …", line by line, and exits with 1; one from exitcode.Silent has its own code.
+	// run executes the command. Each line of its error is printed as "name: error: …", and the exit code is 1, except
+	// for errors from exitcode.Silent.
 	run func(ctx context.Context, call *invocation) error
 }
 
-// invocation is a command line that has been read. Settings of the environment come first in it.
+// invocation is a parsed command line with its I/O streams. Settings from environment variables precede the others.
 type invocation struct {
 	slurm.Line
 	name           string
@@ -66,27 +67,28 @@ type invocation struct {
 	stdout, stderr io.Writer
 }
 
-// notef tells the user something on stderr.
+// notef prints a message to stderr, prefixed with the command's name.
 func (c *invocation) notef(format string, args ...any) {
 	fmt.Fprintf(c.stderr, "%s: %s\n", c.name, fmt.Sprintf(format, args...))
 }
 
-// errorf reports an error after which the command goes on.
+// errorf prints an error without stopping the command.
 func (c *invocation) errorf(format string, args ...any) {
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
 		c.notef("error: %s", line)
 	}
 }
 
-// failf prints a message without the command's name, as Slurm does with some, and returns the error that exits with 1.
+// failf prints a message without the command's name, as Slurm does for some errors, and returns an error with exit code
+// 1.
 func (c *invocation) failf(format string, args ...any) error {
 	fmt.Fprintf(c.stderr, format+"\n", args...)
 	return exitcode.Silent(exitcode.Failed)
 }
 
-// withJobs connects one of these commands to the cluster. Within a job it calls as that job's owner.
-func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	if ticket, ok := ownTicket(); ok && ticket.Token != "" && os.Getenv("WEIR_TOKEN") == "" {
+// withCluster connects to the cluster and calls f. Inside a job, it authenticates as the job's owner.
+func withCluster(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
+	if ticket, ok := currentTicket(); ok && ticket.Token != "" && os.Getenv("WEIR_TOKEN") == "" {
 		return withTicket(ctx, ticket, f)
 	}
 	return login.WithCluster(ctx, f)
@@ -103,7 +105,7 @@ func Execute(ctx context.Context, args []string) (found bool, err error) {
 	return false, nil
 }
 
-// findCommand returns the command that a program of this path stands for.
+// findCommand returns the command whose name is the last element of path.
 func findCommand(path string) (command, bool) {
 	commands := commands()
 	at := slices.IndexFunc(commands, func(c command) bool { return c.name == filepath.Base(path) })
@@ -113,16 +115,17 @@ func findCommand(path string) (command, bool) {
 	return commands[at], true
 }
 
-// execute runs the command with the streams of the process, and prints what goes wrong. The error carries the exit code alone.
+// execute runs the command with the process's standard streams and prints any error. The returned error carries only
+// the exit code.
 func (c command) execute(ctx context.Context, words []string) error {
 	call := &invocation{name: c.name, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
 	err := c.dispatch(control.For(control.Whole(ctx), os.Getenv("WEIR_TEAM")), call, words)
 	var exit exitcode.Error
-	var mistake slurm.OptionError
+	var optionErr slurm.OptionError
 	switch {
 	case err == nil || errors.As(err, &exit) && exit.Err == nil:
 		return err
-	case errors.As(err, &mistake):
+	case errors.As(err, &optionErr):
 		call.notef("%v\nTry \"%s --help\" for more information", err, c.name)
 		if c.launches {
 			return exitcode.Silent(255)
@@ -145,7 +148,7 @@ func (c command) dispatch(ctx context.Context, call *invocation, words []string)
 	switch {
 	case call.Has("help") || call.Has("usage"):
 		_, err = fmt.Fprintf(call.stdout, "Usage: %s %s\n\n%s", c.name, c.usage, c.help())
-	case call.Has("version"): // Programs read the second word to learn what they may ask for.
+	case call.Has("version"): // Tools parse the version number to detect supported features.
 		_, err = fmt.Fprintf(call.stdout, "slurm %s\n", slurm.Release)
 	default:
 		call.Settings = append(options.FromEnvironment(os.LookupEnv), call.Settings...)
@@ -154,7 +157,8 @@ func (c command) dispatch(ctx context.Context, call *invocation, words []string)
 	return err
 }
 
-// allOptions adds those that every command has. -h is --help unless the command has another use for it.
+// allOptions returns the command's options and the common ones. -h means --help unless the command uses it for
+// something else.
 func (c command) allOptions() slurm.Options {
 	help := slurm.Option{Long: "help", Help: "show this help"}
 	if !slices.ContainsFunc(c.options, func(o slurm.Option) bool { return o.Short == 'h' }) {
@@ -169,7 +173,7 @@ func (c command) help() string {
 		"\n\nOptions:\n" + c.allOptions().Help()
 }
 
-// NewCommands returns them as commands of weir, and the one that links them.
+// NewCommands returns the Slurm commands as cobra commands, followed by 'weir slurm-links'.
 func NewCommands() []*cobra.Command {
 	var cmds []*cobra.Command
 	for _, c := range commands() {
@@ -198,26 +202,27 @@ never overwritten.`,
 	})
 }
 
-// createLinks makes all links or, if a name is taken, none. It replaces links to another copy of weir.
-func createLinks(folder string) (names []string, err error) {
+// createLinks creates a symbolic link to this binary for each command. It replaces links to another copy of weir, and
+// creates nothing if any other file is in the way.
+func createLinks(dir string) (names []string, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	for _, c := range commands() {
-		path := filepath.Join(folder, c.name)
+		path := filepath.Join(dir, c.name)
 		target, err := os.Readlink(path)
 		if !errors.Is(err, fs.ErrNotExist) && target != program && filepath.Base(target) != "weir" {
 			return nil, exitcode.Usagef("%s already exists and is not a link to weir; remove it, or use another directory", path)
 		}
 		names = append(names, c.name)
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		path := filepath.Join(folder, name)
-		_ = os.Remove(path) // Symlink fails if it stays.
+		path := filepath.Join(dir, name)
+		_ = os.Remove(path) // If this fails, Symlink reports an error.
 		if err := os.Symlink(program, path); err != nil {
 			return nil, err
 		}

@@ -28,15 +28,15 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
-// What sbatch, srun and salloc have in common.
+// This file holds the code that sbatch, srun and salloc share.
 
-// ownTicket returns that of the job within which this process runs, if there is one.
-func ownTicket() (launch.Ticket, bool) {
+// currentTicket returns the ticket of the job in which this process runs, if any.
+func currentTicket() (launch.Ticket, bool) {
 	ticket, err := launch.ReadTicket(os.Getenv(launch.TicketVariable))
 	return ticket, err == nil
 }
 
-// withTicket calls the coordinators from within a job, as its owner.
+// withTicket connects to the coordinators with a job's ticket, as the job's owner, and calls f.
 func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Context, client weirv1.ControlClient) error) error {
 	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), Older: func() bool { return ticket.Authority == "" }}
 	if ticket.Authority != "" {
@@ -54,7 +54,8 @@ func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Co
 	return exitcode.FromRPC(f(ctx, client.Control()))
 }
 
-// readRequest returns what the options of a call ask for, over those of a script, and prints the notes about them.
+// readRequest builds a job request from the script's directives, the environment and the command line, in increasing
+// order of precedence. It prints the resulting notes unless --quiet is set.
 func readRequest(call *invocation, options slurm.Options, script []slurm.Setting, notes ...string) (*batch.Request, error) {
 	variables := len(options.FromEnvironment(os.LookupEnv))
 	request, err := batch.Read(time.Now(), script, call.Settings[:variables], call.Settings[variables:])
@@ -70,42 +71,43 @@ func readRequest(call *invocation, options slurm.Options, script []slurm.Setting
 	return request, nil
 }
 
-// reportOptionError prints a wrong value of an option, and returns the error with its exit code. Other errors pass.
+// reportOptionError prints an invalid option value as Slurm does, and returns an error with its exit code. Other errors
+// are returned unchanged.
 func reportOptionError(call *invocation, err error) error {
-	var mistake batch.Mistake
+	var optionErr batch.Mistake
 	switch {
-	case !errors.As(err, &mistake):
+	case !errors.As(err, &optionErr):
 		return err
-	case mistake.Fatal:
-		call.notef("fatal: %s", mistake.Text)
+	case optionErr.Fatal:
+		call.notef("fatal: %s", optionErr.Text)
 	default:
-		call.errorf("%s", mistake.Text)
+		call.errorf("%s", optionErr.Text)
 	}
-	return exitcode.Silent(mistake.Code)
+	return exitcode.Silent(optionErr.Code)
 }
 
-// setSubmitContext says in a spec where it is submitted.
+// setSubmitContext records the working directory, host and umask of the submission in spec.
 func setSubmitContext(spec *weirv1.JobSpec) error {
-	here, err := syscall.Getwd() // without links, as Slurm has it
+	cwd, err := syscall.Getwd() // with symbolic links resolved, as in Slurm
 	if err != nil {
 		return fmt.Errorf("getcwd failed: %w", err)
 	}
-	host, _ := os.Hostname() // The job can do without.
-	spec.SubmitDirectory, spec.SubmitHost, spec.Umask = here, host, proto.Uint32(ownUmask())
+	host, _ := os.Hostname() // optional
+	spec.SubmitDirectory, spec.SubmitHost, spec.Umask = cwd, host, proto.Uint32(currentUmask())
 	if !filepath.IsAbs(spec.Directory) {
-		spec.Directory = filepath.Join(here, spec.Directory)
+		spec.Directory = filepath.Join(cwd, spec.Directory)
 	}
 	return nil
 }
 
-// ownUmask is called before this process has goroutines that make files.
-func ownUmask() uint32 {
+// currentUmask returns the process's umask. Reading it changes it briefly, so no other goroutine may be creating files.
+func currentUmask() uint32 {
 	umask := syscall.Umask(0o077)
 	syscall.Umask(umask)
 	return uint32(umask)
 }
 
-// submitJob submits what a request asks for. failure begins the last line of an error, which Slurm's words end.
+// submitJob submits a job request. failure is Slurm's prefix for the last line of a submission error.
 func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClient, request *batch.Request, variables batch.Environment, failure string) (*weirv1.Job, error) {
 	response, err := client.SubmitJob(ctx, &weirv1.SubmitJobRequest{
 		RequestId: cmdline.NewRequestID(), Spec: request.Spec, Terms: request.Terms, Array: request.Value("array"), Priority: request.Priority,
@@ -136,7 +138,7 @@ func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClien
 	return nil, exitcode.Silent(0)
 }
 
-// failedSubmission puts the words for a failure in front of the last line of a refusal.
+// failedSubmission formats a rejected submission as Slurm does, with failure before the last line of the message.
 func failedSubmission(err error, request *batch.Request, failure string) error {
 	message := status.Convert(err).Message()
 	switch status.Code(err) {
@@ -150,8 +152,8 @@ func failedSubmission(err error, request *batch.Request, failure string) error {
 	return errors.New(message[:last] + failure + ": " + message[last:])
 }
 
-// watchJob calls f with a job at once and after each change of its state, until f returns true or the job is over. It outlasts changes of
-// the leader, and returns the last that it has heard.
+// watchJob calls f with a job's current state and after each change, until f returns true or the job finishes. It
+// reconnects after a leader change, and returns the last update.
 func watchJob(ctx context.Context, client weirv1.ControlClient, id uint64, f func(*weirv1.WatchJobResponse) bool) (last *weirv1.WatchJobResponse, err error) {
 	login.StopExplaining(client) // A job may wait for days.
 	ctx, cancel := context.WithCancel(ctx)
@@ -179,5 +181,5 @@ func watchJob(ctx context.Context, client weirv1.ControlClient, id uint64, f fun
 	}
 }
 
-// watchRetryDelay is the pause before a watch that broke begins again.
+// watchRetryDelay is the delay before a broken watch stream is reopened.
 const watchRetryDelay = 100 * time.Millisecond

@@ -59,7 +59,7 @@ func salloc(ctx context.Context, call *invocation) error {
 	}
 	notef := noteFunc(call, request)
 	notef("Granted job allocation %d", ticket.Job)
-	code, err := runWithin(call, command, request.Spec.Directory, ticket, allocation)
+	code, err := runInAllocation(call, command, request.Spec.Directory, ticket, allocation)
 	select {
 	case <-allocation.Ended:
 	default:
@@ -69,7 +69,7 @@ func salloc(ctx context.Context, call *invocation) error {
 	return cmp.Or(err, exitcode.Silent(code))
 }
 
-// noteFunc returns what tells the user a line, unless they want quiet.
+// noteFunc returns call.notef, or a function that does nothing if --quiet is set.
 func noteFunc(call *invocation, request *batch.Request) func(format string, args ...any) {
 	if request.Has("quiet") {
 		return func(string, ...any) {}
@@ -77,27 +77,28 @@ func noteFunc(call *invocation, request *batch.Request) func(format string, args
 	return call.notef
 }
 
-// runWithin runs the command of salloc, and returns its exit code. As in Slurm it goes on if the nodes are taken away.
-func runWithin(call *invocation, words []string, folder string, ticket launch.Ticket, allocation *launch.Allocation) (code int, err error) {
-	private, err := os.MkdirTemp("", "weir-salloc-")
+// runInAllocation runs salloc's command and returns its exit code. As in Slurm, the command keeps running if the
+// allocation is revoked.
+func runInAllocation(call *invocation, words []string, dir string, ticket launch.Ticket, allocation *launch.Allocation) (code int, err error) {
+	tempDir, err := os.MkdirTemp("", "weir-salloc-")
 	if err != nil {
 		return exitcode.Failed, err
 	}
-	defer os.RemoveAll(private) // Its ticket is of no use after the job.
+	defer os.RemoveAll(tempDir) // The ticket is useless after the job.
 	variables := batch.ParseEnvironment(os.Environ())
-	if variables["SLURM_JOB_ID"] != "" { // They describe another job.
+	if variables["SLURM_JOB_ID"] != "" { // Drop the variables of an enclosing job.
 		maps.DeleteFunc(variables, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_") })
 	}
 	maps.Copy(variables, batch.ParseEnvironment(allocation.Environment))
-	variables[launch.TicketVariable], variables["PATH"] = filepath.Join(private, "ticket"), private+string(filepath.ListSeparator)+variables["PATH"]
-	if _, err = createLinks(private); err == nil {
+	variables[launch.TicketVariable], variables["PATH"] = filepath.Join(tempDir, "ticket"), tempDir+string(filepath.ListSeparator)+variables["PATH"]
+	if _, err = createLinks(tempDir); err == nil {
 		err = errors.Join(ticket.Write(variables[launch.TicketVariable]), os.Setenv("PATH", variables["PATH"]))
 	}
 	if err != nil {
 		return exitcode.Failed, err
 	}
 	command := exec.Command(words[0], words[1:]...)
-	command.Dir, command.Env, command.Stdin, command.Stdout, command.Stderr = folder, variables.List(), call.stdin, call.stdout, call.stderr
+	command.Dir, command.Env, command.Stdin, command.Stdout, command.Stderr = dir, variables.List(), call.stdin, call.stdout, call.stderr
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGTERM)
 	defer signal.Stop(signals)
@@ -105,15 +106,15 @@ func runWithin(call *invocation, words []string, folder string, ticket launch.Ti
 		return exitcode.Failed, fmt.Errorf("Unable to exec command %q: %w", words[0], errors.Unwrap(err))
 	}
 	exited := make(chan struct{})
-	go func() { // ends before runWithin does
+	go func() { // exits before runInAllocation returns
 		defer close(exited)
-		_ = command.Wait() // ProcessState has it.
+		_ = command.Wait() // ProcessState has the result.
 	}()
 	for revoked := allocation.Ended; ; {
 		select {
 		case received := <-signals:
-			if received == syscall.SIGHUP || received == syscall.SIGTERM { // The terminal sends the others to the command itself.
-				_ = command.Process.Signal(syscall.SIGHUP) // It may have ended.
+			if received == syscall.SIGHUP || received == syscall.SIGTERM { // The terminal delivers SIGINT and SIGQUIT to the command directly.
+				_ = command.Process.Signal(syscall.SIGHUP) // The process may have exited.
 			}
 		case <-revoked:
 			if revoked = nil; allocation.Ending == weirv1.JobState_JOB_STATE_TIMEOUT {
@@ -130,44 +131,45 @@ func runWithin(call *invocation, words []string, folder string, ticket launch.Ti
 	}
 }
 
-// queuedAfter is how long a job may wait for its nodes before its owner is told that it does.
+// queuedAfter is how long a job waits for nodes before the user is notified that it is queued.
 const queuedAfter = 500 * time.Millisecond
 
-// allocate asks for the nodes of srun or salloc, and returns when the job has them. If it gives up, it cancels the job.
+// allocate submits an interactive job for srun or salloc, and blocks until it has nodes. If it stops waiting, it
+// cancels the job.
 func allocate(ctx context.Context, call *invocation, request *batch.Request, failure string) (ticket launch.Ticket, err error) {
 	request.Spec.Kind, request.Spec.Command = weirv1.JobKind_JOB_KIND_INTERACTIVE, toValidUTF8(call.Args[:min(len(call.Args), 1)])
 	if err := setSubmitContext(request.Spec); err != nil {
 		return ticket, err
 	}
-	patience, err := strconv.ParseUint(cmp.Or(request.Value("immediate"), "1"), 10, 31)
+	timeoutSeconds, err := strconv.ParseUint(cmp.Or(request.Value("immediate"), "1"), 10, 31)
 	if err != nil {
 		return ticket, reportOptionError(call, batch.Mistake{Text: "Invalid --immediate specification", Code: 255})
 	}
 	notef := noteFunc(call, request)
-	err = withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+	err = withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(context.WithoutCancel(ctx), call, client, request, nil, failure)
 		if err != nil {
 			return err
 		}
-		var told sync.WaitGroup
-		told.Add(1)
+		var notified sync.WaitGroup
+		notified.Add(1)
 		queued := time.AfterFunc(queuedAfter, func() {
-			defer told.Done()
+			defer notified.Done()
 			if call.name == "salloc" {
 				notef("Pending job allocation %d", job.Id)
 			}
 			notef("job %d queued and waiting for resources", job.Id)
 		})
-		waiting := ctx
+		waitCtx := ctx
 		if request.Has("immediate") {
 			var cancel context.CancelFunc
-			waiting, cancel = context.WithTimeout(ctx, time.Duration(max(patience, 1))*time.Second)
+			waitCtx, cancel = context.WithTimeout(ctx, time.Duration(max(timeoutSeconds, 1))*time.Second)
 			defer cancel()
 		}
-		last, err := watchJob(waiting, client, job.Id, func(r *weirv1.WatchJobResponse) bool { return r.Address != "" })
+		last, err := watchJob(waitCtx, client, job.Id, func(r *weirv1.WatchJobResponse) bool { return r.Address != "" })
 		waited := !queued.Stop()
 		if waited {
-			told.Wait()
+			notified.Wait()
 		}
 		switch ticket = (launch.Ticket{Job: job.Id, Address: last.GetAddress(), Key: last.GetKey()}); {
 		case ticket.Address != "" && waited:
@@ -176,7 +178,7 @@ func allocate(ctx context.Context, call *invocation, request *batch.Request, fai
 		case ctx.Err() != nil || err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED:
 			call.notef("Job allocation %d has been revoked", job.Id)
 			return abandon(ctx, job.Id, exitcode.Silent(exitcode.Failed))
-		case waiting.Err() != nil:
+		case waitCtx.Err() != nil:
 			return abandon(ctx, job.Id, fmt.Errorf("%s: Requested nodes are busy", failure))
 		case err != nil:
 			return abandon(ctx, job.Id, err)
@@ -188,12 +190,12 @@ func allocate(ctx context.Context, call *invocation, request *batch.Request, fai
 	return ticket, err
 }
 
-// abandon cancels a job that its srun or salloc cannot use, and returns the reason. If the cluster does not hear of it, the job ends soon after
-// its start, for want of a holder.
+// abandon cancels a job that its srun or salloc cannot use, and returns reason. Canceling is best effort: a job that no
+// client holds ends soon after it starts.
 func abandon(ctx context.Context, id uint64, reason error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
 	defer cancel()
-	_ = withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error { // see above
+	_ = withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		_, err := client.ChangeJobs(ctx, &weirv1.ChangeJobsRequest{
 			RequestId: cmdline.NewRequestID(), Jobs: []*weirv1.JobID{{Id: id}}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL},
 		})

@@ -67,7 +67,7 @@ func sbatch(ctx context.Context, call *invocation) error {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
 	}
 	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)
-	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(ctx, call, client, request, variables, sbatchFailure)
 		if err != nil {
 			return err
@@ -76,7 +76,7 @@ func sbatch(ctx context.Context, call *invocation) error {
 	})
 }
 
-// readScript returns the script of a call, and the name that its job has by default.
+// readScript returns the batch script and the job's default name.
 func readScript(call *invocation) (script []byte, name string, err error) {
 	from, name := call.stdin, "sbatch"
 	switch {
@@ -89,14 +89,14 @@ func readScript(call *invocation) (script []byte, name string, err error) {
 		if err != nil {
 			return nil, "", fmt.Errorf("Unable to open file %s", call.Args[0])
 		}
-		defer file.Close() // was only read
+		defer file.Close() // read-only
 		from, name = file, strings.ToValidUTF8(filepath.Base(call.Args[0]), "?")
 	}
 	script, err = io.ReadAll(io.LimitReader(from, batch.MaxScriptBytes+1))
 	return script, name, err
 }
 
-// announceJob prints the id of a new job, and waits for its end if that is asked for.
+// announceJob prints the ID of a new job. With --wait, it then waits for the job and returns its exit code.
 func announceJob(ctx context.Context, call *invocation, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
 	if request.Has("parsable") {
 		_, err = fmt.Fprintln(call.stdout, id)
@@ -108,7 +108,7 @@ func announceJob(ctx context.Context, call *invocation, client weirv1.ControlCli
 	}
 	last, err := watchJob(ctx, client, id, func(*weirv1.WatchJobResponse) bool { return false })
 	if ctx.Err() != nil {
-		return exitcode.Silent(interrupted) // The job goes on.
+		return exitcode.Silent(exitInterrupted) // The job keeps running.
 	} else if err != nil {
 		return err
 	}
@@ -118,15 +118,15 @@ func announceJob(ctx context.Context, call *invocation, client weirv1.ControlCli
 	return exitcode.Silent(int(batch.ExitCode(last.GetJob())))
 }
 
-// interrupted is the exit code after Ctrl-C.
-const interrupted = 130
+// exitInterrupted is the exit code after Ctrl-C.
+const exitInterrupted = 130
 
-// workflowOptions are the options that apply to a workflow. Its file says all else for each step.
+// workflowOptions are the options that apply to a workflow. All other settings come from its steps.
 var workflowOptions = []string{
 	"dependency", "hold", "begin", "kill-on-invalid-dep", "parsable", "wait", "job-name", "account", "qos", "nice", "comment", "quiet", "verbose", "test-only",
 }
 
-// sbatchWorkflow submits a workflow as 'weir submit' does, under the terms of a job.
+// sbatchWorkflow submits a workflow as 'weir submit' does, with a job's dependencies, hold and start time.
 func sbatchWorkflow(ctx context.Context, call *invocation) error {
 	var notes []string
 	for i, setting := range call.Settings {
@@ -144,7 +144,7 @@ func sbatchWorkflow(ctx context.Context, call *invocation) error {
 	}
 	submission, err := client.Prepare(ctx, call.Args[0], call.Args[1:])
 	if err != nil {
-		return errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "-p "), " -p ", " ")) // That is how 'weir submit' names an input.
+		return errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "-p "), " -p ", " ")) // sbatch takes inputs without the -p of 'weir submit'.
 	}
 	run := submission.Request
 	run.Terms, run.Note, request.Terms.Name = request.Terms, request.Spec.Comment, request.Spec.Name
@@ -157,7 +157,7 @@ func sbatchWorkflow(ctx context.Context, call *invocation) error {
 		call.notef("%s is valid", call.Args[0])
 		return nil
 	}
-	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
+	return withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
 		if err := submission.Store(ctx, cluster, transfer.UploadProgress()); err != nil {
 			return err
 		}

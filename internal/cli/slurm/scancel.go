@@ -68,7 +68,7 @@ func scancel(ctx context.Context, call *invocation) error {
 	if !filter.Narrows() {
 		return errors.New("No job identification provided") //lint:ignore ST1005 Slurm's words
 	}
-	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		ids := filter.IDs
 		if search {
 			if ids, err = findToCancel(ctx, client, call, filter); err != nil {
@@ -79,7 +79,7 @@ func scancel(ctx context.Context, call *invocation) error {
 	})
 }
 
-// findToCancel returns the live jobs that match and, with --interactive, are confirmed.
+// findToCancel returns the active jobs that match the filter. With --interactive, it asks the user to confirm each.
 func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invocation, filter format.Filter) (ids []slurm.JobID, err error) {
 	view, err := newView(ctx, client)
 	if err != nil {
@@ -89,11 +89,11 @@ func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invoca
 	if err != nil {
 		return nil, err
 	}
-	answers := bufio.NewScanner(call.stdin)
+	input := bufio.NewScanner(call.stdin)
 	for _, match := range filter.Targets(jobs, view) {
 		if call.Has("interactive") {
 			fmt.Fprintf(call.stdout, "Cancel job_id=%s name=%s partition=%s [y/n]? ", match.ID, match.Name, match.Partition)
-			if !answers.Scan() || !strings.HasPrefix(strings.ToLower(answers.Text()), "y") {
+			if !input.Scan() || !strings.HasPrefix(strings.ToLower(input.Text()), "y") {
 				continue
 			}
 		}
@@ -102,7 +102,7 @@ func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invoca
 	return ids, nil
 }
 
-// signalJobs makes one request for all whole jobs, and one for each step that is named.
+// signalJobs signals or cancels jobs, with one change for all whole jobs and one for each named job step.
 func signalJobs(ctx context.Context, client weirv1.ControlClient, call *invocation, ids []slurm.JobID, signal string) (failure error) {
 	var steps []string
 	for _, id := range ids {
@@ -132,8 +132,8 @@ func signalJobs(ctx context.Context, client weirv1.ControlClient, call *invocati
 	return failure
 }
 
-// signalChange cancels by SIGKILL, unless it is meant for one call of srun. If the signal is spelled out, it also ends the grace of a job
-// that was cancelled before.
+// signalChange returns the change that delivers a signal. SIGKILL cancels the job, unless it targets a single srun
+// step. An explicit --signal=KILL also ends the grace period of a job that is already canceled.
 func signalChange(call *invocation, step, name string) *weirv1.JobChange {
 	signal := &weirv1.JobSignal{Name: name}
 	switch number, err := strconv.ParseUint(step, 10, 32); {
@@ -152,14 +152,14 @@ func signalChange(call *invocation, step, name string) *weirv1.JobChange {
 	return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_SIGNAL, Signal: signal}
 }
 
-// jobsPerChange keeps a request, and its entry in the log, small.
+// jobsPerChange bounds the size of a request and of its Raft log entry.
 const jobsPerChange = 500
 
-// changeJobs returns a refusal for each job that stays as it was.
+// changeJobs applies a change to jobs in batches, and returns a refusal for each job that was not changed.
 func changeJobs(ctx context.Context, client weirv1.ControlClient, ids []slurm.JobID, change *weirv1.JobChange) (refusals []*weirv1.JobRefusal, err error) {
-	for some := range slices.Chunk(ids, jobsPerChange) {
+	for chunk := range slices.Chunk(ids, jobsPerChange) {
 		request := &weirv1.ChangeJobsRequest{RequestId: cmdline.NewRequestID(), Change: change}
-		for _, id := range some {
+		for _, id := range chunk {
 			request.Jobs = append(request.Jobs, &weirv1.JobID{Id: id.Number, Indices: id.Indices})
 		}
 		response, err := client.ChangeJobs(ctx, request)

@@ -43,7 +43,7 @@ func scontrolCommand() command {
 		options: slurm.Options{
 			{Long: "oneliner", Short: 'o', Help: "print each job, node or partition on one line"},
 			{Long: "clusters", Short: 'M', Value: "NAME", Aliases: []string{"cluster"}, Variable: "SLURM_CLUSTERS"},
-			{Long: "details", Short: 'd'}, // It always shows all.
+			{Long: "details", Short: 'd'}, // no effect: details are always shown
 			{Long: "all", Short: 'a'},
 			{Long: "hide"},
 			{Long: "local"},
@@ -54,7 +54,7 @@ func scontrolCommand() command {
 	}
 }
 
-// jobVerbs are the commands of scontrol that take a list of jobs and nothing else.
+// jobVerbs are the scontrol commands whose only argument is a list of jobs.
 var jobVerbs = map[string]weirv1.JobChange_Verb{
 	"hold": weirv1.JobChange_VERB_HOLD, "uhold": weirv1.JobChange_VERB_HOLD, "release": weirv1.JobChange_VERB_RELEASE,
 	"requeue": weirv1.JobChange_VERB_REQUEUE, "requeuehold": weirv1.JobChange_VERB_REQUEUE_HOLD,
@@ -89,7 +89,7 @@ func scontrol(ctx context.Context, call *invocation) error {
 	case command == "write":
 		return writeBatchScript(ctx, call, words)
 	}
-	if _, inJob := ownTicket(); inJob && strings.HasPrefix(command, "requeue") {
+	if _, inJob := currentTicket(); inJob && strings.HasPrefix(command, "requeue") {
 		// A job that requeues itself can receive the resulting SIGTERM before the response. SIGKILL still follows.
 		signal.Ignore(syscall.SIGTERM)
 	}
@@ -126,7 +126,7 @@ func scontrolShow(ctx context.Context, call *invocation, words []string) error {
 	})
 }
 
-// showHosts needs no cluster.
+// showHosts expands or compresses a host list. It needs no cluster.
 func showHosts(call *invocation, entity, list string) error {
 	if entity == "hostnames" {
 		list = cmp.Or(list, os.Getenv("SLURM_JOB_NODELIST"), os.Getenv("SLURM_NODELIST"))
@@ -182,14 +182,14 @@ func showNodes(ctx context.Context, client weirv1.ControlClient, call *invocatio
 		return "", err
 	}
 	printed, missing := show(response.GetNodes(), names)
-	if len(missing) > 0 { // Slurm says so on stdout.
+	if len(missing) > 0 { // Slurm prints this error to stdout.
 		fmt.Fprintf(call.stdout, "%s%s %s not found\n", printed, kind, missing[0])
 		return "", exitcode.Silent(exitcode.Failed)
 	}
 	return printed, nil
 }
 
-// scontrolChange changes the jobs of a list of ids, or those of a name if the list is Name=NAME.
+// scontrolChange applies a change to a list of job IDs, or to the user's jobs with a name if list is Name=NAME.
 func scontrolChange(ctx context.Context, call *invocation, list string, change *weirv1.JobChange) error {
 	key, name, keyed := strings.Cut(list, "=")
 	byName := keyed && slurm.Keyword(key, "jobid", "name", "jobname") != "jobid"
@@ -200,9 +200,9 @@ func scontrolChange(ctx context.Context, call *invocation, list string, change *
 	if !byName && (err != nil || len(ids) == 0) {
 		return call.failf("Invalid job id specified for job %s", list)
 	}
-	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		if byName {
-			if ids, err = ownJobsNamed(ctx, client, name); err != nil {
+			if ids, err = jobsNamed(ctx, client, name); err != nil {
 				return err
 			}
 		}
@@ -214,7 +214,7 @@ func scontrolChange(ctx context.Context, call *invocation, list string, change *
 	})
 }
 
-func ownJobsNamed(ctx context.Context, client weirv1.ControlClient, name string) (ids []slurm.JobID, err error) {
+func jobsNamed(ctx context.Context, client weirv1.ControlClient, name string) (ids []slurm.JobID, err error) {
 	view, err := newView(ctx, client)
 	if err != nil {
 		return nil, err
@@ -238,7 +238,7 @@ func scontrolUpdate(ctx context.Context, call *invocation, words []string) error
 	if update.Job != nil {
 		return scontrolChange(ctx, call, update.Jobs, update.Job)
 	}
-	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
+	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
 		for _, node := range update.Nodes {
 			if update.Drain == nil {
 				_, err = client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: node})
@@ -266,7 +266,7 @@ func writeBatchScript(ctx context.Context, call *invocation, words []string) err
 		return err
 	}
 	path := append(words, fmt.Sprintf("slurm-%d.sh", id.Number))[2]
-	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		response, err := client.ListJobs(ctx, &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: id.Number, Indices: id.Indices}}, Scripts: true})
 		if err != nil {
 			return err

@@ -68,19 +68,20 @@ func srun(ctx context.Context, call *invocation) error {
 	}
 	job := launch.Open(ticket)
 	defer job.Close()
-	lasting := context.WithoutCancel(ctx) // Signals are for the tasks from here on.
+	detached := context.WithoutCancel(ctx) // From here on, signals are forwarded to the tasks instead.
 	if request.Has("jobid") {
-		end, err := runStep(lasting, call, request, job, step)
+		end, err := runStep(detached, call, request, job, step)
 		return cmp.Or(err, exitcode.Silent(launch.ExitCode(end)))
 	}
-	allocation, err := job.Hold(lasting)
+	allocation, err := job.Hold(detached)
 	if err != nil {
 		return abandon(ctx, ticket.Job, err)
 	}
-	// The step is the whole job. The job has chosen its nodes, and may have derived its tasks from its GPUs.
-	tasks, _ := strconv.ParseUint(batch.ParseEnvironment(allocation.Environment)["SLURM_NTASKS"], 10, 32) // Without it there is one on each node.
+	// The step spans the whole job, which has already chosen its nodes and may have derived its task count from its
+	// GPUs.
+	tasks, _ := strconv.ParseUint(batch.ParseEnvironment(allocation.Environment)["SLURM_NTASKS"], 10, 32) // 0 means one task per node.
 	step.Request.Tasks, step.Request.RequiredNodes = uint32(tasks), nil
-	end, err := runStep(lasting, call, request, job, step)
+	end, err := runStep(detached, call, request, job, step)
 	if err != nil {
 		allocation.Release(exitcode.Failed, 0)
 		return err
@@ -94,10 +95,10 @@ func srun(ctx context.Context, call *invocation) error {
 	return exitcode.Silent(launch.ExitCode(end))
 }
 
-// newJobOptions are the options of srun that only a new job can follow.
+// newJobOptions are the options of srun that apply only to a new job, not to a step of an existing one.
 var newJobOptions = []string{"dependency", "begin", "hold", "signal", "test-only"}
 
-// joinJob returns the ticket of the job within which a step runs.
+// joinJob returns the ticket of the existing job in which a step will run, and adapts the step to that job.
 func joinJob(ctx context.Context, call *invocation, request *batch.Request, step *launch.Step) (launch.Ticket, error) {
 	id, err := strconv.ParseUint(request.Value("jobid"), 10, 64)
 	if err != nil {
@@ -107,18 +108,18 @@ func joinJob(ctx context.Context, call *invocation, request *batch.Request, step
 		return launch.Ticket{}, fmt.Errorf("--%s applies only to a new job, not to a step of job %d", newJobOptions[at], id)
 	}
 	typed := slurm.Line{Settings: call.Settings[len(batch.SrunOptions.FromEnvironment(os.LookupEnv)):]}
-	if typed.Has("ntasks-per-node") && !typed.Has("ntasks") { // It wins over the tasks of the whole job.
+	if typed.Has("ntasks-per-node") && !typed.Has("ntasks") { // It overrides the task count inherited from the job.
 		step.Request.Tasks = 0
 	}
-	if had, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !typed.Has("jobid") && request.Spec.MemoryPerNode > had {
+	if jobMemory, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !typed.Has("jobid") && request.Spec.MemoryPerNode > jobMemory {
 		return launch.Ticket{}, fmt.Errorf("Unable to create step for job %d: Memory specification can not be satisfied", id)
 	}
 	step.Limit = time.Duration(request.Spec.TimeLimitMs) * time.Millisecond
-	if ticket, ok := ownTicket(); ok && ticket.Job == id {
+	if ticket, ok := currentTicket(); ok && ticket.Job == id {
 		return ticket, nil
 	}
 	var last *weirv1.WatchJobResponse
-	err = withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
+	err = withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
 		last, err = watchJob(ctx, client, id, func(*weirv1.WatchJobResponse) bool { return true })
 		return err
 	})
@@ -135,10 +136,11 @@ func joinJob(ctx context.Context, call *invocation, request *batch.Request, step
 	default:
 		err = errors.New("Job/step already completing or completed")
 	}
-	return launch.Ticket{}, fmt.Errorf("Unable to confirm allocation for job %d: %v", id, err) // Its exit code is not that of srun.
+	return launch.Ticket{}, fmt.Errorf("Unable to confirm allocation for job %d: %v", id, err) // %v drops the exit code of err.
 }
 
-// stepOf returns the step that the options ask for. closeFiles is called after its end, also after an error.
+// stepOf returns the job step that the options describe. The caller must call closeFiles after the step ends, even on
+// error.
 func stepOf(call *invocation, request *batch.Request) (step launch.Step, closeFiles func(), err error) {
 	spec := request.Spec
 	var files []*os.File
@@ -185,20 +187,21 @@ func stepOf(call *invocation, request *batch.Request) (step launch.Step, closeFi
 	return step, closeFiles, err
 }
 
-// redirect lets a step read and write files. As in Slurm, srun opens one whose name has no pattern, and the nodes open the others.
+// redirect applies --input, --output and --error to a step, and returns the files that it opened. As in Slurm, srun
+// opens a file whose name has no % pattern, and the nodes open the others.
 func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err error) {
 	open := func(name string, flags int) (*os.File, error) {
-		file, err := os.OpenFile(batch.Names{}.Expand(name, spec.Directory), flags, 0o666) //nolint:gosec // The umask decides.
+		file, err := os.OpenFile(batch.Names{}.Expand(name, spec.Directory), flags, 0o666) //nolint:gosec // The umask applies.
 		files = append(files, file)
 		return file, err
 	}
-	ofNodes := func(name string) bool { return name == "none" || strings.Contains(name, "%") }
-	rank, notRank := strconv.ParseUint(spec.Input, 10, 32)
+	openedOnNodes := func(name string) bool { return name == "none" || strings.Contains(name, "%") }
+	rank, rankErr := strconv.ParseUint(spec.Input, 10, 32)
 	switch {
 	case spec.Input == "" || spec.Input == "all":
-	case notRank == nil:
+	case rankErr == nil:
 		step.Start.InputRank = proto.Uint32(uint32(rank))
-	case ofNodes(spec.Input):
+	case openedOnNodes(spec.Input):
 		step.Stdin, step.Start.Input = nil, spec.Input
 	default:
 		if step.Stdin, err = open(spec.Input, os.O_RDONLY); err != nil {
@@ -216,7 +219,7 @@ func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err er
 	}{{spec.Output, &step.Start.Output, &step.Stdout}, {cmp.Or(spec.Error, spec.Output), &step.Start.Error, &step.Stderr}} {
 		switch {
 		case stream.name == "" || stream.name == "all":
-		case ofNodes(stream.name):
+		case openedOnNodes(stream.name):
 			*stream.pattern = stream.name
 		default:
 			if *stream.writer, err = open(stream.name, flags); err != nil {
@@ -227,7 +230,7 @@ func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err er
 	return files, nil
 }
 
-// toValidUTF8 returns words as messages can carry them.
+// toValidUTF8 replaces invalid UTF-8, which protobuf strings cannot carry.
 func toValidUTF8(words []string) (valid []string) {
 	for _, word := range words {
 		valid = append(valid, strings.ToValidUTF8(word, "?"))
@@ -235,7 +238,7 @@ func toValidUTF8(words []string) (valid []string) {
 	return valid
 }
 
-// runStep runs a step with the signals and the terminal of this process.
+// runStep runs a job step, forwarding this process's signals and, with --pty, its terminal.
 func runStep(ctx context.Context, call *invocation, request *batch.Request, job *launch.Job, step launch.Step) (*weirv1.JobStep, error) {
 	if request.Has("pty") {
 		restore, err := attachTerminal(&step)
@@ -250,7 +253,7 @@ func runStep(ctx context.Context, call *invocation, request *batch.Request, job 
 	defer signal.Stop(signals)
 	ctx, cancel := context.WithCancel(ctx)
 	forwarded := make(chan struct{})
-	go func() { // ends before runStep does
+	go func() { // exits before runStep returns
 		defer close(forwarded)
 		forwardSignals(ctx, signals, controls, step, request.Has("quit-on-interrupt"))
 	}()
@@ -259,11 +262,11 @@ func runStep(ctx context.Context, call *invocation, request *batch.Request, job 
 	return job.Run(ctx, step)
 }
 
-// forwardSignals turns the signals of this process into those of its tasks. The first Ctrl-C only asks, the second within a second is passed on,
-// and one more kills.
-func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan<- *weirv1.TasksInput, step launch.Step, atOnce bool) {
+// forwardSignals forwards this process's signals to the tasks. The first Ctrl-C only prints a notice, unless
+// quitOnInterrupt is set. A second one within a second is forwarded, and one more kills the tasks.
+func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan<- *weirv1.TasksInput, step launch.Step, quitOnInterrupt bool) {
 	var lastInterrupt time.Time
-	passed := false
+	forwarded := false
 	for {
 		var received os.Signal
 		select {
@@ -273,7 +276,7 @@ func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan
 		}
 		control := &weirv1.TasksInput{Signal: unix.SignalName(received.(syscall.Signal))}
 		switch received {
-		case syscall.SIGPIPE: // The write that has failed says so.
+		case syscall.SIGPIPE: // The failed write reports the error.
 			continue
 		case syscall.SIGWINCH:
 			if control = (&weirv1.TasksInput{Size: terminalSize()}); step.Start.Terminal == nil {
@@ -282,12 +285,12 @@ func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan
 		case syscall.SIGINT:
 			again := time.Since(lastInterrupt) < time.Second
 			switch lastInterrupt = time.Now(); {
-			case passed:
+			case forwarded:
 				step.Notef("forcing job termination")
 				control.Signal = "SIGKILL"
-			case again || atOnce:
+			case again || quitOnInterrupt:
 				step.Notef("sending Ctrl-C to the tasks")
-				passed = true
+				forwarded = true
 			default:
 				step.Notef("interrupt (one more within 1 sec to abort)")
 				continue
@@ -301,7 +304,7 @@ func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan
 	}
 }
 
-// attachTerminal gives task 0 the terminal of this process: each key goes there as it is typed.
+// attachTerminal puts the terminal in raw mode and connects it to task 0. restore undoes raw mode.
 func attachTerminal(step *launch.Step) (restore func(), err error) {
 	if !term.IsTerminal(unix.Stdin) || step.Start.Input != "" || step.Start.Output != "" {
 		return nil, errors.New("standard input is not a terminal")
@@ -313,10 +316,10 @@ func attachTerminal(step *launch.Step) (restore func(), err error) {
 	step.Start.Terminal, step.Start.InputRank, step.Start.Label = terminalSize(), proto.Uint32(0), false
 	notes := &invocation{name: "srun", stderr: crlfWriter{os.Stderr}}
 	step.Notef = notes.notef
-	return func() { _ = term.Restore(unix.Stdin, before) }, nil // A terminal that has gone needs nothing.
+	return func() { _ = term.Restore(unix.Stdin, before) }, nil // A closed terminal needs no restoring.
 }
 
-// crlfWriter writes lines to a terminal that does not return the carriage by itself.
+// crlfWriter translates LF to CRLF for a terminal in raw mode.
 type crlfWriter struct{ io.Writer }
 
 func (r crlfWriter) Write(p []byte) (int, error) {
@@ -325,6 +328,6 @@ func (r crlfWriter) Write(p []byte) (int, error) {
 }
 
 func terminalSize() *weirv1.TerminalSize {
-	columns, rows, _ := term.GetSize(unix.Stdin) // Programs know 0 as unknown.
+	columns, rows, _ := term.GetSize(unix.Stdin) // 0 means unknown.
 	return &weirv1.TerminalSize{Rows: uint32(rows), Columns: uint32(columns)}
 }

@@ -34,7 +34,7 @@ func OpenDownload(ctx context.Context, client weirv1.ControlClient, request *wei
 	return file, NewStreamReader(stream.Recv, (*weirv1.ReadFileResponse).GetContent), err
 }
 
-// Save writes a file or folder where nothing is. After a break nothing is left of it.
+// Save writes a downloaded file or directory to path, which must not exist. A failed transfer leaves nothing behind.
 func Save(file *weirv1.ReadFileResponse, content io.Reader, path string) (err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return exitcode.Usagef("%s already exists; choose another path", path)
@@ -72,12 +72,12 @@ func Save(file *weirv1.ReadFileResponse, content io.Reader, path string) (err er
 	return os.Rename(part, path)
 }
 
-// Merge receives a folder and returns how many of its files were new at path. Files of the request log have unique
-// names and never change, so an existing file is left as it is. A failed transfer adds nothing.
-func Merge(folder *weirv1.ReadFileResponse, content io.Reader, path string) (added int, err error) {
+// Merge downloads a directory into path, and returns the number of new files. Existing files are kept, because request
+// log files have unique names and never change. A failed transfer adds nothing.
+func Merge(dir *weirv1.ReadFileResponse, content io.Reader, path string) (added int, err error) {
 	path = filepath.Clean(path)
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
-		if err := Save(folder, content, path); err != nil {
+		if err := Save(dir, content, path); err != nil {
 			return 0, err
 		}
 		files, err := os.ReadDir(path)
@@ -132,29 +132,29 @@ func (r *streamReader[M]) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// uploadReportInterval is how long nothing is said of an upload, and the time between two lines about it.
+// uploadReportInterval is the delay before the first progress line of an upload, and the interval between lines.
 const uploadReportInterval = 2 * time.Second
 
-// UploadProgress tells those who wait how far the upload of their files is.
+// UploadProgress returns a callback that periodically prints upload progress to standard error.
 func UploadProgress() client.Progress {
-	told := time.Now()
+	lastReport := time.Now()
 	return func(stored, total int64) {
-		if time.Since(told) >= uploadReportInterval {
-			told = time.Now()
+		if time.Since(lastReport) >= uploadReportInterval {
+			lastReport = time.Now()
 			fmt.Fprintf(os.Stderr, "uploading input files: %s of %s\n", humanize.Bytes(uint64(stored)), humanize.Bytes(uint64(total)))
 		}
 	}
 }
 
-// ReadProgress says on a terminal how far the reading is.
+// ReadProgress shows the progress of reading Files input files, if Out is a terminal.
 type ReadProgress struct {
 	Out       io.Writer
 	Files     int
-	file      int // the one that is read, from 1
+	file      int // the current file, counting from 1
 	lastShown time.Time
 }
 
-// Open opens a file whose reading is shown.
+// Open opens a file and reports the progress of reading it.
 func (p *ReadProgress) Open(ctx context.Context, path string) (dataloader.Input, error) {
 	in, err := source.Open(ctx, path)
 	if err != nil || !output.IsTerminal(p.Out) {
@@ -162,7 +162,7 @@ func (p *ReadProgress) Open(ctx context.Context, path string) (dataloader.Input,
 	}
 	p.file++
 	if p.lastShown.IsZero() {
-		p.lastShown = time.Now() // What takes no time needs no words.
+		p.lastShown = time.Now() // Show nothing for reads that finish quickly.
 	}
 	return &countingInput{Input: in, progress: p}, nil
 }
@@ -174,14 +174,14 @@ func (p *ReadProgress) show(share float64) {
 	}
 }
 
-// Clear removes the line.
+// Clear erases the progress line.
 func (p *ReadProgress) Clear() {
 	if p.file > 0 {
 		fmt.Fprint(p.Out, "\r\x1b[K")
 	}
 }
 
-// countingInput shows how much of a file was read.
+// countingInput counts the bytes that are read from a file and updates the progress line.
 type countingInput struct {
 	dataloader.Input
 	progress *ReadProgress

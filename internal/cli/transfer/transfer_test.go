@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-func TestFetchKeepsWhatCameWhole(t *testing.T) {
+func TestSaveIsAtomic(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const content = "id,prediction\n1,yes\n"
 	file := &weirv1.ReadFileResponse{Name: "predictions.csv", Bytes: uint64(len(content))}
@@ -28,7 +28,7 @@ func TestFetchKeepsWhatCameWhole(t *testing.T) {
 		t.Errorf("a file was overwritten: %v", err)
 	}
 	if err := Save(file, strings.NewReader(content[:5]), "half.csv"); err == nil {
-		t.Error("half a file was taken for a whole one")
+		t.Error("got no error for a truncated download")
 	}
 	if left, err := filepath.Glob("half*"); err != nil || len(left) > 0 {
 		t.Errorf("left over: %q, %v", left, err)
@@ -42,11 +42,11 @@ func TestFetchKeepsWhatCameWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile("report/predictions.csv"); err != nil || string(got) != content {
-		t.Errorf("in the folder: %q, %v", got, err)
+		t.Errorf("in the directory: %q, %v", got, err)
 	}
 }
 
-func TestFetchingRequestsAgainAddsNewFiles(t *testing.T) {
+func TestMergeAddsOnlyNewFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "flats-requests") + "/"
 	fetch := func(content string, cut int, names ...string) (int, error) {
 		var archive bytes.Buffer

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// layFiles creates files, and symbolic links for contents that begin with "-> ". ROOT stands for the root.
-func layFiles(t *testing.T, root string, files map[string]string) {
+// writeTree creates files, and symbolic links for contents that begin with "-> ". ROOT stands for the root.
+func writeTree(t *testing.T, root string, files map[string]string) {
 	t.Helper()
 	for name, content := range files {
 		path := filepath.Join(root, name)
@@ -32,10 +32,10 @@ func layFiles(t *testing.T, root string, files map[string]string) {
 	}
 }
 
-// uploaded returns a copy of a code directory as a node gets it, and the warnings.
-func uploaded(t *testing.T, path string) (string, []string) {
+// uploadedCopy returns a copy of a code directory as a node receives it, and the warnings.
+func uploadedCopy(t *testing.T, path string) (string, []string) {
 	t.Helper()
-	f, err := readFolder(t.Context(), "", path, nil, nil)
+	f, err := readCodeDir(t.Context(), "", path, nil, nil)
 	var packed bytes.Buffer
 	copied := t.TempDir()
 	if err := errors.Join(err, cas.ArchiveRemaining(&packed, f.path, f.files, f.followed...), cas.Unpack(&packed, copied)); err != nil {
@@ -44,9 +44,9 @@ func uploaded(t *testing.T, path string) (string, []string) {
 	return copied, f.warnings
 }
 
-func TestLinksThatLeaveTheCodeAreFollowed(t *testing.T) {
+func TestExternalSymlinksAreFollowed(t *testing.T) {
 	root := t.TempDir()
-	layFiles(t, root, map[string]string{
+	writeTree(t, root, map[string]string{
 		"common/tax.py": "1", "common/.secret": "2", "results/day.csv": "3", "flow/own.py": "4", "large/a.py": "",
 		"flow/relative.py": "-> ../common/tax.py", "flow/absolute.py": "-> ROOT/common/tax.py", "flow/lib": "-> ROOT/common",
 		"flow/alias.py": "-> own.py", "flow/dangling": "-> ../gone", "flow/out": "-> ROOT/results", "flow/up": "-> ..", "flow/large": "-> ../large",
@@ -55,7 +55,7 @@ func TestLinksThatLeaveTheCodeAreFollowed(t *testing.T) {
 	if err := os.Truncate(filepath.Join(root, "large/a.py"), maxCodeBytes+1); err != nil {
 		t.Fatal(err)
 	}
-	copied, warnings := uploaded(t, filepath.Join(root, "flow"))
+	copied, warnings := uploadedCopy(t, filepath.Join(root, "flow"))
 	for name, isLink := range map[string]bool{
 		"relative.py": false, "absolute.py": false, "lib": false, "lib/tax.py": false, "alias.py": true, "dangling": true, "out": true, "up": true, "large": true,
 		"today.csv": true,
@@ -73,36 +73,36 @@ func TestLinksThatLeaveTheCodeAreFollowed(t *testing.T) {
 	}
 }
 
-// In random trees, every path has the content that the kernel finds through the links of the original, also after the
-// original is gone. The Python client must upload the same.
-func TestUploadedCodeReadsLikeTheOriginal(t *testing.T) {
+// In random trees with symbolic links, every path in the upload must have the same content as in the original, even
+// after the original is deleted. The Python client must upload the same content.
+func TestUploadedCodeMatchesOriginal(t *testing.T) {
 	const trees = 20
 	var roots []string
 	want := make(map[string]map[string]string) // by root and path
 	for seed := range uint64(trees) {
-		draw, root := rand.New(rand.NewPCG(seed, 0)), t.TempDir()
+		rng, root := rand.New(rand.NewPCG(seed, 0)), t.TempDir()
 		directories := []string{"flow", "flow/sub", "a", "b", "b/sub", "c"} // Links point to later ones, so there is no cycle.
 		files := make(map[string]string)
 		for i, directory := range directories {
 			files[directory+"/m.py"] = fmt.Sprint(seed, directory)
-			for n := range draw.IntN(3) {
-				target := directories[i+draw.IntN(len(directories)-i)]
-				if target == directory || draw.IntN(2) == 0 {
+			for n := range rng.IntN(3) {
+				target := directories[i+rng.IntN(len(directories)-i)]
+				if target == directory || rng.IntN(2) == 0 {
 					target += "/m.py"
 				}
-				written, _ := filepath.Rel(directory, target)
-				if draw.IntN(3) == 0 {
-					written = "ROOT/" + target
+				linkText, _ := filepath.Rel(directory, target)
+				if rng.IntN(3) == 0 {
+					linkText = "ROOT/" + target
 				}
-				files[fmt.Sprintf("%s/link%d", directory, n)] = "-> " + written
+				files[fmt.Sprintf("%s/link%d", directory, n)] = "-> " + linkText
 			}
 		}
-		layFiles(t, root, files)
+		writeTree(t, root, files)
 		roots, want[root] = append(roots, root), readThroughLinks(filepath.Join(root, "flow"), "")
 	}
 	copies := make(map[string][]string)
 	for _, root := range roots {
-		copied, _ := uploaded(t, filepath.Join(root, "flow"))
+		copied, _ := uploadedCopy(t, filepath.Join(root, "flow"))
 		copies[root] = []string{copied}
 	}
 	if python, err := exec.LookPath("python3"); err == nil {

@@ -21,23 +21,24 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// deriveRun asks for a run like another one, with other values for some of its inputs.
-func deriveRun(ctx context.Context, like string, parameters []string, stderr io.Writer) (*client.Submission, error) {
+// deriveRun prepares a submission for --from-run without a file: it repeats an earlier run's workflow, with parameters
+// overriding its inputs.
+func deriveRun(ctx context.Context, fromRun string, parameters []string, stderr io.Writer) (*client.Submission, error) {
 	submission := &client.Submission{Request: &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), OwnFolders: true}}
 	if len(parameters) == 0 {
 		return submission, nil
 	}
 	return submission, login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) (err error) {
-		submission.Request.Inputs, submission.Request.Files, err = parseInputOverrides(ctx, control, like, parameters, stderr)
+		submission.Request.Inputs, submission.Request.Files, err = parseInputOverrides(ctx, control, fromRun, parameters, stderr)
 		return err
 	})
 }
 
-// prepareFromRun is prepare for a workflow that takes the inputs that it lacks from another run.
-func prepareFromRun(ctx context.Context, path string, parameters []string, like string) (*client.Submission, error) {
+// prepareFromRun prepares a workflow file whose unset inputs are inherited from an earlier run.
+func prepareFromRun(ctx context.Context, path string, parameters []string, fromRun string) (*client.Submission, error) {
 	var run *weirv1.Run
 	if err := login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) error {
-		response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: like})
+		response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: fromRun})
 		run = response.GetRun()
 		return err
 	}); err != nil {
@@ -50,7 +51,7 @@ func prepareFromRun(ctx context.Context, path string, parameters []string, like 
 	return submission, err
 }
 
-// parseInputOverrides reads values for the inputs of a run that exists, as -p gives them.
+// parseInputOverrides parses -p values against the inputs that an existing run declares.
 func parseInputOverrides(ctx context.Context, control weirv1.ControlClient, run string, parameters []string, stderr io.Writer) (map[string]string, []*weirv1.InputFile, error) {
 	if len(parameters) == 0 {
 		return nil, nil, nil
@@ -69,8 +70,8 @@ func parseInputOverrides(ctx context.Context, control weirv1.ControlClient, run 
 	return values, files, nil
 }
 
-// withTeamOfRun returns a context whose calls act for the team of a run, which has the names and secrets that the run uses.
-// It returns ctx if the user has selected a team, or may not submit to that of the run.
+// withTeamOfRun returns a context whose calls act for the run's team, which owns the registry entries and secrets that
+// the run uses. It returns ctx if the user has selected a team, or may not submit to the run's team.
 func withTeamOfRun(ctx context.Context, cmd *cobra.Command, api weirv1.ControlClient, run string) (context.Context, error) {
 	if run == "" || cmdline.Team(cmd) != "" {
 		return ctx, nil
@@ -131,7 +132,7 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 	return compareResults(out, before.GetRun(), after)
 }
 
-// compareResults shows what two runs of one workflow made, and returns an error if it differs.
+// compareResults prints the outputs of two runs of one workflow side by side, and returns an error if any differ.
 func compareResults(w io.Writer, before, after *weirv1.Run) error {
 	rows := [][]string{{"", fmt.Sprintf("RUN %d", before.GetNumber()), fmt.Sprintf("RUN %d", after.GetNumber()), ""}}
 	differences := 0
@@ -159,7 +160,8 @@ func compareResults(w io.Writer, before, after *weirv1.Run) error {
 	return nil
 }
 
-// comparableOutputs returns the outputs of a step that have to be equal whenever it does the same: numbers and texts, but no keys of files.
+// comparableOutputs returns the outputs of a step and its child runs that must be reproducible: numbers and strings,
+// but not file references.
 func comparableOutputs(step *weirv1.Step) map[string]string {
 	values := make(map[string]string)
 	for name, value := range step.GetOutputs() {

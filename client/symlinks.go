@@ -22,7 +22,7 @@ var sourceExtensions = []string{".py", ".sh", ".R", ".jl", ".js", ".rb", ".pl", 
 // followLinks adds the content behind the symbolic links that leave the directory. A link stays a link, with a warning,
 // if its target does not fit, or if it is an absolute link to anything but source files: commands read data or write
 // results through such links.
-func (f *folder) followLinks() {
+func (f *codeDir) followLinks() {
 	budget := int64(maxCodeBytes)
 	for _, name := range f.files {
 		if info, err := os.Lstat(filepath.Join(f.path, name)); err == nil && info.Mode().IsRegular() && info.Size() <= largeInput {
@@ -32,7 +32,7 @@ func (f *folder) followLinks() {
 	hidden := func(base string) bool { return strings.HasPrefix(base, ".") || isCompiled(base) }
 	for _, name := range slices.Sorted(slices.Values(f.files)) {
 		link := filepath.Join(f.path, name)
-		written, err := os.Readlink(link)
+		linkText, err := os.Readlink(link)
 		if err != nil || !cas.Leaves(f.path, name) {
 			continue
 		}
@@ -41,7 +41,7 @@ func (f *folder) followLinks() {
 		var unreadable *fs.PathError
 		if errors.As(err, &unreadable) {
 			err = unreadable.Err
-		} else if filepath.IsAbs(written) && !isSource(name) && !isSource(written) && !slices.ContainsFunc(target.Names, isSource) {
+		} else if filepath.IsAbs(linkText) && !isSource(name) && !isSource(linkText) && !slices.ContainsFunc(target.Names, isSource) {
 			err = errors.New("the link target is an absolute path that contains no source code")
 		}
 		if err != nil {
@@ -49,9 +49,9 @@ func (f *folder) followLinks() {
 				"cache does not detect changes to it; if it is data, declare it as an input of type 'file'", path.Join(f.name, name), err))
 			continue
 		}
-		if filepath.IsAbs(written) && len(target.Names) > 0 {
+		if filepath.IsAbs(linkText) && len(target.Names) > 0 {
 			f.warnings = append(f.warnings, fmt.Sprintf("%s: uploaded as a copy, so files that a step writes there do not reach %s; "+
-				"write to the absolute path directly", path.Join(f.name, name), written))
+				"write to the absolute path directly", path.Join(f.name, name), linkText))
 		}
 		budget -= target.Bytes
 		f.files, f.followed = append(f.files, target.Names...), append(f.followed, target.Links...)

@@ -22,11 +22,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Kind is a kind of things with names and versions, as commands speak of them.
+// Kind is a kind of versioned registry entry: model, dataset or workflow.
 type Kind struct {
-	Name string // as the coordinators call it
+	Name string // as in the API
 	Noun string
-	// Versions returns the versions of a name, oldest first, and the aliases that name them.
+	// Versions returns the version numbers of an entry, oldest first, and its aliases.
 	Versions func(ctx context.Context, client weirv1.ControlClient, name string) (numbers []uint64, aliases map[string]uint64, err error)
 }
 
@@ -62,55 +62,55 @@ func versionNumbers[V interface {
 	return numbers, aliases, err
 }
 
-// resolveVersion returns the number of a version that a person names by number, by alias or as the latest.
-func (n Kind) resolveVersion(ctx context.Context, client weirv1.ControlClient, name, text string) (uint64, error) {
+// resolveVersion resolves a version number, an alias or "latest" to a version number.
+func (k Kind) resolveVersion(ctx context.Context, client weirv1.ControlClient, name, text string) (uint64, error) {
 	if number, err := strconv.ParseUint(text, 10, 64); err == nil && number > 0 {
 		return number, nil
 	}
-	numbers, aliases, err := n.Versions(ctx, client, name)
+	numbers, aliases, err := k.Versions(ctx, client, name)
 	switch {
 	case err != nil:
 		return 0, err
 	case len(numbers) == 0:
-		return 0, exitcode.Usagef("%s %q not found; 'weir %s ls' lists the names", n.Noun, name, n.commandName())
+		return 0, exitcode.Usagef("%s %q not found; 'weir %s ls' lists the names", k.Noun, name, k.commandName())
 	case text == workflow.Latest:
 		return numbers[len(numbers)-1], nil
 	case aliases[text] == 0:
-		return 0, exitcode.Usagef("%s %s has no version %q; use a number, an alias or latest", n.Noun, name, text)
+		return 0, exitcode.Usagef("%s %s has no version %q; use a number, an alias or latest", k.Noun, name, text)
 	}
 	return aliases[text], nil
 }
 
 // commandName returns the name of the command that manages this kind.
-func (n Kind) commandName() string {
-	if n.Name == workflows.Name {
+func (k Kind) commandName() string {
+	if k.Name == workflows.Name {
 		return "operator"
 	}
-	return n.Name
+	return k.Name
 }
 
 const noVersion = "none"
 
-func (n Kind) aliasCommand() *cobra.Command {
+func (k Kind) aliasCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "alias NAME ALIAS VERSION",
 		Short: "Point an alias, such as champion, at a version",
-		Long: `Point NAME@ALIAS at a version of a ` + n.Noun + `. VERSION is a number, another alias or
+		Long: `Point NAME@ALIAS at a version of a ` + k.Noun + `. VERSION is a number, another alias or
 "latest"; "none" removes the alias.
 
 Active runs keep the version that they started with. Moving an alias triggers any schedule
 that watches it.`,
-		Example: `  weir ` + n.commandName() + ` alias digits champion 3
-  weir ` + n.commandName() + ` alias digits champion none`,
+		Example: `  weir ` + k.commandName() + ` alias digits champion 3
+  weir ` + k.commandName() + ` alias digits champion none`,
 		Args: cobra.ExactArgs(3),
-		RunE: cmdline.Connected(n.setAlias),
+		RunE: cmdline.Connected(k.setAlias),
 	}
 }
 
-func (n Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) (err error) {
-	request := &weirv1.SetAliasRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: args[0], Alias: args[1]}
+func (k Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) (err error) {
+	request := &weirv1.SetAliasRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Alias: args[1]}
 	if args[2] != noVersion {
-		if request.Version, err = n.resolveVersion(ctx, client, args[0], args[2]); err != nil {
+		if request.Version, err = k.resolveVersion(ctx, client, args[0], args[2]); err != nil {
 			return err
 		}
 	}
@@ -126,13 +126,14 @@ func (n Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.Co
 	if request.Version == 0 {
 		message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
 	}
-	if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || n.Name != Models.Name || request.Version == 0 {
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || k.Name != Models.Name || request.Version == 0 {
 		return err
 	}
 	return printStaleDeployments(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
 }
 
-// printStaleDeployments says which deployments answer with another version of a model than the one that an alias names now: an alias moves none.
+// printStaleDeployments lists the deployments of a model that serve another version than the alias now points to.
+// Moving an alias does not update deployments.
 func printStaleDeployments(ctx context.Context, client weirv1.ControlClient, out io.Writer, model, alias string, version uint64) error {
 	response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
 	if err != nil {
@@ -151,40 +152,40 @@ func printStaleDeployments(ctx context.Context, client weirv1.ControlClient, out
 	return nil
 }
 
-func (n Kind) removeCommand() *cobra.Command {
+func (k Kind) removeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm NAME@VERSION...",
-		Short: "Delete " + n.Noun + " versions",
-		Long: `Delete versions of a ` + n.Noun + `. A version cannot be deleted while an alias, a deployment or an
+		Short: "Delete " + k.Noun + " versions",
+		Long: `Delete versions of a ` + k.Noun + `. A version cannot be deleted while an alias, a deployment or an
 active run uses it. Version numbers are never reused.`,
-		Example: `  weir ` + n.commandName() + ` rm digits@1 digits@2`,
+		Example: `  weir ` + k.commandName() + ` rm digits@1 digits@2`,
 		Args:    cobra.MinimumNArgs(1),
-		RunE:    cmdline.Connected(n.removeVersions),
+		RunE:    cmdline.Connected(k.removeVersions),
 	}
 }
 
-func (n Kind) removeVersions(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+func (k Kind) removeVersions(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "@")
 		if !ok {
 			return exitcode.Usagef("%s: no version specified; use NAME@VERSION, such as %s@1", arg, arg)
 		}
-		version, err := n.resolveVersion(ctx, client, name, text)
+		version, err := k.resolveVersion(ctx, client, name, text)
 		if err != nil {
 			return err
 		}
-		request := &weirv1.RemoveVersionRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: name, Version: version}
+		request := &weirv1.RemoveVersionRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: name, Version: version}
 		if _, err := client.RemoveVersion(ctx, request); err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", n.Noun, name, version); err != nil {
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", k.Noun, name, version); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// formatSources writes what a version came from.
+// formatSources lists the versions from which a version was derived.
 func formatSources(lineage *weirv1.Lineage) string {
 	var names []string
 	for _, use := range lineage.GetMadeFrom() {
@@ -193,7 +194,7 @@ func formatSources(lineage *weirv1.Lineage) string {
 	return output.OrDash(strings.Join(names, ", "))
 }
 
-// formatUses writes which runs use a version, newest first.
+// formatUses lists the runs that use a version, newest first.
 func formatUses(lineage *weirv1.Lineage) string {
 	const shown = 5
 	var runs []string
@@ -208,80 +209,82 @@ func formatUses(lineage *weirv1.Lineage) string {
 	return output.OrDash(text)
 }
 
-func (n Kind) shareCommand() *cobra.Command {
-	var ended bool
+func (k Kind) shareCommand() *cobra.Command {
+	var revoked bool
 	cmd := &cobra.Command{
 		Use:   "share NAME TEAM",
-		Short: "Share a " + n.Noun + " with another team",
-		Long: `Allow another team to see a ` + n.Noun + ` and use its versions in workflows and deployments.
+		Short: "Share a " + k.Noun + " with another team",
+		Long: `Allow another team to see a ` + k.Noun + ` and use its versions in workflows and deployments.
 Only the owning team can add or delete versions and change aliases. This command requires
 the admin role in the owning team.`,
-		Example: "  weir " + n.Name + " share digits speech\n  weir " + n.Name + " share digits speech --revoke",
+		Example: "  weir " + k.Name + " share digits speech\n  weir " + k.Name + " share digits speech --revoke",
 		Args:    cobra.ExactArgs(2),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			response, err := client.ShareName(ctx, &weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: args[0], Team: args[1], Ended: ended})
+			response, err := client.ShareName(ctx, &weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Team: args[1], Ended: revoked})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprint(cmd.OutOrStdout(), n.describeSharing(args[0], args[1], ended, response.GetTeams()))
+			_, err = fmt.Fprint(cmd.OutOrStdout(), k.describeSharing(args[0], args[1], revoked, response.GetTeams()))
 			return err
 		}),
 	}
-	cmd.Flags().BoolVar(&ended, "revoke", false, "stop sharing; the other team's existing runs and deployments keep running")
+	cmd.Flags().BoolVar(&revoked, "revoke", false, "stop sharing; the other team's existing runs and deployments keep running")
 	cmdline.AliasFlag(cmd.Flags(), "revoke", "end")
 	return cmd
 }
 
-// describeSharing reports which teams a name is shared with, after sharing with team has begun or ended.
-func (n Kind) describeSharing(name, team string, ended bool, teams []string) string {
-	text := fmt.Sprintf("%s %s is shared with: %s\n", n.Noun, name, output.Join(teams))
+// describeSharing reports which teams an entry is shared with, after sharing with team was granted or revoked.
+func (k Kind) describeSharing(name, team string, revoked bool, teams []string) string {
+	text := fmt.Sprintf("%s %s is shared with: %s\n", k.Noun, name, output.Join(teams))
 	if len(teams) == 0 {
-		text = fmt.Sprintf("%s %s is not shared with any team\n", n.Noun, name)
+		text = fmt.Sprintf("%s %s is not shared with any team\n", k.Noun, name)
 	}
-	if !ended {
+	if !revoked {
 		return text
 	}
-	if n.Name == Models.Name {
+	if k.Name == Models.Name {
 		return text + fmt.Sprintf("existing runs of team %s continue, and its deployments of the model keep serving until it removes them\n", team)
 	}
 	return text + fmt.Sprintf("existing runs of team %s continue\n", team)
 }
 
-// register makes a new version, or finds the one with the same content.
+// register adds a version to the registry and prints it. The coordinators return the latest version instead if it has
+// the same content.
 func register(ctx context.Context, control weirv1.ControlClient, version *weirv1.NamedVersion, cmd *cobra.Command) error {
-	began := time.Now()
+	start := time.Now()
 	response, err := control.AddVersion(ctx, &weirv1.AddVersionRequest{RequestId: cmdline.NewRequestID(), Version: version})
 	if err != nil {
 		return err
 	}
 	added := response.GetVersion()
 	note := ""
-	if added.GetCreatedAt().AsTime().Before(began.Add(-time.Minute)) {
+	if added.GetCreatedAt().AsTime().Before(start.Add(-time.Minute)) {
 		note = ", unchanged"
-	} else if same, err := findDuplicateVersion(ctx, control, added); err != nil {
+	} else if duplicate, err := findDuplicateVersion(ctx, control, added); err != nil {
 		return err
-	} else if same > 0 {
-		note = fmt.Sprintf(", with the same content as %s@%d", added.GetName(), same)
+	} else if duplicate > 0 {
+		note = fmt.Sprintf(", with the same content as %s@%d", added.GetName(), duplicate)
 	}
 	return output.Printf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), humanize.Bytes(added.GetBytes()), note)
 }
 
-// findDuplicateVersion returns the newest earlier version with the content of a new one, or 0: a model that learns every day learns it again.
-func findDuplicateVersion(ctx context.Context, control weirv1.ControlClient, added *weirv1.NamedVersion) (same uint64, err error) {
+// findDuplicateVersion returns the newest earlier version with the same content as added, or 0. Users should know of a
+// duplicate, because a model that trains on every new version would see the same data twice.
+func findDuplicateVersion(ctx context.Context, control weirv1.ControlClient, added *weirv1.NamedVersion) (duplicate uint64, err error) {
 	response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: added.GetKind(), Name: added.GetName()})
 	for _, version := range response.GetVersions() {
 		if version.GetDigest() == added.GetDigest() && version.GetVersion() < added.GetVersion() {
-			same = max(same, version.GetVersion())
+			duplicate = max(duplicate, version.GetVersion())
 		}
 	}
-	return same, err
+	return duplicate, err
 }
 
-// versionsCommand lists data sets or workflows.
-func (n Kind) versionsCommand(empty string) *cobra.Command {
-	cmd := cmdline.NewList("ls [NAME]", "List "+n.Noun+" versions and the runs that use them", cobra.MaximumNArgs(1),
+// versionsCommand returns the ls command for datasets or workflows. empty is printed if there are none.
+func (k Kind) versionsCommand(empty string) *cobra.Command {
+	cmd := cmdline.NewList("ls [NAME]", "List "+k.Noun+" versions and the runs that use them", cobra.MaximumNArgs(1),
 		func(ctx context.Context, control weirv1.ControlClient, args []string) (output.List, error) {
-			response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: n.Name, Name: cmdline.OptionalArg(args)})
+			response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: k.Name, Name: cmdline.OptionalArg(args)})
 			l := output.List{Value: output.Messages(response.GetVersions()), EmptyMessage: empty, Header: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, DefaultColumns: 5}
 			for _, v := range response.GetVersions() {
 				l.Rows = append(l.Rows, []string{
@@ -291,5 +294,5 @@ func (n Kind) versionsCommand(empty string) *cobra.Command {
 			}
 			return l, err
 		})
-	return cmdline.WithExamples(cmd, "weir "+n.Name+" ls", "weir "+n.Name+" ls clicks -o wide")
+	return cmdline.WithExamples(cmd, "weir "+k.Name+" ls", "weir "+k.Name+" ls clicks -o wide")
 }

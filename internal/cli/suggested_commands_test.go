@@ -22,8 +22,8 @@ import (
 const placeholder = "§"
 
 var (
-	// adviceForms find a command in a text: in quotes, or at the start of a line and up to its description.
-	adviceForms = []*regexp.Regexp{
+	// suggestionPatterns match a command in a string: in quotes, or on an indented line up to its description.
+	suggestionPatterns = []*regexp.Regexp{
 		regexp.MustCompile(`'(weir [^'\n]+)'`),
 		regexp.MustCompile("`(weir [^`\n]+)`"),
 		regexp.MustCompile(`"(weir [^"\n]+)"`),
@@ -57,7 +57,7 @@ func TestSuggestedCommandsExist(t *testing.T) {
 // notCommands are strings that only look like commands.
 var notCommands = []string{"weir sealed", "weir authority"}
 
-func TestWrongSuggestionsAreFound(t *testing.T) {
+func TestParseCommandRejectsInvalidCommands(t *testing.T) {
 	for _, command := range []string{"weir logs 7", "weir run restart 7", "weir run retry 7 --memory 1GiB", "weir run show 1 2 3"} {
 		if parseCommand(command) == nil {
 			t.Errorf("%q is accepted", command)
@@ -69,8 +69,8 @@ func TestWrongSuggestionsAreFound(t *testing.T) {
 // or a flag without its arguments.
 func parseCommand(line string) error {
 	words := shellWord.FindAllString(line, -1)[1:]
-	if end := slices.IndexFunc(words, func(word string) bool { return strings.ContainsAny(word[:1], "|<>&;#(") }); end >= 0 {
-		words = words[:end]
+	if cancel := slices.IndexFunc(words, func(word string) bool { return strings.ContainsAny(word[:1], "|<>&;#(") }); cancel >= 0 {
+		words = words[:cancel]
 	}
 	root := newRootCommand()
 	root.InitDefaultCompletionCmd()
@@ -142,24 +142,24 @@ func suggestedCommands(t *testing.T, root string) map[string][]string {
 			}
 			return nil
 		}
-		var texts []string
+		var sources []string
 		switch extension := filepath.Ext(name); {
 		case strings.HasSuffix(name, "_test.go"), strings.HasSuffix(name, ".pb.go"), name == "schema.ts":
 		case extension == ".go":
-			texts, err = goStrings(path)
+			sources, err = goStrings(path)
 		case extension == ".py", extension == ".ts", extension == ".tsx":
 			var content []byte
 			content, err = os.ReadFile(path)
-			texts = []string{string(content)}
+			sources = []string{string(content)}
 		}
-		for _, text := range texts {
+		for _, text := range sources {
 			for before := ""; text != before; { // Interpolations nest.
 				before, text = text, computed.ReplaceAllStringFunc(text, hideComputed)
 			}
 			if command := wholeCommand.FindString(text); command != "" {
 				found[path] = append(found[path], command)
 			}
-			for _, form := range adviceForms {
+			for _, form := range suggestionPatterns {
 				for _, match := range form.FindAllStringSubmatch(text, -1) {
 					found[path] = append(found[path], match[1])
 				}
@@ -182,7 +182,7 @@ func hideComputed(part string) string {
 }
 
 // goStrings returns the string literals of a Go file, with concatenations joined.
-func goStrings(path string) (texts []string, err error) {
+func goStrings(path string) (sources []string, err error) {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
@@ -203,11 +203,11 @@ func goStrings(path string) (texts []string, err error) {
 	visit = func(n ast.Node) bool {
 		sum, isBinary := n.(*ast.BinaryExpr)
 		if _, isLiteral := n.(*ast.BasicLit); isLiteral || isBinary && sum.Op == token.ADD {
-			texts = append(texts, join(n.(ast.Expr)))
+			sources = append(sources, join(n.(ast.Expr)))
 			return false
 		}
 		return true
 	}
 	ast.Inspect(file, visit)
-	return texts, nil
+	return sources, nil
 }

@@ -96,7 +96,7 @@ func sacctmgrCommand() command {
 		short:    "List the accounts that you can submit jobs to", about: "Accounts are Weir teams; manage them with 'weir team'.",
 		run: func(ctx context.Context, call *invocation) error {
 			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
-				teams, err := ownTeams(ctx, client)
+				teams, err := submittableTeams(ctx, client)
 				if err != nil {
 					return "", err
 				}
@@ -106,17 +106,18 @@ func sacctmgrCommand() command {
 	}
 }
 
-// ownTeams returns those for which the caller may submit, the default first. Some may come twice.
-func ownTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error) {
+// submittableTeams returns the teams to which the caller may submit, the default first. The list may contain
+// duplicates.
+func submittableTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error) {
 	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
 	teams := []string{caller.GetTeam()}
-	for team, right := range caller.GetRights() {
-		if right >= weirv1.Right_RIGHT_SUBMITTER {
+	for team, role := range caller.GetRights() {
+		if role >= weirv1.Right_RIGHT_SUBMITTER {
 			teams = append(teams, team)
 		}
 	}
 	if caller.GetEverywhere() >= weirv1.Right_RIGHT_SUBMITTER {
-		all, _ := client.ListTeams(ctx, &weirv1.ListTeamsRequest{}) // A job may not ask, and has its own team alone.
+		all, _ := client.ListTeams(ctx, &weirv1.ListTeamsRequest{}) // A job's token may not list teams; it has only its own.
 		for _, team := range all.GetTeams() {
 			if team.GetName() != rbac.Cluster {
 				teams = append(teams, team.GetName())
@@ -126,7 +127,7 @@ func ownTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error
 	return teams, err
 }
 
-// print connects and prints what a command makes of the cluster: once, or again and again with --iterate.
+// print connects to the cluster and prints the result of render: once, or repeatedly with --iterate.
 func (c *invocation) print(ctx context.Context, warnings []string, render func(context.Context, weirv1.ControlClient, format.View) (string, error)) error {
 	seconds, err := strconv.ParseUint(c.Value("iterate"), 10, 31)
 	if c.Has("iterate") && (err != nil || seconds == 0) {
@@ -135,7 +136,7 @@ func (c *invocation) print(ctx context.Context, warnings []string, render func(c
 	for _, warning := range warnings {
 		c.errorf("%s", warning)
 	}
-	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		view, err := newView(ctx, client)
 		for err == nil {
 			var printed string
@@ -156,30 +157,30 @@ func (c *invocation) print(ctx context.Context, warnings []string, render func(c
 	})
 }
 
-// newView asks the cluster who is calling.
+// newView returns the caller's identity and display settings, which formatting needs.
 func newView(ctx context.Context, client weirv1.ControlClient) (format.View, error) {
 	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
 	view := format.View{
 		Now: time.Now(), Me: caller.GetUser(), Login: os.Getenv("USER"), Admin: caller.GetEverywhere() == weirv1.Right_RIGHT_ADMIN,
 		TimeFormat: os.Getenv("SLURM_TIME_FORMAT"),
 	}
-	if person, err := user.Current(); err == nil {
-		view.Login = person.Username
+	if u, err := user.Current(); err == nil {
+		view.Login = u.Username
 	}
-	numbers := map[string]string{}
+	uids := map[string]string{}
 	view.UID = func(name string) string {
-		if _, known := numbers[name]; !known {
-			numbers[name] = ""
-			if person, err := user.Lookup(name); err == nil {
-				numbers[name] = person.Uid
+		if _, known := uids[name]; !known {
+			uids[name] = ""
+			if u, err := user.Lookup(name); err == nil {
+				uids[name] = u.Uid
 			}
 		}
-		return numbers[name]
+		return uids[name]
 	}
 	return view, err
 }
 
-// listJobs reads all pages.
+// listJobs returns all pages of the jobs that match a request.
 func listJobs(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListJobsRequest) (jobs []*weirv1.Job, err error) {
 	for {
 		response, err := client.ListJobs(ctx, request)

@@ -10,11 +10,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestEndOfSharingSaysWhatContinues(t *testing.T) {
+func TestRevokedSharingReportsRunningWork(t *testing.T) {
 	for _, remaining := range [][]string{nil, {"text"}} {
-		for _, ended := range []bool{false, true} {
-			if got := Models.describeSharing("first", "speech", ended, remaining); strings.Contains(got, "keep serving") != ended {
-				t.Errorf("ended %v: %q", ended, got)
+		for _, revoked := range []bool{false, true} {
+			if got := Models.describeSharing("first", "speech", revoked, remaining); strings.Contains(got, "keep serving") != revoked {
+				t.Errorf("ended %v: %q", revoked, got)
 			}
 		}
 	}
@@ -30,11 +30,11 @@ func (twoVersions) ListVersions(_ context.Context, r *weirv1.ListVersionsRequest
 	return &weirv1.ListVersionsResponse{Versions: []*weirv1.NamedVersion{{Name: "clicks", Version: 1, Digest: "monday"}, {Name: "clicks", Version: 2, Digest: "tuesday"}}}, nil
 }
 
-func TestDataThatCameBeforeIsNamed(t *testing.T) {
+func TestFindDuplicateVersion(t *testing.T) {
 	for _, c := range []struct{ version, want uint64 }{{1, 0}, {3, 1}} {
 		added := &weirv1.NamedVersion{Kind: "data", Name: "clicks", Version: c.version, Digest: "monday"}
-		if same, err := findDuplicateVersion(t.Context(), twoVersions{}, added); err != nil || same != c.want {
-			t.Errorf("version %d has the content of %d, %v; want %d", c.version, same, err, c.want)
+		if duplicate, err := findDuplicateVersion(t.Context(), twoVersions{}, added); err != nil || duplicate != c.want {
+			t.Errorf("version %d has the content of %d, %v; want %d", c.version, duplicate, err, c.want)
 		}
 	}
 }
