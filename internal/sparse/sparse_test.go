@@ -15,8 +15,8 @@ func TestIndexIsAMap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var x Index
-			nowhere := []uint32{1}
-			if x.FindAll(nowhere, []uint64{0}); x.Find(0) != -1 || nowhere[0] != NoPlace {
+			missing := []uint32{1}
+			if x.FindAll(missing, []uint64{0}); x.Find(0) != -1 || missing[0] != NoPlace {
 				t.Fatal("an empty index found a key")
 			}
 			want := map[uint64]int{}
@@ -44,7 +44,7 @@ func TestIndexIsAMap(t *testing.T) {
 			slots := make([]uint32, len(keys))
 			x.FindAll(slots, keys)
 			for i, slot := range slots {
-				if int32(slot) != int32(x.Find(keys[i])) { // NoPlace is -1.
+				if int32(slot) != int32(x.Find(keys[i])) { // NoSlot is -1 as an int32.
 					t.Fatalf("key %d is at %d of %d, want %d", keys[i], slot, len(want), x.Find(keys[i]))
 				}
 			}
