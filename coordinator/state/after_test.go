@@ -16,8 +16,8 @@ func cleanStep(needs ...string) *weirv1.Step {
 	return step
 }
 
-// A step that removes what another one has written must not begin while that one still writes.
-func TestCleaningUpWaitsForTheLastProcesses(t *testing.T) {
+// A cleanup step must not start while the step whose files it removes is still writing.
+func TestCleanupStepWaitsForProcessesToExit(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", commandStep("work"), cleanStep("work")))
@@ -28,7 +28,7 @@ func TestCleaningUpWaitsForTheLastProcesses(t *testing.T) {
 	wantIDs(t, l.start(t), "A/clean/1/command/0/1")
 }
 
-func TestCleaningUpWaitsForRunsThatCleanUp(t *testing.T) {
+func TestCleanupStepWaitsForChildCleanup(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", sweepStep(1, 0), cleanStep("sweep")))
@@ -45,7 +45,7 @@ func TestCleaningUpWaitsForRunsThatCleanUp(t *testing.T) {
 	wantIDs(t, l.start(t), "A/clean/1/command/0/1")
 }
 
-func TestScheduledRunWaitsForTheLastProcesses(t *testing.T) {
+func TestScheduledRunWaitsForPreviousRunToExit(t *testing.T) {
 	for _, overlap := range []string{"queue", "replace"} {
 		l := newLog()
 		l.must(t, nodeJoined("n1"))
@@ -65,7 +65,7 @@ func TestScheduledRunWaitsForTheLastProcesses(t *testing.T) {
 		}
 		l.must(t, taskStatus("s-1/x/1/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 		if !l.Changes().Schedules {
-			t.Errorf("%s: nobody is told that the next run can begin", overlap)
+			t.Errorf("%s: the change does not wake the schedule loop", overlap)
 		}
 		wantCauses(t, l.submitDue(t), "s data set clicks@2")
 	}

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// end submits runs and cancels them.
-func (l *log) end(t testing.TB, ids ...string) {
+// submitAndCancel submits runs and cancels them.
+func (l *log) submitAndCancel(t testing.TB, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		l.must(t, submit(id, commandStep("first")))
@@ -27,7 +27,7 @@ func numbered(from, to int) (ids []string) {
 	return ids
 }
 
-func departure(batch uint64, records []*weirv1.RunRecord) *weirv1.Entry {
+func archiveBatch(batch uint64, records []*weirv1.RunRecord) *weirv1.Entry {
 	d := &weirv1.Departure{Batch: batch, Digest: fmt.Sprint("digest ", batch)}
 	for _, r := range records {
 		d.Runs = append(d.Runs, &weirv1.Departing{RunId: r.Run.Id, ChangedIndex: r.Run.ChangedIndex})
@@ -39,68 +39,68 @@ func labels(id string, tags map[string]string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Labels{Labels: &weirv1.RunLabels{RunId: id, Tags: tags}}}
 }
 
-func TestEndedRunsLeaveInBatches(t *testing.T) {
+func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 	l := newLog()
-	l.must(t, submit("R0000", commandStep("first"))) // goes on
-	l.end(t, numbered(1, 199)...)
-	if leaving := l.Leaving(l.now.Add(time.Minute)); leaving != nil {
-		t.Fatalf("%d runs leave, fewer than are worth an object", len(leaving))
+	l.must(t, submit("R0000", commandStep("first"))) // stays active
+	l.submitAndCancel(t, numbered(1, 199)...)
+	if records := l.Leaving(l.now.Add(time.Minute)); records != nil {
+		t.Fatalf("%d runs are archivable, want none below the batch size", len(records))
 	}
-	l.end(t, "R0200")
-	if leaving := l.Leaving(l.run(t, "R0001").EndedAt.AsTime().Add(time.Second)); leaving != nil {
-		t.Fatal("runs leave that have just ended")
+	l.submitAndCancel(t, "R0200")
+	if records := l.Leaving(l.run(t, "R0001").EndedAt.AsTime().Add(time.Second)); records != nil {
+		t.Fatal("runs that have just finished are archivable")
 	}
-	leaving := l.Leaving(l.now.Add(time.Minute))
-	if len(leaving) != 100 || leaving[0].Run.Id != "R0001" || leaving[99].Run.Id != "R0100" {
-		t.Fatalf("%d runs leave, want the hundred oldest that have ended", len(leaving))
+	records := l.Leaving(l.now.Add(time.Minute))
+	if len(records) != 100 || records[0].Run.Id != "R0001" || records[99].Run.Id != "R0100" {
+		t.Fatalf("%d runs are archivable, want the 100 oldest finished ones", len(records))
 	}
-	l.must(t, labels("R0050", map[string]string{"team": "ads"})) // after its record was made
-	l.must(t, departure(1, leaving))
+	l.must(t, labels("R0050", map[string]string{"team": "ads"})) // changed after its record was written
+	l.must(t, archiveBatch(1, records))
 	if ids := l.RunIDs(); len(ids) != 102 || ids[0] != "R0000" || ids[1] != "R0050" || ids[2] != "R0101" {
-		t.Errorf("%d runs stay, beginning with %v; want the one that goes on, the one that has changed, and the newest hundred", len(ids), ids[:3])
+		t.Errorf("%d runs remain, starting with %v; want the active one, the changed one and the newest 100", len(ids), ids[:3])
 	}
-	if result := l.apply(departure(1, leaving)); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("a second batch 1 is taken: %v", result.Err)
+	if result := l.apply(archiveBatch(1, records)); !errors.Is(result.Err, state.ErrStale) {
+		t.Errorf("repeated batch 1: got %v, want ErrStale", result.Err)
 	}
 }
 
-// A run that has left comes back with the entry that changes it, unless it may have another record since it was looked up.
-func TestRunsComeBack(t *testing.T) {
+// An entry that modifies an archived run restores it, unless a newer record may have been archived since the lookup.
+func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 	l := newLog()
-	l.end(t, numbered(1, 200)...)
-	leaving := l.Leaving(l.now.Add(time.Minute))
-	leaving[2].Checkpoints = []*weirv1.Checkpoint{{Training: "R0003/train", Version: 7}}
-	l.must(t, departure(1, leaving))
+	l.submitAndCancel(t, numbered(1, 200)...)
+	records := l.Leaving(l.now.Add(time.Minute))
+	records[2].Checkpoints = []*weirv1.Checkpoint{{Training: "R0003/train", Version: 7}}
+	l.must(t, archiveBatch(1, records))
 	back := func(batch uint64, team string) *weirv1.Entry {
 		entry := labels("R0003", map[string]string{"team": team})
-		entry.Returning = []*weirv1.ReturningRun{{Record: proto.CloneOf(leaving[2]), Batch: batch}}
+		entry.Returning = []*weirv1.ReturningRun{{Record: proto.CloneOf(records[2]), Batch: batch}}
 		return entry
 	}
 	if result := l.apply(labels("R0003", nil)); !errors.Is(result.Err, state.ErrNotFound) {
-		t.Errorf("a run that has left is changed without its record: %v", result.Err)
+		t.Errorf("modifying an archived run without its record: got %v, want ErrNotFound", result.Err)
 	}
-	l.must(t, departure(2, nil))
+	l.must(t, archiveBatch(2, nil))
 	if result := l.apply(back(1, "ads")); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("an old record comes back: %v", result.Err)
+		t.Errorf("restoring an outdated record: got %v, want ErrStale", result.Err)
 	}
 	l.must(t, back(2, "ads"))
-	l.must(t, back(2, "search")) // another one who looked it up at the same time
+	l.must(t, back(2, "search")) // a concurrent request with the same record
 	run := l.run(t, "3")
 	if run.Id != "R0003" || run.Tags["team"] != "search" || run.Number != 3 || len(l.Checkpoints("R0003")) != 1 {
-		t.Errorf("the run came back as %v", run)
+		t.Errorf("restored run: %v", run)
 	}
 	if l.RunIDs()[0] != "R0003" {
-		t.Error("runs are not in the order of their numbers")
+		t.Error("runs are not sorted by number")
 	}
 	l.must(t, retry("R0003", "", []*weirv1.Run{run}))
 	if run := l.run(t, "R0003"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Errorf("the run does not go on: %v", run)
+		t.Errorf("the retried run is not running: %v", run)
 	}
 }
 
 func TestLabelsAreBounded(t *testing.T) {
 	l := newLog()
-	l.end(t, "R1")
+	l.submitAndCancel(t, "R1")
 	l.must(t, labels("R1", map[string]string{"a": "1", "b": "2"}))
 	l.must(t, labels("R1", map[string]string{"a": "", "c": "3"}))
 	if tags := l.run(t, "R1").Tags; len(tags) != 2 || tags["b"] != "2" || tags["c"] != "3" {
@@ -112,7 +112,7 @@ func TestLabelsAreBounded(t *testing.T) {
 	}
 	for _, tags := range []map[string]string{many, {"": "x"}, {"x": "\xff"}} {
 		if result := l.apply(labels("R1", tags)); !errors.Is(result.Err, state.ErrInvalid) {
-			t.Errorf("%d tags are taken: %v", len(tags), result.Err)
+			t.Errorf("%d invalid tags: got %v, want ErrInvalid", len(tags), result.Err)
 		}
 	}
 }

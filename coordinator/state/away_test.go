@@ -14,7 +14,8 @@ func nodeStopped(name string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: &weirv1.NodeLost{Name: name, Stopped: true}}}
 }
 
-// replace finds other places for what is on nodes that are away, and returns the ids of the new processes.
+// replace places replacements for the processes that Evacuations returns, and returns their ids. A task has a session
+// if its id contains one of hasSession.
 func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 	t.Helper()
 	gangs, _ := l.Deserted(l.now, func(id string) bool {
@@ -35,7 +36,7 @@ func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 	return ids
 }
 
-func TestProcessesOfASilentNodeKeepTheirPlacesUntilOthersAreFound(t *testing.T) {
+func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
@@ -43,39 +44,39 @@ func TestProcessesOfASilentNodeKeepTheirPlacesUntilOthersAreFound(t *testing.T) 
 	l.must(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // there is no other node
 	if wanted := l.Desired(); len(wanted) != len(all) || len(l.Room()) != 0 {
-		t.Fatalf("%d of %d processes are still wanted, %d nodes take new ones", len(wanted), len(all), len(l.Room()))
+		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(wanted), len(all), len(l.Room()))
 	}
 	l.must(t, nodeJoined("n1"))
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.Assignment.Lineage != 1 {
-		t.Errorf("after the node came back: %v", step)
+		t.Errorf("after the node reconnected: %v", step)
 	}
 
 	l.must(t, nodeLost("n1"))
 	l.must(t, nodeJoined("n2"))
-	wantIDs(t, l.replace(t, "/")) // all speak for themselves
+	wantIDs(t, l.replace(t, "/")) // all tasks have sessions
 	wantIDs(t, l.replace(t, "/ps/0/", "/worker/"), "A/train/1/ps/1/2")
 	l.must(t, taskJoined("A/train/1/ps/1/2", "host:new"))
 	step := l.run(t, "A").Steps[0]
 	if step.Restarts != 0 || step.Assignment.Lineage != 2 || step.Assignment.Servers[1].Address != "host:new" {
 		t.Errorf("after the loss of a server with its node: %v", step)
 	}
-	// A step goes on only with all of its processes, so they move together.
+	// The step needs all of its processes, so they move together.
 	small := nodeJoined("n2")
 	small.GetNodeJoined().Capacity.CpuMillis = 1500
 	l.must(t, small)
 	wantIDs(t, l.replace(t))
 	l.must(t, nodeJoined("n2"))
 	wantIDs(t, l.replace(t), "A/train/1/ps/0/2", "A/train/1/worker/0/2", "A/train/1/worker/1/2")
-	// The old ones are nobody's any more.
+	// The replaced processes are not desired when their node reconnects.
 	l.must(t, nodeJoined("n1"))
 	for _, spec := range l.Desired() {
 		if spec.Node != "n2" {
-			t.Errorf("%s is wanted on %s", spec.TaskId, spec.Node)
+			t.Errorf("%s is desired on %s", spec.TaskId, spec.Node)
 		}
 	}
 }
 
-func TestCommandOfASilentNodeWaitsLonger(t *testing.T) {
+func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	repeatable := commandStep("x")
@@ -92,22 +93,22 @@ func TestCommandOfASilentNodeWaitsLonger(t *testing.T) {
 	wantIDs(t, l.replace(t))
 	_, later := l.Deserted(l.now, func(string) bool { return false })
 	if wait := later.Sub(l.now); wait != 2*time.Minute {
-		t.Errorf("it waits for %v", wait)
+		t.Errorf("the grace period is %v, want 2m", wait)
 	}
 	l.now = later
 	l.replace(t)
 	if specs := l.Desired(); len(specs) != 1 || specs[0].TaskId != strings.TrimSuffix(id, "1")+"2" {
-		t.Errorf("after its patience: %v", specs)
+		t.Errorf("after the grace period: %v", specs)
 	}
 	if run := l.run(t, "A"); run.Steps[0].Attempt != 1 || run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Errorf("the loss of its node is the command's failure: %v", run)
+		t.Errorf("the node loss counted as a failure of the command: %v", run)
 	}
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.GetMessage(), "restarts") {
-		t.Errorf("a command that may not run twice did, or nobody says why not: %v", run)
+		t.Errorf("a non-repeatable command must fail with a hint about restarts: %v", run)
 	}
 }
 
-func TestStoppedNodeHandsItsTasksOn(t *testing.T) {
+func TestTasksOfStoppedNodeAreReplaced(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
@@ -119,12 +120,12 @@ func TestStoppedNodeHandsItsTasksOn(t *testing.T) {
 	}
 	ended := taskStatus(all[0], weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGTERM", WithNode: true}, nil)
 	if l.apply(ended).Err == nil || l.run(t, "A").Steps[0].Restarts != 0 {
-		t.Error("the end of a process that was replaced counts")
+		t.Error("the exit of a replaced process was counted")
 	}
 }
 
-// A new try waits for the last processes of the old one, but not for those that nobody can ask.
-func TestNextTryDoesNotWaitForASilentNode(t *testing.T) {
+// A new attempt waits for the processes of the previous one to exit, except those on disconnected nodes.
+func TestNextAttemptDoesNotWaitForDisconnectedNode(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	step := trainStep(0)
@@ -136,11 +137,11 @@ func TestNextTryDoesNotWaitForASilentNode(t *testing.T) {
 	l.must(t, nodeLost("n1"))
 	l.now = l.now.Add(time.Minute)
 	if next := l.start(t); len(next) != len(all) || !strings.HasPrefix(next[0], "A/train/2/") {
-		t.Errorf("the second try has %v", next)
+		t.Errorf("the second attempt has tasks %v", next)
 	}
 }
 
-func TestSuccessorsGetOnlyNodesThatKnowTheirRules(t *testing.T) {
+func TestReplacementsRequireNodeWithTheirEdition(t *testing.T) {
 	l := newLog()
 	newer, older := nodeJoined("n1"), nodeJoined("n2")
 	newer.GetNodeJoined().Edition, older.GetNodeJoined().Edition = 2, 1
@@ -152,19 +153,19 @@ func TestSuccessorsGetOnlyNodesThatKnowTheirRules(t *testing.T) {
 	l.must(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
 	l.must(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
-	all := l.Desired() // a training and a replica
+	all := l.Desired() // a training job and a replica
 	l.must(t, older)
 	l.must(t, nodeLost("n1"))
-	wantIDs(t, l.replace(t)) // an agent of an older release would train by other rules
+	wantIDs(t, l.replace(t)) // An agent of an older edition would train differently.
 	older.GetNodeJoined().Edition = 2
 	l.must(t, older)
 	if moved := l.replace(t); len(moved) != len(all) {
-		t.Errorf("%d of %d processes moved to a node that knows edition 2", len(moved), len(all))
+		t.Errorf("%d of %d processes moved to a node that supports edition 2", len(moved), len(all))
 	}
 }
 
-// A plan takes effect whole, also when the first loss that it notes ends what the others were part of.
-func TestDeploymentEndsWithItsNodes(t *testing.T) {
+// A plan applies cleanly even if its first eviction removes the deployment that its other placements belong to.
+func TestDeployFailsAfterRepeatedNodeLosses(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n0"))
 	deploy := deployStep()
@@ -176,7 +177,7 @@ func TestDeploymentEndsWithItsNodes(t *testing.T) {
 	l.start(t)
 	for i := 1; len(l.Deployments("d")) > 0; i++ {
 		if i > 100 {
-			t.Fatal("it goes on for ever")
+			t.Fatal("the deployment survives unlimited node losses")
 		}
 		l.must(t, nodeJoined(fmt.Sprint("n", i)))
 		l.must(t, nodeLost(fmt.Sprint("n", i-1)))
@@ -191,7 +192,7 @@ func TestDeploymentEndsWithItsNodes(t *testing.T) {
 	}
 }
 
-func TestNodesThatStayAwayAreForgotten(t *testing.T) {
+func TestDisconnectedNodesExpire(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
@@ -206,22 +207,22 @@ func TestNodesThatStayAwayAreForgotten(t *testing.T) {
 	}
 }
 
-func TestTasksOfAnEngineOutwaitItsAgent(t *testing.T) {
+func TestEngineTasksHaveGracePeriod(t *testing.T) {
 	l := newLog()
 	engine := nodeJoined("slurm")
 	engine.GetNodeJoined().Engine = "slurm"
 	l.must(t, engine)
 	l.must(t, submit("A", trainStep(0)))
-	l.place(t) // its processes wait in the queue of the engine
+	l.place(t) // Its processes wait in the engine's queue.
 	l.must(t, nodeJoined("n2"))
 	l.must(t, nodeLost("slurm"))
 	wantIDs(t, l.replace(t))
 	_, later := l.Deserted(l.now, func(string) bool { return false })
 	if wait := later.Sub(l.now); wait != 10*time.Minute {
-		t.Errorf("they wait for %v", wait)
+		t.Errorf("the grace period is %v, want 10m", wait)
 	}
 	l.now = later
 	if replaced := l.replace(t); len(replaced) != 4 {
-		t.Errorf("after their patience %v are replaced", replaced)
+		t.Errorf("after the grace period, replaced %v, want 4 tasks", replaced)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestTheBestCheckpointStays(t *testing.T) {
+func TestBestCheckpointIsRetained(t *testing.T) {
 	for format, want := range map[uint32][]uint64{2: {7, 8}, state.Format: {5, 7, 8}} {
 		l := newLog()
 		l.format = format

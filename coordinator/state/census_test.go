@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestCensusCountsWhatIsThere(t *testing.T) {
+func TestCensusCountsRunsStepsAndNodes(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, nodeJoined("n2"))
@@ -26,22 +26,22 @@ func TestCensusCountsWhatIsThere(t *testing.T) {
 	}
 }
 
-// Whoever counts news must not count anything twice, or miss the loss of a replica that no run waits for.
-func TestEntryTellsItsNewsOnce(t *testing.T) {
+// Metrics count events, so each must be emitted exactly once, including the loss of a replica that no run waits for.
+func TestEventsAreEmittedOnce(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "A")
 	const replica = "deployment/d/1/serve/0/1"
 	end := l.apply(serving(replica, 1, "")).News
 	if last := end[len(end)-1]; last.Run != 1 || last.Ended != weirv1.RunState_RUN_STATE_SUCCEEDED || last.Event.Message != "run succeeded" {
-		t.Errorf("the end of the run is told as %v", end)
+		t.Errorf("events for the end of the run: %v", end)
 	}
 	lost := taskStatus(replica, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
-	runEvent := l.apply(lost).News
-	if len(runEvent) != 1 || runEvent[0].Run != 0 || runEvent[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
-		t.Errorf("the loss of a replica is told as %v", runEvent)
+	events := l.apply(lost).News
+	if len(events) != 1 || events[0].Run != 0 || events[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
+		t.Errorf("events for the loss of a replica: %v", events)
 	}
 	if again := l.apply(lost).News; len(again) != 0 {
-		t.Errorf("it is told again: %v", again)
+		t.Errorf("a repeated status emitted %v", again)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// sweepStep starts a run for each number from 1 to count, most of them at once.
+// sweepStep returns a step that starts count child runs, with at most most of them running concurrently.
 func sweepStep(count, most int) *weirv1.Step {
 	values := make([]string, count)
 	for i := range values {
@@ -24,13 +24,13 @@ func sweepStep(count, most int) *weirv1.Step {
 	}
 }
 
-// hatch begins runs in all places that are open, and returns their ids.
-func (l *log) hatch(t testing.TB) (ids []string) {
+// startChildren starts child runs in all open slots, as the leader does, and returns their ids.
+func (l *log) startChildren(t testing.TB) (ids []string) {
 	t.Helper()
 	for _, open := range l.OpenSteps(100) {
 		begin := new(weirv1.ChildRuns)
 		for _, index := range open.Places {
-			slot := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
+			parent := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
 			if earlier := open.Earlier[index]; earlier != nil {
 				steps := []*weirv1.Step{commandStep("x")}
 				steps[0].State, steps[0].MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
@@ -38,14 +38,14 @@ func (l *log) hatch(t testing.TB) (ids []string) {
 				if earlier.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 					retry.Step = "x"
 				}
-				begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: slot, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
+				begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
 				ids = append(ids, earlier.Id)
 				continue
 			}
 			child := submit(fmt.Sprintf("%s-%d", open.Parent.Id, index), commandStep("x")).GetSubmit()
-			child.Parent, child.Results = slot, map[string]string{"x": "${steps.x.x}"}
+			child.Parent, child.Results = parent, map[string]string{"x": "${steps.x.x}"}
 			child.Fraction = workflow.Fraction(open.Parent.Steps[0].Children, open.Parent.Steps[0].Children.List[index])
-			begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: slot, Begin: &weirv1.ChildRun_Run{Run: child}})
+			begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Run{Run: child}})
 			ids = append(ids, child.Id)
 		}
 		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}})
@@ -53,7 +53,7 @@ func (l *log) hatch(t testing.TB) (ids []string) {
 	return ids
 }
 
-// endCommand lets the command of a run end, well or badly.
+// endCommand makes the command of a run succeed or fail.
 func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 	t.Helper()
 	for _, spec := range l.Desired() {
@@ -70,32 +70,32 @@ func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 	t.Fatalf("run %s has no task: %v", runID, l.run(t, runID))
 }
 
-func TestStepStartsItsRunsAFewAtATime(t *testing.T) {
+func TestChildRunsRespectConcurrencyLimit(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", sweepStep(3, 2)))
-	wantIDs(t, l.hatch(t), "A-0", "A-1")
-	wantIDs(t, l.hatch(t))
+	wantIDs(t, l.startChildren(t), "A-0", "A-1")
+	wantIDs(t, l.startChildren(t))
 	l.start(t)
 	l.endCommand(t, "A-1", true)
-	wantIDs(t, l.hatch(t), "A-2")
+	wantIDs(t, l.startChildren(t), "A-2")
 	l.start(t)
 	l.endCommand(t, "A-0", true)
 	l.endCommand(t, "A-2", true)
 	run := l.run(t, "A")
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].Children.List[2].Outputs["x"] != "1" {
-		t.Errorf("after all of its runs: %v", run)
+		t.Errorf("after all child runs finished: %v", run)
 	}
 	if last, err := l.FindRun("last"); err != nil || last.Id != "A" {
-		t.Errorf("the last run of a person is %s, %v", last.GetId(), err)
+		t.Errorf("the last top-level run is %s, %v; want A", last.GetId(), err)
 	}
 }
 
-func TestCancelledRunTakesThoseOfItsStepsWithIt(t *testing.T) {
+func TestCancelPropagatesToChildRuns(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", sweepStep(3, 2)))
-	l.hatch(t)
+	l.startChildren(t)
 	late := submit("late", commandStep("x")).GetSubmit()
 	late.Parent = "A/sweep/2"
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
@@ -104,32 +104,32 @@ func TestCancelledRunTakesThoseOfItsStepsWithIt(t *testing.T) {
 			t.Errorf("run %s is %v", id, run.State)
 		}
 	}
-	// One was compiled while the wish was under way.
+	// The leader compiled this child concurrently with the cancellation.
 	begin := &weirv1.ChildRuns{Runs: []*weirv1.ChildRun{{Parent: late.Parent, Begin: &weirv1.ChildRun_Run{Run: late}}}}
 	if result := l.apply(&weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}}); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("a run for a cancelled step: %v", result.Err)
+		t.Errorf("child run of a canceled step: got %v, want ErrStale", result.Err)
 	}
 }
 
-func TestRetryBeginsOnlyFailedRunsAgain(t *testing.T) {
+func TestRetryRestartsOnlyFailedChildRuns(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	sweep := sweepStep(3, 0)
 	l.must(t, submit("A", proto.CloneOf(sweep)))
-	l.hatch(t)
+	l.startChildren(t)
 	l.start(t)
 	l.endCommand(t, "A-0", true)
 	l.endCommand(t, "A-1", false)
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Fatalf("a failure ends the others: %v", run)
+		t.Fatalf("one failed child ended the parent: %v", run)
 	}
 	l.endCommand(t, "A-2", true)
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "1 of 3 runs") {
-		t.Fatalf("after the failure of one: %v", run)
+		t.Fatalf("after one child failed: %v", run)
 	}
 	sweep.State, sweep.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{sweep}}}})
-	wantIDs(t, l.hatch(t), "A-1")
+	wantIDs(t, l.startChildren(t), "A-1")
 	l.start(t)
 	l.endCommand(t, "A-1", true)
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -137,20 +137,20 @@ func TestRetryBeginsOnlyFailedRunsAgain(t *testing.T) {
 	}
 }
 
-// A run that was out of the race can be tried again, but what the others were chosen from, and used by, stays as it was.
-func TestStepKeepsWhatItHasChosenFrom(t *testing.T) {
+// A failed child can be retried, but that must not change the results from which the parent step has already chosen.
+func TestChildRetryDoesNotChangeSucceededStep(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	sweep := sweepStep(2, 0)
 	sweep.Children.Best, sweep.Children.Score = "highest", "x"
 	l.must(t, submit("A", sweep))
-	l.hatch(t)
+	l.startChildren(t)
 	l.start(t)
 	l.endCommand(t, "A-0", false)
 	l.endCommand(t, "A-1", true)
 	before := proto.CloneOf(l.run(t, "A"))
 	if before.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-		t.Fatalf("one of two has succeeded: %v", before)
+		t.Fatalf("with one of two children succeeded: %v", before)
 	}
 	again := commandStep("x")
 	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
@@ -161,74 +161,74 @@ func TestStepKeepsWhatItHasChosenFrom(t *testing.T) {
 		t.Errorf("after the retry: %v", run)
 	}
 	if after := l.run(t, "A"); !proto.Equal(after.Steps[0].Children, before.Steps[0].Children) {
-		t.Errorf("the step has now chosen from %v", after.Steps[0].Children.List)
+		t.Errorf("the children of the finished step changed to %v", after.Steps[0].Children.List)
 	}
 }
 
-func TestTimeLimitEndsATry(t *testing.T) {
+func TestTimeoutFailsAttempt(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	slow := commandStep("slow")
 	slow.TimeoutMs = 5000
 	l.must(t, submit("A", slow))
 	if id, _ := l.Alarm(); id != "" {
-		t.Errorf("the time of a step that waits for room runs already")
+		t.Errorf("a queued step already has a deadline")
 	}
 	l.start(t)
 	id, at := l.Alarm()
 	if began := l.run(t, "A").Steps[0].StartedAt.AsTime(); id != "A" || at.Sub(began).Seconds() != 5 {
-		t.Fatalf("run %q shall be looked at after %v", id, at.Sub(began))
+		t.Fatalf("run %q has a deadline after %v, want A after 5s", id, at.Sub(began))
 	}
 	l.now = at
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "5s") || len(l.Desired()) != 0 {
-		t.Errorf("after its time: %v", run)
+		t.Errorf("after the timeout: %v", run)
 	}
 	if id, _ := l.Alarm(); id != "" {
-		t.Errorf("run %s is looked at for ever", id)
+		t.Errorf("finished run %s still has a deadline", id)
 	}
 }
 
-func TestParentSaysWhyItsRunsWait(t *testing.T) {
+func TestParentShowsWaitReasonOfChildRuns(t *testing.T) {
 	l := newLog()
 	l.must(t, submit("A", sweepStep(2, 0)))
-	l.hatch(t)
+	l.startChildren(t)
 	run := l.run(t, "A")
 	l.Explain(run, state.Obstacles{Room: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
 	if got := run.Steps[0].Reason; got != "run 3: no node is connected" {
-		t.Errorf("it says %q", got)
+		t.Errorf("the reason is %q", got)
 	}
 }
 
-func TestRunsGoOnInRounds(t *testing.T) {
+func TestHalvingResumesBestRunsInRounds(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	sweep := sweepStep(6, 1)
 	sweep.Children.Halving, sweep.Children.Best, sweep.Children.Score = true, "highest", "x"
 	l.must(t, submit("A", sweep))
 	for i := range 6 {
-		wantIDs(t, l.hatch(t), fmt.Sprint("A-", i))
+		wantIDs(t, l.startChildren(t), fmt.Sprint("A-", i))
 		l.start(t)
 		l.endCommand(t, fmt.Sprint("A-", i), true)
 	}
-	// All are equal, so the first two of six go on, one at a time.
-	wantIDs(t, l.hatch(t), "A-0")
+	// All scores are equal, so the first two of six advance, one at a time.
+	wantIDs(t, l.startChildren(t), "A-0")
 	if run := l.run(t, "A-0"); run.Fraction != 3 {
-		t.Errorf("in the second round one of %d parts is trained, want 3", run.Fraction)
+		t.Errorf("the fraction in the second round is 1/%d, want 1/3", run.Fraction)
 	}
-	// Meanwhile a person tries the other one again. That is still the work of the first round, and does not count for the second.
+	// Meanwhile a user retries the other one. That repeats the first round, and does not count for the second.
 	again := commandStep("x")
 	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A-1", Step: "x", Steps: []*weirv1.Step{again}}}})
 	l.start(t)
 	l.endCommand(t, "A-1", true)
 	l.endCommand(t, "A-0", true)
-	wantIDs(t, l.hatch(t), "A-1")
+	wantIDs(t, l.startChildren(t), "A-1")
 	l.start(t)
 	l.endCommand(t, "A-1", true)
-	wantIDs(t, l.hatch(t), "A-0")
+	wantIDs(t, l.startChildren(t), "A-0")
 	if run := l.run(t, "A-0"); run.Fraction != 0 {
-		t.Errorf("in the last round one of %d parts is trained, want all", run.Fraction)
+		t.Errorf("the fraction in the last round is 1/%d, want all", run.Fraction)
 	}
 	l.start(t)
 	l.endCommand(t, "A-0", true)
@@ -236,18 +236,18 @@ func TestRunsGoOnInRounds(t *testing.T) {
 	if best := workflow.BestChild(run.Steps[0].Children); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || best != 0 {
 		t.Errorf("the best one is %d: %v", best, run)
 	}
-	var progress []string
+	var messages []string
 	for _, event := range run.Events {
 		if strings.Contains(event.Message, "go on") {
-			progress = append(progress, event.Message)
+			messages = append(messages, event.Message)
 		}
 	}
-	if got := strings.Join(progress, "; "); got != "sweep lets the best 2 of 6 runs go on to a third; sweep lets the best 1 of 6 runs go on to the end" {
-		t.Errorf("it tells: %s", got)
+	if got := strings.Join(messages, "; "); got != "sweep lets the best 2 of 6 runs go on to a third; sweep lets the best 1 of 6 runs go on to the end" {
+		t.Errorf("round events: %s", got)
 	}
 }
 
-func TestRetryGivesARunAllItsTimeAgain(t *testing.T) {
+func TestRetryResetsRunTimeout(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	entry := submit("A", commandStep("slow"))
@@ -257,12 +257,12 @@ func TestRetryGivesARunAllItsTimeAgain(t *testing.T) {
 	_, l.now = l.Alarm()
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED {
-		t.Fatalf("after its time: %v", run)
+		t.Fatalf("after the timeout: %v", run)
 	}
 	again := commandStep("slow")
 	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{again}}}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Errorf("when it is tried again: %v", run)
+		t.Errorf("after the retry: %v", run)
 	}
 }

@@ -21,7 +21,7 @@ const (
 	lost    = weirv1.TaskState_TASK_STATE_LOST
 )
 
-// gangStep is a command with so many processes, each with a number of GPUs.
+// gangStep returns a command gang with the given number of processes and of GPUs per process.
 func gangStep(processes, gpus uint32) *weirv1.Step {
 	step := commandStep("gang")
 	step.Gang, step.MaxRestarts = new(weirv1.CommandGang), 3
@@ -35,7 +35,7 @@ func gpuNode(name string, gpus uint32) *weirv1.Entry {
 	return entry
 }
 
-func wanted(l *log) (ids []string) {
+func desiredIDs(l *log) (ids []string) {
 	for _, spec := range l.Desired() {
 		ids = append(ids, spec.TaskId)
 	}
@@ -43,19 +43,19 @@ func wanted(l *log) (ids []string) {
 	return ids
 }
 
-func TestProcessesOfACommandBeginTogether(t *testing.T) {
+func TestCommandGangIsPlacedTogether(t *testing.T) {
 	l := newLog()
 	l.must(t, gpuNode("n1", 2))
 	l.must(t, submit("A", gangStep(3, 1)))
 	l.place(t)
-	wantIDs(t, wanted(l))
+	wantIDs(t, desiredIDs(l))
 	l.must(t, gpuNode("n2", 1))
 	one := &weirv1.Placement{TaskId: "A/gang/1/command/0/1", Node: "n1"}
 	if err := l.apply(placements(one)).Err; err == nil {
-		t.Error("one process got a node without the others")
+		t.Error("a partial gang was placed")
 	}
 	l.place(t)
-	wantIDs(t, wanted(l), "A/gang/1/command/0/1", "A/gang/1/command/1/1", "A/gang/1/command/2/1")
+	wantIDs(t, desiredIDs(l), "A/gang/1/command/0/1", "A/gang/1/command/1/1", "A/gang/1/command/2/1")
 	for rank, want := range []string{"0 of 3, 0 of 2 on node 0 of 2", "1 of 3, 1 of 2 on node 0 of 2", "2 of 3, 0 of 1 on node 1 of 2"} {
 		task, err := l.Task(fmt.Sprintf("A/gang/1/command/%d/1", rank))
 		if err != nil {
@@ -63,12 +63,12 @@ func TestProcessesOfACommandBeginTogether(t *testing.T) {
 		}
 		g := task.Spec.Gang
 		if got := fmt.Sprintf("%d of %d, %d of %d on node %d of %d", g.Rank, g.Size, g.LocalRank, g.LocalSize, g.NodeRank, g.Nodes); got != want {
-			t.Errorf("process %d is told it is %s, want %s", rank, got, want)
+			t.Errorf("process %d has position %s, want %s", rank, got, want)
 		}
 	}
 }
 
-func TestProcessesOfACommandBeginAgainTogether(t *testing.T) {
+func TestCommandGangRestartsTogether(t *testing.T) {
 	const first, second = "A/gang/1/command/0/", "A/gang/1/command/1/"
 	l := newLog()
 	l.must(t, gpuNode("n1", 2))
@@ -77,21 +77,21 @@ func TestProcessesOfACommandBeginAgainTogether(t *testing.T) {
 	l.must(t, savedStatus(first+"1", running, nil, 1))
 	l.must(t, taskStatus(second+"1", running, nil, nil))
 	l.must(t, taskStatus(second+"1", lost, &weirv1.Exit{Signal: "SIGKILL"}, nil))
-	wantIDs(t, wanted(l))
+	wantIDs(t, desiredIDs(l))
 	l.now = l.now.Add(time.Hour)
 	l.place(t)
-	wantIDs(t, wanted(l)) // The first process still saves its work.
+	wantIDs(t, desiredIDs(l)) // The first process is still saving its work.
 	l.must(t, savedStatus(first+"1", ended, nil, 2))
 	l.place(t)
-	wantIDs(t, wanted(l), first+"2", second+"2")
+	wantIDs(t, desiredIDs(l), first+"2", second+"2")
 	l.must(t, savedStatus(first+"2", running, nil, 3))
 	for _, id := range []string{first + "2", second + "2"} {
 		task, err := l.Task(id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := savedVersions(task.Spec.Saved); !slices.Equal(got, []uint64{2}) { // whatever the first one has saved since
-			t.Errorf("%s goes on from %v", id, got)
+		if got := savedVersions(task.Spec.Saved); !slices.Equal(got, []uint64{2}) { // Version 3 was saved after the round started.
+			t.Errorf("%s resumes from %v, want [2]", id, got)
 		}
 	}
 	l.must(t, taskStatus(first+"2", ended, nil, map[string]string{"loss": "0.5"}))
@@ -104,36 +104,36 @@ func TestProcessesOfACommandBeginAgainTogether(t *testing.T) {
 	}
 }
 
-func TestGangLeavesNodesThatAreAway(t *testing.T) {
+func TestCommandGangLeavesDisconnectedNode(t *testing.T) {
 	l := newLog()
 	l.must(t, gpuNode("n1", 1))
 	l.must(t, gpuNode("n2", 1))
 	l.must(t, submit("A", gangStep(2, 1)))
 	l.place(t)
-	for _, id := range wanted(l) {
+	for _, id := range desiredIDs(l) {
 		l.must(t, taskStatus(id, running, nil, nil))
 	}
 	l.must(t, nodeLost("n2"))
 	gone, later := l.Stranded(l.now)
 	if len(gone) != 0 || later.IsZero() {
-		t.Fatalf("a node is silent for a second, and %v are given up, the next look is at %v", gone, later)
+		t.Fatalf("right after the disconnect, %v are stranded and the recheck is at %v", gone, later)
 	}
 	l.now = later
 	gone, _ = l.Stranded(l.now)
 	if len(gone) != 1 {
-		t.Fatalf("%d processes are given up", len(gone))
+		t.Fatalf("%d processes are stranded, want 1", len(gone))
 	}
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: gone[0]}})
-	wantIDs(t, wanted(l))
+	wantIDs(t, desiredIDs(l))
 	l.must(t, taskStatus("A/gang/1/command/0/1", ended, nil, nil))
 	l.must(t, gpuNode("n3", 1))
 	l.place(t)
-	if now := wanted(l); len(now) != 2 || !strings.HasSuffix(now[0], "/2") {
-		t.Errorf("with another node %v are wanted", now)
+	if now := desiredIDs(l); len(now) != 2 || !strings.HasSuffix(now[0], "/2") {
+		t.Errorf("after another node joined, the desired tasks are %v", now)
 	}
 }
 
-func TestStepsRunWhereTheirLabelsAre(t *testing.T) {
+func TestStepsRespectNodeSelectors(t *testing.T) {
 	l := newLog()
 	labelled := nodeJoined("n1")
 	labelled.GetNodeJoined().Labels = map[string]string{"gpu": "a100", "zone": "a"}
@@ -142,23 +142,23 @@ func TestStepsRunWhereTheirLabelsAre(t *testing.T) {
 	step.Where = []*weirv1.Where{{Label: "gpu", Values: []string{"h100", "h200"}}, {Label: "zone", Values: []string{"b"}, Not: true}}
 	l.must(t, submit("A", step))
 	l.place(t)
-	wantIDs(t, wanted(l))
+	wantIDs(t, desiredIDs(l))
 	here := placements(&weirv1.Placement{TaskId: "A/x/1/command/0/1", Node: "n1"})
 	if err := l.apply(here).Err; err == nil {
-		t.Error("a plan from before a label was changed takes effect")
+		t.Error("a placement on a node without the required labels was accepted")
 	}
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "h100"}}))
-	l.must(t, labelled) // Its agent comes back with what it stated before.
+	l.must(t, labelled) // The agent reconnects with its original labels.
 	l.place(t)
-	wantIDs(t, wanted(l), "A/x/1/command/0/1")
+	wantIDs(t, desiredIDs(l), "A/x/1/command/0/1")
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "", "rack": "7"}}))
 	if labels := schedule.Labels(l.Nodes()[0]); !maps.Equal(labels, map[string]string{"name": "n1", "zone": "a", "rack": "7"}) {
-		t.Errorf("the node has %v", labels)
+		t.Errorf("node labels: %v", labels)
 	}
 }
 
-// Whatever happens to nodes and processes, no GPU is promised twice, and all work gets done once it stops.
-func TestNoDeviceIsPromisedTwice(t *testing.T) {
+// Under random node and process failures, no GPU is allocated twice, and all runs succeed once the failures stop.
+func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 	const nodes, gpus = 3, 4
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 7))
@@ -167,12 +167,12 @@ func TestNoDeviceIsPromisedTwice(t *testing.T) {
 			t.Helper()
 			for _, node := range l.Nodes() {
 				if node.Used.Gpus > node.Capacity.Gpus {
-					t.Fatalf("seed %d: %s has %d GPUs, and processes with %d, after %v", seed, node.Name, node.Capacity.Gpus, node.Used.Gpus, what)
+					t.Fatalf("seed %d: %s has %d GPUs, but %d are allocated, after %v", seed, node.Name, node.Capacity.Gpus, node.Used.Gpus, what)
 				}
 			}
 		}
 		apply := func(entry *weirv1.Entry) {
-			_ = l.apply(entry) // what comes too late is refused
+			_ = l.apply(entry) // Stale entries are rejected.
 			check(entry)
 		}
 		for i := range nodes {
@@ -181,7 +181,7 @@ func TestNoDeviceIsPromisedTwice(t *testing.T) {
 		runs := 0
 		step := func(calm bool) {
 			l.now = l.now.Add(time.Duration(random.IntN(60)) * time.Second)
-			for _, run := range l.Runs(100) { // Agents end what is not wanted, some of it later.
+			for _, run := range l.Runs(100) { // Agents stop undesired tasks, some with a delay.
 				for _, task := range run.Steps[0].Tasks {
 					if _, err := l.Task(task.Id); err != nil && task.State == running && (calm || random.IntN(3) == 0) {
 						apply(taskStatus(task.Id, ended, nil, nil))
@@ -193,11 +193,11 @@ func TestNoDeviceIsPromisedTwice(t *testing.T) {
 				apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
 			}
 			gangs, _ := l.Waiting(l.now)
-			occupied, _ := l.Deserted(l.now, func(string) bool { return random.IntN(2) == 0 })
-			if plan := schedule.Make(l.Room(), append(occupied, gangs...)); len(plan.Placements) > 0 {
+			evacuations, _ := l.Deserted(l.now, func(string) bool { return random.IntN(2) == 0 })
+			if plan := schedule.Make(l.Room(), append(evacuations, gangs...)); len(plan.Placements) > 0 {
 				apply(placements(plan.Placements...))
 			}
-			for _, id := range wanted(l) {
+			for _, id := range desiredIDs(l) {
 				switch chance := random.IntN(20); {
 				case chance < 1 && !calm:
 					apply(taskStatus(id, lost, &weirv1.Exit{Signal: "SIGKILL"}, nil))
@@ -214,7 +214,7 @@ func TestNoDeviceIsPromisedTwice(t *testing.T) {
 			case chance < 4 && runs < 12:
 				runs++
 				work := gangStep(1+random.Uint32N(5), 1+random.Uint32N(2))
-				if random.IntN(2) == 0 { // a process by itself
+				if random.IntN(2) == 0 { // a single process
 					work.Gang, work.Groups[0].Count = nil, 1
 				}
 				work.MaxRestarts = 1000

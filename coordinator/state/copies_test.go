@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// followedGang starts a training whose partitions have copies, on so many nodes.
-func followedGang(t testing.TB, numNodes int, step *weirv1.Step) *log {
+// replicatedJob starts a training job with replicated partitions on numNodes nodes.
+func replicatedJob(t testing.TB, numNodes int, step *weirv1.Step) *log {
 	t.Helper()
 	l := newLog()
 	l.copies = true
@@ -40,7 +40,7 @@ func copyReport(g *training.Gang, p int, task, lost string) *weirv1.Entry {
 	}}}
 }
 
-// joinCopies lets all copies join that shall, and returns how many did.
+// joinCopies reports every joining copy as caught up, and returns how many there were.
 func (l *log) joinCopies(t testing.TB) (joined int) {
 	t.Helper()
 	for {
@@ -54,8 +54,9 @@ func (l *log) joinCopies(t testing.TB) (joined int) {
 	}
 }
 
-// wantWhole wants so many copies of each partition, on different nodes where that is possible, and lineage 1.
-func (l *log) wantWhole(t testing.TB, copies int) *training.Gang {
+// wantReplicated checks that each partition has the given number of copies, that none is joining, and that the job has
+// not rolled back.
+func (l *log) wantReplicated(t testing.TB, copies int) *training.Gang {
 	t.Helper()
 	g := l.assignment(t)
 	for p, c := range g.Partitions {
@@ -64,7 +65,7 @@ func (l *log) wantWhole(t testing.TB, copies int) *training.Gang {
 		}
 	}
 	if g.Lineage != 1 {
-		t.Fatalf("lineage %d: partitions went back to a checkpoint", g.Lineage)
+		t.Fatalf("lineage %d: the job rolled back to a checkpoint", g.Lineage)
 	}
 	return g
 }
@@ -73,120 +74,120 @@ func kill(id string) *weirv1.Entry {
 	return taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
 }
 
-func TestLostServerTakesNothingWithIt(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
-	first := l.wantWhole(t, 2)
+func TestLostServerFailsOverWithoutRollback(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
+	first := l.wantReplicated(t, 2)
 	lost, left := first.Servers[0].TaskId, first.Servers[1].TaskId
 	l.must(t, kill(lost))
 	now := l.assignment(t)
 	for p, c := range now.Partitions {
 		if !slices.Equal(c.Listed, []string{left}) || c.Joining != "" || now.Lineage != 1 {
-			t.Fatalf("with the entry that says so, partition %d has %+v in lineage %d", p, c, now.Lineage)
+			t.Fatalf("right after the loss, partition %d has %+v in lineage %d", p, c, now.Lineage)
 		}
 		if c.Fence != training.FenceOf(now.Fence) {
-			t.Errorf("partition %d has other copies and fence %v", p, c.Fence)
+			t.Errorf("partition %d changed its copies but has the old fence %v", p, c.Fence)
 		}
 	}
 	wantIDs(t, l.start(t), strings.TrimSuffix(lost, "1")+"2")
 	for p, c := range l.assignment(t).Partitions {
 		if !slices.Equal(c.Listed, []string{left}) || c.Joining == "" {
-			t.Fatalf("partition %d has %+v when the successor is there", p, c)
+			t.Fatalf("partition %d has %+v after the replacement joined", p, c)
 		}
 	}
 	if joined := l.joinCopies(t); joined != 6 {
 		t.Errorf("%d copies joined, of 6", joined)
 	}
-	l.wantWhole(t, 2)
+	l.wantReplicated(t, 2)
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 {
-		t.Errorf("a loss that cost nothing counts as %d restarts", step.Restarts)
+		t.Errorf("a harmless loss counted as %d restarts", step.Restarts)
 	}
-	progress := 0
+	events := 0
 	for _, event := range l.run(t, "A").Events {
 		if event.Kind == weirv1.EventKind_EVENT_KIND_ASSIGNED {
-			progress++
+			events++
 		}
 	}
-	if progress != 2 {
-		t.Errorf("%d assignments are told, want the first one and that with the successor", progress)
+	if events != 2 {
+		t.Errorf("got %d assignment events, want the initial one and one for the replacement", events)
 	}
 }
 
-func TestLastCopyOfAPartitionIsRestored(t *testing.T) {
-	l := followedGang(t, 1, trainStep(5))
-	first := l.wantWhole(t, 1)
+func TestLosingLastCopyRestoresCheckpoint(t *testing.T) {
+	l := replicatedJob(t, 1, trainStep(5))
+	first := l.wantReplicated(t, 1)
 	l.must(t, kill(first.Servers[0].TaskId))
 	now := l.assignment(t)
 	if now.Lineage != 2 || now.Restore.GetVersion() != 50 || len(now.Servers) != 1 {
-		t.Fatalf("the server that is left goes on at once with all partitions from the checkpoint, got %v", now.Assignment)
+		t.Fatalf("want the remaining server to restore all partitions immediately, got %v", now.Assignment)
 	}
 	l.start(t)
 	l.joinCopies(t)
 	now = l.assignment(t)
 	if len(now.Servers[0].Indices) != 3 || len(now.Servers[1].Indices) != 3 || now.Lineage != 2 {
-		t.Errorf("the successor takes its part while training goes on, got %v", now.Assignment)
+		t.Errorf("want the replacement to take its share without a rollback, got %v", now.Assignment)
 	}
 }
 
-func TestServersThatCannotHoldAllWaitForSuccessors(t *testing.T) {
-	l := followedGang(t, 1, trainStep(5))
+func TestRestoreWaitsForEnoughServerMemory(t *testing.T) {
+	l := replicatedJob(t, 1, trainStep(5))
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
-		Training: "A/train", Lineage: 1, Version: 60, Manifest: "large", RawBytes: 1 << 28, // as much as a server may use
+		Training: "A/train", Lineage: 1, Version: 60, Manifest: "large", RawBytes: 1 << 28, // a server's entire memory
 	}}})
 	l.must(t, kill(l.assignment(t).Servers[0].TaskId))
 	if now := l.assignment(t); now.Lineage != 1 {
-		t.Fatalf("one server takes all: %v", now.Assignment)
+		t.Fatalf("one server restored all partitions: %v", now.Assignment)
 	}
 	l.start(t)
 	if now := l.assignment(t); now.Lineage != 2 || len(now.Servers) != 2 || now.Restore.GetVersion() != 60 {
-		t.Errorf("with the successor: %v", now.Assignment)
+		t.Errorf("after the replacement joined: %v", now.Assignment)
 	}
 }
 
-func TestLostWorkerLeavesItsReplicasToOthers(t *testing.T) {
+func TestReplicasOfLostWorkerAreReassigned(t *testing.T) {
 	step := trainStep(5)
 	step.Groups[0].Count = 4
-	l := followedGang(t, 2, step)
+	l := replicatedJob(t, 2, step)
 	before := l.assignment(t)
 	l.must(t, kill(before.Workers[1].TaskId))
 	now := l.assignment(t)
-	topo := 0
+	assigned := 0
 	for _, w := range now.Workers {
-		topo += len(w.Indices)
+		assigned += len(w.Indices)
 		i := slices.IndexFunc(before.Workers, func(m *weirv1.Member) bool { return m.TaskId == w.TaskId })
 		for _, r := range before.Workers[i].Indices {
 			if !slices.Contains(w.Indices, r) {
-				t.Errorf("%s loses replica %d, though it lives", w.TaskId, r)
+				t.Errorf("surviving worker %s lost replica %d", w.TaskId, r)
 			}
 		}
 	}
-	if len(now.Workers) != 3 || topo != 4 || !reflect.DeepEqual(now.Partitions, before.Partitions) {
+	if len(now.Workers) != 3 || assigned != 4 || !reflect.DeepEqual(now.Partitions, before.Partitions) {
 		t.Fatalf("after the loss of a worker: %v", now.Assignment)
 	}
 	l.start(t)
 	now = l.assignment(t)
 	for i, w := range now.Workers {
 		if !slices.Equal(w.Indices, before.Workers[i].Indices) {
-			t.Errorf("with the successor worker %d has %v, and had %v", i, w.Indices, before.Workers[i].Indices)
+			t.Errorf("after the replacement joined, worker %d has %v, want %v", i, w.Indices, before.Workers[i].Indices)
 		}
 	}
 	if !reflect.DeepEqual(now.Partitions, before.Partitions) {
-		t.Error("a worker that comes changes fences of partitions")
+		t.Error("a joining worker changed the fences of partitions")
 	}
 }
 
-func TestScalingServersTouchesNoCheckpoint(t *testing.T) {
-	l := followedGang(t, 3, trainStep(5))
+func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
+	l := replicatedJob(t, 3, trainStep(5))
 	for _, servers := range []uint32{4, 1, 3} {
 		l.must(t, scale("A", 0, servers))
 		l.start(t)
 		before := l.assignment(t)
 		for i := range before.Servers {
 			if _, err := l.Task(before.Servers[i].TaskId); err != nil && len(before.Servers[i].Indices) > 0 {
-				t.Fatalf("%d servers: %s has partitions and shall end: %v", servers, before.Servers[i].TaskId, err)
+				t.Fatalf("%d servers: %s still has partitions but is not desired: %v", servers, before.Servers[i].TaskId, err)
 			}
 		}
 		l.joinCopies(t)
-		g := l.wantWhole(t, min(int(servers), 2))
+		g := l.wantReplicated(t, min(int(servers), 2))
 		if len(g.Servers) != int(servers) {
 			t.Errorf("%d servers have partitions, want %d", len(g.Servers), servers)
 		}
@@ -197,7 +198,7 @@ func TestScalingServersTouchesNoCheckpoint(t *testing.T) {
 			}
 		}
 		if live != int(servers) {
-			t.Errorf("%d servers are wanted, want %d", live, servers)
+			t.Errorf("%d servers are desired, want %d", live, servers)
 		}
 		for _, task := range l.run(t, "A").Steps[0].Tasks {
 			if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
@@ -207,9 +208,9 @@ func TestScalingServersTouchesNoCheckpoint(t *testing.T) {
 	}
 }
 
-func TestDrainedNodeKeepsItsPartitionsUntilOthersHaveThem(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
-	before := l.wantWhole(t, 2)
+func TestDrainedNodeKeepsPartitionsUntilHandover(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
+	before := l.wantReplicated(t, 2)
 	l.must(t, nodeJoined("n2"))
 	node := l.run(t, "A").Steps[0].Tasks[0].Node
 	l.must(t, drained(node, time.Time{}))
@@ -222,11 +223,11 @@ func TestDrainedNodeKeepsItsPartitionsUntilOthersHaveThem(t *testing.T) {
 	l.move(t)
 	for _, id := range there {
 		if _, err := l.Task(id); err != nil {
-			t.Fatalf("%s ends before its successor has joined: %v", id, err)
+			t.Fatalf("%s was stopped before its replacement joined: %v", id, err)
 		}
 	}
 	if now := l.assignment(t); now.Fence.Index != before.Fence.Index {
-		t.Errorf("placing successors changes the assignment: %v", now.Assignment)
+		t.Errorf("placing replacements changed the assignment: %v", now.Assignment)
 	}
 	for _, spec := range l.Desired() {
 		if task, err := l.Task(spec.TaskId); err == nil && task.Assignment == nil {
@@ -234,10 +235,10 @@ func TestDrainedNodeKeepsItsPartitionsUntilOthersHaveThem(t *testing.T) {
 		}
 	}
 	l.joinCopies(t)
-	l.wantWhole(t, 2)
+	l.wantReplicated(t, 2)
 	for _, spec := range l.Desired() {
 		if spec.Node == node {
-			t.Errorf("%s is still wanted on the drained node", spec.TaskId)
+			t.Errorf("%s is still desired on the drained node", spec.TaskId)
 		}
 	}
 	for _, id := range there {
@@ -249,14 +250,14 @@ func TestDrainedNodeKeepsItsPartitionsUntilOthersHaveThem(t *testing.T) {
 	}
 }
 
-// move gives successors to processes whose node is drained.
+// move places replacements for the processes on drained nodes.
 func (l *log) move(t testing.TB) {
 	t.Helper()
 	l.replace(t, "/")
 }
 
-func TestOnlyThePrimaryTellsOfCopies(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
+func TestCopyReportRequiresCurrentFence(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
 	g := l.assignment(t)
 	primary, backup := g.Partitions[0].Listed[0], g.Partitions[0].Listed[1]
 	old := copyReport(g, 0, backup, "it is too slow")
@@ -272,44 +273,44 @@ func TestOnlyThePrimaryTellsOfCopies(t *testing.T) {
 	l.must(t, copyReport(g, 0, backup, "it is too slow"))
 	now := l.assignment(t).Partitions
 	if c := now[0]; !slices.Equal(c.Listed, []string{primary}) || c.Joining != backup {
-		t.Errorf("a copy that was too slow begins anew, got %+v", c)
+		t.Errorf("want the dropped copy to rejoin, got %+v", c)
 	}
 	if !reflect.DeepEqual(now[1:], g.Partitions[1:]) {
-		t.Errorf("others changed, too: %+v", now[1:])
+		t.Errorf("other partitions changed: %+v", now[1:])
 	}
-	// It lacks memory: nobody tries that again.
+	// A server that is out of memory gets no new copy.
 	g = l.assignment(t)
 	full := copyReport(g, 0, backup, "its memory is needed")
 	full.GetCopy().Full = true
 	l.must(t, full)
 	if c := l.assignment(t).Partitions[0]; c.Joining != "" {
-		t.Errorf("a server without memory gets another copy: %+v", c)
+		t.Errorf("a server that is out of memory got another copy: %+v", c)
 	}
 }
 
-func TestServersThatWereReplacedGiveNoVerdict(t *testing.T) {
-	verdict := func(l *log, p int, task string, fence *weirv1.Fence) *weirv1.Run {
+func TestOnlyCurrentPrimaryFailsJobPermanently(t *testing.T) {
+	failPermanently := func(l *log, p int, task string, fence *weirv1.Fence) *weirv1.Run {
 		failure := &weirv1.TaskFailure{Message: "a gradient is not finite", Permanent: true, Partition: proto.Uint32(uint32(p)), Fence: fence}
 		l.must(t, delivery(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}}))
 		l.must(t, taskStatus(task, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{Code: 1}, nil))
 		return l.run(t, "A")
 	}
-	l := followedGang(t, 2, trainStep(5))
+	l := replicatedJob(t, 2, trainStep(5))
 	c := l.assignment(t).Copies[0]
-	if run := verdict(l, 0, l.assignment(t).Partitions[0].Listed[1], c.Fence); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Errorf("a backup ends a healthy training: %v", run.Failure)
+	if run := failPermanently(l, 0, l.assignment(t).Partitions[0].Listed[1], c.Fence); run.State != weirv1.RunState_RUN_STATE_RUNNING {
+		t.Errorf("a backup failed the job: %v", run.Failure)
 	}
-	l = followedGang(t, 2, trainStep(5))
-	if run := verdict(l, 0, l.assignment(t).Partitions[0].Listed[0], &weirv1.Fence{Incarnation: 1, Index: 1}); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Errorf("a server ends a healthy training by what it knew under an old fence: %v", run.Failure)
+	l = replicatedJob(t, 2, trainStep(5))
+	if run := failPermanently(l, 0, l.assignment(t).Partitions[0].Listed[0], &weirv1.Fence{Incarnation: 1, Index: 1}); run.State != weirv1.RunState_RUN_STATE_RUNNING {
+		t.Errorf("a server with a stale fence failed the job: %v", run.Failure)
 	}
-	l = followedGang(t, 2, trainStep(5))
-	if run := verdict(l, 0, l.assignment(t).Partitions[0].Listed[0], c.Fence); run.State != weirv1.RunState_RUN_STATE_FAILED {
-		t.Errorf("the primary says that the gradient is not finite, and the run is %v", run.State)
+	l = replicatedJob(t, 2, trainStep(5))
+	if run := failPermanently(l, 0, l.assignment(t).Partitions[0].Listed[0], c.Fence); run.State != weirv1.RunState_RUN_STATE_FAILED {
+		t.Errorf("after a permanent failure of the primary, the run is %v", run.State)
 	}
 }
 
-func TestGangWithAnOldProcessHasNoCopies(t *testing.T) {
+func TestJobWithOldProcessIsNotReplicated(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n0"))
 	l.must(t, nodeJoined("n1"))
@@ -320,50 +321,51 @@ func TestGangWithAnOldProcessHasNoCopies(t *testing.T) {
 		l.must(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 	}
 	if g := l.assignment(t); g.Followed || len(g.Servers) != 2 {
-		t.Fatalf("a gang with a process of an earlier release: %v", g.Assignment)
+		t.Fatalf("job with a process of an earlier release: %v", g.Assignment)
 	}
-	// All successors know copies. When a server is lost, all partitions go back anyway.
+	// All replacements support replication, and a lost server forces a rollback anyway.
 	l.must(t, kill(l.Desired()[0].TaskId))
 	l.start(t)
 	if g := l.assignment(t); g.Lineage == 1 && g.Followed {
-		t.Errorf("copies came without a new lineage: %v", g.Assignment)
+		t.Errorf("replication started without a new lineage: %v", g.Assignment)
 	}
 }
 
-func TestCopiesAreWhatTheTrainingAsksFor(t *testing.T) {
+func TestReplicationFactor(t *testing.T) {
 	for _, c := range []struct{ nodes, copies, want int }{{1, 0, 1}, {2, 0, 2}, {2, 1, 1}, {1, 2, 2}} {
 		step := trainStep(5)
 		if c.copies > 0 {
 			step.Config = fmt.Sprintf(`{"replicas": 4, "partitions": 6, "copies": %d}`, c.copies)
 		}
-		followedGang(t, c.nodes, step).wantWhole(t, c.want)
+		replicatedJob(t, c.nodes, step).wantReplicated(t, c.want)
 	}
 }
 
-// The mean of a node's losses: one event for the training, however many processes it had there.
+// A node failure counts as one loss, however many of the job's processes ran on the node.
 func TestLossOfANodeCountsOnce(t *testing.T) {
 	step := trainStep(1)
 	step.Groups[1].Count = 4
-	l := followedGang(t, 1, step)
+	l := replicatedJob(t, 1, step)
 	l.now = l.now.Add(time.Hour)
 	for _, id := range []string{"A/train/1/ps/0/1", "A/train/1/ps/1/1", "A/train/1/ps/2/1", "A/train/1/worker/0/1", "A/train/1/worker/1/1"} {
-		l.now = l.now.Add(-time.Second) // all at once
+		l.now = l.now.Add(-time.Second) // simultaneously
 		l.must(t, kill(id))
 	}
 	if s := l.run(t, "A").Steps[0]; s.State != weirv1.StepState_STEP_STATE_RUNNING || s.Attempt != 1 {
-		t.Errorf("after the loss of a node try %d is %v", s.Attempt, s.State)
+		t.Errorf("after the loss of a node, attempt %d is %v", s.Attempt, s.State)
 	}
 }
 
-// Two servers are left, so a copy that is lost joins again by the same entry. Its primary has to hear that, or it would wait for the lost one.
-func TestCopyThatJoinsAgainAtOnceHasANewFence(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
-	g := l.wantWhole(t, 2)
+// With only two servers, a lost copy rejoins in the same entry. The primary needs a new fence, or it would keep waiting
+// for the lost copy.
+func TestRejoiningCopyGetsNewFence(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
+	g := l.wantReplicated(t, 2)
 	follower := g.Partitions[0].Listed[1]
 	l.must(t, copyReport(g, 0, follower, "its stream broke"))
 	first := l.assignment(t)
 	if first.Partitions[0].Joining != follower {
-		t.Fatalf("%s does not join again: %+v", follower, first.Partitions[0])
+		t.Fatalf("%s did not rejoin: %+v", follower, first.Partitions[0])
 	}
 	l.must(t, copyReport(first, 0, follower, "its stream broke again"))
 	if again := l.assignment(t).Partitions[0]; again.Joining != follower || again.Fence == first.Partitions[0].Fence {
@@ -371,36 +373,36 @@ func TestCopyThatJoinsAgainAtOnceHasANewFence(t *testing.T) {
 	}
 }
 
-// A training gets further without that process, so its restarts never run out.
-func TestPlaceWhoseProcessesDieAtOnceRests(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
-	var rests []time.Duration
+// The job progresses without the crashing process, so its restart limit is never reached.
+func TestCrashLoopingSlotBacksOff(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
+	var backoffs []time.Duration
 	for i := range 5 {
 		entry := kill(fmt.Sprintf("A/train/1/ps/1/%d", i+1))
 		entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: uint64(100 * (i + 1))}}
 		l.must(t, entry)
 		gangs, later := l.Waiting(l.now)
 		if rest := later.Sub(l.now); len(gangs) == 0 {
-			rests = append(rests, rest)
+			backoffs = append(backoffs, rest)
 			l.now = later
 		}
 		l.start(t)
 	}
-	if want := []time.Duration{time.Second, 2 * time.Second, 4 * time.Second}; !slices.Equal(rests, want) {
-		t.Errorf("pauses %v, want %v", rests, want)
+	if want := []time.Duration{time.Second, 2 * time.Second, 4 * time.Second}; !slices.Equal(backoffs, want) {
+		t.Errorf("backoffs %v, want %v", backoffs, want)
 	}
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 1 || len(l.assignment(t).Servers) != 2 {
-		t.Errorf("try %d goes on with %v", step.Attempt, step.Assignment)
+		t.Errorf("attempt %d has the assignment %v", step.Attempt, step.Assignment)
 	}
 }
 
-// A primary says once that a copy is lost, and then waits for the entry.
-func TestLostCopyIsRecordedWhileNoWorkerLives(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
+// A primary reports a lost copy only once, and then waits for the entry.
+func TestLostCopyIsRecordedWithoutWorkers(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
 	for _, worker := range l.assignment(t).Workers {
 		l.must(t, kill(worker.TaskId))
 	}
-	g := l.wantWhole(t, 2)
+	g := l.wantReplicated(t, 2)
 	l.must(t, copyReport(g, 0, g.Partitions[0].Listed[1], "its stream broke"))
 	if now := l.assignment(t).Partitions[0]; len(now.Listed) != 1 || now.Fence == g.Partitions[0].Fence {
 		t.Errorf("the copies are %+v, and were %+v", now, g.Partitions[0])
@@ -408,40 +410,41 @@ func TestLostCopyIsRecordedWhileNoWorkerLives(t *testing.T) {
 	for len(l.start(t)) > 0 {
 	}
 	l.joinCopies(t)
-	l.wantWhole(t, 2)
+	l.wantReplicated(t, 2)
 }
 
-func TestJoiningCopyIsAskedBeforeAllGoBack(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
+func TestJoiningCopyIsPromotedBeforeRollback(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
 	l.must(t, kill(l.assignment(t).Servers[0].TaskId))
 	l.start(t)
 	before := l.assignment(t)
-	heir := before.Partitions[0].Joining
+	joining := before.Partitions[0].Joining
 	l.must(t, kill(before.Partitions[0].Primary()))
 	g := l.assignment(t)
-	if c := g.Partitions[0]; g.Lineage != 1 || c.Primary() != heir || c.Inherited != before.Partitions[0].Fence {
+	if c := g.Partitions[0]; g.Lineage != 1 || c.Primary() != joining || c.Inherited != before.Partitions[0].Fence {
 		t.Fatalf("lineage %d with %+v, after %+v", g.Lineage, c, before.Partitions[0])
 	}
-	l.must(t, copyReport(g, 0, heir, "it was promoted without the newest version"))
+	l.must(t, copyReport(g, 0, joining, "it was promoted without the newest version"))
 	if g = l.assignment(t); g.Lineage != 2 || g.Restore.GetVersion() != 50 || g.Copies[0].Inherited != nil {
 		t.Errorf("after its report: %v", g.Assignment)
 	}
 }
 
-// The end of a try goes back to a checkpoint. While others do the work of a place, it takes many losses without any progress.
-func TestHarmlessLossesEndATryLate(t *testing.T) {
+// Failing an attempt rolls back to a checkpoint. While other processes do a slot's work, that happens only after many
+// losses without progress.
+func TestHarmlessLossesHaveHigherLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		place        string
 		losses, rise uint64
 		joins, ends  bool
 	}{
-		"servers at rising versions":        {place: "ps/1", losses: 12, rise: 10, joins: true},
-		"workers within one long step":      {place: "worker/1", losses: 9, joins: true},
-		"successors that never get to join": {place: "ps/1", losses: 9},
-		"no progress at all":                {place: "ps/1", losses: 10, joins: true, ends: true},
+		"servers at rising versions":   {place: "ps/1", losses: 12, rise: 10, joins: true},
+		"workers within one long step": {place: "worker/1", losses: 9, joins: true},
+		"replacements that never join": {place: "ps/1", losses: 9},
+		"no progress at all":           {place: "ps/1", losses: 10, joins: true, ends: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := followedGang(t, 2, trainStep(2))
+			l := replicatedJob(t, 2, trainStep(2))
 			for i := range c.losses {
 				id := fmt.Sprintf("A/train/1/%s/%d", c.place, i+1)
 				if l.now = l.now.Add(2 * time.Minute); c.joins {
@@ -454,33 +457,34 @@ func TestHarmlessLossesEndATryLate(t *testing.T) {
 				l.lose(t, id, 100+c.rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 			}
 			if step := l.run(t, "A").Steps[0]; (step.State != weirv1.StepState_STEP_STATE_RUNNING) != c.ends {
-				t.Errorf("try %d is %v: %s", step.Attempt, step.State, step.Reason)
+				t.Errorf("attempt %d is %v: %s", step.Attempt, step.State, step.Reason)
 			}
 		})
 	}
 }
 
-// No version is made again after the loss of a worker, so each higher one is progress, however little the leader knows of the very newest.
-func TestOnlyWorkerThatDiesAtRisingVersionsEndsNoTry(t *testing.T) {
+// The loss of a worker causes no rollback, so any higher version is progress, however uncertain the leader is about the
+// newest one.
+func TestSoleWorkerLossesWithProgressKeepAttempt(t *testing.T) {
 	for rise, continued := range map[uint64]bool{1: true, 0: false} {
 		step := trainStep(5)
 		groups := step.Groups
 		groups[slices.IndexFunc(groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_WORKER })].Count = 1
-		l := followedGang(t, 2, step)
+		l := replicatedJob(t, 2, step)
 		for i := range uint64(3) {
 			l.start(t)
 			step = l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100+rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 		}
 		if (step.State == weirv1.StepState_STEP_STATE_RUNNING) != continued {
-			t.Errorf("%d versions between the losses: try %d is %v", rise, step.Attempt, step.State)
+			t.Errorf("with %d versions between the losses, attempt %d is %v", rise, step.Attempt, step.State)
 		}
 	}
 }
 
-func TestNoSuccessorWaitsForThePauseOfAnotherPlace(t *testing.T) {
+func TestBackoffDoesNotDelayOtherSlots(t *testing.T) {
 	for _, next := range []string{"worker/1/1", "ps/0/1"} {
-		l := followedGang(t, 2, trainStep(5))
-		for i := range uint64(4) { // The first one has lived for long.
+		l := replicatedJob(t, 2, trainStep(5))
+		for i := range uint64(4) { // The first process is long-lived.
 			if i == 0 {
 				l.now = l.now.Add(time.Minute)
 			}
@@ -488,11 +492,11 @@ func TestNoSuccessorWaitsForThePauseOfAnotherPlace(t *testing.T) {
 			l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100*(i+1), 0, &weirv1.Exit{Signal: "SIGKILL"})
 		}
 		if gangs, _ := l.Waiting(l.now); len(gangs) > 0 {
-			t.Fatalf("%v do not pause after three short lives", gangs)
+			t.Fatalf("%v have no backoff after three short-lived processes", gangs)
 		}
 		l.must(t, kill("A/train/1/"+next))
 		if gangs, later := l.Waiting(l.now); len(gangs) == 0 {
-			t.Errorf("the successor of %s waits for %v", next, later.Sub(l.now))
+			t.Errorf("the replacement of %s waits for %v", next, later.Sub(l.now))
 		}
 	}
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// stepDeploying returns a deploy step for a version of price. more has further settings, each after a comma.
+// stepDeploying returns a deploy step for a version of the model price. more holds further JSON settings, each preceded
+// by a comma.
 func stepDeploying(version int, more string) *weirv1.Step {
-	config := strings.Replace(wishOf(version, more).Config, `,"replicas":1`, "", 1)
+	config := strings.Replace(deployVersion(version, more).Config, `,"replicas":1`, "", 1)
 	return &weirv1.Step{Name: "deploy", Operator: "deploy", Config: config}
 }
 
@@ -43,7 +44,7 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 		{"slices", `["city"]`, "[city]"},
 	}
 	for seed := range uint64(20) {
-		r, l := rand.New(rand.NewPCG(seed, 0)), shop(t)
+		r, l := rand.New(rand.NewPCG(seed, 0)), priceCluster(t)
 		d := l.want(t, "1")
 		want := shownSettings(d)
 		for i := range 15 {
@@ -66,11 +67,11 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 			}
 			l.serve(t, uint64(version))
 			if back := r.IntN(3) == 0; back {
-				l.must(t, act(rollback, nil))
+				l.must(t, deploymentAction(rollback, nil))
 				l.serve(t, d.Version)
 				version = int(d.Version)
 			} else if rollout {
-				l.must(t, act(promote, nil))
+				l.must(t, deploymentAction(promote, nil))
 				l.serve(t, uint64(version))
 			}
 			d = l.want(t, fmt.Sprint(version))

@@ -31,28 +31,28 @@ func TestTrainingLeavesADrainedNode(t *testing.T) {
 	all := l.start(t)
 	l.must(t, drained("n1", time.Time{}))
 	if moved := l.replace(t, "/"); len(moved) != 0 || len(l.Desired()) != len(all) {
-		t.Fatalf("without another node %v moved, %d of %d are wanted", moved, len(l.Desired()), len(all))
+		t.Fatalf("without another node, %v moved and %d of %d are desired", moved, len(l.Desired()), len(all))
 	}
-	l.must(t, nodeJoined("n1")) // its agent was started again
+	l.must(t, nodeJoined("n1")) // Its agent restarts.
 	l.must(t, nodeJoined("n2"))
 	if moved := l.replace(t, "/"); len(moved) != len(all) {
-		t.Errorf("%d of %d processes moved, though all live", len(moved), len(all))
+		t.Errorf("%d of %d processes moved, want all", len(moved), len(all))
 	}
 	for _, spec := range l.Desired() {
 		if spec.Node != "n2" {
-			t.Errorf("%s is wanted on the drained node", spec.TaskId)
+			t.Errorf("%s is desired on the drained node", spec.TaskId)
 		}
 	}
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.State != weirv1.StepState_STEP_STATE_RUNNING {
-		t.Errorf("the move counts against the training: %v", step)
+		t.Errorf("the move counted against the job: %v", step)
 	}
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
-	if room := l.Room(); len(room) != 2 {
-		t.Errorf("%d nodes take new processes after the drain was taken back", len(room))
+	if nodes := l.Room(); len(nodes) != 2 {
+		t.Errorf("%d nodes are schedulable after the undrain, want 2", len(nodes))
 	}
 }
 
-func TestCommandsEndBeforeTheirNodeIsDrained(t *testing.T) {
+func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	repeatable := commandStep("x")
@@ -64,13 +64,13 @@ func TestCommandsEndBeforeTheirNodeIsDrained(t *testing.T) {
 	l.must(t, nodeJoined("n2"))
 	l.must(t, drained("n1", time.Time{}))
 	if _, later := l.Deserted(l.now, func(string) bool { return true }); !later.IsZero() {
-		t.Errorf("somebody looks again at %v at a command that has all its time", later)
+		t.Errorf("got a recheck at %v for a drain without a deadline", later)
 	}
 	wantIDs(t, l.replace(t))
 	until := l.now.Add(time.Hour)
 	l.must(t, drained("n1", until))
 	if _, later := l.Deserted(l.now, func(string) bool { return true }); !later.Equal(until) {
-		t.Errorf("the next look is at %v, the deadline at %v", later, until)
+		t.Errorf("the recheck is at %v, want the deadline %v", later, until)
 	}
 	l.now = until
 	wantIDs(t, l.replace(t), strings.TrimSuffix(id, "1")+"2")
@@ -79,25 +79,25 @@ func TestCommandsEndBeforeTheirNodeIsDrained(t *testing.T) {
 	}
 }
 
-func TestOnlyNodesThatAreGoneAreForgotten(t *testing.T) {
+func TestOnlyDisconnectedNodesCanBeRemoved(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	forget := &weirv1.NodeChange{Node: "n1", Removed: true}
 	if err := l.apply(nodeChanged(forget)).Err; !errors.Is(err, state.ErrInvalid) {
-		t.Errorf("a connected node: %v", err)
+		t.Errorf("removing a connected node: got %v, want ErrInvalid", err)
 	}
 	l.must(t, nodeStopped("n1"))
 	l.must(t, nodeChanged(forget))
 	if err := l.apply(nodeChanged(forget)).Err; !errors.Is(err, state.ErrNotFound) || len(l.Nodes()) != 0 {
-		t.Errorf("a node that is forgotten: %v, %d nodes", err, len(l.Nodes()))
+		t.Errorf("removing a removed node: %v, %d nodes", err, len(l.Nodes()))
 	}
 }
 
-func TestTheReasonForADrainLastsAsLongAsTheDrain(t *testing.T) {
+func TestDrainReasonIsKeptUntilUndrain(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Drained: true, Reason: "bad disk", User: "ann"}))
-	l.must(t, drained("n1", l.now)) // hurried, without a new reason
+	l.must(t, drained("n1", l.now)) // a deadline, without a new reason
 	l.must(t, nodeJoined("n1"))
 	if node := l.Nodes()[0]; node.GetDrainReason() != "bad disk" || node.GetDrainedBy() != "ann" {
 		t.Errorf("the drained node is %v", node)

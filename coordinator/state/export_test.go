@@ -7,7 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// CheckIndex compares what the index knows with what a look at everything gives.
+// CheckIndex compares the incrementally maintained index with one rebuilt from the state.
 func (m *Machine) CheckIndex() error {
 	x, want := m.lookup, newIndex(m.state)
 	if len(x.runs) != len(want.runs) || len(x.deployments) != len(want.deployments) || x.touched != nil {
@@ -25,18 +25,18 @@ func (m *Machine) CheckIndex() error {
 	}
 	for i, o := range want.unfinished {
 		if len(x.unfinished) != len(want.unfinished) || x.unfinished[i].run != o.run {
-			return fmt.Errorf("%d runs go on, want %d, in the order of their numbers", len(x.unfinished), len(want.unfinished))
+			return fmt.Errorf("%d unfinished runs, want %d, sorted by number", len(x.unfinished), len(want.unfinished))
 		}
 	}
 	if !reflect.DeepEqual(x.needs, want.needs) || !reflect.DeepEqual(x.uses, want.uses) || len(x.loading) != len(want.loading) || len(x.added) > 0 {
-		return fmt.Errorf("processes needed %v, versions used %v, %d load; want %v, %v, %d", x.needs, x.uses, len(x.loading), want.needs, want.uses, len(want.loading))
+		return fmt.Errorf("needs %v, uses %v, %d loading; want %v, %v, %d", x.needs, x.uses, len(x.loading), want.needs, want.uses, len(want.loading))
 	}
 	if !reflect.DeepEqual(x.models, want.models) {
 		return fmt.Errorf("models %v, want %v", x.models, want.models)
 	}
 	for i, o := range want.servers {
 		if len(x.servers) != len(want.servers) || x.servers[i].deployment != o.deployment {
-			return fmt.Errorf("%d have processes of their own, want %d, in order", len(x.servers), len(want.servers))
+			return fmt.Errorf("%d owners have serving processes, want %d, sorted", len(x.servers), len(want.servers))
 		}
 	}
 	for name, o := range want.pools {
@@ -50,7 +50,7 @@ func (m *Machine) CheckIndex() error {
 	return m.checkNodes()
 }
 
-// checkNodes counts the tasks on each node one by one.
+// checkNodes compares the usage of each node with a count of its tasks.
 func (m *Machine) checkNodes() error {
 	type load struct {
 		tasks       uint32
@@ -90,5 +90,5 @@ func (m *Machine) checkNodes() error {
 	return nil
 }
 
-// AwaitedRuns returns for how many runs the index knows of jobs that wait.
+// AwaitedRuns returns the number of runs that have dependents in the job index.
 func (m *Machine) AwaitedRuns() int { return len(m.jobs.dependents) }

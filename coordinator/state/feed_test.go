@@ -11,7 +11,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// plan returns what a new leader would decide, and its reasons by step or deployment.
+// plan returns the plan that a new leader would compute, and a function that returns the wait reason of a step or
+// deployment.
 func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 	q := schedule.New()
 	demand := new(state.Feed).Read(l.Machine, now, func(string) bool { return false })
@@ -28,8 +29,9 @@ func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 	}
 }
 
-// A feed that follows the entries knows at any time what a new one reads from the whole state, and that is what the state says itself.
-func TestAFeedMissesNoChange(t *testing.T) {
+// An incrementally updated Feed always agrees with a new one that reads the whole state, and both agree with the
+// state's free resources.
+func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 	hasSession := func(string) bool { return false }
 	describe := func(nodes []schedule.Node, sources map[string]state.Source) (lines []string) {
 		for _, node := range nodes {
@@ -46,7 +48,7 @@ func TestAFeedMissesNoChange(t *testing.T) {
 		return slices.Sorted(slices.Values(lines))
 	}
 	for seed := range uint64(8) {
-		l, following, known := newLife(seed), new(state.Feed), make(map[string]state.Source)
+		l, following, known := newWorkload(seed), new(state.Feed), make(map[string]state.Source)
 		var nodes []schedule.Node
 		for i := range 400 {
 			l.apply(l.next())
@@ -70,18 +72,18 @@ func TestAFeedMissesNoChange(t *testing.T) {
 				}
 			}
 			if got, want := describe(nodes, known), describe(whole.Nodes, all); !slices.Equal(got, want) {
-				t.Fatalf("seed %d, entry %d: the feed knows\n%q\nand the state has\n%q", seed, i, got, want)
+				t.Fatalf("seed %d, entry %d: the feed has\n%q\nand the state has\n%q", seed, i, got, want)
 			}
 			for _, node := range whole.Nodes {
 				if left := node.Capacity.Plus(free[node.Name]); left != node.Free {
-					t.Fatalf("seed %d, entry %d: the holders leave %v of %s, the state %v", seed, i, left, node.Name, node.Free)
+					t.Fatalf("seed %d, entry %d: the holders leave %v free on %s, the state has %v", seed, i, left, node.Name, node.Free)
 				}
 			}
 		}
 	}
 }
 
-func TestAWholeNodeIsHeldByTheFirstProcessOnIt(t *testing.T) {
+func TestWholeNodeStepReservesEntireNode(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	step := commandStep("x")
@@ -95,7 +97,7 @@ func TestAWholeNodeIsHeldByTheFirstProcessOnIt(t *testing.T) {
 	}
 }
 
-func TestAPriorityReachesTheQueue(t *testing.T) {
+func TestPriorityChangeReordersQueue(t *testing.T) {
 	l := newLog()
 	l.must(t, submit("A", commandStep("x")))
 	l.must(t, submit("B", commandStep("x")))

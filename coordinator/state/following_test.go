@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// follow does what a leader does for deployments that follow something, and returns the checkpoints that come next.
+// follow deploys the updates of following deployments, as the leader does, and returns their checkpoints.
 func (l *log) follow(t *testing.T) (points []string) {
 	t.Helper()
 	checks, _ := l.Followers()
@@ -24,7 +24,7 @@ func (l *log) follow(t *testing.T) (points []string) {
 	return points
 }
 
-func TestDeploymentFollowsATraining(t *testing.T) {
+func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
 	training := trainStep(1)
@@ -42,20 +42,20 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 		t.Helper()
 		l.must(t, loaded("live", version, fmt.Sprintf("c%d", version), ""))
 	}
-	want := func(responsive string, next []string, kept ...uint64) {
+	want := func(served string, next []string, kept ...uint64) {
 		t.Helper()
-		if got := l.routeOf("live").GetVersion().GetPoint(); got != responsive {
-			t.Errorf("checkpoint %q answers, want %q", got, responsive)
+		if got := l.routeOf("live").GetVersion().GetPoint(); got != served {
+			t.Errorf("serving checkpoint %q, want %q", got, served)
 		}
 		if got := l.follow(t); !slices.Equal(got, next) {
-			t.Errorf("next comes %v, want %v", got, next)
+			t.Errorf("next checkpoints %v, want %v", got, next)
 		}
 		var versions []uint64
 		for _, c := range l.Checkpoints("A") {
 			versions = append(versions, c.Version)
 		}
 		if !slices.Equal(versions, kept) {
-			t.Errorf("the checkpoints of %v are kept, want %v", versions, kept)
+			t.Errorf("retained checkpoints %v, want %v", versions, kept)
 		}
 	}
 
@@ -67,7 +67,7 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 	commit(20)
 	want("1.1.10", []string{"1.1.20"}, 10, 20)
 	commit(30)
-	want("1.1.10", nil, 10, 20, 30) // One is loaded after the other.
+	want("1.1.10", nil, 10, 20, 30) // Only one checkpoint loads at a time.
 	load(20)
 	want("1.1.20", []string{"1.1.30"}, 10, 20, 30)
 	load(30)
@@ -75,7 +75,7 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 	want("1.1.30", []string{"1.1.40"}, 20, 30, 40)
 	load(40)
 
-	// The training goes back and computes the same values again: those that answer stay until it has newer ones.
+	// The job rolls back and recomputes the same parameters. The served checkpoint stays until there is a newer one.
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: &weirv1.CheckpointDamage{Training: "A/train", Manifest: "m40"}}})
 	commit(35)
 	want("1.1.40", nil, 30, 35)
@@ -83,7 +83,7 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 	want("1.1.40", []string{"1.1.45"}, 30, 45)
 	load(45)
 
-	// At the end it hands on its best version.
+	// The finished job outputs its best version.
 	commit(50)
 	want("1.1.45", []string{"1.1.50"}, 45, 50)
 	load(50)
@@ -92,6 +92,6 @@ func TestDeploymentFollowsATraining(t *testing.T) {
 	load(45)
 	want("1.1.45", nil, 45, 50)
 	if !l.NeedsFiles("A") {
-		t.Error("the files of the training could be deleted, and a deployment answers with them")
+		t.Error("the job's files may expire although a deployment serves them")
 	}
 }

@@ -11,16 +11,16 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestEntryOfANewFormatPutsItsRulesIntoForce(t *testing.T) {
+func TestEntryRaisesFormat(t *testing.T) {
 	m := state.New()
 	newest := state.Rule(state.Format)
 	if m.Format() != 1 || m.Has(newest) || !m.Has(1) {
-		t.Fatalf("a new cluster begins with format %d", m.Format())
+		t.Fatalf("a new cluster starts with format %d, want 1", m.Format())
 	}
 	nothing := func(format uint32) *weirv1.Entry {
 		return &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{}}}
 	}
-	for i, format := range []uint32{1, state.Format, 1} { // the last one was under way
+	for i, format := range []uint32{1, state.Format, 1} { // The last entry was proposed before the upgrade.
 		if result := m.Apply(uint64(i+1), nothing(format)); result.Err != nil {
 			t.Fatal(result.Err)
 		}
@@ -30,8 +30,8 @@ func TestEntryOfANewFormatPutsItsRulesIntoForce(t *testing.T) {
 	}
 }
 
-// A program that does not know what the log says next must neither guess nor begin anew.
-func TestNewerReleaseIsNeverMisread(t *testing.T) {
+// A binary that meets a newer format must neither guess its meaning nor reset its state.
+func TestNewerFormatIsRejected(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	before, err := l.Snapshot()
@@ -43,7 +43,7 @@ func TestNewerReleaseIsNeverMisread(t *testing.T) {
 		t.Errorf("an entry of the next format: %v", result.Err)
 	}
 	if after, err := l.Snapshot(); err != nil || !bytes.Equal(after, before) {
-		t.Errorf("it changed the state, %v", err)
+		t.Errorf("the rejected entry changed the state, %v", err)
 	}
 	for name, test := range map[string]struct {
 		format uint32
@@ -58,6 +58,6 @@ func TestNewerReleaseIsNeverMisread(t *testing.T) {
 		}
 	}
 	if after, err := l.Snapshot(); err != nil || !bytes.Equal(after, before) {
-		t.Errorf("a refused snapshot changed the state, %v", err)
+		t.Errorf("a rejected snapshot changed the state, %v", err)
 	}
 }

@@ -19,18 +19,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-var record = flag.Bool("record", false, "record a history with this program")
+var record = flag.Bool("record", false, "record a history with this release")
 
-// recorded is an entry of a history, and the digest of the state that the release which recorded it had then.
+// recorded is an entry of a history, with the digest of the state that the recording release computed from it.
 type recorded struct {
 	entry  *weirv1.Entry
 	digest [sha256.Size]byte
 }
 
-// Each file below testdata has a random history with the states that the first release of a format came to. This program must
-// come to the same ones, so that it can stand beside that release.
+// Each file in testdata holds a random history, with the states that the first release of a format computed. This
+// release must compute the same states, so that both can run in one cluster.
 //
-// To add a release, copy the tests of this package to its worktree and run there
+// To add a release, copy the tests of this package to its worktree and run:
 //
 //	go test ./coordinator/state -run TestReleasesAgree -record
 func TestReleasesAgree(t *testing.T) {
@@ -90,16 +90,16 @@ func readHistory(t testing.TB, name string) (history []recorded) {
 }
 
 func recordHistory(t *testing.T, name string) {
-	life := newLife(1)
-	life.silent = true // The leader's follow-up entries are applied here, so that they are recorded too.
+	w := newWorkload(1)
+	w.skipChecks = true // The leader's follow-up entries are applied here, so that they are recorded too.
 	var history []recorded
 	for len(history) < 1000 {
-		entry := life.next()
-		if checks := life.Questions(); len(checks) > 0 {
-			entry = answers(checks)
+		entry := w.next()
+		if checks := w.Questions(); len(checks) > 0 {
+			entry = approveChecks(checks)
 		}
-		_ = life.apply(entry) // This also sets its time. Rejected entries are part of the history.
-		history = append(history, recorded{proto.CloneOf(entry), digestOf(t, life.Machine)})
+		_ = w.apply(entry) // This also sets its time. Rejected entries are part of the history.
+		history = append(history, recorded{proto.CloneOf(entry), digestOf(t, w.Machine)})
 	}
 	var content bytes.Buffer
 	zipped := gzip.NewWriter(&content)
@@ -116,42 +116,42 @@ func recordHistory(t *testing.T, name string) {
 	}
 }
 
-// New rules come into force in the middle of all kinds of work. A coordinator that starts just then, from a snapshot of the old
-// ones, comes to the same state as the others, and every run goes on: none stands still with all nodes free.
-func TestNewRulesTakeOverWorkUnderWay(t *testing.T) {
+// The format is raised while all kinds of work are in progress. A coordinator that restores a snapshot of the old
+// format at that moment computes the same state as the others, and every run finishes.
+func TestFormatUpgradeWithWorkInProgress(t *testing.T) {
 	for seed := range uint64(5) {
-		life := newLife(seed)
-		life.format = 1
+		w := newWorkload(seed)
+		w.format = 1
 		restored := state.New()
 		for i := range 300 {
 			if i == 150 {
-				life.format = state.Format
-				content, err := life.Snapshot()
+				w.format = state.Format
+				content, err := w.Snapshot()
 				if err == nil {
 					err = restored.Restore(bytes.NewReader(content))
 				}
 				if err != nil {
 					t.Fatal(err)
 				}
-				life.follower = restored
+				w.follower = restored
 			}
-			_ = life.apply(life.next()) // what is refused is part of the history
+			_ = w.apply(w.next()) // Rejected entries are part of the history.
 		}
-		if digestOf(t, life.Machine) != digestOf(t, restored) {
+		if digestOf(t, w.Machine) != digestOf(t, restored) {
 			t.Fatalf("seed %d: the states differ", seed)
 		}
-		life.settle(t)
-		for _, run := range life.Runs(100) {
+		w.settle(t)
+		for _, run := range w.Runs(100) {
 			if run.EndedAt == nil {
-				t.Errorf("seed %d: run %s never ends: %v", seed, run.Id, run.Steps)
+				t.Errorf("seed %d: run %s never finishes: %v", seed, run.Id, run.Steps)
 			}
 		}
 	}
 }
 
-// One snapshot and the rest of the log give what the whole log gives, wherever it is cut, also where the format is raised in
-// the middle.
-func TestLogMayBeCutAnywhere(t *testing.T) {
+// A snapshot plus the rest of the log yields the same state as the whole log, at any cut point and across a format
+// upgrade.
+func TestSnapshotAtAnyIndexGivesSameState(t *testing.T) {
 	history := readHistory(t, "testdata/format-1.history.gz")[:200]
 	for i := range history[100:] {
 		history[100+i].entry.Format = state.Format
@@ -176,7 +176,7 @@ func TestLogMayBeCutAnywhere(t *testing.T) {
 			m.Apply(uint64(cut+i+1), proto.CloneOf(r.entry))
 		}
 		if digestOf(t, m) != want {
-			t.Fatalf("cut after entry %d, the log gives another state", cut)
+			t.Fatalf("a snapshot after entry %d leads to a different state", cut)
 		}
 	}
 }

@@ -7,18 +7,18 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// Whatever happens, the index knows what a look at everything gives, and a snapshot has the state of its time however long it takes to
-// write it.
-func TestIndexFollowsTheState(t *testing.T) {
+// After any entry, the index equals one rebuilt from the state. A snapshot is unaffected by the entries applied before
+// it is written.
+func TestIndexAndSnapshotsStayConsistent(t *testing.T) {
 	for seed := range uint64(4) {
-		life := newLife(seed)
-		life.format = uint32(1 + seed%state.Format)
+		w := newWorkload(seed)
+		w.format = uint32(1 + seed%state.Format)
 		var frozen *state.Frozen
 		var then [32]byte
 		for i := range 400 {
-			entry := life.next()
-			_ = life.apply(entry) // what is refused is part of the history
-			if err := life.CheckIndex(); err != nil {
+			entry := w.next()
+			_ = w.apply(entry) // Rejected entries are part of the history.
+			if err := w.CheckIndex(); err != nil {
 				t.Fatalf("seed %d, after entry %d, %v: %v", seed, i, entry, err)
 			}
 			if i%20 != 0 {
@@ -39,10 +39,10 @@ func TestIndexFollowsTheState(t *testing.T) {
 				}
 			}
 			var err error
-			if frozen, err = life.Freeze(); err != nil {
+			if frozen, err = w.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			then = digestOf(t, life.Machine)
+			then = digestOf(t, w.Machine)
 		}
 	}
 }

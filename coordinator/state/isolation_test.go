@@ -13,14 +13,14 @@ func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 	l := visionTeam(t, state.Format)
 	l.must(t, teamChanged(rbac.DefaultTeam, "lea", rbac.Admin))
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "ci", Hash: []byte("ci"), Person: "lea", Team: "vision"}))
-	if caller, ok := l.calls("ci"); !ok || caller.In("vision") != rbac.Operator || caller.Sees(rbac.DefaultTeam) {
+	if caller, ok := l.authenticate("ci"); !ok || caller.In("vision") != rbac.Operator || caller.Sees(rbac.DefaultTeam) {
 		t.Errorf("the token acts as %+v, %v", caller, ok)
 	}
 	l.must(t, memberRemoved("vision", ""))
-	if _, ok := l.calls("ci"); ok {
+	if _, ok := l.authenticate("ci"); ok {
 		t.Error("the token outlives its team, and would be valid in a new team of that name")
 	}
-	if _, ok := l.calls("lea1"); !ok {
+	if _, ok := l.authenticate("lea1"); !ok {
 		t.Error("the user's other token was removed too")
 	}
 }
@@ -28,7 +28,7 @@ func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 func TestSameSubjectOfAnotherIssuerIsAnotherUser(t *testing.T) {
 	l := newLog()
 	l.must(t, oidcSignIn("first", "https://idp.example.com"))
-	refused(t, l, oidcSignIn("second", "https://other.example.com"), state.ErrInvalid, "lea")
+	wantRejected(t, l, oidcSignIn("second", "https://other.example.com"), state.ErrInvalid, "lea")
 }
 
 func priorityChange(run string, priority weirv1.Priority) *weirv1.Entry {
@@ -38,14 +38,14 @@ func priorityChange(run string, priority weirv1.Priority) *weirv1.Entry {
 func TestOnlyItsTeamChangesThePriorityOfARun(t *testing.T) {
 	l := newLog()
 	l.must(t, forTeam("vision", submit("A", commandStep("x"))))
-	refused(t, l, forTeam("speech", priorityChange("A", weirv1.Priority_PRIORITY_LOW)), state.ErrNotFound, "run")
+	wantRejected(t, l, forTeam("speech", priorityChange("A", weirv1.Priority_PRIORITY_LOW)), state.ErrNotFound, "run")
 	l.must(t, forTeam("vision", priorityChange("A", weirv1.Priority_PRIORITY_LOW)))
 }
 
 func TestChildRunsFollowTheTeamAndPriorityOfTheirParent(t *testing.T) {
 	l := newLog()
 	l.must(t, forTeam("vision", submit("A", sweepStep(2, 2))))
-	children := l.hatch(t)
+	children := l.startChildren(t)
 	l.must(t, priorityChange("A", weirv1.Priority_PRIORITY_LOW))
 	if len(children) != 2 {
 		t.Fatalf("children %v", children)
@@ -103,7 +103,7 @@ func TestStepCacheIsPerTeam(t *testing.T) {
 		l.must(t, forTeam(team, reusable(id)))
 	}
 	keys, distinct := make(map[string]string), make(map[string]bool)
-	_, results := l.unbegun(nil)
+	_, results := l.cacheCandidates(nil)
 	for _, result := range results {
 		keys[result.RunID], distinct[result.Key] = result.Key, true
 	}
@@ -125,9 +125,9 @@ func TestLateCacheHitDoesNotEndAStartedStep(t *testing.T) {
 }
 
 func TestVersionCannotBePromotedBeforeItIsLoaded(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(2, `,"traffic":0.1`)))
-	if err := l.apply(act(promote, nil)).Err; !errors.Is(err, state.ErrInvalid) {
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
+	if err := l.apply(deploymentAction(promote, nil)).Err; !errors.Is(err, state.ErrInvalid) {
 		t.Errorf("promotion while loading: %v", err)
 	}
 	l.serve(t, 2)

@@ -25,35 +25,35 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// centre is a cluster of two nodes with four CPUs each, whose users type Slurm's commands.
-type centre struct {
+// slurmCluster is a cluster of two nodes with four CPUs each, driven by Slurm commands.
+type slurmCluster struct {
 	*log
 	t failer
 }
 
-func newCentre(t failer) centre {
-	c := centre{newLog(), t}
+func newSlurmCluster(t failer) slurmCluster {
+	c := slurmCluster{newLog(), t}
 	c.join("n1")
 	c.join("n2")
 	return c
 }
 
 // join adds a node that can run jobs.
-func (c centre) join(name string) {
+func (c slurmCluster) join(name string) {
 	entry := nodeJoined(name)
 	entry.GetNodeJoined().Labels = map[string]string{slurm.JobsLabel: "yes"}
 	c.do(entry)
 }
 
-func (c centre) do(entry *weirv1.Entry) {
+func (c slurmCluster) do(entry *weirv1.Entry) {
 	c.t.Helper()
 	if err := c.apply(entry).Err; err != nil {
 		c.t.Fatalf("%v: %v", entry, err)
 	}
 }
 
-// job returns the entry that sbatch with some options makes.
-func (c centre) job(options string) *weirv1.Entry {
+// job returns the entry that sbatch would propose with the given options.
+func (c slurmCluster) job(options string) *weirv1.Entry {
 	c.t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -79,7 +79,7 @@ func (c centre) job(options string) *weirv1.Entry {
 	}}}
 }
 
-func (c centre) sbatch(options ...string) {
+func (c slurmCluster) sbatch(options ...string) {
 	c.t.Helper()
 	for _, one := range options {
 		c.do(c.job(one))
@@ -87,8 +87,8 @@ func (c centre) sbatch(options ...string) {
 	c.start()
 }
 
-// start gives nodes to all that fits, and lets it run.
-func (c centre) start() {
+// start places and starts every gang that fits.
+func (c slurmCluster) start() {
 	c.t.Helper()
 	for {
 		gangs, _ := c.Waiting(c.now.Add(time.Second))
@@ -103,9 +103,9 @@ func (c centre) start() {
 	}
 }
 
-// named returns the run of a job such as "3" or "3_1", or nil.
-func (c centre) named(name string) *weirv1.Run {
-	id, _ := slurm.ParseJobID(name) // Tests write them well.
+// lookup returns the run of a job such as "3" or "3_1", or nil.
+func (c slurmCluster) lookup(name string) *weirv1.Run {
+	id, _ := slurm.ParseJobID(name) // The tests use valid ids.
 	run := c.Numbered(id.Number)
 	if len(id.Indices) == 0 {
 		return run
@@ -113,30 +113,30 @@ func (c centre) named(name string) *weirv1.Run {
 	return c.Identified(state.ArrayTaskID(run.Id, id.Indices[0]))
 }
 
-// exit lets all processes of a job end, the first with a code.
-func (c centre) exit(name string, code int32) {
+// exit makes all processes of a job exit with the given code.
+func (c slurmCluster) exit(name string, code int32) {
 	c.t.Helper()
-	for _, task := range proto.CloneOf(c.named(name)).Steps[0].Tasks {
+	for _, task := range proto.CloneOf(c.lookup(name)).Steps[0].Tasks {
 		c.do(taskStatus(task.Id, map[bool]weirv1.TaskState{true: ended, false: lost}[code == 0], &weirv1.Exit{Code: code}, nil))
 	}
 	c.start()
 }
 
-func (c centre) changing(name string, change *weirv1.JobChange) *weirv1.Entry {
-	id, _ := slurm.ParseJobID(name) // as above
+func (c slurmCluster) jobChange(name string, change *weirv1.JobChange) *weirv1.Entry {
+	id, _ := slurm.ParseJobID(name) // The tests use valid ids.
 	entry := &weirv1.JobsChange{Targets: []*weirv1.JobTarget{{RunId: c.Numbered(id.Number).Id, Indices: id.Indices}}, Change: change}
-	entry.Dependencies, entry.AnyDependency, _ = batch.ParseDependency(change.GetDependency()) // as above
+	entry.Dependencies, entry.AnyDependency, _ = batch.ParseDependency(change.GetDependency()) // The tests use valid dependencies.
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeJobs{ChangeJobs: entry}}
 }
 
-func (c centre) scontrol(verb weirv1.JobChange_Verb, name string) {
+func (c slurmCluster) scontrol(verb weirv1.JobChange_Verb, name string) {
 	c.t.Helper()
-	c.do(c.changing(name, &weirv1.JobChange{Verb: verb}))
+	c.do(c.jobChange(name, &weirv1.JobChange{Verb: verb}))
 	c.start()
 }
 
-// want compares how all jobs stand.
-func (c centre) want(want string) {
+// want checks the states of all jobs. A pending job is shown with its reason.
+func (c slurmCluster) want(want string) {
 	c.t.Helper()
 	var lines []string
 	c.EachRun(0, func(run *weirv1.Run) bool {
@@ -157,47 +157,47 @@ func (c centre) want(want string) {
 	}
 }
 
-func (c centre) ringAlarm() {
+func (c slurmCluster) advanceToDeadline() {
 	c.t.Helper()
 	id, at := c.Alarm()
 	c.now = at
 	c.do(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}})
 }
 
-func TestJobsWaitForWhatTheyDependOn(t *testing.T) {
-	c := newCentre(t)
+func TestJobDependencies(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-H", "-d after:1", "-d afterok:1", "-d afternotok:1", "-d afterany:1,afterok:2", "-d afterok:1?afterok:2", "-d afterok:1 --kill-on-invalid-dep=yes", "-d afterany:7")
 	c.want("1 JobHeldUser, 2 Dependency, 3 Dependency, 4 Dependency, 5 Dependency, 6 Dependency, 7 Dependency, 8 Dependency")
 	c.scontrol(weirv1.JobChange_VERB_RELEASE, "1")
 	c.exit("1", 3)
 	c.want("1 FAILED, 2 RUNNING, 3 DependencyNeverSatisfied, 4 RUNNING, 5 Dependency, 6 Dependency, 7 CANCELLED, 8 RUNNING")
 	c.exit("2", 0)
-	c.do(c.changing("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
+	c.do(c.jobChange("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
 	c.want("1 FAILED, 2 COMPLETED, 3 None, 4 RUNNING, 5 RUNNING, 6 RUNNING, 7 CANCELLED, 8 RUNNING")
 }
 
-func TestSuccessorWaitsUntilTheProcessesAreGone(t *testing.T) {
-	c := newCentre(t)
+func TestDependentJobWaitsForProcessesToExit(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-t 1", "-d singleton", "-d singleton", "-J other -d afternotok:1")
-	c.ringAlarm()
+	c.advanceToDeadline()
 	c.start()
 	c.want("1 COMPLETING, 2 Dependency, 3 Dependency, 4 Dependency")
-	if orders := c.JobOrders(c.named("1").Steps[0].Tasks[0].Node); len(orders) != 1 || orders[0].Order.Ending != weirv1.JobState_JOB_STATE_TIMEOUT {
-		t.Errorf("its node is told %v", orders)
+	if orders := c.JobOrders(c.lookup("1").Steps[0].Tasks[0].Node); len(orders) != 1 || orders[0].Order.Ending != weirv1.JobState_JOB_STATE_TIMEOUT {
+		t.Errorf("job orders: %v", orders)
 	}
 	c.exit("1", 0)
 	c.want("1 TIMEOUT, 2 RUNNING, 3 Dependency, 4 RUNNING")
 }
 
 func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
-	c := centre{newLog(), t}
+	c := slurmCluster{newLog(), t}
 	c.join("n1")
 	c.do(c.job(""))
 	gangs, _ := c.Waiting(c.now)
 	plan := schedule.Make(c.Room(), gangs)
 	c.do(nodeJoined("n1"))
 	if len(plan.Placements) != 1 || c.apply(placements(plan.Placements...)).Err == nil {
-		t.Fatalf("the plan %v holds after the node has gone back to an earlier release", plan.Placements)
+		t.Fatalf("the plan %v was accepted after the node was downgraded", plan.Placements)
 	}
 	c.start()
 	c.want("1 None")
@@ -206,18 +206,18 @@ func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
 	c.want("1 RUNNING")
 }
 
-func TestJobCannotWaitForItselfOrForNothing(t *testing.T) {
-	c := newCentre(t)
+func TestCyclicAndUnknownDependenciesAreRejected(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-H", "-d afterok:1")
-	for _, entry := range []*weirv1.Entry{c.job("-d afterok:9"), c.changing("1", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("afterany:2")})} {
+	for _, entry := range []*weirv1.Entry{c.job("-d afterok:9"), c.jobChange("1", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("afterany:2")})} {
 		if c.apply(entry).Err == nil {
-			t.Errorf("%v is taken", entry)
+			t.Errorf("%v was accepted", entry)
 		}
 	}
 }
 
-func TestJobBeginsAtItsTime(t *testing.T) {
-	c := newCentre(t)
+func TestJobWaitsForBeginTime(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("", "-b now+1hour", "-d after:1+120")
 	c.want("1 RUNNING, 2 BeginTime, 3 BeginTime")
 	c.now = c.now.Add(time.Hour)
@@ -226,7 +226,7 @@ func TestJobBeginsAtItsTime(t *testing.T) {
 }
 
 func TestSuspensionDoesNotCountTowardsTheLimit(t *testing.T) {
-	c := newCentre(t)
+	c := newSlurmCluster(t)
 	c.sbatch("-t 10")
 	_, before := c.Alarm()
 	c.scontrol(weirv1.JobChange_VERB_SUSPEND, "1")
@@ -236,28 +236,28 @@ func TestSuspensionDoesNotCountTowardsTheLimit(t *testing.T) {
 	c.now = c.now.Add(time.Hour - time.Second)
 	c.scontrol(weirv1.JobChange_VERB_RESUME, "1")
 	if _, after := c.Alarm(); after.Sub(before) != time.Hour {
-		t.Errorf("its limit has moved by %v", after.Sub(before))
+		t.Errorf("the deadline moved by %v, want 1h", after.Sub(before))
 	}
 }
 
-func TestJobThatLosesANodeBeginsAgainUnlessItMustNot(t *testing.T) {
-	c := newCentre(t)
+func TestNodeLossRequeuesJobUnlessNoRequeue(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-N2 -c3", "-N2 --no-requeue")
 	for _, name := range []string{"1", "2"} {
-		c.do(taskStatus(c.named(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
+		c.do(taskStatus(c.lookup(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
 	}
 	c.want("1 COMPLETING, 2 COMPLETING")
 	c.exit("2", 143)
 	c.exit("1", 143)
 	c.want("1 RUNNING, 2 NODE_FAIL")
-	task, err := c.Task(c.named("1").Steps[0].Tasks[0].Id)
-	if slot := task.Spec.GetJob(); err != nil || slot.Restarts != 1 || !slices.Equal(slot.Layout.Nodes, []string{"n1", "n2"}) {
-		t.Errorf("it is told %v, %v", slot, err)
+	task, err := c.Task(c.lookup("1").Steps[0].Tasks[0].Id)
+	if info := task.Spec.GetJob(); err != nil || info.Restarts != 1 || !slices.Equal(info.Layout.Nodes, []string{"n1", "n2"}) {
+		t.Errorf("job info: %v, %v", info, err)
 	}
 }
 
 func TestArrayKeepsItsThrottle(t *testing.T) {
-	c := newCentre(t)
+	c := newSlurmCluster(t)
 	c.sbatch("-a 0-5%2")
 	c.scontrol(weirv1.JobChange_VERB_HOLD, "1_2")
 	c.scontrol(weirv1.JobChange_VERB_CANCEL, "1_4")
@@ -268,19 +268,19 @@ func TestArrayKeepsItsThrottle(t *testing.T) {
 	for _, name := range []string{"1_1", "1_2", "1_3", "1_5"} {
 		c.exit(name, 0)
 	}
-	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_FAILED || job.ExitCode != 7 {
+	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_FAILED || job.ExitCode != 7 {
 		t.Fatalf("the array is %v", job)
 	}
 	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_[0,4]")
 	c.exit("1_0", 0)
 	c.exit("1_4", 0)
-	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED || job.ExitCode != 0 {
-		t.Errorf("after its tasks were made up for, the array is %v", job)
+	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED || job.ExitCode != 0 {
+		t.Errorf("after its requeued tasks succeeded, the array is %v", job)
 	}
 }
 
-func TestTasksFollowTheirCounterparts(t *testing.T) {
-	c := newCentre(t)
+func TestAftercorrWaitsForCorrespondingTask(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-a 0-2")
 	c.sbatch("-a 0-2 -d aftercorr:1", "-d afterok:1_2", "-d afterany:1")
 	c.exit("1_2", 0)
@@ -291,7 +291,7 @@ func TestTasksFollowTheirCounterparts(t *testing.T) {
 }
 
 func TestHeldArrayKeepsItsThrottle(t *testing.T) {
-	c := newCentre(t)
+	c := newSlurmCluster(t)
 	c.sbatch("-a 0-2%1")
 	c.exit("1_0", 1)
 	c.scontrol(weirv1.JobChange_VERB_HOLD, "1")
@@ -301,34 +301,34 @@ func TestHeldArrayKeepsItsThrottle(t *testing.T) {
 	c.want("1_2 JobHeldUser, 1_0 RUNNING, 1_1 COMPLETED")
 }
 
-func TestTaskOfAnEndedArrayBeginsAgain(t *testing.T) {
-	c := newCentre(t)
+func TestTaskOfFinishedArrayCanBeRequeued(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-a 0-1")
 	c.exit("1_0", 0)
 	c.exit("1_1", 1)
 	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_1")
 	c.want("1_0 COMPLETED, 1_1 RUNNING")
 	c.exit("1_1", 0)
-	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED {
+	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED {
 		t.Errorf("the array is %v", job)
 	}
 }
 
-func TestTaskThatIsChangedEarlyWaitsLikeItsArray(t *testing.T) {
+func TestUpdatedPendingTaskKeepsArrayDependencies(t *testing.T) {
 	shorter := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}
 	t.Run("aftercorr", func(t *testing.T) {
-		c := newCentre(t)
+		c := newSlurmCluster(t)
 		c.sbatch("-a 0-1", "-a 0-1 -d aftercorr:1")
-		c.do(c.changing("4_1", shorter))
+		c.do(c.jobChange("4_1", shorter))
 		c.start()
 		c.want("1_0 RUNNING, 1_1 RUNNING, 4_0 Dependency, 4_1 Dependency")
 		c.exit("1_1", 0)
 		c.want("1_0 RUNNING, 1_1 COMPLETED, 4_0 Dependency, 4_1 RUNNING")
 	})
 	t.Run("singleton", func(t *testing.T) {
-		c := newCentre(t)
+		c := newSlurmCluster(t)
 		c.sbatch("", "-a 0-1 -d singleton")
-		c.do(c.changing("2_1", shorter))
+		c.do(c.jobChange("2_1", shorter))
 		c.start()
 		c.want("1 RUNNING, 2_0 Dependency, 2_1 Dependency")
 		c.exit("1", 0)
@@ -336,19 +336,19 @@ func TestTaskThatIsChangedEarlyWaitsLikeItsArray(t *testing.T) {
 	})
 }
 
-func TestIndexForgetsJobsThatAreOver(t *testing.T) {
-	c := newCentre(t)
+func TestJobIndexDropsFinishedJobs(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("", "-d afterok:1")
 	c.exit("1", 0)
 	c.sbatch("-d afterok:1")
 	if awaited := c.AwaitedRuns(); awaited != 0 {
-		t.Errorf("it has %d", awaited)
+		t.Errorf("the index has %d awaited runs, want 0", awaited)
 	}
 }
 
-func TestJobThatLosesANodeBeforeItBeginsHasANewDoor(t *testing.T) {
-	c := newCentre(t)
-	task := func(index int) string { return c.named("1").Steps[0].Tasks[index].Id }
+func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
+	c := newSlurmCluster(t)
+	task := func(index int) string { return c.lookup("1").Steps[0].Tasks[index].Id }
 	report := func(address string) {
 		entry := taskStatus(task(0), running, nil, nil)
 		entry.GetTaskStatus().Job = &weirv1.JobReport{Number: 1, Address: address}
@@ -358,30 +358,30 @@ func TestJobThatLosesANodeBeforeItBeginsHasANewDoor(t *testing.T) {
 	gangs, _ := c.Waiting(c.now.Add(time.Second))
 	c.do(placements(schedule.Make(c.Room(), gangs).Placements...))
 	report("n1:1")
-	unborn := taskStatus(task(1), lost, &weirv1.Exit{WithNode: true}, nil)
-	unborn.GetTaskStatus().Pid = 0
-	c.do(unborn)
+	neverStarted := taskStatus(task(1), lost, &weirv1.Exit{WithNode: true}, nil)
+	neverStarted.GetTaskStatus().Pid = 0
+	c.do(neverStarted)
 	c.do(taskStatus(task(0), lost, &weirv1.Exit{Code: 143}, nil))
 	c.now = c.now.Add(time.Minute)
 	c.start()
 	report("n1:2")
-	if _, address := state.JobDoor(c.named("1")); address != "n1:2" {
-		t.Errorf("its steps start at %q", address)
+	if _, address := state.JobDoor(c.lookup("1")); address != "n1:2" {
+		t.Errorf("the job endpoint is %q", address)
 	}
 }
 
-func TestJobIsNoWorkflowForSchedules(t *testing.T) {
-	c := newCentre(t)
+func TestBatchJobDoesNotTriggerSchedules(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.do(putSchedule("report", "queue", &weirv1.Start{Run: "nightly"}))
 	c.sbatch("-J nightly")
 	c.exit("1", 0)
 	if due := c.Due(); len(due) > 0 {
-		t.Errorf("it has fired %v", due)
+		t.Errorf("a batch job fired %v", due)
 	}
 }
 
-func TestLargeArrayIsSmall(t *testing.T) {
-	c := newCentre(t)
+func TestLargeArrayKeepsStateSmall(t *testing.T) {
+	c := newSlurmCluster(t)
 	c.sbatch("-a 0-99999")
 	content, err := c.Snapshot()
 	if runs := c.LastRunNumber(); err != nil || runs > 30 || len(content) > 32<<10 {
@@ -391,16 +391,16 @@ func TestLargeArrayIsSmall(t *testing.T) {
 	for index := range 8 {
 		c.exit(fmt.Sprint("1_", index), 143)
 	}
-	if !state.IsOver(c.named("1")) {
-		t.Errorf("it is not over: %v", c.named("1").Job)
+	if !state.IsOver(c.lookup("1")) {
+		t.Errorf("the array is not done: %v", c.lookup("1").Job)
 	}
 }
 
-// Whatever people do to jobs: coordinators agree, also one that starts from a snapshot; no array starts more tasks than it may; and when all is
-// let go, all ends.
+// Under random job commands, coordinators agree (including one restored from a snapshot), no array exceeds its
+// throttle, and all jobs finish once they are released.
 func TestJobsUnderRandomCommands(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := newCentre(t)
+		c := newSlurmCluster(t)
 		c.follower = restore(t, c.log)
 		some := func() string { return fmt.Sprint(rapid.Uint64Range(1, c.LastRunNumber()).Draw(t, "job")) }
 		c.sbatch("-a 0-11%3")
@@ -411,11 +411,11 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 					"", " -d singleton", " -d afterok:#", " -d aftercorr:#", " -d afternotok:#?after:1_7", " -d aftercorr:# --kill-on-invalid-dep=yes",
 				}).Draw(t, "terms"), "#", name)))
 			case 1, 2:
-				if c.named(name).Job.Array != nil && rapid.Bool().Draw(t, "one task") {
+				if c.lookup(name).Job.Array != nil && rapid.Bool().Draw(t, "one task") {
 					name += fmt.Sprint("_", rapid.IntRange(0, 11).Draw(t, "index"))
 				}
 				verb := weirv1.JobChange_Verb(rapid.Int32Range(1, int32(weirv1.JobChange_VERB_RESUME)).Draw(t, "verb"))
-				c.do(c.changing(name, &weirv1.JobChange{Verb: verb, Signal: &weirv1.JobSignal{Name: "SIGUSR1"}}))
+				c.do(c.jobChange(name, &weirv1.JobChange{Verb: verb, Signal: &weirv1.JobSignal{Name: "SIGUSR1"}}))
 			case 3:
 				c.exit(name, rapid.Int32Range(0, 1).Draw(t, "code"))
 			case 4:
@@ -432,11 +432,11 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 			before = c.index
 			for number := uint64(1); number <= c.LastRunNumber(); number++ {
 				name := fmt.Sprint(number)
-				reason := state.WholeJob(c.named(name), c.now).Reason
-				for _, line := range c.JobsOf(c.named(name), c.now, false) {
+				reason := state.WholeJob(c.lookup(name), c.now).Reason
+				for _, line := range c.JobsOf(c.lookup(name), c.now, false) {
 					reason += line.Reason
 				}
-				switch run := c.named(name); {
+				switch run := c.lookup(name); {
 				case c.Busy(run.Id):
 					c.exit(name, 0)
 				case run.Job.Held:
@@ -449,15 +449,16 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 		}
 		c.EachRun(0, func(run *weirv1.Run) bool {
 			if !state.IsOver(run) {
-				t.Fatalf("run %d waits for ever: %v", run.Number, run.Job)
+				t.Fatalf("run %d never finishes: %v", run.Number, run.Job)
 			}
 			return true
 		})
 	})
 }
 
-// checkArrays wants every task of an array in exactly one of its sets, and no more of them with processes than it allows.
-func checkArrays(c centre) {
+// checkArrays checks that each array task is in exactly one of the array's sets, and that no array exceeds its
+// throttle.
+func checkArrays(c slurmCluster) {
 	c.EachRun(0, func(run *weirv1.Run) bool {
 		array := run.Job.Array
 		if array == nil {

@@ -21,7 +21,7 @@ func machineJoined(token, role, name, key string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: machine}}}
 }
 
-func TestTokensLetMachinesJoin(t *testing.T) {
+func TestJoinTokens(t *testing.T) {
 	l := newLog()
 	soon := l.now.Add(time.Hour)
 	l.must(t, joinToken("many", state.RoleNode, 0, soon))
@@ -32,13 +32,13 @@ func TestTokensLetMachinesJoin(t *testing.T) {
 		in    bool
 	}{
 		{"a node", machineJoined("many", state.RoleNode, "n1", "k1"), true},
-		{"another one by the same token", machineJoined("many", state.RoleNode, "n2", "k2"), true},
+		{"a second node with the same token", machineJoined("many", state.RoleNode, "n2", "k2"), true},
 		{"a node without a key", machineJoined("many", state.RoleNode, "n3", ""), false},
-		{"a node that nobody has invited", machineJoined("none", state.RoleNode, "n3", "k3"), false},
-		{"a coordinator with the token of nodes", machineJoined("many", state.RoleCoordinator, "", "k4"), false},
+		{"a node with an unknown token", machineJoined("none", state.RoleNode, "n3", "k3"), false},
+		{"a coordinator with a node token", machineJoined("many", state.RoleCoordinator, "", "k4"), false},
 		{"a coordinator", machineJoined("one", state.RoleCoordinator, "", "k4"), true},
-		{"the same again, which has not heard the answer", machineJoined("one", state.RoleCoordinator, "", "k4"), true},
-		{"another one with a token that counts once", machineJoined("one", state.RoleCoordinator, "", "k5"), false},
+		{"a retry after a lost response", machineJoined("one", state.RoleCoordinator, "", "k4"), true},
+		{"a second machine with a single-use token", machineJoined("one", state.RoleCoordinator, "", "k5"), false},
 	} {
 		if err := l.apply(step.entry).Err; (err == nil) != step.in {
 			t.Errorf("%s: %v", step.what, err)
@@ -49,14 +49,14 @@ func TestTokensLetMachinesJoin(t *testing.T) {
 	}
 	l.now = soon
 	if err := l.apply(machineJoined("many", state.RoleNode, "n4", "k4")).Err; !errors.Is(err, state.ErrStale) {
-		t.Errorf("a token whose time is over: %v", err)
+		t.Errorf("expired token: got %v, want ErrStale", err)
 	}
 	if l.JoinToken("many", soon) != nil {
-		t.Error("a token is shown whose time is over")
+		t.Error("JoinToken returned an expired token")
 	}
 }
 
-func TestNoCoordinatorGetsTheNameOfAnother(t *testing.T) {
+func TestCoordinatorNamesAreNeverReused(t *testing.T) {
 	l := newLog()
 	members := []*weirv1.Coordinator{{Id: "c1", Address: "a:1", RaftAddress: "a:2", Voter: true}, {Id: "c2", Address: "b:1", RaftAddress: "b:2"}}
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: members}}})
@@ -71,20 +71,20 @@ func TestNoCoordinatorGetsTheNameOfAnother(t *testing.T) {
 	}
 }
 
-func TestARemovedNodeHasNoKey(t *testing.T) {
+func TestExpelledNodeLosesItsKey(t *testing.T) {
 	l := newLog()
 	l.must(t, joinToken("t", state.RoleNode, 0, l.now.Add(time.Hour)))
 	l.must(t, machineJoined("t", state.RoleNode, "n1", "k1"))
 	l.must(t, nodeJoined("n1"))
 	l.must(t, nodeJoined("n2"))
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n1", Removed: true})).Err; err == nil {
-		t.Error("a node in service was forgotten")
+		t.Error("a connected node was removed")
 	}
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Expelled: true}))
 	if l.Member(state.RoleNode, "n1") != nil {
 		t.Error("an expelled node keeps its key")
 	}
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n2", Expelled: true})).Err; err == nil {
-		t.Error("a node was expelled that can come back by the secret of the cluster")
+		t.Error("a node that can rejoin with the cluster secret was expelled")
 	}
 }

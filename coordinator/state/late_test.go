@@ -13,8 +13,9 @@ func late(task, reason string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Late{Late: &weirv1.TaskLate{TaskId: task, Reason: reason}}}
 }
 
-// A process that does not answer keeps its place, and is trusted for longer when it is back, unless more patience would not have helped.
-func TestLateProcessKeepsItsPlace(t *testing.T) {
+// An unresponsive process keeps its slot. When it recovers it gets a longer timeout, unless the pause was too long for
+// that to help.
+func TestLateProcessKeepsItsSlot(t *testing.T) {
 	const worker = "A/train/1/worker/0/1"
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
@@ -25,7 +26,7 @@ func TestLateProcessKeepsItsPlace(t *testing.T) {
 		watched, _ := l.Watch("A/train")
 		i := slices.IndexFunc(watched.Tasks, func(task state.WatchedTask) bool { return task.ID == worker })
 		if i < 0 {
-			t.Fatalf("it has lost its place: %v", watched.Tasks)
+			t.Fatalf("the task lost its slot: %v", watched.Tasks)
 		}
 		return watched.Tasks[i]
 	}
@@ -37,7 +38,7 @@ func TestLateProcessKeepsItsPlace(t *testing.T) {
 		if got := find().LateSince; !got.Equal(l.now) {
 			t.Fatalf("it is late since %v, want %v", got, l.now)
 		}
-		l.now = l.now.Add(c.pause - time.Second) // the next entry comes a second later
+		l.now = l.now.Add(c.pause - time.Second) // The next entry is one second later.
 		l.must(t, late(worker, ""))
 		if task := find(); !task.LateSince.IsZero() || task.Lapses != c.lapses {
 			t.Errorf("after a pause of %v it has %d lapses, want %d", c.pause, task.Lapses, c.lapses)

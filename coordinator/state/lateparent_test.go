@@ -11,7 +11,7 @@ import (
 func TestLateParentNeedsItsFormat(t *testing.T) {
 	const parent = "P/nested/0"
 	for format, want := range map[uint32]string{uint32(RuleLateParent) - 1: "", uint32(RuleLateParent): parent} {
-		l := &logbook{t, New()}
+		l := &loggedRun{t, New()}
 		run := &weirv1.Run{Id: "R", Workflow: "study", State: weirv1.RunState_RUN_STATE_RUNNING, Logged: &weirv1.Logged{Alone: true}}
 		for _, entry := range []*weirv1.Entry{
 			{Command: &weirv1.Entry_Submit{Submit: run}},

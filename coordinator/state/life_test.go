@@ -13,30 +13,31 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// life draws entries as a busy cluster writes them: most move the work on, some are faults, some come too late.
-type life struct {
+// workload generates random entries like those of a busy cluster: most advance the work, some are faults, and some are
+// stale.
+type workload struct {
 	*log
-	rand    *rand.Rand
-	runs    int
-	version uint64 // of the newest checkpoint
-	past    []*weirv1.Entry
-	left    []*weirv1.RunRecord // runs that have left the state
+	rand     *rand.Rand
+	runs     int
+	version  uint64 // of the newest checkpoint
+	past     []*weirv1.Entry
+	archived []*weirv1.RunRecord // archived runs
 }
 
-func newLife(seed uint64) *life {
-	l := &life{log: newLog(), rand: rand.New(rand.NewPCG(seed, 0))}
+func newWorkload(seed uint64) *workload {
+	l := &workload{log: newLog(), rand: rand.New(rand.NewPCG(seed, 0))}
 	l.copies = seed%4 != 0
 	return l
 }
 
 // next returns the next entry without applying it.
-func (l *life) next() *weirv1.Entry {
+func (l *workload) next() *weirv1.Entry {
 	entry := l.draw()
 	l.past = append(l.past, proto.CloneOf(entry))
 	return entry
 }
 
-func (l *life) draw() *weirv1.Entry {
+func (l *workload) draw() *weirv1.Entry {
 	if len(l.past) < 3 {
 		return nodeJoined(fmt.Sprint("n", len(l.past)))
 	}
@@ -44,15 +45,15 @@ func (l *life) draw() *weirv1.Entry {
 	case chance < 3:
 		return proto.CloneOf(l.past[l.rand.IntN(len(l.past))])
 	case chance < 6:
-		return l.wish()
+		return l.userRequest()
 	case chance < 8:
 		return nodeLost(fmt.Sprint("n", l.rand.IntN(3)))
 	case chance < 12:
 		return nodeJoined(fmt.Sprint("n", l.rand.IntN(3)))
 	case chance < 15 && l.Has(state.RuleArchive):
-		return l.depart()
-	case chance < 18 && len(l.left) > 0:
-		return l.comeBack()
+		return l.archive()
+	case chance < 18 && len(l.archived) > 0:
+		return l.retryArchived()
 	case chance >= 94 && l.Has(state.RulePreempt) && len(l.Desired()) > 0:
 		return l.preempt()
 	}
@@ -64,7 +65,7 @@ func (l *life) draw() *weirv1.Entry {
 		for _, step := range run.Steps {
 			for _, task := range step.Tasks {
 				if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-					return taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil) // was stopped
+					return taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil) // It was stopped.
 				}
 			}
 		}
@@ -74,15 +75,15 @@ func (l *life) draw() *weirv1.Entry {
 	}
 	gangs, _ := l.Waiting(l.now)
 	if l.Has(state.RuleNodesReturn) {
-		occupied, _ := l.Deserted(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
-		gangs = append(occupied, gangs...)
+		evacuations, _ := l.Deserted(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
+		gangs = append(evacuations, gangs...)
 	}
 	if plan := schedule.Make(l.Room(), gangs); len(plan.Placements) > 0 {
 		return placements(plan.Placements...)
 	}
 	specs := l.Desired()
 	if len(specs) == 0 {
-		return l.wish()
+		return l.userRequest()
 	}
 	if l.rand.IntN(3) == 0 {
 		if report := l.copyReport(); report != nil {
@@ -95,14 +96,14 @@ func (l *life) draw() *weirv1.Entry {
 			return hello
 		}
 	}
-	return l.work(specs[l.rand.IntN(len(specs))])
+	return l.taskEvent(specs[l.rand.IntN(len(specs))])
 }
 
-// preempt names a task that shall live, or its step.
-func (l *life) preempt() *weirv1.Entry {
+// preempt preempts a random desired task, or its step.
+func (l *workload) preempt() *weirv1.Entry {
 	specs := l.Desired()
 	task := specs[l.rand.IntN(len(specs))].TaskId
-	id, _ := state.ParseTaskID(task) // the state has made it
+	id, _ := state.ParseTaskID(task) // The id comes from the state.
 	p := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt}
 	if l.rand.IntN(2) == 0 {
 		p.TaskId = task
@@ -110,8 +111,8 @@ func (l *life) preempt() *weirv1.Entry {
 	return preemption(p)
 }
 
-// copyReport tells of a copy that has joined or cannot follow; nil if no partition has one that could.
-func (l *life) copyReport() *weirv1.Entry {
+// copyReport reports that a copy has joined or is lost. It returns nil if it finds no suitable partition.
+func (l *workload) copyReport() *weirv1.Entry {
 	for _, run := range l.Runs(100) {
 		for _, step := range run.Steps {
 			a := step.Assignment
@@ -135,32 +136,32 @@ func (l *life) copyReport() *weirv1.Entry {
 	return nil
 }
 
-// depart lets runs go that have ended, and names some that have not.
-func (l *life) depart() *weirv1.Entry {
+// archive archives a random set of runs, including unfinished ones, which must stay.
+func (l *workload) archive() *weirv1.Entry {
 	var records []*weirv1.RunRecord
 	for _, run := range l.Runs(100) {
 		if l.rand.IntN(2) == 0 {
 			records = append(records, &weirv1.RunRecord{Run: run, Checkpoints: l.Checkpoints(run.Id)})
 		}
 		if run.EndedAt != nil {
-			l.left = append(l.left, &weirv1.RunRecord{Run: run, Checkpoints: l.Checkpoints(run.Id)})
+			l.archived = append(l.archived, &weirv1.RunRecord{Run: run, Checkpoints: l.Checkpoints(run.Id)})
 		}
 	}
 	batches, _ := l.Archive()
-	return departure(batches+1, records)
+	return archiveBatch(batches+1, records)
 }
 
-// comeBack tries a run again that may have left.
-func (l *life) comeBack() *weirv1.Entry {
-	record := l.left[l.rand.IntN(len(l.left))]
+// retryArchived retries a run that may have been archived.
+func (l *workload) retryArchived() *weirv1.Entry {
+	record := l.archived[l.rand.IntN(len(l.archived))]
 	entry := retry(record.Run.Id, "", []*weirv1.Run{record.Run})
 	batches, _ := l.Archive()
 	entry.Returning = []*weirv1.ReturningRun{{Record: proto.CloneOf(record), Batch: batches}}
 	return entry
 }
 
-// submit draws a run.
-func (l *life) submit() *weirv1.Entry {
+// submit submits a random run.
+func (l *workload) submit() *weirv1.Entry {
 	l.runs++
 	training := trainStep(uint32(l.rand.IntN(8)))
 	training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 2}`
@@ -181,8 +182,8 @@ func (l *life) submit() *weirv1.Entry {
 	}
 }
 
-// wish draws what a person may ask for.
-func (l *life) wish() *weirv1.Entry {
+// userRequest returns a random user request.
+func (l *workload) userRequest() *weirv1.Entry {
 	id := fmt.Sprint("R", 1+l.rand.IntN(max(l.runs, 1)))
 	switch l.rand.IntN(7) {
 	case 0:
@@ -207,16 +208,16 @@ func (l *life) wish() *weirv1.Entry {
 	}
 }
 
-// work draws what a task may say or suffer.
-func (l *life) work(spec *weirv1.TaskSpec) *weirv1.Entry {
+// taskEvent returns a random report or failure of a task.
+func (l *workload) taskEvent(spec *weirv1.TaskSpec) *weirv1.Entry {
 	task, err := l.Task(spec.TaskId)
 	switch chance := l.rand.IntN(100); {
 	case err != nil:
-		return l.wish()
+		return l.userRequest()
 	case task.Yield != nil && chance%2 == 0:
 		return yielded(spec.TaskId, task.Checkpoint.GetVersion()+uint64(l.rand.IntN(4)/3))
 	case len(task.Assignment.GetCopies()) > 0 && chance >= 20 && chance < 70:
-		return l.tellOfCopy(task.Assignment)
+		return l.randomCopyReport(task.Assignment)
 	case chance < 8:
 		return taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
 	case chance < 10:
@@ -238,8 +239,8 @@ func (l *life) work(spec *weirv1.TaskSpec) *weirv1.Entry {
 	}
 }
 
-// tellOfCopy draws what a primary may say: that a copy has joined, or is lost.
-func (l *life) tellOfCopy(a *weirv1.Assignment) *weirv1.Entry {
+// randomCopyReport returns a random report of a primary: a copy has joined or is lost.
+func (l *workload) randomCopyReport(a *weirv1.Assignment) *weirv1.Entry {
 	g := training.GangOf(a)
 	p := l.rand.IntN(len(g.Partitions))
 	for i := range g.Partitions {
@@ -251,13 +252,13 @@ func (l *life) tellOfCopy(a *weirv1.Assignment) *weirv1.Entry {
 	return copyReport(g, p, listed[l.rand.IntN(len(listed))], "it cannot follow")
 }
 
-// settle lets all work end well: nothing dies any more, and each task does what it was started for.
-func (l *life) settle(t testing.TB) {
+// settle runs all work to completion without further failures.
+func (l *workload) settle(t testing.TB) {
 	t.Helper()
 	for i := range 3 {
 		l.must(t, nodeJoined(fmt.Sprint("n", i)))
 	}
-	for idle, round := 0, 0; idle < 3 && round < 1000; idle, round = idle+1, round+1 { // a replica joins in one round and answers in the next
+	for idle, round := 0, 0; idle < 3 && round < 1000; idle, round = idle+1, round+1 { // A replica joins in one round and serves in the next.
 		l.now = l.now.Add(time.Minute)
 		for _, run := range l.Runs(100) {
 			for _, step := range run.Steps {
@@ -272,7 +273,7 @@ func (l *life) settle(t testing.TB) {
 		for _, spec := range l.Desired() {
 			task, err := l.Task(spec.TaskId)
 			if err != nil {
-				continue // ended by what was said before
+				continue // An earlier entry of this round has ended it.
 			}
 			if task.Deployment == nil {
 				idle = 0

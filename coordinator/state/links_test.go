@@ -22,7 +22,7 @@ func setAsideEntry(task, peer string, lastCopy bool) *weirv1.Entry {
 	return entry
 }
 
-// Each case applies entries that the leader could have decided on the same state, and so in either order.
+// Each case applies entries that the leader could have proposed from the same state, and so in either order.
 func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 	for name, test := range map[string]struct {
 		before  []*weirv1.Entry
@@ -51,7 +51,7 @@ func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := followedGang(t, 2, trainStep(5))
+			l := replicatedJob(t, 2, trainStep(5))
 			for _, entry := range test.before {
 				l.must(t, entry)
 			}
@@ -66,7 +66,7 @@ func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 }
 
 func TestUnresponsiveLastCopyCanBeSetAside(t *testing.T) {
-	l := followedGang(t, 2, trainStep(5))
+	l := replicatedJob(t, 2, trainStep(5))
 	l.must(t, kill(linkServer0))
 	l.must(t, setAsideEntry(linkServer1, "", true))
 }
@@ -74,7 +74,7 @@ func TestUnresponsiveLastCopyCanBeSetAside(t *testing.T) {
 func TestWorkerReplacedForALinkMovesAndCostsNoRestart(t *testing.T) {
 	step := trainStep(0)
 	step.Groups[slices.IndexFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_WORKER })].Count = 1
-	l := followedGang(t, 3, step)
+	l := replicatedJob(t, 3, step)
 	worker := func() *weirv1.Task {
 		tasks := l.run(t, "A").Steps[0].Tasks
 		return tasks[slices.IndexFunc(tasks, func(task *weirv1.Task) bool { return task.Role == weirv1.Role_ROLE_WORKER })]
@@ -88,5 +88,5 @@ func TestWorkerReplacedForALinkMovesAndCostsNoRestart(t *testing.T) {
 			t.Fatalf("after a failed link %v the worker is %s on %s", link, now.Id, now.Node)
 		}
 	}
-	l.wantWhole(t, 2)
+	l.wantReplicated(t, 2)
 }

@@ -19,20 +19,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// log feeds entries to a machine, a second apart.
+// log applies entries to a machine, one second apart.
 type log struct {
 	*state.Machine
 	index uint64
 	now   time.Time
-	// format of the entries; 0 means the newest.
+	// format is the format of the entries. 0 means the newest.
 	format uint32
-	// copies says that all processes of trainings know Assignment.copies.
+	// copies makes all processes of training jobs support replication.
 	copies bool
-	// silent leaves deploy steps that wait for the leader without an answer.
-	silent bool
+	// skipChecks leaves deploy steps waiting for the leader's check.
+	skipChecks bool
 	// lagging leaves deploy steps waiting for the gateways.
 	lagging bool
-	// follower applies the same entries, unless it is nil.
+	// follower, if not nil, applies the same entries.
 	follower *state.Machine
 }
 
@@ -50,8 +50,8 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 		l.follower.Apply(l.index, proto.CloneOf(entry))
 	}
 	result := l.Apply(l.index, proto.CloneOf(entry))
-	if checks := l.Questions(); len(checks) > 0 && !l.silent {
-		result.News = append(result.News, l.apply(answers(checks)).News...)
+	if checks := l.Questions(); len(checks) > 0 && !l.skipChecks {
+		result.News = append(result.News, l.apply(approveChecks(checks)).News...)
 	}
 	if steps := l.Switching(); len(steps) > 0 && !l.lagging {
 		result.News = append(result.News, l.apply(deploys("", steps...)).News...)
@@ -59,8 +59,8 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 	return result
 }
 
-// answers is what a leader says who finds that new versions take the same inputs as those in place.
-func answers(checks []state.Question) *weirv1.Entry {
+// approveChecks returns the entry with which the leader approves deploy checks.
+func approveChecks(checks []state.Question) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
 	for _, q := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{
@@ -70,7 +70,7 @@ func answers(checks []state.Question) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}
 }
 
-// must applies an entry that has to be accepted.
+// must applies an entry and fails the test if it is rejected.
 func (l *log) must(t testing.TB, entry *weirv1.Entry) {
 	t.Helper()
 	if result := l.apply(entry); result.Err != nil {
@@ -78,7 +78,7 @@ func (l *log) must(t testing.TB, entry *weirv1.Entry) {
 	}
 }
 
-// place gives every waiting process that fits to a node.
+// place places every waiting gang that fits.
 func (l *log) place(t testing.TB) {
 	t.Helper()
 	gangs, _ := l.Waiting(l.now.Add(time.Second))
@@ -96,7 +96,7 @@ func (l *log) run(t testing.TB, id string) *weirv1.Run {
 	return run
 }
 
-// retry lets a run go on with steps as they were submitted.
+// retry returns an entry that retries a run with its original steps.
 func retry(id, step string, runs []*weirv1.Run) *weirv1.Entry {
 	retry := &weirv1.RunRetry{RunId: id, Step: step}
 	for _, run := range runs {
@@ -191,7 +191,7 @@ func deployStep() *weirv1.Step {
 	return &weirv1.Step{Name: "deploy", Operator: "deploy", Config: `{"model": "${steps.export.model}", "name": "d"}`, Needs: []string{"export"}}
 }
 
-// random draws an entry about what exists in the state, or about something that does not.
+// random draws an entry that may refer to existing or missing objects.
 func random(t *rapid.T, l *log) *weirv1.Entry {
 	runID := rapid.SampledFrom([]string{"A", "B", "C", "deployment", ""}).Draw(t, "run")
 	nodeName := rapid.SampledFrom([]string{"n1", "n2", ""}).Draw(t, "node")
@@ -203,7 +203,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		nil, {"x": "1"}, {"model": `{"name": "m", "prefix": "models/m/1"}`}, {"model": "nonsense"},
 	}).Draw(t, "outputs")
 	number := rapid.Uint64Range(0, 4).Draw(t, "number")
-	// What moves runs on is drawn more often than what ends them.
+	// Entries that advance runs are drawn more often than those that end them.
 	kinds := []func() *weirv1.Entry{
 		func() *weirv1.Entry { return submit(runID, commandStep("first"), commandStep("second", "first")) },
 		func() *weirv1.Entry { return submit(runID, trainStep(uint32(number))) },
@@ -225,7 +225,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		},
 		func() *weirv1.Entry { return yielded(taskID, number) },
 		func() *weirv1.Entry { return randomNamed(t, l, number) },
-		func() *weirv1.Entry { return randomTrial(t, l, number) },
+		func() *weirv1.Entry { return randomRollout(t, l, number) },
 		func() *weirv1.Entry { return randomPool(t, nodeName, number) },
 		func() *weirv1.Entry { return randomPool(t, nodeName, number) },
 		func() *weirv1.Entry { return nodeJoined(nodeName) },
@@ -268,7 +268,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 			return placements(schedule.Make(l.Room(), gangs).Placements...)
 		}, func() *weirv1.Entry {
 			return taskJoined(taskID, rapid.SampledFrom([]string{"h:1", "h:2", ""}).Draw(t, "address"))
-		}, func() *weirv1.Entry { return serving(taskID, 1, "") }, func() *weirv1.Entry { return answers(l.Questions()) })
+		}, func() *weirv1.Entry { return serving(taskID, 1, "") }, func() *weirv1.Entry { return approveChecks(l.Questions()) })
 	}
 	entry := rapid.SampledFrom(kinds).Draw(t, "kind")()
 	if number == 0 {
@@ -277,13 +277,13 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 	return entry
 }
 
-// Whatever the log says, nothing panics, what has ended stays as it is, and coordinators that read the same log, from the
-// beginning or from a snapshot, have the same state.
+// For any log, nothing panics, final states never change, and coordinators compute the same state whether they start
+// from the beginning or from a snapshot.
 func TestStateIsAFunctionOfTheLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLog()
 		l.copies = rapid.Bool().Draw(t, "copies")
-		l.silent, l.lagging = true, true // The leader's follow-up entries are drawn like all others, so every machine gets them.
+		l.skipChecks, l.lagging = true, true // The leader's follow-up entries are drawn like all others, so every machine gets them.
 		follower, restored := state.New(), state.New()
 		ended := make(map[string]string)
 		entries := []*weirv1.Entry{
@@ -298,7 +298,7 @@ func TestStateIsAFunctionOfTheLog(t *testing.T) {
 			if l.apply(entry).Err == nil && entry.GetRetry() != nil {
 				maps.DeleteFunc(ended, func(key, _ string) bool {
 					run, of, _ := strings.Cut(key, "/")
-					return run == entry.GetRetry().RunId && !strings.Contains(of, "/") // what has ended of it but its tasks
+					return run == entry.GetRetry().RunId && !strings.Contains(of, "/") // A retry reopens the run and its steps, but not its tasks.
 				})
 			}
 			follower.Apply(l.index, proto.CloneOf(entry))
@@ -306,8 +306,8 @@ func TestStateIsAFunctionOfTheLog(t *testing.T) {
 			if i == pause {
 				restored = restore(t, l)
 			}
-			checkEnds(t, l, ended)
-			checkRoom(t, l)
+			checkFinalStates(t, l, ended)
+			checkCapacity(t, l)
 		}
 		want := snapshot(t, l.Machine)
 		if !bytes.Equal(snapshot(t, follower), want) || !bytes.Equal(snapshot(t, restored), want) {
@@ -324,7 +324,7 @@ func snapshot(t *rapid.T, m *state.Machine) []byte {
 	return content
 }
 
-// restore returns a machine that begins with a snapshot.
+// restore returns a machine that is restored from a snapshot of l.
 func restore(t *rapid.T, l *log) *state.Machine {
 	restored := state.New()
 	if err := restored.Restore(bytes.NewReader(snapshot(t, l.Machine))); err != nil {
@@ -333,8 +333,8 @@ func restore(t *rapid.T, l *log) *state.Machine {
 	return restored
 }
 
-// checkEnds makes sure that runs, steps and tasks that have ended never change again.
-func checkEnds(t *rapid.T, l *log, ended map[string]string) {
+// checkFinalStates checks that finished runs, steps and tasks never change state again.
+func checkFinalStates(t *rapid.T, l *log, ended map[string]string) {
 	final := func(key string, state fmt.Stringer) {
 		if before, ok := ended[key]; ok && before != state.String() {
 			t.Fatalf("%s was %s and is %v", key, before, state)
@@ -360,7 +360,7 @@ func checkEnds(t *rapid.T, l *log, ended map[string]string) {
 	}
 }
 
-func checkRoom(t *rapid.T, l *log) {
+func checkCapacity(t *rapid.T, l *log) {
 	for _, node := range l.Nodes() {
 		if node.Used.MemoryBytes > node.Capacity.MemoryBytes || node.Used.CpuMillis > node.Capacity.CpuMillis {
 			t.Fatalf("node %s is overcommitted: %v", node.Name, node)

@@ -9,11 +9,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func keep(members ...*weirv1.Coordinator) *weirv1.Entry {
+func putCoordinators(members ...*weirv1.Coordinator) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: members}}}
 }
 
-func remove(id string) *weirv1.Entry {
+func removeCoordinator(id string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: id}}
 }
 
@@ -21,7 +21,7 @@ func member(id, address string, voter bool) *weirv1.Coordinator {
 	return &weirv1.Coordinator{Id: id, Address: address + ":1", RaftAddress: address + ":2", Voter: voter}
 }
 
-func TestCoordinatorsComeAndGo(t *testing.T) {
+func TestCoordinatorMembership(t *testing.T) {
 	l := newLog()
 	members := func() string {
 		var text []string
@@ -39,15 +39,15 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 		want  string
 		err   error
 	}{
-		{keep(member("c2", "b", true), member("c1", "a", true)), "c1@a:1+ c2@b:1+", nil},
-		{keep(member("c3", "c", false)), "c1@a:1+ c2@b:1+ c3@c:1", nil},
-		{keep(member("c2", "d", true), member("", "e", true)), "c1@a:1+ c2@b:1+ c3@c:1", state.ErrInvalid},
-		{keep(member("c2", "d", true)), "c1@a:1+ c2@d:1+ c3@c:1", nil},
-		{remove("c1"), "c2@d:1+ c3@c:1", nil},
-		{remove("c1"), "c2@d:1+ c3@c:1", state.ErrNotFound},
-		{remove("c2"), "c2@d:1+ c3@c:1", state.ErrInvalid}, // c3 does not count yet
-		{keep(member("c3", "c", true)), "c2@d:1+ c3@c:1+", nil},
-		{remove("c2"), "c3@c:1+", nil},
+		{putCoordinators(member("c2", "b", true), member("c1", "a", true)), "c1@a:1+ c2@b:1+", nil},
+		{putCoordinators(member("c3", "c", false)), "c1@a:1+ c2@b:1+ c3@c:1", nil},
+		{putCoordinators(member("c2", "d", true), member("", "e", true)), "c1@a:1+ c2@b:1+ c3@c:1", state.ErrInvalid},
+		{putCoordinators(member("c2", "d", true)), "c1@a:1+ c2@d:1+ c3@c:1", nil},
+		{removeCoordinator("c1"), "c2@d:1+ c3@c:1", nil},
+		{removeCoordinator("c1"), "c2@d:1+ c3@c:1", state.ErrNotFound},
+		{removeCoordinator("c2"), "c2@d:1+ c3@c:1", state.ErrInvalid}, // c3 is not a voter yet
+		{putCoordinators(member("c3", "c", true)), "c2@d:1+ c3@c:1+", nil},
+		{removeCoordinator("c2"), "c3@c:1+", nil},
 	} {
 		if result := l.apply(test.entry); !errors.Is(result.Err, test.err) {
 			t.Errorf("%v: %v, want %v", test.entry, result.Err, test.err)
@@ -58,7 +58,7 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 	}
 }
 
-func TestRetriedTrainingGoesOnFromItsCheckpoint(t *testing.T) {
+func TestRetriedTrainingResumesFromCheckpoint(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
@@ -66,12 +66,12 @@ func TestRetriedTrainingGoesOnFromItsCheckpoint(t *testing.T) {
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
 	l.must(t, retry("A", "", l.Runs(1)))
-	wantIDs(t, l.start(t)) // the processes of the first try still live
+	wantIDs(t, l.start(t)) // The processes of the first attempt are still alive.
 	for _, id := range []string{"A/train/1/worker/0/1", "A/train/1/worker/1/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
 		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 	wantIDs(t, l.start(t), "A/train/2/ps/0/1", "A/train/2/ps/1/1", "A/train/2/worker/0/1", "A/train/2/worker/1/1")
 	if got := l.run(t, "A").Steps[0].Assignment; got.Lineage != 3 || got.Restore.GetVersion() != 50 {
-		t.Errorf("the second try begins with %v", got)
+		t.Errorf("the second attempt starts with %v", got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// exportAs lets a run register a version of the model m, with an alias if there is one.
+// exportAs submits a run that registers a version of the model m, with an alias unless that is empty.
 func (l *log) exportAs(t testing.TB, runID, alias string, names ...*weirv1.NameUse) {
 	t.Helper()
 	step := exportStep()
@@ -30,7 +30,7 @@ func (l *log) find(t testing.TB, kind, text string) (*weirv1.NameUse, error) {
 	t.Helper()
 	name, ok := workflow.ParseName(text)
 	if !ok {
-		t.Fatalf("%q is no name", text)
+		t.Fatalf("%q is not a valid name", text)
 	}
 	return l.Find(kind, name)
 }
@@ -47,14 +47,14 @@ func removeVersion(kind, name string, version uint64) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_RemoveVersion{RemoveVersion: &weirv1.RemoveVersionRequest{Kind: kind, Name: name, Version: version}}}
 }
 
-func TestNamesMeanVersions(t *testing.T) {
+func TestNamesResolveToVersions(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "champion")
 	l.exportAs(t, "B", "")
 	l.must(t, addVersion("data", "clicks", "monday"))
 	l.must(t, addVersion("data", "clicks", "tuesday"))
-	l.must(t, addVersion("data", "clicks", "tuesday")) // the same content is no new version
+	l.must(t, addVersion("data", "clicks", "tuesday")) // Identical content creates no new version.
 	for _, c := range []struct{ kind, name, want string }{
 		{"model", "m@1", `{"name":"m","version":1,"prefix":"models/m/A","digest":"A"}`},
 		{"model", "m@latest", `{"name":"m","version":2,"prefix":"models/m/B","digest":"B"}`},
@@ -77,7 +77,7 @@ func TestNamesMeanVersions(t *testing.T) {
 	}
 }
 
-func TestNumbersAreGivenOnce(t *testing.T) {
+func TestVersionNumbersAreNeverReused(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	for _, run := range []string{"A", "B"} {
@@ -92,11 +92,11 @@ func TestNumbersAreGivenOnce(t *testing.T) {
 		t.Errorf("the model after a removed one has version %d, %v", use.GetVersion(), err)
 	}
 	if use, err := l.find(t, "data", "clicks@latest"); err != nil || use.Version != 3 {
-		t.Errorf("the data set after a removed one has version %d, %v", use.GetVersion(), err)
+		t.Errorf("the dataset after a removed one has version %d, %v", use.GetVersion(), err)
 	}
 }
 
-func TestWhatIsInUseStays(t *testing.T) {
+func TestVersionInUseCannotBeRemoved(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "champion")
@@ -104,12 +104,12 @@ func TestWhatIsInUseStays(t *testing.T) {
 	refuse := func(kind, name, want string) {
 		t.Helper()
 		if result := l.apply(removeVersion(kind, name, 1)); result.Err == nil || !strings.Contains(result.Err.Error(), want) {
-			t.Errorf("%s %s@1 is removed with %v, want %q", kind, name, result.Err, want)
+			t.Errorf("removing %s %s@1: got %v, want %q", kind, name, result.Err, want)
 		}
 	}
 	refuse("model", "m", "m@1 is m@champion")
 	if needed := l.NeededBy("model", "m", 1); needed != "" {
-		t.Errorf("whoever takes its alias away hears that %s", needed)
+		t.Errorf("NeededBy = %s, want nothing", needed)
 	}
 	l.must(t, setAlias("model", "m", "champion", 0))
 
@@ -134,7 +134,7 @@ func TestWhatIsInUseStays(t *testing.T) {
 	refuse("model", "m", "m@1 is served by the deployment d")
 	l.must(t, setAlias("model", "m", "champion", 1))
 	if needed := l.NeededBy("model", "m", 1); needed != "m@1 is served by the deployment d" {
-		t.Errorf("whoever takes its alias away hears that %q", needed)
+		t.Errorf("NeededBy = %q, want the deployment", needed)
 	}
 	if got := l.Models("m")[0]; !slices.Equal(got.Deployments, []string{"d"}) || !slices.Equal(got.Lineage.GetUsedBy(), []uint64{2}) || got.Lineage.Uses != 1 {
 		t.Errorf("m@1 is listed as %v", got)
@@ -143,11 +143,11 @@ func TestWhatIsInUseStays(t *testing.T) {
 	late := submit("D", commandStep("x"))
 	late.GetSubmit().Names = []*weirv1.NameUse{data}
 	if result := l.apply(late); result.Err == nil {
-		t.Error("a run uses a data set that was removed since it was looked up")
+		t.Error("a run that uses a removed dataset was accepted")
 	}
 }
 
-func TestModelsKnowWhatTheyWereMadeFrom(t *testing.T) {
+func TestModelVersionsRecordLineage(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, addVersion("data", "clicks", "monday"))
@@ -165,13 +165,13 @@ func TestModelsKnowWhatTheyWereMadeFrom(t *testing.T) {
 	}
 }
 
-// A coordinator of an earlier format must come to the same numbers.
+// Version numbers must stay consistent across the upgrade to RuleNames.
 func TestEarlierFormatsHaveNoNames(t *testing.T) {
 	l := newLog()
 	l.format = uint32(state.RuleNames) - 1
 	l.must(t, nodeJoined("n1"))
 	if result := l.apply(addVersion("data", "clicks", "monday")); result.Err == nil {
-		t.Error("a data set was registered before there were any")
+		t.Error("a dataset was registered before RuleNames")
 	}
 	l.exportAs(t, "A", "champion")
 	l.format = 0
@@ -181,8 +181,8 @@ func TestEarlierFormatsHaveNoNames(t *testing.T) {
 	}
 }
 
-// A model that no run has trained gets a number like any other; the same files again are no new version.
-func TestModelsFromElsewhereHaveVersions(t *testing.T) {
+// An imported model is numbered like any other. Importing the same files again creates no new version.
+func TestImportedModelsAreVersioned(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "")

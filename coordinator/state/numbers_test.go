@@ -36,7 +36,7 @@ func TestOnlyReservedNumbersAreAssigned(t *testing.T) {
 }
 
 func TestArrayTasksWaitForRunNumbers(t *testing.T) {
-	c := newCentre(t)
+	c := newSlurmCluster(t)
 	c.do(reserveNumbers(2, 1))
 	c.sbatch("--array=0-2")
 	if last := c.LastRunNumber(); last != 2 {

@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestProcessOfManyModelsIsReplacedSoon(t *testing.T) {
+func TestPoolProcessHasShorterBackoff(t *testing.T) {
 	ended := time.Unix(1000, 0)
 	for failed, want := range []struct{ alone, shared time.Duration }{
 		{0, 0}, {time.Second, 0}, {2 * time.Second, time.Second}, {4 * time.Second, 2 * time.Second}, {8 * time.Second, 2 * time.Second},
@@ -18,7 +18,7 @@ func TestProcessOfManyModelsIsReplacedSoon(t *testing.T) {
 		alone := replacementTime(task).Sub(ended)
 		task.Frames = true
 		if shared := replacementTime(task).Sub(ended); alone != want.alone || shared != want.shared {
-			t.Errorf("after %d failed starts it is replaced after %v, one of many models after %v, want %v", failed, alone, shared, want)
+			t.Errorf("after %d failed starts, the backoff is %v for a single model and %v for many, want %v", failed, alone, shared, want)
 		}
 	}
 }

@@ -17,8 +17,8 @@ func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}}
 }
 
-// welcome lets somebody new in, with a right in a team and a token whose secret is its id.
-func welcome(name, team string, role rbac.Right) *weirv1.Entry {
+// addUser adds a user with a role in a team, and a token whose secret equals its id.
+func addUser(name, team string, role rbac.Right) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 		Token:  &weirv1.PersonToken{Id: name + "1", Hash: []byte(name + "1"), Person: name},
 		Person: &weirv1.Person{Name: name}, Team: team, Right: weirv1.Right(role),
@@ -37,68 +37,68 @@ func memberRemoved(team, member string) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: team, Member: member, Removed: true}}})
 }
 
-func personRemoved(name string) *weirv1.Entry {
+func userRemoved(name string) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: name}})
 }
 
-func refused(t *testing.T, l *log, entry *weirv1.Entry, reason error, words string) {
+func wantRejected(t *testing.T, l *log, entry *weirv1.Entry, reason error, words string) {
 	t.Helper()
 	if err := l.apply(entry).Err; !errors.Is(err, reason) || !strings.Contains(err.Error(), words) {
 		t.Errorf("%v: %v, want %v with %q", entry, err, reason, words)
 	}
 }
 
-func (l *log) calls(id string) (rbac.Caller, bool) { return l.Caller(id, []byte(id), l.now) }
+func (l *log) authenticate(id string) (rbac.Caller, bool) { return l.Caller(id, []byte(id), l.now) }
 
-func TestPeopleComeInByTokens(t *testing.T) {
+func TestTokenAuthentication(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, welcome("anna", "vision", rbac.Operator))
-	if anna, ok := l.calls("anna1"); !ok || anna.In("vision") != rbac.Operator || anna.Sees(rbac.DefaultTeam) || anna.Everywhere != rbac.None {
-		t.Errorf("anna calls as %+v, %v", anna, ok)
+	l.must(t, addUser("anna", "vision", rbac.Operator))
+	if anna, ok := l.authenticate("anna1"); !ok || anna.In("vision") != rbac.Operator || anna.Sees(rbac.DefaultTeam) || anna.Everywhere != rbac.None {
+		t.Errorf("anna authenticates as %+v, %v", anna, ok)
 	}
 	if _, ok := l.Caller("anna1", []byte("another"), l.now); ok {
-		t.Error("another secret opens the cluster")
+		t.Error("a wrong secret was accepted")
 	}
 	if _, ok := l.Caller("anna1", nil, l.now); ok {
-		t.Error("no secret opens the cluster")
+		t.Error("an empty secret was accepted")
 	}
-	refused(t, l, welcome("anna", "vision", rbac.Admin), state.ErrInvalid, "unique id")
-	refused(t, l, welcome("bob", "speech", rbac.Viewer), state.ErrNotFound, "weir team add speech")
+	wantRejected(t, l, addUser("anna", "vision", rbac.Admin), state.ErrInvalid, "unique id")
+	wantRejected(t, l, addUser("bob", "speech", rbac.Viewer), state.ErrNotFound, "weir team add speech")
 	if l.KnowsPerson("bob") {
-		t.Error("an entry that was refused has let somebody in")
+		t.Error("a rejected entry created a user")
 	}
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
-	if small, ok := l.calls("small"); !ok || small.In("vision") != rbac.Viewer {
-		t.Errorf("a token for looking gives %+v, %v", small, ok)
+	if small, ok := l.authenticate("small"); !ok || small.In("vision") != rbac.Viewer {
+		t.Errorf("a viewer token authenticates as %+v, %v", small, ok)
 	}
 	l.now = l.now.Add(time.Hour)
-	if _, ok := l.calls("small"); ok {
-		t.Error("a token is good when its time is over")
+	if _, ok := l.authenticate("small"); ok {
+		t.Error("an expired token was accepted")
 	}
-	refused(t, l, tokenFor(&weirv1.PersonToken{Id: "x", Hash: []byte("x"), Person: "eve"}), state.ErrNotFound, `"eve"`)
+	wantRejected(t, l, tokenFor(&weirv1.PersonToken{Id: "x", Hash: []byte("x"), Person: "eve"}), state.ErrNotFound, `"eve"`)
 	l.must(t, accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: "anna1"}}))
-	if _, ok := l.calls("anna1"); ok {
-		t.Error("a token is good after its removal")
+	if _, ok := l.authenticate("anna1"); ok {
+		t.Error("a revoked token was accepted")
 	}
 }
 
-func TestTheLastAdminStays(t *testing.T) {
+func TestLastAdminCannotBeRemoved(t *testing.T) {
 	l := newLog()
-	l.must(t, welcome("anna", rbac.Cluster, rbac.Admin))
-	refused(t, l, personRemoved("anna"), state.ErrInvalid, "last admin")
-	refused(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), state.ErrInvalid, "last admin")
-	refused(t, l, memberRemoved(rbac.Cluster, "anna"), state.ErrInvalid, "last admin")
-	l.must(t, welcome("bob", "", 0))
+	l.must(t, addUser("anna", rbac.Cluster, rbac.Admin))
+	wantRejected(t, l, userRemoved("anna"), state.ErrInvalid, "last admin")
+	wantRejected(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), state.ErrInvalid, "last admin")
+	wantRejected(t, l, memberRemoved(rbac.Cluster, "anna"), state.ErrInvalid, "last admin")
+	l.must(t, addUser("bob", "", 0))
 	l.must(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
 	l.must(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
-	l.must(t, personRemoved("anna"))
-	if _, ok := l.calls("anna1"); ok || l.KnowsPerson("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
+	l.must(t, userRemoved("anna"))
+	if _, ok := l.authenticate("anna1"); ok || l.KnowsPerson("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
 		t.Errorf("after her removal anna is still in %v", l.Teams())
 	}
 }
 
-func TestAClaimStandsForPeople(t *testing.T) {
+func TestClaimsGrantTeamRoles(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
 	l.must(t, teamChanged("vision", "groups=ml", rbac.Submitter))
@@ -111,35 +111,35 @@ func TestAClaimStandsForPeople(t *testing.T) {
 	}
 	l.must(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
 	if anna := l.Person("anna@example.com"); anna.In("vision") != rbac.Operator || anna.Rights["vision"] != rbac.Submitter || !anna.Governs(rbac.Operator) {
-		t.Errorf("with both groups she may %+v", anna)
+		t.Errorf("with both groups: %+v", anna)
 	}
 	if _, ok := l.Caller("first", nil, l.now); ok {
-		t.Error("a token without a secret opens the cluster without a browser")
+		t.Error("a token without a secret was accepted outside a browser session")
 	}
 	l.must(t, signIn("second", "7", "groups=ml"))
 	if anna := l.Person("anna@example.com"); anna.Governs(rbac.Viewer) || !anna.May(rbac.Submitter, "vision") {
-		t.Errorf("without the group she may %+v", anna)
+		t.Errorf("without the second group: %+v", anna)
 	}
-	refused(t, l, signIn("third", "8"), state.ErrInvalid, "different identity")
+	wantRejected(t, l, signIn("third", "8"), state.ErrInvalid, "different identity")
 }
 
-func TestNamesOfPeopleAndTeams(t *testing.T) {
+func TestUserAndTeamNamesAreValidated(t *testing.T) {
 	l := newLog()
 	for _, name := range []string{"", "groups=ml", strings.Repeat("a", 101)} {
-		refused(t, l, welcome(name, "", 0), state.ErrInvalid, "not a valid user name")
+		wantRejected(t, l, addUser(name, "", 0), state.ErrInvalid, "not a valid user name")
 	}
 	for _, name := range []string{"", "anna smith", "--admin", "groups=ml", "anna\n", strings.Repeat("a", 101)} {
 		if state.PersonProblem(name) == "" {
-			t.Errorf("somebody may be called %q", name)
+			t.Errorf("the user name %q was accepted", name)
 		}
 	}
 	if problem := state.PersonProblem("josé+ci@example.com"); problem != "" {
 		t.Error(problem)
 	}
 	for _, team := range []string{"", "a b", "../x"} {
-		refused(t, l, teamChanged(team, "", 0), state.ErrInvalid, "team")
+		wantRejected(t, l, teamChanged(team, "", 0), state.ErrInvalid, "team")
 	}
-	refused(t, l, teamChanged(rbac.Cluster, "", 0), state.ErrInvalid, "built in")
-	refused(t, l, memberRemoved(rbac.DefaultTeam, ""), state.ErrInvalid, "built in")
-	refused(t, l, teamChanged(rbac.DefaultTeam, "eve", 0), state.ErrNotFound, "weir token create --user eve")
+	wantRejected(t, l, teamChanged(rbac.Cluster, "", 0), state.ErrInvalid, "built in")
+	wantRejected(t, l, memberRemoved(rbac.DefaultTeam, ""), state.ErrInvalid, "built in")
+	wantRejected(t, l, teamChanged(rbac.DefaultTeam, "eve", 0), state.ErrNotFound, "weir token create --user eve")
 }

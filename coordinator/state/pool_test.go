@@ -14,22 +14,22 @@ import (
 	"pgregory.net/rapid"
 )
 
-// gatewayJoined is a node whose gateway reaches all processes, so that deployments can share them.
+// gatewayJoined returns the entry for a node with a gateway, which lets deployments share a pool.
 func gatewayJoined(name string) *weirv1.Entry {
 	entry := nodeJoined(name)
 	entry.GetNodeJoined().Gateway, entry.GetNodeJoined().Edition = name+":8000", 2
 	return entry
 }
 
-func bring(compared string, configs ...string) *weirv1.Entry {
-	wishes := make([]*weirv1.Deploying, len(configs))
+func deployConfigs(compared string, configs ...string) *weirv1.Entry {
+	requests := make([]*weirv1.Deploying, len(configs))
 	for i, config := range configs {
-		wishes[i] = &weirv1.Deploying{Config: config}
+		requests[i] = &weirv1.Deploying{Config: config}
 	}
-	return deploys(compared, wishes...)
+	return deploys(compared, requests...)
 }
 
-// config is a deployment of version 1 of model m, with more settings.
+// config returns the settings of a deployment of version 1 of the model m, followed by settings.
 func config(name, settings string) string {
 	if !strings.Contains(settings, "replicas") {
 		settings += `, "replicas": 1`
@@ -51,8 +51,8 @@ func poolSize(pool string, processes uint32, memory uint64) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_PoolSize{PoolSize: size}}
 }
 
-// joined says that a process takes frames.
-func joined(id string) *weirv1.Entry {
+// framesJoined returns the hello of a process that supports the frame protocol.
+func framesJoined(id string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_TaskJoined{TaskJoined: &weirv1.TaskHello{TaskId: id, Pid: 7, Address: "host:" + id, CpuClass: "avx2", Frames: true}}}
 }
 
@@ -60,7 +60,7 @@ func (l *log) deployment(t testing.TB, name string) *weirv1.Deployment {
 	t.Helper()
 	found := l.Deployments(name)
 	if len(found) != 1 {
-		t.Fatalf("%d deployments are called %s", len(found), name)
+		t.Fatalf("%d deployments are named %s, want 1", len(found), name)
 	}
 	return found[0]
 }
@@ -73,7 +73,7 @@ func (l *log) routeOf(name string) *weirv1.Route {
 func TestDeploymentsShareProcesses(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
-	l.must(t, bring("", config("a", ""), config("b", `, "replicas": 2`), config("c", `, "isolated": true`)))
+	l.must(t, deployConfigs("", config("a", ""), config("b", `, "replicas": 2`), config("c", `, "isolated": true`)))
 	if l.Needed() != 2 {
 		t.Errorf("the largest deployment needs %d processes, want 2", l.Needed())
 	}
@@ -87,14 +87,14 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 		t.Fatalf("processes %v, want %v", ids, want)
 	}
 	for _, id := range ids {
-		l.must(t, joined(id))
+		l.must(t, framesJoined(id))
 	}
 	if pool := l.Pool(route.Shared); len(pool.Processes) != 2 || !pool.Processes[0].Frames {
 		t.Errorf("the shared pool is %v", pool)
 	}
 	for name, want := range map[string]string{"a": route.Shared, "b": route.Shared, "c": route.OwnPool("c")} {
 		if l.routeOf(name) != nil {
-			t.Errorf("%s answers before a process has its model", name)
+			t.Errorf("%s has a route before its model is loaded", name)
 		}
 		l.must(t, loaded(name, 1, "one", ""))
 		if r := l.routeOf(name); r.GetVersion().GetDigest() != "one" || r.Pool != want {
@@ -103,45 +103,45 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 	}
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "b"}})
 	if _, there := l.Served("b"); there || l.Needed() != 1 {
-		t.Errorf("after b has gone, %d processes are needed", l.Needed())
+		t.Errorf("after b was deleted, %d processes are needed, want 1", l.Needed())
 	}
 }
 
-func TestVersionInPlaceAnswersUntilTheNextOneIsThere(t *testing.T) {
+func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
-	l.must(t, bring("", config("a", "")))
+	l.must(t, deployConfigs("", config("a", "")))
 	l.must(t, loaded("a", 1, "one", ""))
 	next := strings.NewReplacer(`"version": 1`, `"version": 2`, `"one"`, `"two"`).Replace(config("a", `, "change_inputs": true`))
-	l.must(t, bring("one", next))
+	l.must(t, deployConfigs("one", next))
 	l.must(t, loaded("a", 2, "of another model", ""))
 	if r := l.routeOf("a"); r.Version.Version != 1 {
-		t.Fatalf("version %d answers before the next one is there", r.Version.Version)
+		t.Fatalf("version %d is served before it is loaded", r.Version.Version)
 	}
 	s, _ := l.Served("a")
 	if len(s.Holds) != 1 || len(s.Holds[0].Versions) != 2 || len(s.Holds[0].Awaited) != 1 {
-		t.Errorf("processes shall hold %+v, want both versions", s.Holds)
+		t.Errorf("load requests %+v, want both versions", s.Holds)
 	}
 	l.must(t, loaded("a", 2, "two", "weights are damaged"))
 	if d := l.deployment(t, "a"); d.Version != 1 || d.Next != nil || !strings.Contains(d.Problem, "damaged") {
 		t.Errorf("after a version that cannot be loaded: %v", d)
 	}
-	l.must(t, bring("one", next))
+	l.must(t, deployConfigs("one", next))
 	l.must(t, loaded("a", 2, "two", ""))
 	if r := l.routeOf("a"); r.Version.Version != 2 || r.Previous.GetVersion() != 1 {
 		t.Errorf("after the exchange the route is %v", r)
 	}
 }
 
-func TestDeploymentWithoutReplicasAnswersAtOnce(t *testing.T) {
+func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
-	l.must(t, bring("", config("a", `, "replicas": "0..8"`)))
+	l.must(t, deployConfigs("", config("a", `, "replicas": "0..8"`)))
 	if r := l.routeOf("a"); r == nil || r.Replicas != 0 {
 		t.Fatalf("the route is %v, want one without replicas", r)
 	}
 	if s, _ := l.Served("a"); len(s.Holds) != 0 || l.Needed() != 1 {
-		t.Errorf("processes shall hold %v; %d are needed, want 1 that loads what it is asked for", s.Holds, l.Needed())
+		t.Errorf("load requests %v, %d processes needed; want 1 process that loads on demand", s.Holds, l.Needed())
 	}
 	scale := func(replicas uint32) *weirv1.Entry {
 		return &weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: &weirv1.DeploymentScales{
@@ -151,32 +151,32 @@ func TestDeploymentWithoutReplicasAnswersAtOnce(t *testing.T) {
 	for desired, want := range map[uint32]uint32{3: 3, 20: 8, 0: 0} {
 		l.must(t, scale(desired))
 		if got := l.deployment(t, "a").Replicas; got != want {
-			t.Errorf("%d replicas are wished, got %d, want %d", desired, got, want)
+			t.Errorf("scaled to %d replicas: got %d, want %d", desired, got, want)
 		}
 	}
 }
 
-func TestProcessesGrowAsFarAsTheirNodeHasRoom(t *testing.T) {
+func TestPoolResizeIsLimitedByNodeCapacity(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1")) // 4 GiB
-	l.must(t, bring("", config("a", "")))
+	l.must(t, deployConfigs("", config("a", "")))
 	l.must(t, poolSize(route.Shared, 1, 0))
 	l.place(t)
 	l.must(t, poolSize(route.Shared, 1, 3<<30))
 	if used := l.Nodes()[0].Used.MemoryBytes; used != 3<<30 {
-		t.Errorf("%d MiB are kept from others, want 3072", used>>20)
+		t.Errorf("%d MiB are reserved, want 3072", used>>20)
 	}
 	if got := l.ServingSizes("n1")["pool/shared/1/serve/0/1"].GetMemoryBytes(); got != 3<<30 {
-		t.Errorf("the agent is told %d bytes", got)
+		t.Errorf("ServingSizes has %d bytes, want 3 GiB", got)
 	}
 	if result := l.apply(poolSize(route.Shared, 1, 5<<30)); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("a process larger than its node: %v", result.Err)
 	}
 }
 
-// A deployment of an earlier format keeps its processes and their addresses, whatever is deployed to it later, and a step that was under
-// way when the rules changed ends as it would have.
-func TestDeploymentsOfEarlierFormatsGoOn(t *testing.T) {
+// A deployment from an earlier format keeps its processes and addresses across later deploys. A deploy step that is in
+// progress during the upgrade finishes normally.
+func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 	l := newLog()
 	l.format = 2
 	l.must(t, nodeJoined("n1"))
@@ -190,20 +190,20 @@ func TestDeploymentsOfEarlierFormatsGoOn(t *testing.T) {
 		t.Fatalf("under the new rules the route is %v", r)
 	}
 	if task, err := l.Task(replica); err != nil || task.Deployment.GetVersion() != 2 {
-		t.Fatalf("the process is told %v, %v; it was to load version 2", task.Deployment, err)
+		t.Fatalf("the task has deployment %v, %v; want version 2", task.Deployment, err)
 	}
 	l.must(t, serving(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || l.routeOf("d").Version.Version != 2 {
 		t.Fatalf("run is %v, the route %v", run.State, l.routeOf("d"))
 	}
-	l.must(t, bring("d", strings.Replace(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`, 1)))
+	l.must(t, deployConfigs("d", strings.Replace(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`, 1)))
 	l.must(t, serving(replica, 3, ""))
 	if d := l.deployment(t, "d"); d.Version != 3 || d.Pool != "" || len(d.Tasks) != 1 || d.Tasks[0].Id != replica {
 		t.Errorf("after another version: %v", d)
 	}
 }
 
-func TestManyDeploymentsCostNoMoreThanFew(t *testing.T) {
+func TestTenThousandDeployments(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
 	const many, each = 10_000, 1000
@@ -213,7 +213,7 @@ func TestManyDeploymentsCostNoMoreThanFew(t *testing.T) {
 		for j := range each {
 			configs = append(configs, config(fmt.Sprintf("d%06d", (i+j)*7919%many), `, "replicas": "0..1"`))
 		}
-		l.must(t, bring("", configs...))
+		l.must(t, deployConfigs("", configs...))
 	}
 	t.Logf("%d deployments in %v", many, time.Since(began))
 	if names := l.DeploymentNames(); len(names) != many || !slices.IsSorted(names) {
@@ -221,7 +221,7 @@ func TestManyDeploymentsCostNoMoreThanFew(t *testing.T) {
 	}
 	began = time.Now()
 	frozen, err := l.Freeze()
-	t.Logf("a snapshot holds up entries for %v", time.Since(began))
+	t.Logf("a snapshot blocks entries for %v", time.Since(began))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestManyDeploymentsCostNoMoreThanFew(t *testing.T) {
 	l.must(t, loaded("d000001", 1, "one", ""))
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d000002"}})
 	l.Waiting(l.now)
-	t.Logf("two entries and a look at what waits take %v", time.Since(began))
+	t.Logf("two entries and a call of Waiting take %v", time.Since(began))
 	written, err := frozen.WriteTo(new(strings.Builder))
 	t.Logf("a snapshot has %d MiB", written>>20)
 	if err != nil {
@@ -240,14 +240,14 @@ func TestManyDeploymentsCostNoMoreThanFew(t *testing.T) {
 	}
 }
 
-// randomPool draws an entry about processes that answer.
+// randomPool draws an entry that concerns serving pools.
 func randomPool(t *rapid.T, node string, number uint64) *weirv1.Entry {
 	name := rapid.SampledFrom([]string{"d", "e"}).Draw(t, "deployment")
 	settings := rapid.SampledFrom([]string{"", `, "replicas": 3`, `, "replicas": "0..4"`, `, "isolated": true`}).Draw(t, "settings")
 	pool := rapid.SampledFrom([]string{route.Shared, route.OwnPool("d"), route.OwnPool("e")}).Draw(t, "pool")
 	return rapid.SampledFrom([]*weirv1.Entry{
 		gatewayJoined(node),
-		bring("one", config(name, settings)),
+		deployConfigs("one", config(name, settings)),
 		loaded(name, 1, "one", ""),
 		loaded(name, 1, "one", "broken"),
 		poolSize(pool, uint32(number), number<<29),

@@ -18,7 +18,7 @@ func preemption(preemptions ...*weirv1.Preemption) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Preempt{Preempt: &weirv1.Preemptions{Preemptions: preemptions}}}
 }
 
-// preempt takes the room of a step of run A, or of one task of it.
+// preempt preempts a step of run A, or one of its tasks.
 func preempt(step, task string) *weirv1.Entry {
 	return preemption(&weirv1.Preemption{RunId: "A", Step: step, Attempt: 1, TaskId: task, Reason: step + " is preempted for a test"})
 }
@@ -38,7 +38,7 @@ func (l *log) step(t testing.TB) *weirv1.Step {
 	return l.run(t, "A").Steps[0]
 }
 
-// endPreempted lets the processes end that were told to, as after SIGTERM.
+// endPreempted makes the preempted processes exit, as after SIGTERM.
 func (l *log) endPreempted(t testing.TB) {
 	t.Helper()
 	for _, task := range l.step(t).Tasks {
@@ -48,7 +48,7 @@ func (l *log) endPreempted(t testing.TB) {
 	}
 }
 
-// wantWaiting compares the gangs that wait, each as its kind and places: "Repair ps/1/2".
+// wantWaiting checks the waiting gangs, each written as its kind and slots: "Repair ps/1/2".
 func (l *log) wantWaiting(t testing.TB, want ...string) {
 	t.Helper()
 	gangs, _ := l.Waiting(l.now.Add(time.Hour))
@@ -61,67 +61,67 @@ func (l *log) wantWaiting(t testing.TB, want ...string) {
 		got = append(got, text)
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("these wait: %q, want %q", got, want)
+		t.Fatalf("waiting gangs %q, want %q", got, want)
 	}
 }
 
 func (l *log) wantQueued(t testing.TB, preemptions uint32) {
 	t.Helper()
 	step := l.step(t)
-	if step.State != weirv1.StepState_STEP_STATE_QUEUED || step.Attempt != 1 || step.Preemptions != preemptions || len(wanted(l)) > 0 {
-		t.Fatalf("it is %v in try %d after %d preemptions, and %v shall live: want it queued in try 1 after %d", step.State, step.Attempt, step.Preemptions, wanted(l), preemptions)
+	if step.State != weirv1.StepState_STEP_STATE_QUEUED || step.Attempt != 1 || step.Preemptions != preemptions || len(desiredIDs(l)) > 0 {
+		t.Fatalf("step is %v in attempt %d after %d preemptions, with desired tasks %v; want it queued in attempt 1 after %d", step.State, step.Attempt, step.Preemptions, desiredIDs(l), preemptions)
 	}
 }
 
 func TestPreemptedTrainingCommitsACheckpointFirst(t *testing.T) {
-	l := followedGang(t, 2, trainStep(0))
+	l := replicatedJob(t, 2, trainStep(0))
 	l.must(t, preempt("train", ""))
 	until := l.step(t).Yield.GetUntil().AsTime()
-	l.must(t, preempt("train", "")) // under way already
-	if task, err := l.Task("A/train/1/worker/0/1"); err != nil || !task.Yield.GetUntil().AsTime().Equal(until) || len(wanted(l)) != 4 {
-		t.Fatalf("a worker is told %v, %v, and %v shall live", task.Yield, err, wanted(l))
+	l.must(t, preempt("train", "")) // already yielding
+	if task, err := l.Task("A/train/1/worker/0/1"); err != nil || !task.Yield.GetUntil().AsTime().Equal(until) || len(desiredIDs(l)) != 4 {
+		t.Fatalf("the worker has yield %v, %v; desired tasks %v", task.Yield, err, desiredIDs(l))
 	}
-	l.must(t, committed(1, 60, 0)) // It was on its way before.
+	l.must(t, committed(1, 60, 0)) // This checkpoint was already in flight.
 	if err := l.apply(yielded("A/train/1/worker/0/1", 61)).Err; !errors.Is(err, state.ErrStale) {
-		t.Fatalf("it yields without its checkpoint: %v", err)
+		t.Fatalf("yield without its checkpoint: got %v, want ErrStale", err)
 	}
 	l.must(t, committed(1, 61, 0))
 	l.must(t, yielded("A/train/1/worker/0/1", 61))
 	l.wantQueued(t, 1)
-	l.wantWaiting(t) // while its processes live
+	l.wantWaiting(t) // Its processes are still alive.
 	l.endPreempted(t)
 	l.wantWaiting(t, "Start worker/0/2 worker/1/2 ps/0/2 ps/1/2")
 	l.start(t)
 	step := l.step(t)
 	if a := step.Assignment; step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Restarts != 0 || a.Lineage != 2 || a.Restore.GetVersion() != 61 ||
 		len(a.Copies) == 0 || a.Preemptions != 4 {
-		t.Errorf("it goes on as %v", step)
+		t.Errorf("resumed step: %v", step)
 	}
 }
 
 func TestYieldEndsWithoutACheckpoint(t *testing.T) {
 	for name, happens := range map[string]func(t *testing.T, l *log){
-		"none comes in time": func(t *testing.T, l *log) {
+		"deadline passes": func(t *testing.T, l *log) {
 			run, at := l.Alarm()
 			if run != "A" || at.Sub(l.now) != 30*time.Second {
-				t.Fatalf("the alarm is for run %q in %v", run, at.Sub(l.now))
+				t.Fatalf("the next deadline is for run %q in %v", run, at.Sub(l.now))
 			}
 			l.now = at.Add(-2 * time.Second)
 			for range 2 {
 				if l.step(t).Yield == nil {
-					t.Fatal("it ends before its time")
+					t.Fatal("the yield ended before its deadline")
 				}
 				l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 			}
 		},
 		"all workers are lost": func(t *testing.T, l *log) {
 			l.must(t, kill("A/train/1/worker/0/1"))
-			l.wantWaiting(t) // It needs no successor.
+			l.wantWaiting(t) // A yielding job needs no replacement.
 			l.must(t, kill("A/train/1/worker/1/1"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := followedGang(t, 2, trainStep(5))
+			l := replicatedJob(t, 2, trainStep(5))
 			l.must(t, preempt("train", ""))
 			happens(t, l)
 			l.wantQueued(t, 1)
@@ -132,7 +132,7 @@ func TestYieldEndsWithoutACheckpoint(t *testing.T) {
 	}
 }
 
-func TestWhoIsPreemptible(t *testing.T) {
+func TestWhichStepsArePreemptible(t *testing.T) {
 	with := func(step *weirv1.Step, preemptible bool) *weirv1.Step {
 		step.Preemptible = &preemptible
 		return step
@@ -158,7 +158,7 @@ func TestWhoIsPreemptible(t *testing.T) {
 		l.start(t)
 		l.apply(preemption(&weirv1.Preemption{RunId: "gone"}, &weirv1.Preemption{RunId: "A", Step: c.step.Name, Attempt: 2}))
 		if step := l.step(t); step.Yield != nil || step.Preemptions > 0 {
-			t.Errorf("%s is preempted for another try", name)
+			t.Errorf("%s was preempted by an entry for another attempt", name)
 		}
 		l.apply(preempt(c.step.Name, ""))
 		if step := l.step(t); (step.Yield != nil || step.Preemptions > 0) != c.preemptible {
@@ -167,7 +167,7 @@ func TestWhoIsPreemptible(t *testing.T) {
 	}
 }
 
-func TestPreemptedCommandsBeginAgainWithWhatTheySave(t *testing.T) {
+func TestPreemptedCommandsResumeFromCheckpoint(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n"))
 	gang := gangStep(2, 0)
@@ -176,7 +176,7 @@ func TestPreemptedCommandsBeginAgainWithWhatTheySave(t *testing.T) {
 	l.start(t)
 	l.must(t, preempt("gang", ""))
 	l.wantQueued(t, 1)
-	// One saves within its grace and exits well. That is no success of the step.
+	// One process saves within its grace period and exits with 0. That does not make the step succeed.
 	end := taskStatus("A/gang/1/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"})
 	end.GetTaskStatus().Saved = &weirv1.Checkpoint{Version: 1, File: "state"}
 	l.must(t, end)
@@ -185,11 +185,11 @@ func TestPreemptedCommandsBeginAgainWithWhatTheySave(t *testing.T) {
 	l.wantWaiting(t, "Start command/0/2 command/1/2")
 	l.start(t)
 	if task, err := l.Task("A/gang/1/command/1/2"); err != nil || len(task.Spec.Saved) != 1 || task.Spec.Preemptions != 1 {
-		t.Errorf("it begins again as %v, %v", task.Spec, err)
+		t.Errorf("restarted task: %v, %v", task.Spec, err)
 	}
 }
 
-// A step that goes on from a checkpoint has the rest of its time. One that does all its work again has all of it.
+// A step that resumes from a checkpoint gets the rest of its timeout. One that starts over gets all of it.
 func TestTimeInTheQueueDoesNotCountTowardsTheTimeout(t *testing.T) {
 	for _, saved := range []bool{true, false} {
 		l := newLog()
@@ -220,7 +220,7 @@ func TestTimeInTheQueueDoesNotCountTowardsTheTimeout(t *testing.T) {
 	}
 }
 
-func TestStalledTrainingComesBackWithFewerProcesses(t *testing.T) {
+func TestStalledTrainingRestartsWithMinimalGang(t *testing.T) {
 	for _, c := range []struct {
 		rawBytes uint64
 		start    string
@@ -232,19 +232,19 @@ func TestStalledTrainingComesBackWithFewerProcesses(t *testing.T) {
 	} {
 		training := trainStep(5)
 		training.Groups[1].Count = 3
-		l := followedGang(t, 1, training)
+		l := replicatedJob(t, 1, training)
 		l.must(t, committed(1, 60, c.rawBytes))
 		l.must(t, kill("A/train/1/worker/0/1"))
 		l.wantWaiting(t, "Repair worker/0/2")
 		l.must(t, kill("A/train/1/worker/1/1"))
 		l.wantWaiting(t, "Stalled worker/0/2")
 		l.must(t, preempt("train", ""))
-		l.wantQueued(t, 1) // at once: it makes no versions
+		l.wantQueued(t, 1) // immediately, because the job is stalled
 		l.endPreempted(t)
 		l.wantWaiting(t, c.start)
 		l.start(t)
 		if step := l.step(t); step.State != weirv1.StepState_STEP_STATE_RUNNING || len(step.Assignment.Workers) != 1 || step.Assignment.Restore.GetVersion() != 60 {
-			t.Fatalf("it goes on as %v", step)
+			t.Fatalf("resumed step: %v", step)
 		}
 		l.wantWaiting(t, c.repairs...)
 		l.must(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/1/2", Node: "n0"}))
@@ -253,12 +253,12 @@ func TestStalledTrainingComesBackWithFewerProcesses(t *testing.T) {
 	}
 }
 
-func TestTrainingWhoseServersAreAwayIsStalled(t *testing.T) {
-	l := followedGang(t, 1, trainStep(5))
+func TestTrainingWithDisconnectedServersIsStalled(t *testing.T) {
+	l := replicatedJob(t, 1, trainStep(5))
 	l.must(t, nodeLost("n0"))
 	gangs, _ := l.Deserted(l.now, func(string) bool { return false })
 	if len(gangs) != 1 || gangs[0].Kind != schedule.Stalled || len(gangs[0].Places) != 2 {
-		t.Fatalf("these want other nodes: %v", gangs)
+		t.Fatalf("evacuation gangs: %v", gangs)
 	}
 	l.must(t, preempt("train", ""))
 	l.wantQueued(t, 1)

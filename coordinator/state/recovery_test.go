@@ -12,9 +12,9 @@ func recovery(r *weirv1.Recovery) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Recovery{Recovery: r}}
 }
 
-func TestAClusterGoesOnFromAnEarlierState(t *testing.T) {
+func TestRecoveryFromEarlierState(t *testing.T) {
 	l := newLog()
-	l.must(t, keep(member("c1", "host1", true), member("c2", "host2", true), member("c3", "host3", true)))
+	l.must(t, putCoordinators(member("c1", "host1", true), member("c2", "host2", true), member("c3", "host3", true)))
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
 	old := l.start(t)
@@ -34,37 +34,37 @@ func TestAClusterGoesOnFromAnEarlierState(t *testing.T) {
 		t.Errorf("the coordinators are %v", members)
 	}
 	if len(l.Room()) != 0 {
-		t.Error("a node counts as connected before it has come back")
+		t.Error("a node is schedulable before it has reconnected")
 	}
 
 	l.must(t, nodeJoined("n1"))
 	if wanted := l.Orders("n1"); !slices.Equal(wanted, []string{"B/wait/1/command/0/1"}) {
-		t.Errorf("of what the node had, %v goes on, and not the command alone", wanted)
+		t.Errorf("desired tasks on the node: %v, want only the command", wanted)
 	}
 	for _, id := range l.start(t) {
-		if slices.Contains(old, id) || id == "A/train/1/worker/0/2" { // which may be there since a moment that is lost
-			t.Errorf("%s is started again", id)
+		if slices.Contains(old, id) || id == "A/train/1/worker/0/2" { // The lost part of the log may have used this id.
+			t.Errorf("task id %s was reused", id)
 		}
 	}
 	step := l.run(t, "A").Steps[0]
 	if a := step.Assignment; a.GetFence().GetIncarnation() != 2 || a.Lineage <= 2 || a.Restore.GetVersion() != 20 || step.Restarts != 0 {
-		t.Errorf("the training goes on with %v after %d restarts", a, step.Restarts)
+		t.Errorf("the job resumed with %v after %d restarts", a, step.Restarts)
 	}
 	if known := l.Checkpoints("A"); len(known) != 1 || known[0].Version != 20 {
 		t.Errorf("its checkpoints are %v", known)
 	}
 }
 
-func TestABackupWithoutTheSecretKnowsNoChangeOfIt(t *testing.T) {
+func TestRecoveryWithoutSecretDropsRotation(t *testing.T) {
 	for _, without := range []bool{false, true} {
 		l := newLog()
-		l.must(t, keep(member("c1", "host1", true)))
+		l.must(t, putCoordinators(member("c1", "host1", true)))
 		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{
 			Rotation: &weirv1.SecretRotation{From: "a", To: "b", Sealed: []byte("b"), Step: state.LearnSecret},
 		}}})
 		l.must(t, recovery(&weirv1.Recovery{Coordinator: member("c1", "host1", true), WithoutSecret: without}))
 		if known := l.Rotation() != nil; known == without {
-			t.Errorf("restored without the secret: %v, and a change of it is known: %v", without, known)
+			t.Errorf("restored without the secret: %v, rotation recorded: %v", without, known)
 		}
 	}
 }

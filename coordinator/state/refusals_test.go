@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// wantStale applies an entry that comes too late, and must change nothing of a run.
+// wantStale applies an entry that must be rejected as stale and leave the run unchanged.
 func (l *log) wantStale(t testing.TB, run, what string, entry *weirv1.Entry) {
 	t.Helper()
 	before := l.run(t, run)
@@ -23,8 +23,8 @@ func (l *log) wantStale(t testing.TB, run, what string, entry *weirv1.Entry) {
 	}
 }
 
-// A lost process keeps its place until there is a successor. What it says meanwhile does not count.
-func TestLostProcessesAreNotHeard(t *testing.T) {
+// A lost task stays listed until it is replaced. Its reports in the meantime are ignored.
+func TestReportsOfLostTasksAreIgnored(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -42,8 +42,8 @@ func TestLostProcessesAreNotHeard(t *testing.T) {
 	}
 }
 
-// A leader may plan by a state that has changed since. Then nothing of its plan is done.
-func TestPlansThatDoNotFitAreRefused(t *testing.T) {
+// The leader may plan from an outdated state. No part of such a plan is applied.
+func TestStalePlansAreRejected(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, nodeJoined("n2"))
@@ -61,9 +61,9 @@ func TestPlansThatDoNotFitAreRefused(t *testing.T) {
 		return placements(plan...)
 	}
 	l.wantStale(t, "A", "two processes where one fits", on("n1", "a", "b"))
-	l.wantStale(t, "A", "a process that has two places", on("n1", "a", "a"))
-	l.wantStale(t, "A", "a node that is not there", on("n3", "a"))
-	l.wantStale(t, "A", "a process that nobody waits for", on("n1", "c"))
+	l.wantStale(t, "A", "a process placed twice", on("n1", "a", "a"))
+	l.wantStale(t, "A", "an unknown node", on("n3", "a"))
+	l.wantStale(t, "A", "a process that is not waiting", on("n1", "c"))
 	l.must(t, on("n1", "a"))
 	l.wantStale(t, "A", "a node that is full", on("n1", "b"))
 	l.must(t, nodeLost("n2"))
@@ -80,8 +80,8 @@ func damage(manifest string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: &weirv1.CheckpointDamage{Training: "A/train", Manifest: manifest, Reason: "a bit is wrong"}}}
 }
 
-// A leader that was replaced may still commit what it was about to.
-func TestNewestWholeCheckpointCounts(t *testing.T) {
+// A deposed leader may still commit an old checkpoint.
+func TestNewestIntactCheckpointIsUsed(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -89,7 +89,7 @@ func TestNewestWholeCheckpointCounts(t *testing.T) {
 	want := func(manifest string, kept int) {
 		t.Helper()
 		if got := l.run(t, "A").Steps[0].Checkpoint.GetManifest(); got != manifest || len(l.Checkpoints("A")) != kept {
-			t.Errorf("the training goes on from %q, with %d checkpoints; want %q of %d", got, len(l.Checkpoints("A")), manifest, kept)
+			t.Errorf("the job resumes from %q, with %d checkpoints; want %q with %d", got, len(l.Checkpoints("A")), manifest, kept)
 		}
 	}
 	for _, version := range []uint64{10, 20, 30} {
@@ -113,8 +113,8 @@ func TestNewestWholeCheckpointCounts(t *testing.T) {
 	want("", 0)
 }
 
-// A checkpoint may share content with all from its base on.
-func TestCheckpointsKeepWhatTheyShare(t *testing.T) {
+// A checkpoint may share chunks with every checkpoint from its base on.
+func TestRetentionKeepsCheckpointsFromBase(t *testing.T) {
 	var all []*weirv1.Checkpoint
 	for version := uint64(10); version <= 60; version += 10 {
 		all = append(all, &weirv1.Checkpoint{Version: version, Base: version / 30 * 30})

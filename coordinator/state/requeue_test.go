@@ -30,7 +30,7 @@ func notStarted(id string, exit *weirv1.Exit) *weirv1.Entry {
 	return entry
 }
 
-// leaderLog is a log that is scheduled through a feed, as by a leader.
+// leaderLog is a log that is scheduled through a Feed, as on a leader.
 type leaderLog struct {
 	*log
 	t     *testing.T
@@ -52,7 +52,8 @@ func (l *leaderLog) commit(entry *weirv1.Entry) {
 	l.feed.Note(l.Changes())
 }
 
-// pass commits a plan. It returns its placements, and why the first waiting gang waits.
+// pass runs a scheduling pass and commits its plan. It returns the placements, and the reason of the first waiting
+// gang.
 func (l *leaderLog) pass() (placed []*weirv1.Placement, reason string) {
 	l.t.Helper()
 	now := l.now.Add(time.Second)
@@ -71,7 +72,8 @@ func (l *leaderLog) pass() (placed []*weirv1.Placement, reason string) {
 	return plan.Placements, reason
 }
 
-// rejectAll lets the first task of every plan fail to start, until the run ends. It returns the nodes in order.
+// rejectAll fails the start of the first task of every plan until the run finishes. It returns the nodes that were
+// tried, in order.
 func (l *leaderLog) rejectAll(exit *weirv1.Exit) (nodes []string) {
 	l.t.Helper()
 	for !workflow.RunEnded(l.run(l.t, "r").State) {
@@ -210,8 +212,8 @@ func TestHealthReportKeepsADrainAndStalePlansAreRefused(t *testing.T) {
 	l.commit(drained("n2", time.Time{}))
 	l.commit(healthReport("n2", nil))
 	l.commit(healthReport("n1", diskFull))
-	if room := l.Room(); len(room) != 0 {
-		t.Fatalf("nodes in service: %v", room)
+	if nodes := l.Room(); len(nodes) != 0 {
+		t.Fatalf("nodes in service: %v", nodes)
 	}
 	l.commit(submit("r", commandStep("a")))
 	if l.apply(placements(&weirv1.Placement{TaskId: "r/a/1/command/0/1", Node: "n1"})).Err == nil {
@@ -254,7 +256,7 @@ func TestServingProcessIsRequeuedWithoutFailingItsDeployment(t *testing.T) {
 	l.commit(outputs(placed[0].TaskId, map[string]string{"model": `{"name": "m", "prefix": "models/m/r", "digest": "d"}`}))
 	l.commit(&weirv1.Entry{Command: &weirv1.Entry_PoolSize{PoolSize: &weirv1.PoolSize{Pool: "shared", Processes: 1}}})
 	tried := make(map[string]bool)
-	for range 5 { // more than the losses that a deployment bears
+	for range 5 { // more than maxDeployLosses
 		placed, reason := l.pass()
 		if len(placed) != 1 || tried[placed[0].Node] {
 			t.Fatalf("after %v: placed %v, reason %q\n%v", tried, placed, reason, l.run(t, "r").Events)

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Twelve models that specs deploy without a word about resources leave the cores of a node to a training.
-func TestDeployedModelsLeaveRoomForATraining(t *testing.T) {
+// Twelve deployments without explicit resources leave a node's CPUs free for a training job.
+func TestDeploymentsLeaveCPUForTraining(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1")) // four cores and 4 GiB
 	for i := range 12 {
@@ -36,7 +36,7 @@ func TestDeployedModelsLeaveRoomForATraining(t *testing.T) {
 	}
 	l.must(t, submit("T", trainStep(0)))
 	if started := l.start(t); len(started) != 4 {
-		t.Errorf("of the training start %v", started)
+		t.Errorf("the training job started %v, want 4 tasks", started)
 	}
 }
 
@@ -59,9 +59,9 @@ func TestReservationOfADeploymentChangesWhileItServes(t *testing.T) {
 	}
 	l.must(t, reserve("A"))
 	if used := l.Nodes()[0].Used.CpuMillis; used != 0 || len(l.PossiblyIdle(func(string, string) bool { return false })) != 0 {
-		t.Errorf("the idle model keeps %d thousandths of a core", used)
+		t.Errorf("the idle model reserves %d millicores", used)
 	}
 	if desired := l.Desired(); len(desired) != 1 || desired[0].TaskId != ids[0] {
-		t.Errorf("the process does not go on: %v", desired)
+		t.Errorf("the process was not kept: %v", desired)
 	}
 }

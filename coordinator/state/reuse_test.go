@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// reusable is an entry for a run of one step that computes.
+// reusable returns an entry that submits a run with one cacheable step.
 func reusable(id string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: &weirv1.Run{
 		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Files: []*weirv1.InputFile{{Path: "/a.csv", Sha256: "aa"}},
@@ -20,26 +20,26 @@ func reusable(id string) *weirv1.Entry {
 	}}}
 }
 
-// unbegun returns the results that waiting steps look for.
-func (l *log) unbegun(known map[string]bool) (map[string]bool, []state.StepResult) {
+// cacheCandidates returns the cache lookups of the waiting steps.
+func (l *log) cacheCandidates(known map[string]bool) (map[string]bool, []state.StepResult) {
 	gangs, _ := l.Waiting(l.now)
 	return l.Unbegun(gangs, known)
 }
 
-func TestAStepTakesTheOutputsOfAnEqualOne(t *testing.T) {
+func TestStepReusesCachedOutputs(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("a"))
 	l.must(t, reusable("one"))
-	ids, wanted := l.unbegun(nil)
+	ids, wanted := l.cacheCandidates(nil)
 	if len(wanted) != 1 || !slices.Equal(slices.Collect(maps.Keys(ids)), []string{"one/check/1"}) {
-		t.Fatalf("%v look for %v", ids, wanted)
+		t.Fatalf("candidates %v, lookups %v", ids, wanted)
 	}
-	if _, again := l.unbegun(ids); len(again) > 0 {
-		t.Errorf("a step that has looked is told again: %v", again)
+	if _, again := l.cacheCandidates(ids); len(again) > 0 {
+		t.Errorf("a known step was returned again: %v", again)
 	}
 	l.place(t)
-	if ids, _ := l.unbegun(nil); len(ids) > 0 {
-		t.Errorf("%v still look although they have a process", ids)
+	if ids, _ := l.cacheCandidates(nil); len(ids) > 0 {
+		t.Errorf("%v are still candidates after they were placed", ids)
 	}
 	task := l.run(t, "one").Steps[0].Tasks[0].Id
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
@@ -47,7 +47,7 @@ func TestAStepTakesTheOutputsOfAnEqualOne(t *testing.T) {
 	}}})
 	made, ok := l.Made("one", "check")
 	if !ok || made.Key != wanted[0].Key || made.Outputs["passed"] != "true" {
-		t.Fatalf("made %v, %v; wanted %v", made, ok, wanted)
+		t.Fatalf("result %v, %v; lookups %v", made, ok, wanted)
 	}
 
 	l.must(t, reusable("two"))
@@ -61,9 +61,9 @@ func TestAStepTakesTheOutputsOfAnEqualOne(t *testing.T) {
 	l.must(t, entry)
 	run := l.run(t, "two")
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "1/check" || run.Steps[0].Outputs["passed"] != "true" {
-		t.Errorf("the run with an equal step: %v", run)
+		t.Errorf("run with a cache hit: %v", run)
 	}
 	if made, ok := l.Made("two", "check"); ok {
-		t.Errorf("a step that did nothing has made %v", made)
+		t.Errorf("a step with a cache hit has the cacheable result %v", made)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// savedStatus says that a command runs, or has ended, and has saved a version.
+// savedStatus returns a status of a command that includes a checkpoint with the given version.
 func savedStatus(id string, to weirv1.TaskState, exit *weirv1.Exit, version uint64) *weirv1.Entry {
 	status := taskStatus(id, to, exit, nil)
 	status.GetTaskStatus().Saved = &weirv1.Checkpoint{Version: version, File: "state", Manifest: fmt.Sprintf("saved/%d", version)}
@@ -21,7 +21,7 @@ func savedVersions(checkpoints []*weirv1.Checkpoint) (versions []uint64) {
 	return versions
 }
 
-func TestCommandGoesOnFromWhatItHasSaved(t *testing.T) {
+func TestCommandResumesFromCheckpoint(t *testing.T) {
 	const running, lost = weirv1.TaskState_TASK_STATE_RUNNING, weirv1.TaskState_TASK_STATE_LOST
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
@@ -41,22 +41,22 @@ func TestCommandGoesOnFromWhatItHasSaved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := savedVersions(task.Spec.Saved); fmt.Sprint(got) != "[32 31]" {
-		t.Errorf("the next process may go on from %v", got)
+		t.Errorf("the next process can resume from %v", got)
 	}
 	if got := savedVersions(l.Checkpoints("A")); fmt.Sprint(got) != "[31 32]" {
-		t.Errorf("these checkpoints stay: %v", got)
+		t.Errorf("retained checkpoints: %v", got)
 	}
 
 	if l.apply(savedStatus("A/count/1/command/0/4", running, nil, 99)); l.run(t, "A").Steps[0].Checkpoint.Version != 32 {
-		t.Error("a process that was replaced has saved something")
+		t.Error("a replaced process recorded a checkpoint")
 	}
 	l.must(t, savedStatus("A/count/1/command/0/5", lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, 32))
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED {
-		t.Errorf("a command that saves nothing new is started for ever: %v", run.State)
+		t.Errorf("a command without a new checkpoint restarts forever: %v", run.State)
 	}
 }
 
-func TestCancelledCommandGoesOnFromWhatItSavesLast(t *testing.T) {
+func TestCanceledCommandResumesFromFinalCheckpoint(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", commandStep("count")))
@@ -64,10 +64,10 @@ func TestCancelledCommandGoesOnFromWhatItSavesLast(t *testing.T) {
 	const first = "A/count/1/command/0/1"
 	l.must(t, savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
 	l.must(t, cancel("A"))
-	l.must(t, retry("A", "count", l.Runs(1))) // at once: the process still saves its work
+	l.must(t, retry("A", "count", l.Runs(1))) // immediately, while the process is still saving
 	l.place(t)
 	if l.Observed(savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 2).GetTaskStatus()) {
-		t.Error("its agent need not tell what it has saved last")
+		t.Error("a status with a new checkpoint counts as already observed")
 	}
 	l.must(t, savedStatus(first, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{}, 2))
 	l.place(t)
@@ -76,11 +76,11 @@ func TestCancelledCommandGoesOnFromWhatItSavesLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := savedVersions(task.Spec.Saved); fmt.Sprint(got) != "[2 1]" {
-		t.Errorf("the next process may go on from %v", got)
+		t.Errorf("the next process can resume from %v", got)
 	}
 }
 
-func TestCommandThatHasSavedMayLoseItsNode(t *testing.T) {
+func TestCommandWithCheckpointSurvivesNodeLoss(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", commandStep("count")))

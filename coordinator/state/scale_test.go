@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestTrainingIsScaledWhileItGoesOn(t *testing.T) {
+func TestScalingRunningTraining(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -19,7 +19,7 @@ func TestTrainingIsScaledWhileItGoesOn(t *testing.T) {
 
 	l.must(t, scale("A", 4, 0))
 	if assignment().Fence.Index != first.Fence.Index {
-		t.Error("the old assignment ends before the new workers are there")
+		t.Error("the assignment changed before the new workers joined")
 	}
 	wantIDs(t, l.start(t), "A/train/1/worker/2/1", "A/train/1/worker/3/1")
 	if a := assignment(); len(a.Workers) != 4 || a.Lineage != first.Lineage || a.Fence.Index <= first.Fence.Index {
@@ -31,16 +31,16 @@ func TestTrainingIsScaledWhileItGoesOn(t *testing.T) {
 		t.Errorf("with one worker: %v", a)
 	}
 	if len(l.Desired()) != 3 {
-		t.Errorf("wanted: %v", l.Desired())
+		t.Errorf("desired tasks: %v", l.Desired())
 	}
 	if _, err := l.Task("A/train/1/worker/3/1"); !errors.Is(err, state.ErrStale) {
-		t.Errorf("a worker without a place is told %v", err)
+		t.Errorf("a worker without a slot: got %v, want ErrStale", err)
 	}
 	for _, id := range []string{"A/train/1/worker/1/1", "A/train/1/worker/2/1", "A/train/1/worker/3/1"} {
 		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 
-	// Its state does not move: another number of servers goes back to the checkpoint.
+	// Without replication, changing the number of servers rolls back to the checkpoint.
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
 	l.must(t, scale("A", 2, 3))
 	wantIDs(t, l.start(t), "A/train/1/ps/2/1", "A/train/1/worker/1/2")
@@ -48,11 +48,11 @@ func TestTrainingIsScaledWhileItGoesOn(t *testing.T) {
 		t.Errorf("with three servers: %v", a)
 	}
 	if run := l.run(t, "A"); run.Steps[0].Restarts != 0 {
-		t.Errorf("%d restarts: nothing was lost", run.Steps[0].Restarts)
+		t.Errorf("got %d restarts, want 0", run.Steps[0].Restarts)
 	}
 }
 
-func TestScalingKeepsToTheExperiment(t *testing.T) {
+func TestInvalidScalingIsRejected(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -67,8 +67,8 @@ func TestScalingKeepsToTheExperiment(t *testing.T) {
 	}
 }
 
-// Shards of a divided model are carried like replicas: those of one shard next to each other.
-func TestWorkersCarryShards(t *testing.T) {
+// Shards are assigned like replicas, with the units of one shard adjacent.
+func TestShardsAreAssignedToWorkers(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	step := trainStep(5)
@@ -84,12 +84,12 @@ func TestWorkersCarryShards(t *testing.T) {
 		}
 	}
 	if result := l.apply(scale("A", 7, 0)); result.Err == nil {
-		t.Error("a seventh worker would have nothing to do")
+		t.Error("scaling to more workers than replica shards was accepted")
 	}
 }
 
-// TestWaitingTrainingBeginsWithWhatIsThere scales a training down to the processes that have found a node.
-func TestWaitingTrainingBeginsWithWhatIsThere(t *testing.T) {
+// A queued job starts when it is scaled down to the processes that have joined.
+func TestScalingDownStartsQueuedTraining(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// start places and joins all processes of the gang that waits, and returns their ids.
+// start places and joins all waiting processes that fit, and returns their ids.
 func (l *log) start(t testing.TB) []string {
 	t.Helper()
 	before := l.Desired()
@@ -36,7 +36,7 @@ func wantIDs(t *testing.T, got []string, want ...string) {
 	}
 }
 
-func TestLostServerTakesAllPartitionsBackToTheCheckpoint(t *testing.T) {
+func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -46,7 +46,7 @@ func TestLostServerTakesAllPartitionsBackToTheCheckpoint(t *testing.T) {
 		t.Fatalf("first assignment: %v", first)
 	}
 	if got := first.Servers[1].Indices; !slices.Equal(got, []uint32{3, 4, 5}) {
-		t.Errorf("server 1 carries partitions %v", got)
+		t.Errorf("server 1 has partitions %v", got)
 	}
 
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
@@ -59,7 +59,7 @@ func TestLostServerTakesAllPartitionsBackToTheCheckpoint(t *testing.T) {
 
 	l.must(t, taskStatus("A/train/1/ps/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 	if l.CheckpointSettled("A/train", 1, 60) {
-		t.Error("lineage 1 was given up before its successor began")
+		t.Error("lineage 1 was abandoned before lineage 2 started")
 	}
 	wantIDs(t, l.start(t), "A/train/1/ps/1/2")
 	third := l.run(t, "A").Steps[0].Assignment
@@ -70,13 +70,13 @@ func TestLostServerTakesAllPartitionsBackToTheCheckpoint(t *testing.T) {
 		t.Error("reports of lineage 1 still count, or those of lineage 2 do not")
 	}
 
-	// A task that was replaced delivers nothing.
+	// The outputs of a replaced task are rejected.
 	if result := l.apply(outputs("A/train/1/worker/0/1", map[string]string{"x": "1"})); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("outputs of a replaced worker: %v", result.Err)
 	}
 	l.must(t, outputs("A/train/1/worker/0/2", map[string]string{"x": "1"}))
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(l.Desired()) != 0 {
-		t.Errorf("run is %v, %d tasks are still wanted", run.State, len(l.Desired()))
+		t.Errorf("run is %v, %d tasks are still desired", run.State, len(l.Desired()))
 	}
 }
 
@@ -96,14 +96,14 @@ func TestFailureNamesTheProcess(t *testing.T) {
 	}
 }
 
-func TestNextTryWaitsForTheLastProcesses(t *testing.T) {
+func TestNextAttemptWaitsForProcessesToExit(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(0)))
 	l.start(t)
 	l.must(t, taskStatus("A/train/1/worker/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 2 || step.State != weirv1.StepState_STEP_STATE_QUEUED {
-		t.Fatalf("step is %v in try %d", step.State, step.Attempt)
+		t.Fatalf("step is %v in attempt %d", step.State, step.Attempt)
 	}
 	l.now = l.now.Add(time.Hour)
 	wantIDs(t, l.start(t))
@@ -113,7 +113,7 @@ func TestNextTryWaitsForTheLastProcesses(t *testing.T) {
 	wantIDs(t, l.start(t), "A/train/2/ps/0/1", "A/train/2/ps/1/1", "A/train/2/worker/0/1", "A/train/2/worker/1/1")
 }
 
-func TestRepeatedRequestHasOneEffect(t *testing.T) {
+func TestRequestsAreIdempotent(t *testing.T) {
 	l := newLog()
 	first, second := submit("A", commandStep("x")), submit("B", commandStep("x"))
 	first.RequestId, second.RequestId = "r", "r"
@@ -123,7 +123,7 @@ func TestRepeatedRequestHasOneEffect(t *testing.T) {
 	}
 }
 
-// export brings a run to its deploy step and returns the ids of the replicas that it starts.
+// export advances a run to its deploy step, and returns the ids of the replicas that it starts.
 func (l *log) export(t testing.TB, runID string) []string {
 	t.Helper()
 	l.must(t, submit(runID, exportStep(), deployStep()))
@@ -144,19 +144,19 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 		t.Fatalf("run is %v, outputs %v", run.State, got)
 	}
 	if specs := l.Desired(); len(specs) != 1 || specs[0].TaskId != replica {
-		t.Fatalf("wanted after the run: %v", specs)
+		t.Fatalf("desired after the run: %v", specs)
 	}
 
 	wantIDs(t, l.export(t, "B"))
 	if task, err := l.Task(replica); err != nil || task.Deployment.Version != 2 || task.Deployment.Prefix != "models/m/B" {
-		t.Fatalf("the replica is told %v, %v", task.Deployment, err)
+		t.Fatalf("the replica has deployment %v, %v", task.Deployment, err)
 	}
 	l.must(t, serving(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Fatalf("run is %v", run.State)
 	}
 
-	// A version that does not load fails its run, and the old one stays.
+	// A version that fails to load fails its run, and the current version stays.
 	l.export(t, "C")
 	l.must(t, serving(replica, 2, "weights are damaged"))
 	run = l.run(t, "C")
@@ -169,11 +169,11 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d"}})
 	if len(l.Desired()) != 0 || len(l.Models("m")) != 3 {
-		t.Errorf("after deletion %v is wanted, models %v", l.Desired(), l.Models("m"))
+		t.Errorf("after deletion, desired tasks %v, models %v", l.Desired(), l.Models("m"))
 	}
 }
 
-func TestReplicaIsReadyWithTheWishedModelAlone(t *testing.T) {
+func TestReplicaIsReadyOnlyWithDesiredDigest(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "A")
@@ -189,15 +189,15 @@ func TestReplicaIsReadyWithTheWishedModelAlone(t *testing.T) {
 	}
 	l.must(t, status("d"))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
-		t.Fatalf("the replica answers with the model before, and the run is %v", run.State)
+		t.Fatalf("the replica serves the previous model, but the run is %v", run.State)
 	}
 	l.must(t, status("e"))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-		t.Errorf("the replica answers with the wished model, and the run is %v", run.State)
+		t.Errorf("the replica serves the desired model, but the run is %v", run.State)
 	}
 }
 
-func TestLostReplicaIsReplacedAtOnceIfItHasAnswered(t *testing.T) {
+func TestReplicaBackoffResetsAfterServing(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "A")
@@ -216,15 +216,16 @@ func TestLostReplicaIsReplacedAtOnceIfItHasAnswered(t *testing.T) {
 		l.must(t, taskStatus(replica(i+1), weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 		gangs, later := l.Waiting(l.now)
 		if now := len(gangs) == 1; now != (test.pause == 0) || !now && !later.Equal(l.now.Add(test.pause)) {
-			t.Errorf("loss %d (answered: %v): a successor waits until %v, want a pause of %v after %v", i+1, test.answered, later, test.pause, l.now)
+			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.answered, later, test.pause, l.now)
 		}
 		l.now = l.now.Add(test.pause)
 		wantIDs(t, l.start(t), replica(i+2))
 	}
 }
 
-// The loss of a machine shall leave a model to ask, and one that hangs there shall be missed.
-func TestReplicasKeepApartAndSpeak(t *testing.T) {
+// Replicas run on different nodes, so that one survives a node failure. Each keeps a session, so that a hang is
+// detected.
+func TestReplicasAreSpreadAndMonitored(t *testing.T) {
 	l := newLog()
 	for _, name := range []string{"n1", "n2", "n3"} {
 		l.must(t, nodeJoined(name))
@@ -243,8 +244,8 @@ func TestReplicasKeepApartAndSpeak(t *testing.T) {
 			t.Fatalf("%s: %v", when, tasks)
 		}
 		for _, task := range tasks {
-			if speaker, ok := l.Speakers()[task.Id]; !ok || speaker.Node != task.Node {
-				t.Errorf("%s: nobody misses %s if it hangs", when, task.Id)
+			if session, ok := l.Speakers()[task.Id]; !ok || session.Node != task.Node {
+				t.Errorf("%s: %s is not a session task on its node", when, task.Id)
 			}
 		}
 	}
@@ -267,7 +268,7 @@ func TestFailedFirstDeploymentLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestRunsAreFoundByWhatPeopleType(t *testing.T) {
+func TestFindRunByIDPrefixOrNumber(t *testing.T) {
 	l := newLog()
 	for _, id := range []string{"01AB", "01AC", "02"} {
 		l.must(t, submit(id, commandStep("x")))

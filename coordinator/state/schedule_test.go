@@ -29,7 +29,7 @@ func instant(name string, at time.Time, missed uint64) *weirv1.Entry {
 	}}}
 }
 
-// submitDue submits the run of every firing that is due, as a leader does, and returns what started them.
+// submitDue submits the run of every due firing, as the leader does, and returns their causes.
 func (l *log) submitDue(t testing.TB) (causes []string) {
 	t.Helper()
 	for _, due := range l.Due() {
@@ -46,7 +46,7 @@ func (l *log) submitDue(t testing.TB) (causes []string) {
 	return causes
 }
 
-// finish lets the command of a run succeed.
+// finish makes the command of a run succeed.
 func (l *log) finish(t testing.TB, runID string) {
 	t.Helper()
 	l.start(t)
@@ -60,7 +60,7 @@ func wantCauses(t *testing.T, got []string, want ...string) {
 	}
 }
 
-func TestInstantsCountOnceAndInOrder(t *testing.T) {
+func TestScheduledTimesFireOnceAndInOrder(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
@@ -74,7 +74,7 @@ func TestInstantsCountOnceAndInOrder(t *testing.T) {
 	wantCauses(t, l.submitDue(t), "nightly")
 	wantCauses(t, l.submitDue(t))
 	l.must(t, instant("nightly", three.Add(72*time.Hour), 2))
-	wantCauses(t, l.submitDue(t)) // the first one goes on
+	wantCauses(t, l.submitDue(t)) // The first run is still active.
 	l.finish(t, "nightly-1")
 	wantCauses(t, l.submitDue(t), "nightly")
 	if s := l.Schedules("nightly")[0]; s.Firings != 4 || s.Dropped != 2 || s.RunNumber != 2 {
@@ -82,7 +82,7 @@ func TestInstantsCountOnceAndInOrder(t *testing.T) {
 	}
 }
 
-func TestTheLastRunIsOneThatAPersonSubmitted(t *testing.T) {
+func TestLastPrefersUserSubmittedRuns(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
@@ -92,7 +92,7 @@ func TestTheLastRunIsOneThatAPersonSubmitted(t *testing.T) {
 	}
 	fire()
 	if ids, number := l.Named("last", ""); !slices.Equal(ids, []string{"nightly-1"}) || number != 0 {
-		t.Errorf("where a schedule has started all runs, the last one is %v, %d", ids, number)
+		t.Errorf("with only scheduled runs, the last one is %v, %d", ids, number)
 	}
 	l.must(t, submit("mine", commandStep("x")))
 	l.finish(t, "nightly-1")
@@ -102,7 +102,7 @@ func TestTheLastRunIsOneThatAPersonSubmitted(t *testing.T) {
 	}
 }
 
-func TestOverlap(t *testing.T) {
+func TestOverlapPolicies(t *testing.T) {
 	for overlap, want := range map[string]string{"queue": "1 2 3", "skip": "1", "replace": "1 3"} {
 		t.Run(overlap, func(t *testing.T) {
 			l := newLog()
@@ -134,7 +134,7 @@ func TestOverlap(t *testing.T) {
 	}
 }
 
-func TestEventsStartWhatWaitsForThem(t *testing.T) {
+func TestTriggersFireMatchingSchedules(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, putSchedule("any-model", "queue", &weirv1.Start{Model: "m"}))
@@ -150,7 +150,7 @@ func TestEventsStartWhatWaitsForThem(t *testing.T) {
 	wantCauses(t, l.submitDue(t), "after-any run 2 of any-model")
 }
 
-func TestSchedulesDoNotStartThemselves(t *testing.T) {
+func TestSchedulesCannotTriggerInCycles(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, putSchedule("a", "queue", &weirv1.Start{Run: "b"}, &weirv1.Start{Run: "a"}))
@@ -163,7 +163,7 @@ func TestSchedulesDoNotStartThemselves(t *testing.T) {
 	wantCauses(t, l.submitDue(t))
 }
 
-func TestPausedSchedulesMissWhatComes(t *testing.T) {
+func TestPausedSchedulesIgnoreTriggers(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}, &weirv1.Start{Cron: "* * * * *"}))
@@ -179,7 +179,7 @@ func TestPausedSchedulesMissWhatComes(t *testing.T) {
 	wantCauses(t, l.submitDue(t), "s data set clicks@3")
 }
 
-func TestFiringThatCannotRunSaysWhy(t *testing.T) {
+func TestFailedFiringRecordsProblem(t *testing.T) {
 	l := newLog()
 	l.must(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}))
 	l.must(t, addVersion("data", "clicks", "1"))
@@ -193,7 +193,7 @@ func TestFiringThatCannotRunSaysWhy(t *testing.T) {
 	}
 }
 
-// randomNamed draws an entry about names and schedules, or the run of a firing that is due.
+// randomNamed draws an entry for names or schedules, or submits the run of a due firing.
 func randomNamed(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	name := rapid.SampledFrom([]string{"m", "s", ""}).Draw(t, "name")
 	kind := rapid.SampledFrom([]string{"model", "data", "workflow", ""}).Draw(t, "kind")

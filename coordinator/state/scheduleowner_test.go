@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// ownedSchedule adds the schedule nightly to team vision. It starts by the clock and on new versions of clicks.
+// ownedSchedule adds the schedule nightly to team vision. It fires on a cron expression and on new versions of clicks.
 func ownedSchedule(user string, authority *weirv1.ScheduleAuthority) *weirv1.Entry {
 	entry := forTeam("vision", putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}, &weirv1.Start{Data: "clicks"}))
 	entry.GetPutSchedule().User, entry.GetPutSchedule().Authority = user, authority
@@ -35,13 +35,13 @@ func oidcSignIn(token, issuer string, claims ...string) *weirv1.Entry {
 	}}})
 }
 
-// visionTeam has the operators lea and max.
+// visionTeam returns a cluster whose team vision has the operators lea and max.
 func visionTeam(t *testing.T, format uint32) *log {
 	l := newLog()
 	l.format = format
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, welcome("lea", "vision", rbac.Operator))
-	l.must(t, welcome("max", "vision", rbac.Operator))
+	l.must(t, addUser("lea", "vision", rbac.Operator))
+	l.must(t, addUser("max", "vision", rbac.Operator))
 	return l
 }
 
@@ -51,14 +51,14 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 		change    *weirv1.Entry
 		reason    string
 	}{
-		"removed from the cluster":    {needsRole(rbac.Submitter), personRemoved("lea"), "its owner lea was removed from the cluster"},
+		"removed from the cluster":    {needsRole(rbac.Submitter), userRemoved("lea"), "its owner lea was removed from the cluster"},
 		"removed from the team":       {needsRole(rbac.Submitter), memberRemoved("vision", "lea"), "its owner lea is no longer in team vision"},
 		"team removed":                {needsRole(rbac.Submitter), memberRemoved("vision", ""), "its owner lea is no longer in team vision"},
 		"demoted to viewer":           {needsRole(rbac.Submitter), teamChanged("vision", "lea", rbac.Viewer), "it needs the role submitter in team vision, and its owner lea has viewer"},
 		"may no longer deploy":        {needsRole(rbac.Operator), teamChanged("vision", "lea", rbac.Submitter), "it needs the role operator in team vision, and its owner lea has submitter"},
 		"demoted, but may submit":     {needsRole(rbac.Submitter), teamChanged("vision", "lea", rbac.Submitter), ""},
-		"another user removed":        {needsRole(rbac.Submitter), personRemoved("max"), ""},
-		"added by the cluster secret": {&weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: true}, personRemoved("lea"), ""},
+		"another user removed":        {needsRole(rbac.Submitter), userRemoved("max"), ""},
+		"added by the cluster secret": {&weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: true}, userRemoved("lea"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := visionTeam(t, state.Format)
@@ -78,24 +78,24 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	l := visionTeam(t, state.Format)
 	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
-	l.must(t, personRemoved("lea"))
-	l.must(t, welcome("lea", "vision", rbac.Operator)) // Possibly a different person.
+	l.must(t, userRemoved("lea"))
+	l.must(t, addUser("lea", "vision", rbac.Operator)) // Possibly a different person.
 
 	missed := l.now
-	refused(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
+	wantRejected(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
 	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	for _, action := range []weirv1.ScheduleAction{weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME} {
-		refused(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
+		wantRejected(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
 	}
 	if len(l.Due())+len(l.Clocks()) > 0 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
-		t.Fatalf("due %v, clocks %v, suspended %v", l.Due(), l.Clocks(), l.SuspendedSchedules())
+		t.Fatalf("due %v, active %v, suspended %v", l.Due(), l.Clocks(), l.SuspendedSchedules())
 	}
 	if seen := l.For(rbac.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {
 		t.Errorf("another team sees %v", seen)
 	}
 
 	l.must(t, l.ownerChange("max", rbac.Submitter))
-	refused(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
+	wantRejected(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
 	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
 	if due := l.Due(); len(due) != 1 || due[0].User != "max" {
 		t.Errorf("after the takeover: %v", due)
@@ -104,7 +104,7 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 
 func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, personRemoved("lea"))
+	l.must(t, userRemoved("lea"))
 	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	if l.Schedule("nightly").Suspended == "" {
 		t.Error("a schedule whose addition raced with the removal of its owner is active")
@@ -114,7 +114,7 @@ func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Errorf("a replaced schedule is suspended: %s", reason)
 	}
-	refused(t, l, stale, state.ErrStale, "changed concurrently")
+	wantRejected(t, l, stale, state.ErrStale, "changed concurrently")
 }
 
 func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
@@ -135,9 +135,9 @@ func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
 func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	l := visionTeam(t, 5)
 	l.must(t, ownedSchedule("lea", nil))
-	l.must(t, personRemoved("lea"))
+	l.must(t, userRemoved("lea"))
 	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
-	refused(t, l, l.ownerChange("max", rbac.Submitter), state.ErrInvalid, "unknown command")
+	wantRejected(t, l, l.ownerChange("max", rbac.Submitter), state.ErrInvalid, "unknown command")
 	if due := l.Due(); len(due) != 1 || due[0].Unmigrated || len(l.UnmigratedSchedules()) > 0 {
 		t.Fatalf("format 5 behaves differently: %v", due)
 	}
@@ -154,5 +154,5 @@ func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 		t.Fatalf("suspended because %q, due %v", reason, l.Due())
 	}
 	l.must(t, l.ownerChange("max", rbac.Submitter))
-	refused(t, l, migration, state.ErrStale, "changed concurrently")
+	wantRejected(t, l, migration, state.ErrStale, "changed concurrently")
 }

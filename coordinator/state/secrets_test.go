@@ -23,12 +23,12 @@ func TestSecretsBelongToTeams(t *testing.T) {
 	if of, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(of.Sealed) != "4" || string(other.Sealed) != "1" || len(l.Secrets("a")) != 2 {
 		t.Errorf("the teams have %v and %v", of, other)
 	}
-	// What was sealed anew takes the place of what it was made from, and of nothing newer.
+	// Reencryption replaces only the ciphertext that it was computed from, never a newer one.
 	l.must(t, secretsChange(&weirv1.SecretsChange{
 		Set: []*weirv1.Secret{secret("a", "TOKEN", "old anew"), secret("b", "TOKEN", "anew")}, Resealed: [][]byte{[]byte("2"), []byte("1")},
 	}))
 	if of, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(of.Sealed) != "4" || string(other.Sealed) != "anew" {
-		t.Errorf("sealed anew they are %v and %v", of, other)
+		t.Errorf("after reencryption: %v and %v", of, other)
 	}
 	removal := &weirv1.SecretsChange{Removed: []*weirv1.Secret{{Team: "a", Name: "TOKEN"}}}
 	l.must(t, secretsChange(removal))
@@ -36,7 +36,7 @@ func TestSecretsBelongToTeams(t *testing.T) {
 		t.Error("another secret was removed")
 	}
 	if err := l.apply(secretsChange(removal)).Err; !errors.Is(err, state.ErrNotFound) {
-		t.Errorf("a secret that is gone is removed: %v", err)
+		t.Errorf("removing a removed secret: got %v, want ErrNotFound", err)
 	}
 	for _, wrong := range []*weirv1.Secret{secret("", "A", "1"), secret("a", "A-B", "1"), secret("a", "A", ""), secret("a", "1A", "1")} {
 		if err := l.apply(secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{wrong}})).Err; !errors.Is(err, state.ErrInvalid) {

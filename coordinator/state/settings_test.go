@@ -8,18 +8,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A step before a training gives it settings, and gives others when it is tried again.
-func TestCheckpointBelongsToItsSettings(t *testing.T) {
+// An upstream step supplies the settings of a training job, and may supply different ones when it is retried.
+func TestChangedSettingsDiscardCheckpoint(t *testing.T) {
 	const before = `{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100}`
 	tests := map[string]struct {
 		now  string
 		anew bool
 	}{
-		"the same":                     {before, false},
-		"processes and checkpoints":    {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 4, "checkpoint_every": 7}`, false},
-		"copies":                       {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100, "copies": 1}`, false},
-		"another batch":                {`{"replicas": 4, "partitions": 6, "batch": 2, "workers": 2, "checkpoint_every": 100}`, true},
-		"one that a release has added": {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100, "new": 1}`, false},
+		"the same":                   {before, false},
+		"processes and checkpoints":  {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 4, "checkpoint_every": 7}`, false},
+		"copies":                     {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100, "copies": 1}`, false},
+		"another batch":              {`{"replicas": 4, "partitions": 6, "batch": 2, "workers": 2, "checkpoint_every": 100}`, true},
+		"setting added by a release": {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100, "new": 1}`, false},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -46,24 +46,24 @@ func TestCheckpointBelongsToItsSettings(t *testing.T) {
 				l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
 			l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Step: "choose", Steps: steps}}})
-			commit(60) // late: nobody knows yet whether the settings stay
+			commit(60) // a late commit, before the new settings are known
 			finish("2", test.now)
 			commit(70)
 
 			run := l.run(t, "A")
 			got := run.Steps[1]
 			if got.Assignment.GetLineage() != 3 || got.Checkpoint.GetVersion() > 50 || (got.Assignment.Restore == nil) != test.anew || (got.Checkpoint == nil) != test.anew {
-				t.Errorf("it goes on with %v, from %v", got.Checkpoint, got.Assignment)
+				t.Errorf("checkpoint %v, assignment %v", got.Checkpoint, got.Assignment)
 			}
 			if kept := len(l.Checkpoints("A")) == 1; kept == test.anew || got.CheckpointConfig != "" {
 				t.Errorf("left over: %v, %q", l.Checkpoints("A"), got.CheckpointConfig)
 			}
-			progress := false
+			reported := false
 			for _, event := range run.Events {
-				progress = progress || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
+				reported = reported || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
 			}
-			if progress != test.anew {
-				t.Errorf("told that it begins anew: %v", progress)
+			if reported != test.anew {
+				t.Errorf("event for discarding the checkpoint: %v", reported)
 			}
 		})
 	}

@@ -25,8 +25,8 @@ func TestSharedModelHidesItsOrigin(t *testing.T) {
 }
 
 func TestHiddenDeploymentShadowsOnlyOtherModels(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(1, `,"name":"till"`)))
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(1, `,"name":"till"`)))
 	speech := l.For(rbac.Teams{"speech"})
 	if !speech.Shadowed("till@1") || speech.Shadowed("price@1") || speech.Shadowed("none@1") || l.Shadowed("till@1") {
 		t.Error("only till, a deployment of the model price, shadows a name, and only for another team")

@@ -30,7 +30,7 @@ func cachedGang(t *testing.T) (*log, []string) {
 	return l, []string{tasks[0].Id, tasks[1].Id}
 }
 
-func TestSoftwareDecidesAboutCachedResults(t *testing.T) {
+func TestCacheHitRequiresSameSoftware(t *testing.T) {
 	end := func(l *log, task, software string, hit bool) {
 		status := &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_ENDED, Software: &weirv1.Software{Digest: software}, CacheHit: hit}
 		if !hit {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// wantShares wants workers that carry so many replicas each.
+// wantShares checks the number of replicas assigned to each worker.
 func (l *log) wantShares(t testing.TB, want ...int) {
 	t.Helper()
 	var got []int
@@ -18,22 +18,22 @@ func (l *log) wantShares(t testing.TB, want ...int) {
 		got = append(got, len(worker.Indices))
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("workers carry %v replicas, want %v", got, want)
+		t.Fatalf("workers have %v replicas, want %v", got, want)
 	}
 }
 
-// elasticGang starts a training of 12 replicas with 2..4 workers.
-func elasticGang(t testing.TB) *log {
+// elasticJob starts a training job with 12 replicas and 2..4 workers.
+func elasticJob(t testing.TB) *log {
 	t.Helper()
 	training := trainStep(5)
 	training.Config, training.Groups[0].Most = `{"replicas": 12, "partitions": 6}`, 4
-	l := followedGang(t, 2, training)
+	l := replicatedJob(t, 2, training)
 	l.joinCopies(t)
 	return l
 }
 
-func TestSparesComeAndGoOneByOne(t *testing.T) {
-	l := elasticGang(t)
+func TestSparesJoinAndLeaveIndividually(t *testing.T) {
+	l := elasticJob(t)
 	l.wantShares(t, 6, 6)
 	l.wantWaiting(t, "Spare worker/2/1", "Spare worker/3/1")
 	l.place(t)
@@ -42,7 +42,7 @@ func TestSparesComeAndGoOneByOne(t *testing.T) {
 	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
 	l.wantShares(t, 3, 3, 3, 3)
 
-	l.must(t, preempt("train", "A/train/1/worker/0/1")) // no spare
+	l.must(t, preempt("train", "A/train/1/worker/0/1")) // not a spare
 	l.must(t, preempt("train", "A/train/1/ps/0/1"))
 	l.wantShares(t, 3, 3, 3, 3)
 	l.must(t, preempt("train", "A/train/1/worker/2/1"))
@@ -50,20 +50,20 @@ func TestSparesComeAndGoOneByOne(t *testing.T) {
 	l.wantWaiting(t)
 	l.endPreempted(t)
 	l.wantWaiting(t, "Spare worker/2/2")
-	l.wantWhole(t, 2)
+	l.wantReplicated(t, 2)
 	if step := l.step(t); step.Assignment.ShortSince != nil || step.Preemptions != 0 || step.Restarts != 0 {
-		t.Errorf("without a spare it is %v", step)
+		t.Errorf("after the spare was preempted: %v", step)
 	}
 }
 
 func TestSpareStandsInForALostWorker(t *testing.T) {
-	l := elasticGang(t)
+	l := elasticJob(t)
 	l.start(t)
 	l.must(t, kill("A/train/1/worker/0/1"))
 	l.wantWaiting(t, "Spare worker/0/2")
 	l.must(t, preemption(
 		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/3/1"},
-		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/2/1"}, // is needed now
+		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/2/1"}, // no longer a spare
 	))
 	l.wantShares(t, 6, 6)
 	l.endPreempted(t)
@@ -71,38 +71,38 @@ func TestSpareStandsInForALostWorker(t *testing.T) {
 	l.wantWaiting(t, "Repair worker/0/2")
 }
 
-// Without copies each partition has a fixed server, which need not be the one that has it now.
-func TestSpareOfAnEarlierReleaseTakesPartitionsBackToTheCheckpoint(t *testing.T) {
-	l := elasticGang(t)
+// Without replication each partition has a fixed server, which may differ from its current one.
+func TestSpareOfEarlierReleaseForcesRollback(t *testing.T) {
+	l := elasticJob(t)
 	l.place(t)
 	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
 	l.copies = false
 	l.must(t, taskJoined("A/train/1/worker/3/1", "host:3"))
 	if a := l.step(t).Assignment; len(a.Copies) > 0 || a.Lineage != 2 || a.Restore.GetVersion() != 50 {
-		t.Fatalf("it goes on under %v", a)
+		t.Fatalf("assignment: %v", a)
 	}
 	l.must(t, preempt("train", "A/train/1/worker/3/1"))
 	l.endPreempted(t)
 	l.wantShares(t, 4, 4, 4)
 	l.must(t, preempt("train", ""))
 	if l.step(t).Yield == nil {
-		t.Error("without that worker it is not asked for a checkpoint")
+		t.Error("the job does not yield after the old worker has left")
 	}
 }
 
 func TestSparesLeaveADrainedNodeWithoutSuccessors(t *testing.T) {
-	l := elasticGang(t)
+	l := elasticJob(t)
 	l.must(t, nodeJoined("extra"))
 	l.must(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/2/1", Node: "extra"}))
 	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
 	l.must(t, drained("extra", time.Time{}))
 	if lost, _ := l.Stranded(l.now); len(lost) != 1 || lost[0].TaskId != "A/train/1/worker/2/1" {
-		t.Errorf("these are given up: %v", lost)
+		t.Errorf("stranded tasks: %v", lost)
 	}
 }
 
-func TestScaleSetsAndEndsARange(t *testing.T) {
-	l := elasticGang(t)
+func TestScaleSetsAndClearsWorkerRange(t *testing.T) {
+	l := elasticJob(t)
 	l.start(t)
 	toRange := func(least, most uint32) *weirv1.Entry {
 		entry := scale("A", least, 0)

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
-// crowdedGang starts a training with all its servers on n0.
-func crowdedGang(t *testing.T, servers uint32, copies int) *log {
+// crowdedJob starts a training job with all its servers on n0.
+func crowdedJob(t *testing.T, servers uint32, copies int) *log {
 	t.Helper()
 	step := trainStep(5)
 	if copies > 0 {
@@ -23,10 +23,10 @@ func crowdedGang(t *testing.T, servers uint32, copies int) *log {
 			group.Count = servers
 		}
 	}
-	return followedGang(t, 1, step)
+	return replicatedJob(t, 1, step)
 }
 
-// spread moves servers until none wants to, and returns how many each node has.
+// spread moves servers until none is crowded, and returns the number of servers on each node.
 func (l *log) spread(t *testing.T) map[string]int {
 	t.Helper()
 	for moves := 0; ; moves++ {
@@ -35,7 +35,7 @@ func (l *log) spread(t *testing.T) map[string]int {
 		if len(successors) == 0 {
 			break
 		} else if moves == 10 {
-			t.Fatalf("servers move for ever: %v", successors)
+			t.Fatalf("servers keep moving: %v", successors)
 		}
 		for _, id := range successors {
 			l.must(t, taskJoined(id, "host:"+id))
@@ -70,7 +70,7 @@ func TestCrowdedServersSpread(t *testing.T) {
 		"one copy gains nothing":      {2, 1, 2, map[string]int{"n0": 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := crowdedGang(t, c.servers, c.copies)
+			l := crowdedJob(t, c.servers, c.copies)
 			for n := 1; n < c.nodes; n++ {
 				l.must(t, nodeJoined(fmt.Sprint("n", n)))
 			}
@@ -81,17 +81,17 @@ func TestCrowdedServersSpread(t *testing.T) {
 			if c.copies == 0 {
 				c.copies = 2
 			}
-			l.wantWhole(t, c.copies)
+			l.wantReplicated(t, c.copies)
 		})
 	}
 }
 
-func TestServersMoveOnlyToIdleRoomOnSettledNodes(t *testing.T) {
-	l := crowdedGang(t, 2, 2)
+func TestServersSpreadOnlyToIdleSettledNodes(t *testing.T) {
+	l := crowdedJob(t, 2, 2)
 	l.must(t, nodeJoined("n1"))
 	gangs, later := l.Deserted(l.now, func(string) bool { return true })
 	if len(gangs) > 0 || later.IsZero() {
-		t.Fatalf("%v move to a node that has just come; next look at %v", gangs, later)
+		t.Fatalf("%v move to a node that has just joined; recheck at %v", gangs, later)
 	}
 	l.now = later
 	if gangs, _ = l.Deserted(l.now, func(string) bool { return true }); len(gangs) != 1 || gangs[0].Kind != schedule.Spare {

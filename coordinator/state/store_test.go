@@ -38,7 +38,7 @@ func TestRunInUseIsNotRemoved(t *testing.T) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 			if got := m.For(rbac.Teams{"default"}).RemovalBlockers(runs)["A"]; !strings.HasSuffix(got, "another team uses it") {
-				t.Errorf("the run's own team is told %q", got)
+				t.Errorf("the run's own team gets %q", got)
 			}
 			removal := &weirv1.RunRemoval{Batch: 1, Digest: "d", Runs: runs}
 			result := m.Apply(1, &weirv1.Entry{Format: Format, Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}})

@@ -10,7 +10,7 @@ import (
 func TestDeployStepWaitsForTheGateways(t *testing.T) {
 	for _, more := range []string{"", `,"traffic":0.1`} {
 		for _, warning := range []string{"", "n2 lags"} {
-			l := shop(t)
+			l := priceCluster(t)
 			l.lagging = true
 			next := commandStep("next")
 			next.Needs = []string{"deploy"}
@@ -34,7 +34,7 @@ func TestDeployStepWaitsForTheGateways(t *testing.T) {
 	}
 }
 
-func TestDeployStepEndsAtOnceUnderFormat5(t *testing.T) {
+func TestDeployStepSkipsGatewayWaitUnderFormat5(t *testing.T) {
 	l := newLog()
 	l.format, l.lagging = 5, true
 	l.must(t, submit("T", stepDeploying(1, `,"replicas":0`)))
@@ -44,7 +44,7 @@ func TestDeployStepEndsAtOnceUnderFormat5(t *testing.T) {
 }
 
 func TestCancellingTheWaitForGatewaysKeepsTheVersion(t *testing.T) {
-	l := shop(t)
+	l := priceCluster(t)
 	l.lagging = true
 	l.must(t, submit("T", stepDeploying(2, "")))
 	l.serve(t, 2)

@@ -20,7 +20,7 @@ func shareName(kind, name, team string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ShareName{ShareName: &weirv1.ShareNameRequest{Kind: kind, Name: name, Team: team}}}
 }
 
-func TestEntriesChangeNothingOfOtherTeams(t *testing.T) {
+func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, forTeam("vision", submit("A", commandStep("x"))))
@@ -31,13 +31,13 @@ func TestEntriesChangeNothingOfOtherTeams(t *testing.T) {
 		is    error
 		says  string
 	}{
-		"a run":            {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, state.ErrNotFound, "run"},
-		"an alias":         {setAlias("data", "clicks", "best", 1), state.ErrNotFound, `there is no data set "clicks"`},
-		"a version":        {removeVersion("data", "clicks", 1), state.ErrNotFound, "data set clicks@1"},
-		"a taken name":     {addVersion("data", "clicks", "tuesday"), state.ErrInvalid, "another team has a data set"},
-		"a schedule":       {changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE), state.ErrNotFound, "schedule"},
-		"its name":         {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), state.ErrInvalid, "another team has a schedule"},
-		"what it may not ": {shareName("data", "clicks", "speech"), state.ErrNotFound, "there is no data set"},
+		"a run":        {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, state.ErrNotFound, "run"},
+		"an alias":     {setAlias("data", "clicks", "best", 1), state.ErrNotFound, `there is no data set "clicks"`},
+		"a version":    {removeVersion("data", "clicks", 1), state.ErrNotFound, "data set clicks@1"},
+		"a taken name": {addVersion("data", "clicks", "tuesday"), state.ErrInvalid, "another team has a data set"},
+		"a schedule":   {changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE), state.ErrNotFound, "schedule"},
+		"its name":     {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), state.ErrInvalid, "another team has a schedule"},
+		"a share":      {shareName("data", "clicks", "speech"), state.ErrNotFound, "there is no data set"},
 	} {
 		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.is) || !strings.Contains(result.Err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", name, result.Err, c.says)
@@ -52,7 +52,7 @@ func TestEntriesChangeNothingOfOtherTeams(t *testing.T) {
 	}
 }
 
-func TestSchedulesHearOfWhatTheirTeamMayUse(t *testing.T) {
+func TestSchedulesFireOnlyForVisibleNames(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
@@ -70,7 +70,7 @@ func TestSchedulesHearOfWhatTheirTeamMayUse(t *testing.T) {
 func TestAModelKeepsItsTeam(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
-	l.exportAs(t, "A", "") // of the first team
+	l.exportAs(t, "A", "") // in the default team
 	step := exportStep()
 	step.Config = `{"name": "m"}`
 	entry := forTeam("speech", submit("B", step))

@@ -6,7 +6,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestEventsTellTheStateOfAStep(t *testing.T) {
+func TestParseStepEventInvertsDescribeStep(t *testing.T) {
 	for number := range weirv1.StepState_name {
 		if number == 0 {
 			continue
@@ -15,13 +15,13 @@ func TestEventsTellTheStateOfAStep(t *testing.T) {
 			step := &weirv1.Step{Name: "train", State: weirv1.StepState(number), Reason: reason}
 			event := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: describeStep(step)}
 			if got, why, ok := Told(event); !ok || got != step.State || why != reason {
-				t.Errorf("%q tells %v for %q", event.Message, got, why)
+				t.Errorf("%q parses as %v with reason %q", event.Message, got, why)
 			}
 		}
 	}
 	for _, message := range []string{"train lets 3 of 9 go on", "run is running", "trainer succeeded"} {
 		if _, _, ok := Told(&weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: message}); ok {
-			t.Errorf("%q tells no state", message)
+			t.Errorf("%q parses as a step state", message)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// shop is a cluster that serves version 1 of the model price, and knows versions up to 3.
-func shop(t *testing.T) *log {
+// priceCluster returns a cluster that serves version 1 of the model price, and has registered versions 1 to 3.
+func priceCluster(t *testing.T) *log {
 	t.Helper()
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
@@ -23,29 +23,29 @@ func shop(t *testing.T) *log {
 		exported := fmt.Sprintf(`{"name":"price","prefix":"models/price/%d","digest":"d%d"}`, i, i)
 		l.must(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
 	}
-	l.must(t, deploys("", wishOf(1, "")))
+	l.must(t, deploys("", deployVersion(1, "")))
 	l.serve(t, 1)
 	return l
 }
 
-// wishOf is what the leader makes of settings of the operator deploy.
-func wishOf(version int, more string) *weirv1.Deploying {
+// deployVersion returns the leader's request to deploy a version of price. more holds further JSON settings.
+func deployVersion(version int, more string) *weirv1.Deploying {
 	return &weirv1.Deploying{
 		Config:   fmt.Sprintf(`{"model":{"name":"price","version":%d,"prefix":"models/price/%[1]d","digest":"d%[1]d"},"replicas":1%s}`, version, more),
 		Compared: "d1", Secret: []byte("s"),
 	}
 }
 
-func deploys(compared string, wishes ...*weirv1.Deploying) *weirv1.Entry {
-	for _, w := range wishes {
+func deploys(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
+	for _, w := range requests {
 		if compared != "" {
 			w.Compared = compared
 		}
 	}
-	return &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: wishes, User: "ann"}}}
+	return &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: requests, User: "ann"}}}
 }
 
-// serve tells that enough processes have a version.
+// serve reports that enough processes have loaded a version.
 func (l *log) serve(t *testing.T, version uint64) { l.must(t, served(version, "")) }
 
 func served(version uint64, problem string) *weirv1.Entry {
@@ -54,7 +54,7 @@ func served(version uint64, problem string) *weirv1.Entry {
 	}}}}
 }
 
-func act(action weirv1.DeploymentAction, fill func(*weirv1.ChangeDeploymentRequest)) *weirv1.Entry {
+func deploymentAction(action weirv1.DeploymentAction, fill func(*weirv1.ChangeDeploymentRequest)) *weirv1.Entry {
 	request := &weirv1.ChangeDeploymentRequest{Name: "price", Action: action}
 	if fill != nil {
 		fill(request)
@@ -68,7 +68,7 @@ const (
 	share    = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
 )
 
-// want compares who answers: "1" alone, or "1 and 10 % of 2".
+// want checks the served versions, written as "1" or "1 and 10 % of 2".
 func (l *log) want(t *testing.T, want string) *weirv1.Deployment {
 	t.Helper()
 	d, err := l.FindDeployment("price")
@@ -80,58 +80,58 @@ func (l *log) want(t *testing.T, want string) *weirv1.Deployment {
 		got += fmt.Sprintf(" and %v %% of %d", float64(d.Trial.Share)/100, d.Trial.Version.Version)
 	}
 	if got != want {
-		t.Fatalf("%s answer, want %s: %v", got, want, d.Notes)
+		t.Fatalf("serving %s, want %s: %v", got, want, d.Notes)
 	}
 	return d
 }
 
-func TestTrialGetsItsShareOnceItIsLoaded(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(2, `,"traffic":0.1`)))
+func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
 	l.want(t, "1")
 	l.serve(t, 2)
 	l.want(t, "1 and 10 % of 2")
-	l.must(t, act(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
+	l.must(t, deploymentAction(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
 	l.want(t, "1 and 25 % of 2")
-	l.must(t, act(promote, nil))
+	l.must(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	d := l.want(t, "2")
 	if last := d.Notes[len(d.Notes)-1]; last.What != "serving" || last.Text != "promoted" {
 		t.Errorf("its history ends with %v", last)
 	}
-	l.must(t, act(rollback, nil))
+	l.must(t, deploymentAction(rollback, nil))
 	l.serve(t, 1)
 	l.want(t, "1")
-	if result := l.apply(act(rollback, nil)); !errors.Is(result.Err, state.ErrInvalid) {
-		t.Errorf("went back to before the first version: %v", result.Err)
+	if result := l.apply(deploymentAction(rollback, nil)); !errors.Is(result.Err, state.ErrInvalid) {
+		t.Errorf("rollback from the first version: got %v, want ErrInvalid", result.Err)
 	}
 }
 
-// Going back goes through all that has answered, also where a version came a second time.
-func TestRollbackGoesBackInOrder(t *testing.T) {
-	l := shop(t)
+// Rollbacks visit all previous versions in reverse order, including a version that was deployed twice.
+func TestRollbackVisitsVersionsInReverseOrder(t *testing.T) {
+	l := priceCluster(t)
 	for _, step := range []struct{ from, to int }{{1, 2}, {2, 1}, {1, 3}} {
-		l.must(t, deploys(fmt.Sprintf("d%d", step.from), wishOf(step.to, "")))
+		l.must(t, deploys(fmt.Sprintf("d%d", step.from), deployVersion(step.to, "")))
 		l.serve(t, uint64(step.to))
 	}
 	for _, version := range []uint64{1, 2, 1} {
-		l.must(t, act(rollback, nil))
+		l.must(t, deploymentAction(rollback, nil))
 		l.serve(t, version)
 		l.want(t, fmt.Sprint(version))
 	}
 }
 
-func TestTrialIsTakenBack(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(2, `,"canary":{}`)))
+func TestRolloutIsRolledBack(t *testing.T) {
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(2, `,"canary":{}`)))
 	l.serve(t, 2)
 	d := l.want(t, "1 and 1 % of 2")
-	// A decision about another share comes too late.
-	stale := act(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare = d.Trial.Id, 5000 })
+	// A decision for a different traffic share is stale.
+	stale := deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare = d.Trial.Id, 5000 })
 	if result := l.apply(stale); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("a late decision: %v", result.Err)
+		t.Errorf("stale decision: got %v, want ErrStale", result.Err)
 	}
-	l.must(t, act(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare, r.Reason = d.Trial.Id, 100, "5 % fail" }))
+	l.must(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare, r.Reason = d.Trial.Id, 100, "5 % fail" }))
 	d = l.want(t, "1")
 	if last := d.Notes[len(d.Notes)-1]; last.What != "taken back" || last.Text != "5 % fail" || last.Version != 2 {
 		t.Errorf("its history ends with %v", last)
@@ -140,8 +140,8 @@ func TestTrialIsTakenBack(t *testing.T) {
 
 func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 	for _, how := range []string{"", `,"traffic":0.5`, `,"shadow":1`} {
-		l := shop(t)
-		l.must(t, deploys("", wishOf(2, how)))
+		l := priceCluster(t)
+		l.must(t, deploys("", deployVersion(2, how)))
 		l.must(t, served(2, "it is damaged"))
 		d := l.want(t, "1")
 		if last := d.Notes[len(d.Notes)-1]; last.What != "failed" || last.Text != "it is damaged" || last.User != "ann" {
@@ -150,50 +150,50 @@ func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 	}
 }
 
-// Nobody waits for ever when several people deploy the same version at once.
-func TestEqualDeploysEndTogether(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(2, "")))
-	l.must(t, deploys("", wishOf(2, "")))
+// Concurrent deploys of the same version all complete.
+func TestIdenticalDeploysCompleteTogether(t *testing.T) {
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(2, "")))
+	l.must(t, deploys("", deployVersion(2, "")))
 	l.serve(t, 2)
 	for _, note := range l.want(t, "2").Notes {
 		if note.What != "serving" {
-			t.Errorf("it still tells of %v", note)
+			t.Errorf("unfinished note: %v", note)
 		}
 	}
 }
 
-func TestTestIsNotSpoiled(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("", wishOf(2, `,"test":{}`)))
+func TestDeployIsRejectedDuringABTest(t *testing.T) {
+	l := priceCluster(t)
+	l.must(t, deploys("", deployVersion(2, `,"test":{}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 50 % of 2")
-	if result := l.apply(deploys("", wishOf(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
+	if result := l.apply(deploys("", deployVersion(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
 		t.Errorf("another version in the middle of a test: %v", result.Err)
 	}
 	l.want(t, "1 and 50 % of 2")
 }
 
 func TestComparisonWithAnotherVersionIsRefused(t *testing.T) {
-	l := shop(t)
-	if result := l.apply(deploys("d0", wishOf(2, ""))); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("deployed what nobody compared with the version in place: %v", result.Err)
+	l := priceCluster(t)
+	if result := l.apply(deploys("d0", deployVersion(2, ""))); !errors.Is(result.Err, state.ErrStale) {
+		t.Errorf("deploy after a stale comparison: got %v, want ErrStale", result.Err)
 	}
 }
 
-// A step that deploys a version beside another one waits for the leader, and ends when the trial begins.
-func TestStepTriesAVersion(t *testing.T) {
+// A step that starts a rollout waits for the leader's check, and finishes when the candidate is loaded.
+func TestDeployStepStartsRollout(t *testing.T) {
 	for _, problem := range []string{"", "input 1 was rooms, and now it is area"} {
-		l := shop(t)
-		l.silent = true
+		l := priceCluster(t)
+		l.skipChecks = true
 		step := commandStep("deploy")
-		step.Operator, step.Config, step.Groups = "deploy", wishOf(2, `,"traffic":0.1`).Config, nil
+		step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1`).Config, nil
 		l.must(t, submit("T", step))
 		checks := l.Questions()
 		if len(checks) != 1 || checks[0].Before.GetVersion() != 1 {
-			t.Fatalf("the leader is asked %v", checks)
+			t.Fatalf("deploy checks: %v", checks)
 		}
-		entry := answers(checks)
+		entry := approveChecks(checks)
 		entry.GetDeploys().Deployments[0].Problem = problem
 		l.must(t, entry)
 		if problem != "" {
@@ -214,7 +214,7 @@ func TestStepTriesAVersion(t *testing.T) {
 	}
 }
 
-// A step can wait until it is decided which version answers.
+// With await_decision, a step waits until its rollout is promoted or rolled back.
 func TestStepAwaitsTheDecision(t *testing.T) {
 	for _, c := range []struct {
 		name, more string
@@ -222,20 +222,20 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 		want       weirv1.RunState
 		why        string
 	}{
-		{"promoted", "", func(l *log) { l.must(t, act(promote, nil)) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
-		{"taken back", "", func(l *log) {
-			l.must(t, act(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = "Too slow." }))
+		{"promoted", "", func(l *log) { l.must(t, deploymentAction(promote, nil)) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
+		{"rolled back", "", func(l *log) {
+			l.must(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = "Too slow." }))
 		}, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: Too slow."},
-		{"deployed by somebody", "", func(l *log) { l.must(t, deploys("d1", wishOf(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
-		{"overtaken", "", func(l *log) { l.must(t, deploys("d1", wishOf(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
+		{"deployed directly", "", func(l *log) { l.must(t, deploys("d1", deployVersion(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
+		{"superseded", "", func(l *log) { l.must(t, deploys("d1", deployVersion(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := shop(t)
-			l.silent = true
+			l := priceCluster(t)
+			l.skipChecks = true
 			step := commandStep("deploy")
-			step.Operator, step.Config, step.Groups = "deploy", wishOf(2, `,"traffic":0.1,"await_decision":true`).Config, nil
+			step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1,"await_decision":true`).Config, nil
 			l.must(t, submit("T", step))
-			l.must(t, answers(l.Questions()))
+			l.must(t, approveChecks(l.Questions()))
 			l.serve(t, 2)
 			l.want(t, "1 and 10 % of 2")
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
@@ -252,62 +252,62 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 	}
 }
 
-// A trial that is wished again goes on with what it has learned.
-func TestEqualTrialsGoOn(t *testing.T) {
-	l := shop(t)
-	l.silent = true
+// Requesting the same rollout again continues it with its statistics.
+func TestIdenticalRolloutContinues(t *testing.T) {
+	l := priceCluster(t)
+	l.skipChecks = true
 	canary := `,"canary":{"steps":[0.1,0.5]}`
-	l.must(t, deploys("d1", wishOf(2, canary)))
+	l.must(t, deploys("d1", deployVersion(2, canary)))
 	l.serve(t, 2)
-	l.must(t, act(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
+	l.must(t, deploymentAction(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
 	before := l.want(t, "1 and 50 % of 2").Trial.Id
-	l.must(t, deploys("d1", wishOf(2, canary)))
+	l.must(t, deploys("d1", deployVersion(2, canary)))
 	if after := l.want(t, "1 and 50 % of 2").Trial.Id; after != before {
-		t.Error("the canary begins anew")
+		t.Error("the canary restarted")
 	}
 	step := commandStep("deploy")
-	step.Operator, step.Config, step.Groups = "deploy", wishOf(2, canary).Config, nil
+	step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, canary).Config, nil
 	l.must(t, submit("T", step))
-	l.must(t, answers(l.Questions()))
+	l.must(t, approveChecks(l.Questions()))
 	if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-		t.Errorf("a step that wants the same is %v", run.State)
+		t.Errorf("a step that requests the same rollout is %v", run.State)
 	}
-	l.must(t, deploys("d1", wishOf(2, `,"canary":{"steps":[0.2,0.5]}`)))
+	l.must(t, deploys("d1", deployVersion(2, `,"canary":{"steps":[0.2,0.5]}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 20 % of 2")
 }
 
-// Who states memory has processes of his own.
-func TestDeploymentsWithMemory(t *testing.T) {
-	l := shop(t)
-	l.must(t, deploys("d1", wishOf(2, `,"memory":1073741824`)))
+// A deploy that specifies memory gets dedicated processes.
+func TestExplicitMemoryIsolatesDeployment(t *testing.T) {
+	l := priceCluster(t)
+	l.must(t, deploys("d1", deployVersion(2, `,"memory":1073741824`)))
 	if next := l.Deployments("")[0].Next; !next.GetIsolated() || next.GetResources().GetMemoryBytes() != 1<<30 {
 		t.Errorf("next is %v", next)
 	}
 }
 
-// Also a version with the same weights waits for the leader, which has the secret by which feedback is known.
-func TestStepTriesTheSameWeights(t *testing.T) {
-	l := shop(t)
-	l.silent = true
+// A rollout of the current version also waits for the leader, which generates the secret that identifies feedback.
+func TestRolloutOfCurrentVersionWaitsForLeader(t *testing.T) {
+	l := priceCluster(t)
+	l.skipChecks = true
 	step := commandStep("deploy")
-	step.Operator, step.Config, step.Groups = "deploy", wishOf(1, `,"traffic":0.1`).Config, nil
+	step.Operator, step.Config, step.Groups = "deploy", deployVersion(1, `,"traffic":0.1`).Config, nil
 	l.must(t, submit("T", step))
 	if checks := l.Questions(); len(checks) != 1 {
-		t.Fatalf("the leader is asked %v", checks)
+		t.Fatalf("deploy checks: %v", checks)
 	}
 }
 
-func TestAliasGoesWithPromotion(t *testing.T) {
-	l := shop(t)
+func TestPromotionMovesAlias(t *testing.T) {
+	l := priceCluster(t)
 	alias := &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: 1}
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
-	named := wishOf(1, "")
+	named := deployVersion(1, "")
 	named.Alias = "champion"
 	l.must(t, deploys("", named))
-	l.must(t, deploys("", wishOf(2, `,"traffic":0.1`)))
+	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
 	l.serve(t, 2)
-	l.must(t, act(promote, nil))
+	l.must(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	l.want(t, "2")
 	if got := l.Alias(state.KindModel, "price", "champion"); got != 2 {
@@ -315,8 +315,8 @@ func TestAliasGoesWithPromotion(t *testing.T) {
 	}
 }
 
-// randomTrial draws an entry about the deployment d and its versions.
-func randomTrial(t *rapid.T, l *log, number uint64) *weirv1.Entry {
+// randomRollout draws an entry for the deployment d and its versions.
+func randomRollout(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	found, _ := l.FindDeployment("d")
 	trial := found.GetTrial()
 	switch rapid.IntRange(0, 2).Draw(t, "about") {
@@ -336,10 +336,10 @@ func randomTrial(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	}}}}}
 }
 
-// A deployment that follows an alias gets each version that this names, and what cannot take its place is passed over.
+// A deployment that follows an alias deploys each version that the alias points to, and skips incompatible ones.
 func TestDeploymentFollowsItsAlias(t *testing.T) {
-	l := shop(t)
-	first := wishOf(2, `,"follow":true`)
+	l := priceCluster(t)
+	first := deployVersion(2, `,"follow":true`)
 	first.Alias = "champion"
 	champion := func(version uint64) *weirv1.Entry {
 		return &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: version}}}
@@ -349,25 +349,25 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 	l.serve(t, 2)
 	l.want(t, "2")
 	if found, _ := l.Followers(); len(found) != 0 {
-		t.Fatalf("it follows %v", found)
+		t.Fatalf("unexpected follower updates: %v", found)
 	}
 	for _, problem := range []string{"input 1 was rooms", ""} {
 		version := map[string]uint64{"input 1 was rooms": 1, "": 3}[problem]
 		l.must(t, champion(version))
 		found, later := l.Followers()
 		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Before.GetVersion() != 2 || later {
-			t.Fatalf("it follows %v", found)
+			t.Fatalf("follower updates: %v", found)
 		}
-		next := wishOf(int(version), `,"follow":true`)
+		next := deployVersion(int(version), `,"follow":true`)
 		next.Alias, next.Problem = "champion", problem
 		l.must(t, deploys("d2", next))
 		if found, _ := l.Followers(); len(found) != 0 {
-			t.Fatalf("it is asked again about version %d", version)
+			t.Fatalf("version %d is proposed again", version)
 		}
 	}
 	l.serve(t, 3)
 	d := l.want(t, "3")
 	if passed := d.Notes[len(d.Notes)-2]; passed.What != "failed" || passed.Text != "input 1 was rooms" {
-		t.Errorf("of the version that cannot take its place it says %v", passed)
+		t.Errorf("note for the incompatible version: %v", passed)
 	}
 }

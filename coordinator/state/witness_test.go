@@ -13,46 +13,46 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// witness looks at the state after every entry of a history and knows what may follow what, from rules of its own.
-type witness struct {
-	runs    map[string]*weirv1.Run // as they were
-	desired map[string]bool        // tasks that were wanted
-	// successes and assignments say whether the histories had anything to look at.
+// invariantChecker checks each state transition of a history against rules that are independent of the implementation.
+type invariantChecker struct {
+	runs    map[string]*weirv1.Run // before the entry
+	desired map[string]bool        // tasks that were desired before the entry
+	// These counters show whether the histories exercised the checks.
 	successes, assignments, preemptions int
 }
 
-// Whatever a busy cluster goes through, under the rules of any format: steps succeed once and by the word of a process that has a place,
-// nothing gets more than its node has, and who carries what is said completely.
-func TestAnyHistoryIsLegal(t *testing.T) {
-	w := new(witness)
+// In any history and under any format, a step succeeds only once and only on the report of a desired task, no node is
+// overcommitted, and every assignment is complete.
+func TestRandomHistoriesKeepInvariants(t *testing.T) {
+	w := new(invariantChecker)
 	for seed := range uint64(3 * state.Format) {
-		life := newLife(100 + seed)
-		if life.format = uint32(1 + seed%state.Format); seed >= 2*state.Format {
-			life.format = state.Format
+		work := newWorkload(100 + seed)
+		if work.format = uint32(1 + seed%state.Format); seed >= 2*state.Format {
+			work.format = state.Format
 		}
-		life.copies = true // which earlier formats do not look at
-		w.remember(life, nil)
+		work.copies = true // Earlier formats ignore this.
+		w.remember(work, nil)
 		for i := range 200 {
-			entry := life.next()
+			entry := work.next()
 			before := proto.CloneOf(entry)
-			result := life.apply(entry)
-			if err := w.check(life, before, result.Err); err != nil {
+			result := work.apply(entry)
+			if err := w.check(work, before, result.Err); err != nil {
 				t.Fatalf("seed %d, entry %d, %v: %v", seed, i, before, err)
 			}
 		}
-		life.settle(t)
-		for _, run := range life.Runs(100) {
+		work.settle(t)
+		for _, run := range work.Runs(100) {
 			if run.EndedAt == nil {
-				t.Errorf("seed %d: run %s never ends: %v", seed, run.Id, run.Steps)
+				t.Errorf("seed %d: run %s never finishes: %v", seed, run.Id, run.Steps)
 			}
 		}
 	}
 	if w.successes < 50 || w.assignments < 50 || w.preemptions < 10 {
-		t.Errorf("the histories had %d successes, %d assignments and %d preemptions: too few to say anything", w.successes, w.assignments, w.preemptions)
+		t.Errorf("the histories had only %d successes, %d assignments and %d preemptions", w.successes, w.assignments, w.preemptions)
 	}
 }
 
-func (w *witness) remember(l *life, runs []*weirv1.Run) {
+func (w *invariantChecker) remember(l *workload, runs []*weirv1.Run) {
 	w.runs, w.desired = make(map[string]*weirv1.Run), make(map[string]bool)
 	for _, run := range runs {
 		w.runs[run.Id] = run
@@ -62,8 +62,8 @@ func (w *witness) remember(l *life, runs []*weirv1.Run) {
 	}
 }
 
-// check compares the state with the one before an entry.
-func (w *witness) check(l *life, entry *weirv1.Entry, refused error) error {
+// check compares the state with the one before entry.
+func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, refused error) error {
 	runs := l.Runs(1000)
 	defer w.remember(l, runs)
 	if err := checkNodes(l, runs); err != nil {
@@ -78,12 +78,12 @@ func (w *witness) check(l *life, entry *weirv1.Entry, refused error) error {
 			continue
 		}
 		if refused != nil && !proto.Equal(before, run) {
-			return fmt.Errorf("it was refused, and run %s has changed", run.Id)
+			return fmt.Errorf("a rejected entry changed run %s", run.Id)
 		}
 		for _, step := range run.Steps {
 			i := slices.IndexFunc(before.Steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
 			if i < 0 {
-				return fmt.Errorf("step %s came from nowhere", step.Name)
+				return fmt.Errorf("step %s is new", step.Name)
 			}
 			if err := w.checkStep(entry, before.Steps[i], step); err != nil {
 				return fmt.Errorf("run %s, step %s: %w", run.Id, step.Name, err)
@@ -93,7 +93,7 @@ func (w *witness) check(l *life, entry *weirv1.Entry, refused error) error {
 	return nil
 }
 
-// reachable says which states of a step may follow one, also by several edges in one entry.
+// reachable lists the step states that may follow each state, possibly through several transitions in one entry.
 var reachable = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_WAITING:   "WQRSKFC",
 	weirv1.StepState_STEP_STATE_QUEUED:    "QRSFC",
@@ -108,16 +108,16 @@ var letters = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_CANCELLED: "C",
 }
 
-func (w *witness) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) error {
+func (w *invariantChecker) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) error {
 	if letter := letters[after.State]; letter == "" || !slices.Contains([]byte(reachable[before.State]), letter[0]) {
 		return fmt.Errorf("%v became %v", before.State, after.State)
 	}
 	succeeded := weirv1.StepState_STEP_STATE_SUCCEEDED
 	if after.State != succeeded && len(after.Outputs) > 0 {
-		return fmt.Errorf("%v, and its outputs can be seen: %v", after.State, after.Outputs)
+		return fmt.Errorf("step is %v but has outputs: %v", after.State, after.Outputs)
 	}
 	if after.Attempt < before.Attempt || after.Attempt > after.MaxAttempts {
-		return fmt.Errorf("try %d after %d, of %d", after.Attempt, before.Attempt, after.MaxAttempts)
+		return fmt.Errorf("attempt %d after %d, of %d", after.Attempt, before.Attempt, after.MaxAttempts)
 	}
 	if after.State == succeeded && before.State != succeeded && after.Operator != "deploy" {
 		if err := w.checkSuccess(entry, before); err != nil {
@@ -129,7 +129,7 @@ func (w *witness) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) err
 		return checkPreemption(before, after)
 	}
 	if entry.GetPreempt() != nil && (after.Attempt != before.Attempt || after.Restarts != before.Restarts || after.State != before.State) {
-		return fmt.Errorf("a preemption that leaves it its room has made %v of it", after)
+		return fmt.Errorf("a preemption that did not requeue the step changed it to %v", after)
 	}
 	if after.Assignment != nil && !proto.Equal(before.Assignment, after.Assignment) {
 		w.assignments++
@@ -138,25 +138,26 @@ func (w *witness) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) err
 	return nil
 }
 
-// checkPreemption wants a step that may be preempted back in the queue: in the same try, with its checkpoint, and with no process that is wanted.
+// checkPreemption checks that a preempted step was preemptible, and is requeued in the same attempt with no assigned or
+// desired process.
 func checkPreemption(before, after *weirv1.Step) error {
 	if before.Operator == "command" && !before.GetPreemptible() {
-		return fmt.Errorf("it is preempted, and does not allow that")
+		return fmt.Errorf("a non-preemptible step was preempted")
 	}
 	if after.State != weirv1.StepState_STEP_STATE_QUEUED || after.Attempt != before.Attempt || after.Preemptions != before.Preemptions+1 ||
 		after.Yield != nil || len(after.Assignment.GetWorkers()) > 0 || after.Assignment.GetLineage() < before.Assignment.GetLineage() {
-		return fmt.Errorf("a preemption has made %v of it", after)
+		return fmt.Errorf("invalid step after a preemption: %v", after)
 	}
 	for _, task := range after.Tasks {
 		if task.EndedAt == nil && !task.Preempted {
-			return fmt.Errorf("it is preempted, and %s stays", task.Id)
+			return fmt.Errorf("task %s of a preempted step is still desired", task.Id)
 		}
 	}
 	return nil
 }
 
-// checkSuccess wants the word of a process that had its place when it spoke (I8).
-func (w *witness) checkSuccess(entry *weirv1.Entry, before *weirv1.Step) error {
+// checkSuccess checks that a step succeeded on the report of a task that was desired at that time (I8).
+func (w *invariantChecker) checkSuccess(entry *weirv1.Entry, before *weirv1.Step) error {
 	w.successes++
 	id := entry.GetDelivery().GetTaskId()
 	if status := entry.GetTaskStatus(); status != nil {
@@ -164,13 +165,13 @@ func (w *witness) checkSuccess(entry *weirv1.Entry, before *weirv1.Step) error {
 	}
 	task, err := state.ParseTaskID(id)
 	if err != nil || !w.desired[id] || task.Step != before.Name || task.Attempt != before.Attempt {
-		return fmt.Errorf("it succeeded in try %d by the word of task %q", before.Attempt, id)
+		return fmt.Errorf("succeeded in attempt %d on the report of task %q", before.Attempt, id)
 	}
 	return nil
 }
 
-// checkDemands wants a key for each gang that waits, and no other wish of a step that cannot get on.
-func checkDemands(l *life) error {
+// checkDemands checks that waiting gangs have unique keys, and that a starting or stalled step requests only one gang.
+func checkDemands(l *workload) error {
 	gangs, _ := l.Waiting(l.now)
 	keys, kinds := make(map[string]bool), make(map[string]schedule.Kind)
 	for _, gang := range gangs {
@@ -183,8 +184,8 @@ func checkDemands(l *life) error {
 	return nil
 }
 
-// checkNodes adds up what all processes have that may still run.
-func checkNodes(l *life, runs []*weirv1.Run) error {
+// checkNodes checks that the live tasks of steps do not exceed the capacity of any node.
+func checkNodes(l *workload, runs []*weirv1.Run) error {
 	used := make(map[string]*weirv1.Resources)
 	for _, run := range runs {
 		for _, step := range run.Steps {
@@ -210,7 +211,8 @@ func checkNodes(l *life, runs []*weirv1.Run) error {
 	return nil
 }
 
-// checkAssignment wants each replica and each partition with one process, which has a place, and fences that only grow.
+// checkAssignment checks that each replica and partition is assigned to exactly one listed task, and that fences only
+// increase.
 func checkAssignment(entry *weirv1.Entry, before *weirv1.Assignment, step *weirv1.Step) error {
 	a := step.Assignment
 	if before != nil && (!training.FenceOf(before.Fence).Less(training.FenceOf(a.Fence)) || a.Lineage < before.Lineage) {
@@ -220,26 +222,27 @@ func checkAssignment(entry *weirv1.Entry, before *weirv1.Assignment, step *weirv
 		members []*weirv1.Member
 		parts   uint32
 	}{{a.Workers, a.Replicas}, {a.Servers, a.Partitions}} {
-		var topo []uint32
+		var assigned []uint32
 		for _, member := range side.members {
-			topo = append(topo, member.Indices...)
+			assigned = append(assigned, member.Indices...)
 			task := slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId })
 			if task < 0 || step.Tasks[task].Address != member.Address {
-				return fmt.Errorf("the assignment names %s, which has no place", member.TaskId)
+				return fmt.Errorf("the assignment lists the unknown task %s", member.TaskId)
 			}
 		}
-		slices.Sort(topo)
+		slices.Sort(assigned)
 		for i := range side.parts {
-			if len(topo) != int(side.parts) || topo[i] != i {
-				return fmt.Errorf("%v are carried of %d", topo, side.parts)
+			if len(assigned) != int(side.parts) || assigned[i] != i {
+				return fmt.Errorf("assigned indexes %v, want all of %d", assigned, side.parts)
 			}
 		}
 	}
 	return checkCopies(entry, before, a)
 }
 
-// checkCopies wants a primary for each partition, copies on different servers, and a new fence exactly where copies changed (B7). Within a lineage
-// no copy is listed that was not joining before, and one that was listed stays.
+// checkCopies checks that each partition has a primary, that its copies are on different servers, and that its fence
+// changes exactly when its copies do (B7). Within a lineage, a copy must join before it is listed, and at least one
+// listed copy must remain.
 func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 	if len(after.Copies) == 0 {
 		return nil
@@ -272,12 +275,12 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 		}
 		for _, task := range copies.Listed {
 			if !was.Has(task) {
-				return fmt.Errorf("partition %d lists %s, which was not following: %v after %v", p, task, copies, was)
+				return fmt.Errorf("partition %d lists %s, which had no copy: %v after %v", p, task, copies, was)
 			}
 		}
 		inherited := copies.Primary() == was.Joining && copies.Inherited == was.Fence // rule B9
 		if !inherited && !slices.ContainsFunc(copies.Listed, func(task string) bool {
-			return slices.Contains(was.Listed, task) || task == was.Joining && task == entry.GetCopy().GetTaskId() // A move of the only copy ends so.
+			return slices.Contains(was.Listed, task) || task == was.Joining && task == entry.GetCopy().GetTaskId() // This completes the move of a single copy.
 		}) {
 			return fmt.Errorf("partition %d keeps none of its copies: %v after %v", p, copies, was)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestTheQueueNamesWhatWaitsAndWhoWorks(t *testing.T) {
+func TestWorkAndQueueListings(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
@@ -19,10 +19,10 @@ func TestTheQueueNamesWhatWaitsAndWhoWorks(t *testing.T) {
 		names = append(names, w.Name)
 	}
 	if got, want := strings.Join(names, ", "), "run 1 train, run 2 train"; got != want {
-		t.Errorf("on n1 work %s, want %s", got, want)
+		t.Errorf("work on n1: %s, want %s", got, want)
 	}
-	plan, room := l.plan(l.now)
-	o := state.Obstacles{Room: room, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
+	plan, reason := l.plan(l.now)
+	o := state.Obstacles{Room: reason, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
 	queue, total, last := l.Queue(plan, o, 1)
 	if total != 2 || len(queue) != 1 {
 		t.Fatalf("%d of %d, want the first of two", len(queue), total)
