@@ -171,7 +171,7 @@ const (
 	// A schedule that cannot start records a failed run. It added software.proto, Run.start_error and RunRetry.fresh.
 	RuleFlow Rule = 6
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys
-	// entry that the gateways have switched or that the wait has timed out. See switching.go.
+	// entry that the gateways have switched or that the wait has timed out. See gatewaywait.go.
 	RuleGatewayWait Rule = 6
 )
 
