@@ -52,7 +52,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 		return nil
 	}
 	done := IsOver(run)
-	queued := !workflow.RunEnded(run.State) && !hasBegun(run)
+	queued := !workflow.RunEnded(run.State) && !hasStartedStep(run)
 	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
 	dropped, succeeded := done && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peek(task.Job).Id)
@@ -82,7 +82,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 		return nil
 	}
 	return c.update(parent, func() error {
-		if step := parent.Steps[0]; hasBegun(run) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
+		if step := parent.Steps[0]; hasStartedStep(run) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
 		return nil

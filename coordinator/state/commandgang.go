@@ -85,11 +85,11 @@ func (m *Machine) gangPosition(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 	if step.Gang == nil {
 		return nil
 	}
-	slot := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
+	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
 	own := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
 	if m.node(own).GetEngine() != "" { // The engine decides later which processes share a machine.
-		slot.LocalSize, slot.NodeRank, slot.Nodes = 1, slot.Rank, slot.Size
-		return slot
+		position.LocalSize, position.NodeRank, position.Nodes = 1, position.Rank, position.Size
+		return position
 	}
 	var nodes []string // in rank order
 	for _, task := range step.Tasks {
@@ -97,13 +97,13 @@ func (m *Machine) gangPosition(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 			nodes = append(nodes, task.Node)
 		}
 		if task.Node == own {
-			if slot.LocalSize++; task.Index < id.Index {
-				slot.LocalRank++
+			if position.LocalSize++; task.Index < id.Index {
+				position.LocalRank++
 			}
 		}
 	}
-	slot.NodeRank, slot.Nodes = uint32(slices.Index(nodes, own)), uint32(len(nodes))
-	return slot
+	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, own)), uint32(len(nodes))
+	return position
 }
 
 // Stranded returns the loss reports to propose for processes on disconnected or drained nodes that get no individual

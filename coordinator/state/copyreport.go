@@ -32,8 +32,8 @@ func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 	if !active(step) || !isAssigned(step) || a.Lineage != report.Lineage || int(report.Partition) >= len(a.Copies) {
 		return fmt.Errorf("%w: partition %d of %s has no copies in lineage %d", ErrStale, report.Partition, report.Training, report.Lineage)
 	}
-	now := training.GangOf(a).Partitions
-	copies := &now[report.Partition]
+	current := training.GangOf(a).Partitions
+	copies := &current[report.Partition]
 	if copies.Fence != training.FenceOf(report.Fence) || !copies.Has(report.TaskId) || report.Lost == "" && copies.Joining != report.TaskId {
 		return fmt.Errorf("%w: the copies of partition %d of %s have changed", ErrStale, report.Partition, report.Training)
 	}
@@ -51,14 +51,14 @@ func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 		return c.update(run, func() error { return c.rollBack(run, step) })
 	}
 	return c.update(run, func() error {
-		if err := c.arrange(run, step, now); err != nil || step.Assignment != a {
+		if err := c.arrange(run, step, current); err != nil || step.Assignment != a {
 			return err
 		}
 		copies.Fence = wire.Fence{Incarnation: c.state.Incarnation, Index: c.index}
 		if copies.Primary() != inChain {
 			copies.Promoted = copies.Fence
 		}
-		step.Assignment = amend(a, now, copies.Fence)
+		step.Assignment = amend(a, current, copies.Fence)
 		return nil
 	})
 }
@@ -81,10 +81,10 @@ func (c topology) describeChange(old, next *weirv1.Assignment, rollback bool) st
 	if c.Parallel.Shards > 1 {
 		message = fmt.Sprintf("%d shards of %s", c.Parallel.Shards, message)
 	}
-	switch isWhole := func(a *weirv1.Assignment) bool { return a.GetShortSince() == nil && underReplicated(a) == 0 }; {
+	switch isComplete := func(a *weirv1.Assignment) bool { return a.GetShortSince() == nil && underReplicated(a) == 0 }; {
 	case rollback && old != nil:
 		return message + fmt.Sprintf(", from version %d", next.Restore.GetVersion())
-	case !isWhole(next), isWhole(old) && old != nil && sameMembers(old.Workers, next.Workers) && sameMembers(old.Servers, next.Servers):
+	case !isComplete(next), isComplete(old) && old != nil && sameMembers(old.Workers, next.Workers) && sameMembers(old.Servers, next.Servers):
 		return ""
 	case next.CopiesWanted > 1:
 		message += fmt.Sprintf(", %d copies of each", next.CopiesWanted)
@@ -176,10 +176,10 @@ func mayFailPermanently(o taskRef, failure *weirv1.TaskFailure) bool {
 	if o.id.Role != weirv1.Role_ROLE_PS || len(o.step.GetAssignment().GetCopies()) == 0 || planted.Is(planted.AnyVerdict) {
 		return true
 	}
-	now := training.GangOf(o.step.Assignment).Partitions
+	current := training.GangOf(o.step.Assignment).Partitions
 	if failure.Partition == nil {
-		return slices.ContainsFunc(now, func(c training.Copies) bool { return c.Primary() == o.task.Id })
+		return slices.ContainsFunc(current, func(c training.Copies) bool { return c.Primary() == o.task.Id })
 	}
 	p := int(failure.GetPartition())
-	return p < len(now) && now[p].Primary() == o.task.Id && now[p].Fence == training.FenceOf(failure.Fence)
+	return p < len(current) && current[p].Primary() == o.task.Id && current[p].Fence == training.FenceOf(failure.Fence)
 }

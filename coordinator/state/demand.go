@@ -88,6 +88,7 @@ func splitSlots(slots []schedule.Place, wanted map[weirv1.Role]int) (taken, rest
 	return taken, rest
 }
 
+// remainingTasks returns the slot holders of a role for which stays returns true.
 func remainingTasks(step *weirv1.Step, role weirv1.Role, stays func(*weirv1.Task) bool) []*weirv1.Task {
 	return slices.DeleteFunc(slotHolders(step, role), func(task *weirv1.Task) bool { return !stays(task) })
 }

@@ -188,9 +188,10 @@ func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
 	}
 }
 
+// dependencyResult evaluates d against target. Both results are false while it is undecided.
 func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
 	done, succeeded := IsOver(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
-	started := hasBegun(target) || workflow.RunEnded(target.State)
+	started := hasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		has := func(set batch.Indices) bool { return set.Has(*d.Index) }
 		done, succeeded, started = !has(array.Waiting) && !has(array.Going), has(array.Succeeded), !has(array.Waiting) && !has(array.Queued)

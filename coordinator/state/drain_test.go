@@ -82,13 +82,13 @@ func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 func TestOnlyDisconnectedNodesCanBeRemoved(t *testing.T) {
 	l := newLog()
 	l.must(t, nodeJoined("n1"))
-	forget := &weirv1.NodeChange{Node: "n1", Removed: true}
-	if err := l.apply(nodeChanged(forget)).Err; !errors.Is(err, state.ErrInvalid) {
+	removal := &weirv1.NodeChange{Node: "n1", Removed: true}
+	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrInvalid) {
 		t.Errorf("removing a connected node: got %v, want ErrInvalid", err)
 	}
 	l.must(t, nodeStopped("n1"))
-	l.must(t, nodeChanged(forget))
-	if err := l.apply(nodeChanged(forget)).Err; !errors.Is(err, state.ErrNotFound) || len(l.Nodes()) != 0 {
+	l.must(t, nodeChanged(removal))
+	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrNotFound) || len(l.Nodes()) != 0 {
 		t.Errorf("removing a removed node: %v, %d nodes", err, len(l.Nodes()))
 	}
 }

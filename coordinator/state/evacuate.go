@@ -129,7 +129,7 @@ func (m *Machine) evacuating() []*owner {
 // evacuationsOf is Evacuations for one run or deployment. It calls recheckAt with each time at which the result may
 // change.
 func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID string) bool, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
-	slot := func(task *weirv1.Task) []schedule.Place {
+	replacement := func(task *weirv1.Task) []schedule.Place {
 		node := m.node(task.Node)
 		id, err := ParseTaskID(task.Id)
 		if node == nil || !isEvacuating(node) || !live(task) || err != nil {
@@ -153,8 +153,8 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 				return nil
 			}
 		} else if hasSession(task.Id) {
-			back := task.Role == weirv1.Role_ROLE_SERVE && disconnectedAt(node).Add(servingGracePeriod).After(now)
-			if !node.Stopped || back {
+			adoptable := task.Role == weirv1.Role_ROLE_SERVE && disconnectedAt(node).Add(servingGracePeriod).After(now)
+			if !node.Stopped || adoptable {
 				recheckAt(now.Add(recheckInterval))
 				return nil
 			}
@@ -165,7 +165,7 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 	if o.deployment != nil {
 		taken := seats(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
-			if slots := slot(task); len(slots) > 0 {
+			if slots := replacement(task); len(slots) > 0 {
 				if m.Has(RulePools) { // The replacement may have a different size.
 					slots[0].Resources = schedule.FromProto(processResources(o.deployment))
 				}
@@ -185,7 +185,7 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		gone := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
 			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holdsSlot(step, task, id) {
-				successor := slot(task)
+				successor := replacement(task)
 				slots, gone[task] = append(slots, successor...), len(successor) > 0
 			}
 		}

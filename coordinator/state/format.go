@@ -142,8 +142,8 @@ const (
 	// RunRetry.names and Schedule.names. A deployment cannot use, or take the name of, a model that its team may not use.
 	RuleScopes Rule = 6
 	// RuleNodeHealth: a node that fails a health probe is quarantined, and a task that its node cannot start is placed
-	// again at no cost. Node.fault, NodeChange.health, Exit.node_fault and rejected, Task.rejected_by and requeues, and
-	// Resources.disk_bytes came with it. See quarantine.go and requeue.go.
+	// again at no cost. It added Node.fault, NodeChange.health, Exit.node_fault and rejected, Task.rejected_by and
+	// requeues, and Resources.disk_bytes. See quarantine.go and requeue.go.
 	RuleNodeHealth Rule = 6
 	// RuleLogArchive: the log is archived in the blob store, run and version numbers are reserved there before they are
 	// assigned, and a restore skips what may have been assigned or fired. It added everything in logarchive.proto.
@@ -154,8 +154,8 @@ const (
 	// RuleLinks: only one end of a failed link is set aside, and never the last copy of a partition while it reaches the
 	// leader. It added TaskLate.peer, TaskLate.last_copy and Exit.failed_link.
 	RuleLinks Rule = 6
-	// RuleScheduleOwners: a schedule is suspended when its owner loses the role that it needs. Schedule.authority,
-	// Schedule.suspended and the entry ScheduleOwner came with it.
+	// RuleScheduleOwners: a schedule is suspended when its owner loses the role that it needs. It added
+	// Schedule.authority, Schedule.suspended and the entry ScheduleOwner.
 	RuleScheduleOwners Rule = 6
 	// RuleCrossTeamPreemption: QueueSettings.cross_team_preemption exists, and a new cluster starts with it restricted.
 	RuleCrossTeamPreemption Rule = 6

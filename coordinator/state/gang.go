@@ -124,6 +124,7 @@ func (c topology) describe(a *weirv1.Assignment) string {
 		a.Replicas, shards, len(a.Workers), a.Partitions, len(a.Servers))
 }
 
+// topologyOf parses and validates the topology in the settings of a training step.
 func topologyOf(step *weirv1.Step) (topology, error) {
 	var c topology
 	if err := json.Unmarshal([]byte(step.Config), &c); err != nil {

@@ -136,7 +136,7 @@ func (x *index) touch(o *owner) {
 
 // reindex recomputes the view of o and updates the index by the difference.
 func (x *index) reindex(o *owner) {
-	now := viewOf(o)
+	next := viewOf(o)
 	for node, share := range o.held {
 		l := x.nodes[node]
 		if l.tasks -= len(share.tasks); l.tasks == 0 {
@@ -145,7 +145,7 @@ func (x *index) reindex(o *owner) {
 		l.used = l.used.Minus(share.used)
 		delete(l.owners, o)
 	}
-	for node, share := range now.held {
+	for node, share := range next.held {
 		l := x.nodes[node]
 		if l == nil {
 			l = &load{owners: make(map[*owner]bool)}
@@ -155,37 +155,37 @@ func (x *index) reindex(o *owner) {
 		l.used = l.used.Plus(share.used)
 		l.owners[o] = true
 	}
-	x.unfinished = updateSorted(x.unfinished, o, o.unfinished, now.unfinished, byNumber)
-	x.servers = updateSorted(x.servers, o, o.serves, now.serves, bySchedulingOrder)
-	if now.loading {
+	x.unfinished = updateSorted(x.unfinished, o, o.unfinished, next.unfinished, byNumber)
+	x.servers = updateSorted(x.servers, o, o.serves, next.serves, bySchedulingOrder)
+	if next.loading {
 		x.loading[o] = true
 	} else if o.loading {
 		delete(x.loading, o)
 	}
-	if now.follows {
+	if next.follows {
 		x.followers[o] = true
 	} else if o.follows {
 		delete(x.followers, o)
 	}
-	if len(now.crowdings) > 0 {
+	if len(next.crowdings) > 0 {
 		x.crowded[o] = true
 	} else if len(o.crowdings) > 0 {
 		delete(x.crowded, o)
 	}
-	if now.needs != o.needs {
+	if next.needs != o.needs {
 		addCount(x.needs, o.needs, -1)
-		addCount(x.needs, now.needs, 1)
+		addCount(x.needs, next.needs, 1)
 		delete(x.needs, 0)
 	}
-	if !slices.Equal(now.uses, o.uses) {
+	if !slices.Equal(next.uses, o.uses) {
 		for _, version := range o.uses {
 			addCount(x.uses, version, -1)
 		}
-		for _, version := range now.uses {
+		for _, version := range next.uses {
 			addCount(x.uses, version, 1)
 		}
 	}
-	o.view = now
+	o.view = next
 }
 
 // addCount adds to a counter, and deletes it when it reaches zero.

@@ -33,8 +33,8 @@ func IsRequeuing(run *weirv1.Run) bool {
 	return workflow.IsJob(run) && !workflow.RunEnded(run.State) && !HasStarted(run) && hasLiveTasks(run)
 }
 
-// hasBegun reports whether a step of a run has started, and has not been queued again since.
-func hasBegun(run *weirv1.Run) bool {
+// hasStartedStep reports whether a step of a run has started, and has not been queued again since.
+func hasStartedStep(run *weirv1.Run) bool {
 	return run.Logged.GetAlone() || slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
 }
 
@@ -81,6 +81,7 @@ func (c change) reconcileJobs() (err error) {
 	return err
 }
 
+// reconcileJob propagates the state of a run to its dependencies, its array and the jobs that wait for it.
 func (c change) reconcileJob(run *weirv1.Run) (err error) {
 	if run.Job != nil {
 		c.wakeNextSingleton(run)
@@ -100,7 +101,7 @@ func (c change) syncJobStep(run *weirv1.Run) {
 		job.Held, job.Dependencies = false, nil // A retry starts without a hold or dependencies.
 		return
 	}
-	if workflow.Withheld(run) && !hasBegun(run) {
+	if workflow.Withheld(run) && !hasStartedStep(run) {
 		job.EligibleAt = nil
 	} else if job.EligibleAt == nil {
 		job.EligibleAt = c.timestamp()

@@ -18,7 +18,7 @@ const maxSignals = 16
 
 // HasStarted reports whether a run has started or has been placed on nodes.
 func HasStarted(run *weirv1.Run) bool {
-	return hasBegun(run) || slices.ContainsFunc(run.Steps, holdsResources)
+	return hasStartedStep(run) || slices.ContainsFunc(run.Steps, holdsResources)
 }
 
 // CheckJobChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
@@ -142,7 +142,7 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 	if job.Task != nil && alone && change.Verb != weirv1.JobChange_VERB_CANCEL {
 		job.Task.Apart = true
 	}
-	what, verb := "", change.Verb
+	action, verb := "", change.Verb
 	if endsGrace(run, change) {
 		verb = weirv1.JobChange_VERB_SIGNAL
 	}
@@ -154,14 +154,14 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		job.Held = job.Held || change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 		return c.requeueJob(run, entry.User)
 	case weirv1.JobChange_VERB_HOLD:
-		job.Held, what = true, "held"
+		job.Held, action = true, "held"
 	case weirv1.JobChange_VERB_RELEASE:
-		job.Held, what = false, "released"
+		job.Held, action = false, "released"
 	case weirv1.JobChange_VERB_SUSPEND:
-		job.SuspendedAt, what = c.timestamp(), "suspended"
+		job.SuspendedAt, action = c.timestamp(), "suspended"
 	case weirv1.JobChange_VERB_RESUME:
 		job.SuspendedMs += uint64(max(c.now.Sub(job.SuspendedAt.AsTime()).Milliseconds(), 0))
-		job.SuspendedAt, what = nil, "resumed"
+		job.SuspendedAt, action = nil, "resumed"
 	case weirv1.JobChange_VERB_SIGNAL:
 		if change.Signal == nil {
 			return fmt.Errorf("%w: no signal specified", ErrInvalid)
@@ -170,16 +170,16 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		if signal.Number = 1; len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
-		job.Signals, what = bounded(append(job.Signals, signal), maxSignals), "sent "+signal.Name
+		job.Signals, action = bounded(append(job.Signals, signal), maxSignals), "sent "+signal.Name
 	case weirv1.JobChange_VERB_UPDATE:
 		c.updateJob(run, entry)
-		what = "updated"
+		action = "updated"
 	default:
 		return fmt.Errorf("%w: unknown job action %v", ErrInvalid, change.Verb)
 	}
 	c.syncJobStep(run) // Update the timeout before update enforces it.
 	return c.update(run, func() error {
-		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+what, entry.User)})
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+action, entry.User)})
 		return nil
 	})
 }

@@ -18,7 +18,7 @@
 //   - Values that steps pass to each other are validated during a transition, against the operator table of package
 //     workflow. Adding a setting there is safe, but changing the limits or choices of an existing one needs a Rule.
 //
-// Start with Machine. Feed tells the scheduler which processes need a node, and Machine.Desired lists the processes
+// Start with Machine. Feed gives the scheduler the processes that need a node, and Machine.Desired lists the processes
 // that should be running. DESIGN.md defines the rules that comments cite, such as K2.
 package state
 
@@ -171,6 +171,8 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	return Result{RunID: runID, Err: err, News: m.events}
 }
 
+// execute dispatches an entry to its transition. An entry type whose rule is not in force is rejected as unknown, as
+// it would be by a release that lacks the rule.
 func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	if c.Has(RuleArchive) {
 		for _, returning := range entry.GetReturning() {

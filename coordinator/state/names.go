@@ -337,18 +337,18 @@ func (c change) recordUses(run *weirv1.Run) {
 
 // lineage returns the lineage of a version for modification, or nil if the version does not exist.
 func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
-	var slot **weirv1.Lineage
+	var field **weirv1.Lineage
 	if version := c.modelVersion(name, number); kind == KindModel && version != nil {
-		slot = &version.Lineage
+		field = &version.Lineage
 	} else if version := c.version(kind, name, number); version != nil {
-		slot = &version.Lineage
+		field = &version.Lineage
 	} else {
 		return nil
 	}
-	if *slot == nil {
-		*slot = new(weirv1.Lineage)
+	if *field == nil {
+		*field = new(weirv1.Lineage)
 	}
-	return *slot
+	return *field
 }
 
 // ancestry returns the lineage for a version that run produces: the named versions that it used.

@@ -19,6 +19,8 @@ func (m *Machine) node(name string) *weirv1.Node {
 	return m.state.Nodes[i]
 }
 
+// joinNode adds or reconnects a node. The agent supplies its record, but the drain and the labels that users have set
+// carry over from the previous one.
 func (c change) joinNode(node *weirv1.Node) error {
 	if node.GetName() == "" {
 		return fmt.Errorf("%w: the node has no name", ErrInvalid)

@@ -46,6 +46,7 @@ func (m *Machine) MayRejoin(name string, issued, now time.Time) bool {
 	return member == nil || issued.After(member.JoinedAt.AsTime()) // The machine that took the name last keeps it.
 }
 
+// rejoinNode readmits a node that a restore has dropped from the members. It is idempotent.
 func (c change) rejoinNode(node *weirv1.JoinedMachine) error {
 	if node.GetRole() != RoleNode || node.Name == "" || node.Key == "" {
 		return fmt.Errorf("%w: a node that rejoins needs a name and a key", ErrInvalid)

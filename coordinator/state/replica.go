@@ -190,16 +190,16 @@ func digestMatches(deployment *weirv1.Deployment, status *weirv1.ServingStatus) 
 func (c change) loseReplica(o taskRef) error {
 	deployment := o.deployment
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
-	slot := slices.Index(deployment.Tasks, o.task)
+	i := slices.Index(deployment.Tasks, o.task)
 	event := lostEvent(o)
 	blameless := c.requeueTask(o, event) || c.isBlameless(o)
 	switch steady := o.task.Frames && o.task.StartedAt != nil && c.now.Sub(o.task.StartedAt.AsTime()) >= steadyTime; {
 	case steady:
 		o.task.FailedStarts = 0
-	case deployment.ReadyVersions[slot] == 0 && !blameless:
+	case deployment.ReadyVersions[i] == 0 && !blameless:
 		o.task.FailedStarts++
 	}
-	deployment.ReadyVersions[slot] = 0
+	deployment.ReadyVersions[i] = 0
 	if c.Has(RulePools) {
 		return c.recordReplicaLoss(o, event, blameless)
 	}

@@ -76,8 +76,9 @@ type roster struct {
 	serverPending bool
 }
 
+// rosterOf returns the joined, responsive processes of a training job.
 func rosterOf(step *weirv1.Step) roster {
-	now, elastic := roster{complete: isComplete(step)}, isElastic(step)
+	current, elastic := roster{complete: isComplete(step)}, isElastic(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
 		if err != nil || !live(task) || !holdsSlot(step, task, id) && !isNeeded(step, task, id) {
@@ -86,21 +87,21 @@ func rosterOf(step *weirv1.Step) roster {
 		switch {
 		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || isLate(task)): // The working ones are counted below.
 		case task.CpuClass == "":
-			now.complete = false
-			now.serverPending = now.serverPending || task.Role == weirv1.Role_ROLE_PS
+			current.complete = false
+			current.serverPending = current.serverPending || task.Role == weirv1.Role_ROLE_PS
 		case isLate(task):
-			now.complete = false
+			current.complete = false
 		case task.Role == weirv1.Role_ROLE_PS:
-			now.servers = append(now.servers, task)
+			current.servers = append(current.servers, task)
 		default:
-			now.workers = append(now.workers, task)
+			current.workers = append(current.workers, task)
 		}
 	}
-	placed := slices.DeleteFunc(slices.Clone(now.workers), func(t *weirv1.Task) bool { return isDeparting(step, t) })
-	if now.complete = now.complete && len(placed) >= int(groupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); now.complete {
-		now.workers = placed
+	placed := slices.DeleteFunc(slices.Clone(current.workers), func(t *weirv1.Task) bool { return isDeparting(step, t) })
+	if current.complete = current.complete && len(placed) >= int(groupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); current.complete {
+		current.workers = placed
 	}
-	return now
+	return current
 }
 
 // isDeparting reports whether a live process no longer holds a slot.
@@ -111,7 +112,7 @@ func isDeparting(step *weirv1.Step, task *weirv1.Task) bool {
 
 // arrange computes the next assignment of a job with replicated partitions. now holds the copies as modified by the
 // current entry, or nil if it modified none.
-func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copies) error {
+func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.Copies) error {
 	config, err := topologyOf(step)
 	if err != nil {
 		return err
@@ -125,16 +126,16 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	if started && len(old.Copies) == len(before) {
 		before = training.GangOf(old).Partitions
 	}
-	if now == nil {
-		now = before
+	if current == nil {
+		current = before
 	}
 	servers := serversOf(step, procs)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
 	wanted := training.CopiesWanted(int(config.Copies), staying)
 	if !planted.Is(planted.OnlyListed) {
-		now = training.Inherit(now, servers)
+		current = training.Inherit(current, servers)
 	}
-	rollback := hasLostPartition(now, servers)
+	rollback := hasLostPartition(current, servers)
 	if rollback && !procs.complete && !c.canRestoreAll(step, procs) {
 		return nil
 	}
@@ -155,17 +156,17 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 	}
-	copies := training.Arrange(now, servers, wanted)
+	copies := training.Arrange(current, servers, wanted)
 	if !rollback && !procs.complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
-		leaveToSuccessors(copies, now)
+		leaveToSuccessors(copies, current)
 	}
 	if planted.Restless() && !rollback && procs.complete && len(staying) == len(servers) {
-		swapSome(copies, now, c.index)
+		swapSome(copies, current, c.index)
 	}
 	for i := range copies {
 		// A copy that was lost and rejoins in the same entry starts from scratch. It needs a new fence even though the
 		// list is unchanged.
-		if rollback || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
+		if rollback || !copies[i].Same(&before[i]) || !current[i].Same(&before[i]) {
 			copies[i].Fence = training.FenceOf(next.Fence)
 		}
 		if rollback {
@@ -184,6 +185,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	}
 	if old != nil {
 		same := proto.CloneOf(next)
+		// Keep the current assignment if only its fence would change.
 		if same.Fence = old.Fence; proto.Equal(same, old) {
 			return nil
 		}
@@ -201,9 +203,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 }
 
 // swapSome promotes a backup in about half of the partitions, to exercise failover in the simulator.
-func swapSome(next, now []training.Copies, entry uint64) {
+func swapSome(next, current []training.Copies, entry uint64) {
 	for i := range next {
-		if listed := slices.Clone(next[i].Listed); len(listed) > 1 && slices.Contains(now[i].Listed, listed[1]) && (entry*2654435761>>7+uint64(i))%2 == 0 {
+		if listed := slices.Clone(next[i].Listed); len(listed) > 1 && slices.Contains(current[i].Listed, listed[1]) && (entry*2654435761>>7+uint64(i))%2 == 0 {
 			listed[0], listed[1] = listed[1], listed[0]
 			next[i].Listed = listed
 		}
@@ -228,8 +230,8 @@ func serversOf(step *weirv1.Step, procs roster) []training.Server {
 }
 
 // hasLostPartition reports whether some partition has no copy on any of servers.
-func hasLostPartition(now []training.Copies, servers []training.Server) bool {
-	return slices.ContainsFunc(now, func(copies training.Copies) bool {
+func hasLostPartition(current []training.Copies, servers []training.Server) bool {
+	return slices.ContainsFunc(current, func(copies training.Copies) bool {
 		return !slices.ContainsFunc(copies.Listed, func(task string) bool {
 			return slices.ContainsFunc(servers, func(s training.Server) bool { return s.Task == task })
 		})
@@ -251,15 +253,15 @@ func (c change) canRestoreAll(step *weirv1.Step, procs roster) bool {
 
 // leaveToSuccessors cancels the new copies in next that would go to servers that already hold partitions, which leaves
 // them for the replacement servers.
-func leaveToSuccessors(next, now []training.Copies) {
+func leaveToSuccessors(next, current []training.Copies) {
 	busy := make(map[string]bool)
-	for _, copies := range now {
+	for _, copies := range current {
 		for _, task := range copies.Listed {
 			busy[task] = true
 		}
 	}
 	for i := range next {
-		if joining := next[i].Joining; joining != now[i].Joining && busy[joining] {
+		if joining := next[i].Joining; joining != current[i].Joining && busy[joining] {
 			next[i].Joining = ""
 		}
 	}
@@ -278,18 +280,18 @@ func writeServers(next *weirv1.Assignment, servers []*weirv1.Task, copies []trai
 // writeCopies sets the copies of an assignment whose servers are already listed, and the partitions of which each
 // server is the primary.
 func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
-	slot := make(map[string]uint32)
+	serverIndex := make(map[string]uint32)
 	for i, server := range next.Servers {
-		slot[server.TaskId], server.Indices = uint32(i), nil
+		serverIndex[server.TaskId], server.Indices = uint32(i), nil
 	}
 	next.Copies = nil
 	for p, c := range copies {
 		listed := &weirv1.Copies{Fence: fenceOf(c.Fence), Inherited: fenceOf(c.Inherited), Promoted: fenceOf(c.Promoted)}
 		for _, task := range c.Listed {
-			listed.Listed = append(listed.Listed, slot[task])
+			listed.Listed = append(listed.Listed, serverIndex[task])
 		}
 		if c.Joining != "" {
-			listed.Joining = proto.Uint32(slot[c.Joining])
+			listed.Joining = proto.Uint32(serverIndex[c.Joining])
 		}
 		next.Copies = append(next.Copies, listed)
 		primary := next.Servers[listed.Listed[0]]

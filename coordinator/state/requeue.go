@@ -31,7 +31,7 @@ func (c change) requeueTask(o taskRef, event *weirv1.Event) bool {
 	}
 	if !exit.NodeFault {
 		avoided, _ := rejections(o.peers())
-		// The slots of a training are placed independently, so one may arrive on a node that has just rejected another.
+		// The slots of a job are placed independently, so one may land on a node that has just rejected another.
 		tried := task.RejectedBy
 		if o.step.GetGang() != nil {
 			tried = avoided

@@ -43,6 +43,7 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	}
 	c.resetRestarts(step)
 	if reached.GetVersion() > step.Furthest {
+		// The job may be up to Doubt versions past its last report. Only a version beyond that is progress.
 		step.Furthest = reached.GetVersion() + reached.GetDoubt()
 		step.Restarts = 0
 	}

@@ -12,8 +12,8 @@ import (
 func TestChangedSettingsDiscardCheckpoint(t *testing.T) {
 	const before = `{"replicas": 4, "partitions": 6, "batch": 1, "workers": 2, "checkpoint_every": 100}`
 	tests := map[string]struct {
-		now  string
-		anew bool
+		now         string
+		fromScratch bool
 	}{
 		"the same":                   {before, false},
 		"processes and checkpoints":  {`{"replicas": 4, "partitions": 6, "batch": 1, "workers": 4, "checkpoint_every": 7}`, false},
@@ -52,17 +52,17 @@ func TestChangedSettingsDiscardCheckpoint(t *testing.T) {
 
 			run := l.run(t, "A")
 			got := run.Steps[1]
-			if got.Assignment.GetLineage() != 3 || got.Checkpoint.GetVersion() > 50 || (got.Assignment.Restore == nil) != test.anew || (got.Checkpoint == nil) != test.anew {
+			if got.Assignment.GetLineage() != 3 || got.Checkpoint.GetVersion() > 50 || (got.Assignment.Restore == nil) != test.fromScratch || (got.Checkpoint == nil) != test.fromScratch {
 				t.Errorf("checkpoint %v, assignment %v", got.Checkpoint, got.Assignment)
 			}
-			if kept := len(l.Checkpoints("A")) == 1; kept == test.anew || got.CheckpointConfig != "" {
+			if kept := len(l.Checkpoints("A")) == 1; kept == test.fromScratch || got.CheckpointConfig != "" {
 				t.Errorf("left over: %v, %q", l.Checkpoints("A"), got.CheckpointConfig)
 			}
 			reported := false
 			for _, event := range run.Events {
 				reported = reported || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
 			}
-			if reported != test.anew {
+			if reported != test.fromScratch {
 				t.Errorf("event for discarding the checkpoint: %v", reported)
 			}
 		})

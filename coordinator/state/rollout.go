@@ -167,8 +167,8 @@ func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 // continueRollout reports whether the deployment already has the requested rollout. If so, the rollout continues with
 // the statistics collected so far, and the request's step waits for it.
 func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool, error) {
-	now := d.Trial
-	if now == nil || now.Waiting != "" || !req.config.Tried() || !sameVersion(now.Version, req.version()) {
+	current := d.Trial
+	if current == nil || current.Waiting != "" || !req.config.Tried() || !sameVersion(current.Version, req.version()) {
 		return false, nil
 	}
 	desired, err := req.rollout()
@@ -176,17 +176,17 @@ func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool,
 		return false, err
 	}
 	isPlanned := req.config.Canary != nil || req.config.Test != nil // The plan changes the traffic share over time.
-	if now.Plan != desired.Plan || now.Shadow != desired.Shadow || now.By != desired.By || !isPlanned && now.Share != desired.Share {
+	if current.Plan != desired.Plan || current.Shadow != desired.Shadow || current.By != desired.By || !isPlanned && current.Share != desired.Share {
 		return false, nil
 	}
 	if err := c.configure(d, req, false); err != nil {
 		return false, err
 	}
 	d.UpdatedAt = c.timestamp()
-	now.Waiting, now.UntilDecided = desired.Waiting, desired.UntilDecided
-	if now.Ready && !now.UntilDecided {
-		now.Waiting = ""
-		return true, c.finishWaitingStep(d, now, desired.Waiting, "", req.run)
+	current.Waiting, current.UntilDecided = desired.Waiting, desired.UntilDecided
+	if current.Ready && !current.UntilDecided {
+		current.Waiting = ""
+		return true, c.finishWaitingStep(d, current, desired.Waiting, "", req.run)
 	}
 	return true, nil
 }
@@ -323,24 +323,24 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 // afterSwap updates the history after a version has replaced before, which is nil for the first version. back is set
 // for a rollback. It returns the rollout that the swap concludes, or nil.
 func (c change) afterSwap(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
-	now := InPlace(d)
-	if d.Trial != nil && sameVersion(d.Trial.Version, now) {
+	current := InPlace(d)
+	if d.Trial != nil && sameVersion(d.Trial.Version, current) {
 		decided, d.Trial = d.Trial, nil
 	}
 	if last := len(d.Earlier) - 1; back && last >= 0 {
 		d.Earlier = d.Earlier[:last]
-	} else if before != nil && !sameVersion(before, now) {
+	} else if before != nil && !sameVersion(before, current) {
 		if before.Point != "" { // Only the most recent checkpoint is kept for rollback.
 			d.Earlier = slices.DeleteFunc(d.Earlier, func(v *weirv1.ServedVersion) bool { return v.Point != "" })
 		}
 		d.Earlier = bounded(append(d.Earlier, before), maxPreviousVersions)
 	}
-	if before.GetPoint() != "" && now.Point != "" { // Otherwise checkpoints would flood the history.
+	if before.GetPoint() != "" && current.Point != "" { // Otherwise checkpoints would flood the history.
 		d.Notes = slices.DeleteFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
 			return n.What == noteServing && n.Model == before.Model && n.Version == before.Version
 		})
 	}
-	c.conclude(d, now, noteServing, "")
+	c.conclude(d, current, noteServing, "")
 	return decided
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// submit validates a new run, assigns its number and team, and queues its first steps.
 func (c change) submit(run *weirv1.Run) error {
 	switch {
 	case run.GetId() == "" || run.GetId() == deploymentOwner || strings.Contains(run.GetId(), "/"):

@@ -204,19 +204,19 @@ func TestReplicaBackoffResetsAfterServing(t *testing.T) {
 	replica := func(incarnation int) string { return fmt.Sprintf("deployment/d/1/serve/0/%d", incarnation) }
 	l.must(t, serving(replica(1), 1, ""))
 	tests := []struct {
-		answered bool
-		pause    time.Duration
+		served bool
+		pause  time.Duration
 	}{
 		{true, 0}, {false, time.Second}, {false, 2 * time.Second}, {false, 4 * time.Second}, {true, 0}, {true, 0}, {false, time.Second},
 	}
 	for i, test := range tests {
-		if test.answered {
+		if test.served {
 			l.must(t, serving(replica(i+1), 1, ""))
 		}
 		l.must(t, taskStatus(replica(i+1), weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 		gangs, later := l.Waiting(l.now)
 		if now := len(gangs) == 1; now != (test.pause == 0) || !now && !later.Equal(l.now.Add(test.pause)) {
-			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.answered, later, test.pause, l.now)
+			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.served, later, test.pause, l.now)
 		}
 		l.now = l.now.Add(test.pause)
 		wantIDs(t, l.start(t), replica(i+2))

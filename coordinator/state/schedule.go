@@ -29,6 +29,7 @@ func (m *Machine) scheduleIndex(name string) (int, bool) {
 	return slices.BinarySearchFunc(m.state.Schedules, name, func(s *weirv1.Schedule, name string) int { return cmp.Compare(s.Name, name) })
 }
 
+// putSchedule adds or replaces a schedule. A replacement keeps the pending firings, the counters and the last run.
 func (c change) putSchedule(s *weirv1.Schedule) error {
 	if s.GetName() == "" || s.GetRequest() == nil || len(s.GetStarts()) == 0 {
 		return fmt.Errorf("%w: schedule %q needs a workflow and a trigger", ErrInvalid, s.GetName())
@@ -254,13 +255,13 @@ func (m *Machine) Schedules(name string) []*weirv1.Schedule {
 		if name != "" && s.Name != name || !m.isScheduleVisible(s) {
 			continue
 		}
-		brief := &weirv1.Schedule{
+		summary := &weirv1.Schedule{
 			Name: s.Name, Request: &weirv1.SubmitRunRequest{SpecName: s.Request.SpecName, Inputs: s.Request.Inputs},
 			Starts: s.Starts, Overlap: s.Overlap, Paused: s.Paused, CreatedAt: s.CreatedAt, Decided: s.Decided, Waiting: s.Waiting,
 			Firings: s.Firings, Dropped: s.Dropped, RunId: s.RunId, RunNumber: s.RunNumber, RunAt: s.RunAt, Problem: s.Problem, User: s.User, Team: s.Team,
 			Authority: s.Authority, Suspended: s.Suspended,
 		}
-		found = append(found, proto.CloneOf(brief))
+		found = append(found, proto.CloneOf(summary))
 	}
 	return found
 }

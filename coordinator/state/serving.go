@@ -39,7 +39,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 	}
 	pool := poolOf(d)
 	var s Served
-	now := Hold{Pool: pool, Processes: int(d.Replicas)}
+	current := Hold{Pool: pool, Processes: int(d.Replicas)}
 	if version := servingVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		if d.MostReplicas > d.LeastReplicas {
@@ -52,14 +52,14 @@ func (m *Machine) Served(name string) (Served, bool) {
 			s.Route.Trial = proto.CloneOf(d.Trial)
 		}
 		if d.Replicas > 0 {
-			now.Versions = append(now.Versions, version)
+			current.Versions = append(current.Versions, version)
 		}
 	}
 	for _, version := range candidateVersions(d) {
-		now.Versions, now.Processes = append(now.Versions, proto.CloneOf(version)), max(now.Processes, 1)
+		current.Versions, current.Processes = append(current.Versions, proto.CloneOf(version)), max(current.Processes, 1)
 	}
 	if !d.Trial.GetReady() && d.Trial != nil {
-		now.Awaited = append(now.Awaited, proto.CloneOf(d.Trial.Version))
+		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
 	}
 	if needed := requiredLoads(d, d.Next); needed > 0 {
 		next := Hold{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
@@ -68,12 +68,12 @@ func (m *Machine) Served(name string) (Served, bool) {
 			next.Pool = route.OwnPool(name)
 			s.Holds = append(s.Holds, next)
 		} else {
-			now.Versions, now.Awaited = append(now.Versions, next.Versions...), append(now.Awaited, next.Awaited...)
-			now.Processes = max(now.Processes, next.Processes)
+			current.Versions, current.Awaited = append(current.Versions, next.Versions...), append(current.Awaited, next.Awaited...)
+			current.Processes = max(current.Processes, next.Processes)
 		}
 	}
-	if len(now.Versions) > 0 {
-		s.Holds = append(s.Holds, now)
+	if len(current.Versions) > 0 {
+		s.Holds = append(s.Holds, current)
 	}
 	for i := range s.Holds {
 		s.Holds[i].Measures = proto.CloneOf(d.Settings.GetMeasures())

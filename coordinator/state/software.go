@@ -10,7 +10,7 @@ import (
 )
 
 // The result of a step that runs the user's code also depends on what its node has installed, which is known only when the
-// step has a node. So the leader attaches the cached results to the queued step, each with the digest of its software.
+// step has a node. The leader thus attaches the cached results to the queued step, each with its software digest.
 // The agent of the first process compares them with the node's software, and reports a cache hit instead of starting.
 
 // softwareCheck returns what the agent of a task has to inspect, or nil.

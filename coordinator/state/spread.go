@@ -28,7 +28,7 @@ type crowding struct {
 	full    []string
 }
 
-// crowdingsOf returns the trainings of a run whose servers are crowded.
+// crowdingsOf returns the training jobs of a run whose servers are crowded.
 func crowdingsOf(run *weirv1.Run) (all []crowding) {
 	for _, step := range run.Steps {
 		if c := crowdingOf(step); len(c.surplus) > 0 {

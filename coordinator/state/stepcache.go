@@ -86,6 +86,7 @@ func (m *Machine) step(run, name string) *weirv1.Step {
 	return nil
 }
 
+// result returns the cache key and identity of a step of the run with the given id, or nil if it has no key.
 func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
 	run := m.lookup.runs[id].run
 	if key := workflow.ResultKey(run, step); key != "" {

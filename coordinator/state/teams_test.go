@@ -27,9 +27,9 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	l.must(t, forTeam("vision", putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"})))
 	for name, c := range map[string]struct {
-		entry *weirv1.Entry
-		is    error
-		says  string
+		entry   *weirv1.Entry
+		is      error
+		message string
 	}{
 		"a run":        {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, state.ErrNotFound, "run"},
 		"an alias":     {setAlias("data", "clicks", "best", 1), state.ErrNotFound, `there is no data set "clicks"`},
@@ -39,8 +39,8 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 		"its name":     {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), state.ErrInvalid, "another team has a schedule"},
 		"a share":      {shareName("data", "clicks", "speech"), state.ErrNotFound, "there is no data set"},
 	} {
-		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.is) || !strings.Contains(result.Err.Error(), c.says) {
-			t.Errorf("%s: %v, want %q", name, result.Err, c.says)
+		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.is) || !strings.Contains(result.Err.Error(), c.message) {
+			t.Errorf("%s: %v, want %q", name, result.Err, c.message)
 		}
 	}
 	if run := l.run(t, "A"); run.Team != "vision" || run.Cancelling || workflow.RunEnded(run.State) {

@@ -40,12 +40,12 @@ func (c change) changeTrust(request *weirv1.TrustChange) error {
 	if next == nil {
 		return nil
 	}
-	now := c.state.GetAccess().GetRotation()
+	current := c.state.GetAccess().GetRotation()
 	switch {
-	case next.Step == LearnSecret && (now == nil || now.Step == ForgetSecret && now.To == next.From) && next.To != next.From && len(next.Sealed) > 0:
+	case next.Step == LearnSecret && (current == nil || current.Step == ForgetSecret && current.To == next.From) && next.To != next.From && len(next.Sealed) > 0:
 		next.BeganAt, next.LastRunNumber = c.timestamp(), 0
 		c.access().Rotation = next
-	case now != nil && next.To == now.To && next.Step == now.Step+1 && next.Step <= ForgetSecret:
+	case current != nil && next.To == current.To && next.Step == current.Step+1 && next.Step <= ForgetSecret:
 		rotation := c.access().Rotation
 		if rotation.Step = next.Step; next.Step == ShowSecret {
 			rotation.LastRunNumber = c.state.LastRunNumber

@@ -175,6 +175,7 @@ func (m *Machine) Checkpoints(runID string) []*weirv1.Checkpoint {
 	})
 }
 
+// cloneMatching returns copies of the elements of list for which wanted returns true.
 func cloneMatching[M proto.Message](list []M, wanted func(M) bool) []M {
 	var found []M
 	for _, element := range list {
@@ -230,6 +231,7 @@ func (m *Machine) Orders(node string) (ids []string) {
 	return ids
 }
 
+// spec returns the specification from which an agent starts the task.
 func (o taskRef) spec() *weirv1.TaskSpec {
 	spec := &weirv1.TaskSpec{
 		TaskId: o.task.Id, Role: o.task.Role, Resources: proto.CloneOf(o.task.Resources), Node: o.task.Node,
