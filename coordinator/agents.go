@@ -25,15 +25,17 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// nodeService serves agents.
+// nodeService implements weirv1.NodeServiceServer, the leader's end of each agent's stream.
 type nodeService struct {
 	weirv1.UnimplementedNodeServiceServer
 	*Coordinator
 }
 
+// Connect registers a node, then sends its desired tasks and routes, and records its heartbeats and reports, until the
+// stream or the term ends.
 func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
-	ctx, dismiss := context.WithCancelCause(stream.Context())
-	defer dismiss(nil)
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
 	t := leaderOf(ctx)
 	reports := receive(s.Coordinator, ctx, stream.Recv)
 	hello, err := firstMessage(ctx, reports)
@@ -47,37 +49,37 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	if certified := auth.CallOf(ctx).Node; certified != "" && certified != node.Name {
 		return status.Errorf(codes.PermissionDenied, "the certificate belongs to node %s, not to node %s", certified, node.Name)
 	}
-	visit, err := t.liveness.Heartbeats().Connect(node.Name, dismiss)
+	conn, err := t.liveness.Heartbeats().Connect(node.Name, cancel)
 	if err != nil {
 		return err
 	}
-	defer t.liveness.Heartbeats().Disconnect(node.Name, visit)
-	t.liveness.Heartbeats().SetConnInfo(visit, portmux.FromContext(ctx))
+	defer t.liveness.Heartbeats().Disconnect(node.Name, conn)
+	t.liveness.Heartbeats().SetConnInfo(conn, portmux.FromContext(ctx))
 	t.View(func(m *state.Machine) { t.legacyPorts.record(m, node.Name) })
 	confirmed, err := t.registerNode(ctx, hello.GetHello())
 	if err != nil {
 		return err
 	}
-	t.liveness.Heartbeats().SetRegistered(visit, !node.Stopped)
+	t.liveness.Heartbeats().SetRegistered(conn, !node.Stopped)
 	t.Logger().Info("node connected", "node", node.Name)
 
-	var questions <-chan *weirv1.FilesSought
+	var fileQueries <-chan *weirv1.FilesSought
 	if hello.GetHello().GetLooksForFiles() {
-		var leave func()
-		questions, leave = t.files.Register(node.Name)
-		defer leave()
+		var unregister func()
+		fileQueries, unregister = t.files.Register(node.Name)
+		defer unregister()
 	}
 	var examinations <-chan *weirv1.Examination
 	if hello.GetHello().GetExamines() {
-		var leave func()
-		examinations, leave = t.diagnostics.Register(node.Name)
-		defer leave()
+		var unregister func()
+		examinations, unregister = t.diagnostics.Register(node.Name)
+		defer unregister()
 	}
-	var staying []string // tasks that outlive the agent
-	orders := &agentOrders{leaderState: t, node: node.Name, takesChanges: hello.GetHello().GetTakesChanges(), resizes: hello.GetHello().GetResizes(), confirmed: confirmed}
-	routes := &routeReader{leaderState: t, wanted: hello.GetHello().GetGateway() != ""}
+	var surviving []string // tasks that outlive the agent
+	orders := &agentOrders{leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), resizes: hello.GetHello().GetResizes(), confirmed: confirmed}
+	routes := &routeReader{leaderState: t, hasGateway: hello.GetHello().GetGateway() != ""}
 	var gateway *routesync.Gateway
-	if routes.wanted {
+	if routes.hasGateway {
 		gateway = t.routing.ConnectGateway(node.Name)
 		defer gateway.Disconnect()
 	}
@@ -88,7 +90,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				return err
 			}
 		}
-		parts, routed := routes.next()
+		parts, routesChanged := routes.next()
 		for _, part := range parts {
 			if err := stream.Send(&weirv1.NodeOrder{Routes: part}); err != nil {
 				return err
@@ -96,19 +98,19 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		}
 		select {
 		case <-changed:
-		case <-routed:
-		case question := <-questions:
-			if err := stream.Send(&weirv1.NodeOrder{FilesSought: question}); err != nil {
+		case <-routesChanged:
+		case request := <-fileQueries:
+			if err := stream.Send(&weirv1.NodeOrder{FilesSought: request}); err != nil {
 				return err
 			}
-		case question := <-examinations:
-			if err := stream.Send(&weirv1.NodeOrder{Examine: question}); err != nil {
+		case request := <-examinations:
+			if err := stream.Send(&weirv1.NodeOrder{Examine: request}); err != nil {
 				return err
 			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case r := <-reports:
-			statuses, next := takeStatuses(r, reports)
+			statuses, next := batchStatuses(r, reports)
 			if err := liveness.RecordStatuses(ctx, t.Term, statuses...); err != nil {
 				return err
 			}
@@ -120,15 +122,15 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if next == nil {
 				t.liveness.Heartbeats().Record(node.Name)
 				continue
-			} else if errors.Is(next.err, io.EOF) { // the agent has ended all tasks and told their exits
-				return liveness.RecordAgentExit(ctx, t.Term, node.Name, staying)
+			} else if errors.Is(next.err, io.EOF) { // The agent is exiting and has reported its stopped tasks.
+				return liveness.RecordAgentExit(ctx, t.Term, node.Name, surviving)
 			} else if next.err != nil {
 				return next.err
 			}
 			t.liveness.Heartbeats().Record(node.Name)
 			if goodbye := next.message.GetGoodbye(); goodbye != nil {
-				staying = goodbye.GetStaying()
-				t.liveness.Heartbeats().SetRegistered(visit, false)
+				surviving = goodbye.GetStaying()
+				t.liveness.Heartbeats().SetRegistered(conn, false)
 				if err := liveness.MarkNodeLost(ctx, t.Term, liveness.StoppedNode(node.Name)); err != nil {
 					return err
 				}
@@ -144,8 +146,8 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if waits := next.message.GetWaits(); waits != nil {
 				t.obstacles.SetTask(waits.TaskId, waits.Reason)
 			}
-			if answer := next.message.GetExamined(); answer != nil {
-				t.diagnostics.Deliver(answer)
+			if result := next.message.GetExamined(); result != nil {
+				t.diagnostics.Deliver(result)
 			}
 			if load := next.message.GetServingLoad(); load != nil {
 				t.rollout.RecordLoad(node.Name, load)
@@ -157,58 +159,59 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	}
 }
 
-// agentOrders tells an agent which tasks shall live.
+// agentOrders computes the updates to the desired state of a node for one agent stream.
 type agentOrders struct {
 	*leaderState
 	node string
-	// takesChanges is false for agents of the first release. They get the whole list whenever it changes.
-	takesChanges bool
-	// resizes is set for agents that take other sizes of tasks that live; sizes has what they were told.
+	// incremental is false for agents of the first release, which need the full task list on every change.
+	incremental bool
+	// resizes is set if the agent can resize running tasks. sizes holds the sizes last sent, by task.
 	resizes bool
 	sizes   map[string]*weirv1.Resources
-	// confirmed are ended tasks that the agent has not been told to forget.
+	// confirmed lists ended tasks whose exit is committed but not yet acknowledged to the agent.
 	confirmed []string
-	// sent are the tasks of the last order; nil before the first.
+	// sent is the set of desired tasks as of the last order, or nil before the first.
 	sent map[string]bool
-	// jobs has what the agent was told last of each job, by task.
+	// jobs holds the last job order sent, by task.
 	jobs map[string]state.JobOrder
 }
 
-// next returns what the agent has to be told, nil if there is nothing. The channel is closed when it has to be called again. An agent starts a
-// task once and never looks at it again, so nothing but the ids matters.
+// next returns the next order to send, or nil if the agent is up to date, and a channel that is closed when the desired
+// state may have changed. An agent never rereads the spec of a task that it has started, so tasks are compared by id
+// only.
 func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
-	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.takesChanges && o.sent != nil}
-	var needing []state.Task // secrets
-	wished := make(map[string]bool)
+	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.incremental && o.sent != nil}
+	var withSecrets []state.Task
+	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
 		ids := m.Orders(o.node)
 		if o.resizes {
-			order.Sizes = o.resized(m.ServingSizes(o.node))
+			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}
 		order.Jobs = o.jobUpdates(m.JobOrders(o.node), time.Now())
-		fresh := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.sent[id] })
+		added := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.sent[id] })
 		for _, id := range ids {
-			wished[id] = true
+			desired[id] = true
 		}
 		for id := range o.sent {
-			if !wished[id] {
+			if !desired[id] {
 				order.Unwished = append(order.Unwished, id)
 			}
 		}
-		if o.sent != nil && len(fresh)+len(order.Unwished) == 0 && (order.OnlyChanges || len(order.Confirmed) == 0) {
-			return // what is no list of changes has to be whole
+		if o.sent != nil && len(added)+len(order.Unwished) == 0 && (order.OnlyChanges || len(order.Confirmed) == 0) {
+			return // The task list is unchanged. A non-incremental order with confirmations must still carry all of it.
 		}
 		if order.OnlyChanges {
-			ids = fresh
+			ids = added
 		}
 		for _, id := range ids {
 			if task, err := m.Task(id); err == nil {
-				if task.Spec.Role == weirv1.Role_ROLE_COMMAND { // Other tasks get theirs when they join.
+				if task.Spec.Role == weirv1.Role_ROLE_COMMAND { // Other tasks receive their scope when they join.
 					task.Spec.Scope = m.ScopeOfTask(id)
 				}
 				order.Tasks = append(order.Tasks, task.Spec)
 				if len(task.Secrets) > 0 {
-					needing = append(needing, task)
+					withSecrets = append(withSecrets, task)
 				}
 			}
 		}
@@ -216,44 +219,45 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 	if o.sent != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs) == 0 {
 		return nil, changed
 	}
-	o.sent, o.confirmed = wished, nil
+	o.sent, o.confirmed = desired, nil
 	slices.Sort(order.Unwished)
 	for _, spec := range order.Tasks {
 		if spec.Role != weirv1.Role_ROLE_COMMAND {
 			spec.Token = keyring.TaskToken(o.Keyring().Current(), spec.TaskId)
 		}
-		spec.LegacyPort = o.legacyPorts.of(o.node, spec.TaskId)
+		spec.LegacyPort = o.legacyPorts.lookup(o.node, spec.TaskId)
 		if spec.Job != nil {
 			secrets.AddJobKeys(o.Term, spec.TaskId, spec.Job)
 		}
 	}
-	for _, task := range needing {
+	for _, task := range withSecrets {
 		task.Spec.Secrets = secrets.Open(o.Term, task)
 	}
 	return order, changed
 }
 
-// resized returns the processes that have another size than their agent was told.
-func (o *agentOrders) resized(now map[string]*weirv1.Resources) (sizes []*weirv1.TaskSize) {
-	for _, id := range slices.Sorted(maps.Keys(now)) {
-		if o.sent[id] && !proto.Equal(o.sizes[id], now[id]) {
-			sizes = append(sizes, &weirv1.TaskSize{TaskId: id, Resources: proto.CloneOf(now[id])})
+// sizeUpdates returns the tasks whose resources differ from those last sent to the agent.
+func (o *agentOrders) sizeUpdates(current map[string]*weirv1.Resources) (sizes []*weirv1.TaskSize) {
+	for _, id := range slices.Sorted(maps.Keys(current)) {
+		if o.sent[id] && !proto.Equal(o.sizes[id], current[id]) {
+			sizes = append(sizes, &weirv1.TaskSize{TaskId: id, Resources: proto.CloneOf(current[id])})
 		}
 	}
-	o.sizes = now
+	o.sizes = current
 	return sizes
 }
 
-// routeReader says what the gateway of a node does not know yet.
+// routeReader tracks which route updates a node's gateway still needs.
 type routeReader struct {
 	*leaderState
-	wanted bool
-	index  uint64 // of the table that it has
+	hasGateway bool
+	index      uint64 // index of the last routing table sent
 }
 
-// next returns what it has to be told, and a channel that is closed when there is more; nil if it has no gateway.
+// next returns the route updates to send, and a channel that is closed when there are more. Both are nil if the node
+// has no gateway.
 func (r *routeReader) next() (parts []*weirv1.Routes, changed <-chan struct{}) {
-	if !r.wanted {
+	if !r.hasGateway {
 		return nil, nil
 	}
 	parts, changed = r.routing.RoutesAfter(r.index)
@@ -263,12 +267,12 @@ func (r *routeReader) next() (parts []*weirv1.Routes, changed <-chan struct{}) {
 	return parts, changed
 }
 
-// maxStatuses bounds those that are committed together.
+// maxStatuses limits how many task statuses are committed in one batch.
 const maxStatuses = 256
 
-// takeStatuses returns the statuses of a report and of those that have come since, until there is none. The one that says something else is
-// next.
-func takeStatuses(r received[*weirv1.NodeReport], reports <-chan received[*weirv1.NodeReport]) (
+// batchStatuses collects the task status in r and those queued directly behind it, without blocking. If it reads a
+// report of another kind, or an error, it returns that as next.
+func batchStatuses(r received[*weirv1.NodeReport], reports <-chan received[*weirv1.NodeReport]) (
 	statuses []*weirv1.TaskStatus, next *received[*weirv1.NodeReport],
 ) {
 	for len(statuses) < maxStatuses {
@@ -286,7 +290,8 @@ func takeStatuses(r received[*weirv1.NodeReport], reports <-chan received[*weirv
 	return statuses, nil
 }
 
-// registerNode brings the state in line with what a node says of itself, and returns the ended tasks that it may forget.
+// registerNode reconciles the state with an agent's hello. Running tasks that the agent does not list are marked lost.
+// It returns the ended tasks that the agent may forget.
 func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello) (confirmed []string, err error) {
 	hello.Node.Stopped = hello.Node.Stopped && l.Has(state.RuleNodesReturn)
 	if l.Has(state.RulePools) {
@@ -302,12 +307,12 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 	if _, err := l.Execute(ctx, joined); err != nil {
 		return nil, err
 	}
-	told := make(map[string]bool)
+	reported := make(map[string]bool)
 	var statuses []*weirv1.TaskStatus
 	for _, s := range hello.Tasks {
-		told[s.GetTaskId()] = true
+		reported[s.GetTaskId()] = true
 		if s.State == weirv1.TaskState_TASK_STATE_PLACED {
-			continue // its process begins now, and says so itself
+			continue // The process is still starting, and its status follows.
 		}
 		statuses = append(statuses, s)
 		if s.State != weirv1.TaskState_TASK_STATE_RUNNING {
@@ -317,7 +322,7 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 	if err := liveness.RecordStatuses(ctx, l.Term, statuses...); err != nil {
 		return nil, err
 	}
-	return confirmed, liveness.MarkTasksLost(ctx, l.Term, hello.Node.Name, told, "was lost when its node restarted")
+	return confirmed, liveness.MarkTasksLost(ctx, l.Term, hello.Node.Name, reported, "was lost when its node restarted")
 }
 
 // recordHealth writes a node's health report to the log, unless the state already has it.
@@ -336,28 +341,28 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 	return err
 }
 
-// jobUpdates returns what the agent has not been told of jobs.
-func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (news []*weirv1.JobOrder) {
-	told := o.jobs
+// jobUpdates returns the job orders that changed since the last call. Deadlines are sent as remaining time.
+func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (updates []*weirv1.JobOrder) {
+	previous := o.jobs
 	o.jobs = make(map[string]state.JobOrder, len(all))
 	for _, job := range all {
 		id := job.Order.TaskId
-		if before := told[id]; !before.Deadline.Equal(job.Deadline) || !proto.Equal(before.Order, job.Order) {
+		if before := previous[id]; !before.Deadline.Equal(job.Deadline) || !proto.Equal(before.Order, job.Order) {
 			order := proto.CloneOf(job.Order)
 			if !job.Deadline.IsZero() {
 				order.RemainingMs = uint64(max(job.Deadline.Sub(now).Milliseconds(), 1))
 			}
-			news = append(news, order)
+			updates = append(updates, order)
 		}
 		o.jobs[id] = job
-		delete(told, id)
+		delete(previous, id)
 	}
-	for id, before := range told { // Nothing holds for these any more.
+	for id, before := range previous { // An empty order clears the previous one.
 		if before.Order.Ending == 0 {
-			news = append(news, &weirv1.JobOrder{TaskId: id})
+			updates = append(updates, &weirv1.JobOrder{TaskId: id})
 		}
 	}
-	return news
+	return updates
 }
 
 // legacyPorts remembers at which ports the replicas of the first release served, so that their successors on the same
@@ -371,7 +376,8 @@ type legacyPorts struct {
 // legacySlot is a replica on a node; replica is its task id without the incarnation.
 type legacySlot struct{ node, replica string }
 
-// record notes the legacy ports of a node. It is called before the node's hello, which leads to successors being placed.
+// record saves the legacy ports of a node. It must be called before registerNode, which can cause successors to be
+// placed.
 func (l *legacyPorts) record(m *state.Machine, node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -383,8 +389,8 @@ func (l *legacyPorts) record(m *state.Machine, node string) {
 	}
 }
 
-// of returns the legacy port of a task on a node; 0 if it has none.
-func (l *legacyPorts) of(node, task string) uint32 {
+// lookup returns the legacy port of a task on a node, or 0 if it has none.
+func (l *legacyPorts) lookup(node, task string) uint32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ports[legacySlot{node, path.Dir(task)}]

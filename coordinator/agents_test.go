@@ -17,8 +17,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// An agent that understands changes gets these, one of the first release always the whole list, for which it ends all else.
-func TestOrdersSayWhatAnAgentHasToKnow(t *testing.T) {
+// A current agent receives incremental updates. An agent of the first release must always receive the full list,
+// because it stops every task that is not listed.
+func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 	s := fsm.New(changefeed.New(), nil)
 	index := uint64(0)
 	apply := func(entry *weirv1.Entry) {
@@ -52,8 +53,8 @@ func TestOrdersSayWhatAnAgentHasToKnow(t *testing.T) {
 		}}})
 	}
 	l := &leaderState{Term: leader.New(t.Context(), leader.Config{}, leader.Deps{Store: s, Keyring: keyring.New("s")})}
-	young := &agentOrders{leaderState: l, node: "n", takesChanges: true}
-	released := &agentOrders{leaderState: l, node: "n"}
+	current := &agentOrders{leaderState: l, node: "n", incremental: true}
+	legacy := &agentOrders{leaderState: l, node: "n"}
 	describe := func(o *agentOrders) string {
 		order, _ := o.next()
 		if order == nil {
@@ -69,24 +70,24 @@ func TestOrdersSayWhatAnAgentHasToKnow(t *testing.T) {
 	for _, test := range []struct {
 		name            string
 		event           func()
-		young, released string
+		current, legacy string
 	}{
-		{"the first order is whole, even if there is nothing to do", func() {}, "[] 0 false []", "[] 0 false []"},
-		{"nothing is said twice", func() {}, "nothing", "nothing"},
+		{"the first order is a full list, even if empty", func() {}, "[] 0 false []", "[] 0 false []"},
+		{"no change sends nothing", func() {}, "nothing", "nothing"},
 		{"two tasks", func() { begin("A"); begin("B") }, "[A B] 0 true []", "[A B] 0 false []"},
-		{"one more", func() { begin("C") }, "[C] 0 true []", "[A B C] 0 false []"},
-		{"one has ended", func() { end("B") }, "[] 1 true []", "[A C] 1 false []"},
+		{"one more", func() { begin("C") }, "[C] 0 true []", "a third task"},
+		{"one has ended", func() { end("B") }, "[] 1 true []", "a task has ended"},
 		{
-			"an end was recorded", func() { young.confirmed, released.confirmed = []string{"b"}, []string{"b"} },
+			"an exit is confirmed", func() { current.confirmed, legacy.confirmed = []string{"b"}, []string{"b"} },
 			"[] 0 true [b]", "[A C] 0 false [b]",
 		},
 	} {
 		test.event()
-		if got := describe(young); got != test.young {
-			t.Errorf("%s: %s, want %s", test.name, got, test.young)
+		if got := describe(current); got != test.current {
+			t.Errorf("%s: %s, want %s", test.name, got, test.current)
 		}
-		if got := describe(released); got != test.released {
-			t.Errorf("%s, to an agent of the first release: %s, want %s", test.name, got, test.released)
+		if got := describe(legacy); got != test.legacy {
+			t.Errorf("%s, agent of the first release: got %s, want %s", test.name, got, test.legacy)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// TestRulesForEveryMethodAndRole has the whole table: what it does not allow is denied.
+// TestRulesForEveryMethodAndRole compares the permission matrix of all gRPC methods with a golden file.
 func TestRulesForEveryMethodAndRole(t *testing.T) {
 	const secret, path = "s", "testdata/rights.txt"
 	c, err := New(Config{ID: "a", Peers: []Peer{{ID: "a"}}, Token: secret}, Network{}, nil, nil, nil)
@@ -40,14 +40,14 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 	}
 	for method := range auth.Rules() {
 		if !slices.Contains(methods, method) {
-			t.Errorf("the rules have %s, which nobody answers", method)
+			t.Errorf("%s has a rule but no handler", method)
 		}
 	}
 	slices.Sort(methods)
 	for _, method := range methods {
 		r, known := auth.Rules()[method]
 		if !known && !strings.Contains(method, "nknown") {
-			t.Errorf("%s has no rule, so nobody may call it", method)
+			t.Errorf("%s has no rule, so every call is denied", method)
 		}
 		var machines []string
 		for name, token := range map[string]string{
@@ -60,7 +60,7 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 				machines = append(machines, name)
 			case name == "forged" || name == "none":
 				if code != codes.Unauthenticated {
-					t.Errorf("%s with a token that is %s: %v", method, name, err)
+					t.Errorf("%s with the token %s: got %v, want Unauthenticated", method, name, err)
 				}
 			case code != codes.PermissionDenied:
 				t.Errorf("%s by %s: %v", method, name, err)
@@ -70,7 +70,7 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			t.Errorf("%s without metadata: %v", method, err)
 		}
 		slices.Sort(machines)
-		least := func(caller func(rbac.Right) rbac.Caller) string {
+		minRole := func(caller func(rbac.Right) rbac.Caller) string {
 			for _, right := range []rbac.Right{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
 				if r.AllowsUser(caller(right)) {
 					return strings.ReplaceAll(right.String(), "none", "anybody")
@@ -79,15 +79,15 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			return "-"
 		}
 		fmt.Fprintf(&table, "%-64s %-24s %-10s %-10s %s\n", method, strings.Join(machines, " "),
-			least(func(r rbac.Right) rbac.Caller {
+			minRole(func(r rbac.Right) rbac.Caller {
 				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"vision": r}}
 			}),
-			least(func(r rbac.Right) rbac.Caller {
+			minRole(func(r rbac.Right) rbac.Caller {
 				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"speech": r}}
 			}),
-			least(func(r rbac.Right) rbac.Caller { return rbac.Caller{Name: "anna", Team: "vision", Everywhere: r} }))
+			minRole(func(r rbac.Right) rbac.Caller { return rbac.Caller{Name: "anna", Team: "vision", Everywhere: r} }))
 	}
-	if flag.Lookup("rewrite").Value.String() == "true" { // that of tracking_test.go
+	if flag.Lookup("rewrite").Value.String() == "true" { // The flag is defined in mlflow_test.go.
 		if err := os.WriteFile(path, []byte(table.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -98,10 +98,10 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 	}
 	for line := range strings.Lines(table.String()) {
 		if !strings.Contains(string(want), line) {
-			t.Errorf("%s has another line: %s", path, line)
+			t.Errorf("%s lacks the line: %s", path, line)
 		}
 	}
 	if table.String() != string(want) {
-		t.Errorf("go test ./coordinator -run %s -rewrite writes %s anew: look at each line that changes", t.Name(), path)
+		t.Errorf("run 'go test ./coordinator -run %s -rewrite' to regenerate %s, and review each changed line", t.Name(), path)
 	}
 }

@@ -61,7 +61,7 @@ type Peer = consensus.Peer
 // Storage is where a coordinator keeps its Raft log, votes and snapshots.
 type Storage = consensus.Storage
 
-// Restoring specifies from what Restore recovers a cluster, and into which coordinator.
+// Restoring specifies the source from which Restore recovers a cluster, and the coordinator that receives it.
 type Restoring = restore.Options
 
 // Restored describes the result of Restore.
@@ -74,54 +74,61 @@ func NewMemoryStorage() *Storage { return consensus.NewMemoryStorage() }
 // coordinator may be running.
 func Restore(ctx context.Context, r Restoring) (*Restored, error) { return restore.Run(ctx, r) }
 
-// CollectRaft registers the series of hashicorp/raft. They are global to the process, so call it once, before any
+// CollectRaft registers the metrics of hashicorp/raft. They are global to the process, so call it once, before any
 // Coordinator runs.
 func CollectRaft(registry prometheus.Registerer) error { return consensus.CollectRaft(registry) }
 
 // NodeToken returns the token of agents in the cluster with this secret.
 func NodeToken(secret string) string { return keyring.NodeToken(secret) }
 
-// Config says who this coordinator is.
+// Config configures a Coordinator.
 type Config struct {
 	// ID is this coordinator's name among Peers.
 	ID string
-	// Peers are the coordinators that found the cluster, this one included. Later the state knows who belongs to it.
+	// Peers lists the coordinators that bootstrap the cluster, including this one. Afterward, the replicated state
+	// defines the membership.
 	Peers []Peer
-	// Join has addresses of a cluster that this coordinator joins instead, if it has no log yet. Peers then holds itself alone.
+	// Join lists addresses of an existing cluster to join instead of bootstrapping, if this coordinator has no log yet.
+	// Peers then contains only this coordinator.
 	Join []string
 	// Directory holds the log and the snapshots.
 	Directory string
-	// Token is the cluster's secret: it opens everything that people may do, and the tokens of nodes and tasks follow from it.
+	// Token is the cluster secret. It grants all user permissions, and node and task tokens are derived from it.
 	Token string
-	// Storage is the URL of the blob store, to show it.
+	// Storage is the URL of the blob store, which is reported to clients and joining machines.
 	Storage string
-	// Credentials are the variables of the environment that open the blob store, for machines that join. Default: each has its own.
+	// Credentials holds the environment variables with blob store credentials that joining machines receive. By default
+	// each machine uses its own.
 	Credentials map[string]string
 	// Development is set for the cluster of 'weir dev', which runs as its only user: steps read buckets at any endpoint
 	// with that user's credentials until an admin chooses a mode.
 	Development bool
-	// Profile is "local" (elections after 1 s without a leader; the default) or "lan" (200 ms), for machines that coordinators
-	// do not share with other work.
+	// Profile selects the Raft timeouts: "local" (1 s election timeout; the default), or "lan" (200 ms) for
+	// coordinators on dedicated machines.
 	Profile string
-	// Lease is how long a silent node keeps its tasks, and a silent task its place while its step stands still. Default 10 s.
+	// Lease is how long a node may miss heartbeats before it is marked lost, and how long a task of a stalled step may
+	// be unreachable before it is replaced. Default: 10 s.
 	Lease time.Duration
-	// Keep is how long logs and checkpoints of ended runs stay. Default: a month; less than 0 means for ever.
+	// Keep is the retention period for the logs and checkpoints of finished runs. Default: 30 days. A negative value
+	// keeps them forever.
 	Keep time.Duration
-	// Numerics is the class of arithmetic of new runs, Version that of this program.
+	// Numerics is the numerics class of new runs, and Version is the version of this binary.
 	Numerics, Version string
-	// SignIn asks a provider of identities who people are; nil without one.
+	// SignIn is the OpenID Connect provider that authenticates users, or nil.
 	SignIn *oidc.Provider
-	// Listen is the host at which it listens for all but the log, such as 0.0.0.0 for every address of the machine. Default: that of its address.
+	// Listen is the host on which the gRPC and HTTP port listens, such as 0.0.0.0. It does not affect the Raft port.
+	// Default: the host of this peer's Address.
 	Listen string
-	// Hostnames are further names under which browsers and programs reach this coordinator, such as that of a proxy.
+	// Hostnames lists additional names by which clients reach this coordinator, such as that of a proxy.
 	Hostnames []string
-	// Certificate and Key are files with a certificate for a name that browsers know; empty for none. They are read again when they change.
+	// Certificate and Key are the optional paths of a TLS certificate that browsers trust, and of its key. The files
+	// are reloaded when they change.
 	Certificate, Key string
-	// Console has the files of the web console. Default: those of this program.
+	// Console holds the static files of the web console. Default: the files embedded in this binary.
 	Console fs.FS
-	// Registry takes the series of this coordinator. Default: none.
+	// Registry receives this coordinator's metrics. Default: none.
 	Registry prometheus.Registerer
-	// Faults are planned for this process; nil means none.
+	// Faults is the fault injection plan for this process, or nil.
 	Faults *fault.Plan
 }
 
@@ -147,45 +154,46 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Network is how a coordinator reaches the world. The zero value is TCP on the addresses of Config.
+// Network overrides how a coordinator listens and dials. The zero value uses TCP and the addresses in Config.
 type Network struct {
-	// Listener takes gRPC connections, RaftListener those of the other coordinators. Run closes both.
+	// Listener accepts gRPC and HTTP connections, and RaftListener accepts Raft connections. Run closes both.
 	Listener, RaftListener net.Listener
 	// Dial opens connections to the other coordinators.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Coordinator is one member of the control plane. Its exported methods may be called once each.
+// Coordinator is one member of the control plane. Run may be called only once.
 type Coordinator struct {
 	cfg      Config
 	self     Peer
 	network  Network
-	inMemory bool // New was given a Storage, so the index of runs is not on disk either
+	inMemory bool // New received a Storage, so the run index is kept in memory too
 	blobs    *blob.Watched
 	logger   *slog.Logger
 
-	ring      *keyring.Ring
-	certs     *keyring.Certificates
-	feed      *changefeed.Feed
-	store     *fsm.Store
-	node      *consensus.Node
-	auth      *auth.Authenticator
-	admission *auth.Admission
-	health    *health.Server
-	metrics   *metrics.Metrics
-	memory    retention.RunMemory
-	shelf     *series.Shelf  // caches the metrics of steps
-	histories *history.Shelf // caches the metrics that programs log
-	runs      *runs.Archive  // opened by Run
-	opened    atomic.Bool    // node and runs are open
+	ring         *keyring.Ring
+	certs        *keyring.Certificates
+	feed         *changefeed.Feed
+	store        *fsm.Store
+	node         *consensus.Node
+	auth         *auth.Authenticator
+	admission    *auth.Admission
+	health       *health.Server
+	metrics      *metrics.Metrics
+	memory       retention.RunMemory
+	seriesCache  *series.Shelf  // metrics of steps
+	historyCache *history.Shelf // metrics that programs log
+	runs         *runs.Archive  // opened by Run
+	opened       atomic.Bool    // set once node and runs are open
 
-	readers sync.WaitGroup // goroutines that read streams; they end with their handlers
+	readers sync.WaitGroup // stream readers started by receive
 
 	mu      sync.Mutex   // guards leading
-	leading *leaderState // nil while this coordinator does not lead
+	leading *leaderState // nil unless this coordinator is the leader
 }
 
-// New returns a coordinator. storage is where the log lives; nil means Config.Directory. Nothing is started before Run.
+// New returns a coordinator that keeps its Raft log in storage, or in Config.Directory if storage is nil. It starts no
+// goroutines.
 func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger *slog.Logger) (*Coordinator, error) {
 	if cfg.Profile == "" {
 		cfg.Profile = "local"
@@ -233,8 +241,8 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	nodeCfg := consensus.Config{Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
 	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
-	c.shelf = series.NewShelf(c.blobs, shelfBytes)
-	c.histories = history.NewShelf(c.blobs, historyBytes)
+	c.seriesCache = series.NewShelf(c.blobs, seriesCacheBytes)
+	c.historyCache = history.NewShelf(c.blobs, historyCacheBytes)
 	if cfg.Registry != nil {
 		if err := cfg.Registry.Register(stateCollector{c}); err != nil {
 			return nil, fmt.Errorf("coordinator: %w", err)
@@ -243,12 +251,12 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	return c, nil
 }
 
-// Run serves until ctx ends or the cluster has removed this coordinator, and then returns nil when everything that it started
-// has ended. Any error comes from the start: a port or the data directory is in use, the data is not readable, or a cluster
-// does not let this coordinator join.
+// Run serves until ctx is canceled or this coordinator is removed from the cluster. It then waits for its goroutines
+// and returns nil. It returns an error if a port or the data directory is in use, the data is unreadable or was written
+// by a newer release, or the cluster rejects its join request.
 //
-// There is one exception: if the disk of a leader hangs, Run returns at once with an error, and the process has to end: some of
-// what it started waits for the disk.
+// If the leader's disk hangs, Run returns an error without waiting, and the caller must exit the process: some
+// goroutines are still blocked on the disk.
 func (c *Coordinator) Run(ctx context.Context) error {
 	if err := c.listen(); err != nil {
 		return err
@@ -260,7 +268,8 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	case err := <-ended:
 		return err
 	case err := <-c.node.Stuck():
-		// While a thread waits for the disk, the system keeps the connections of an ended process open.
+		// Close the connections explicitly. The kernel keeps those of an exiting process open while one of its threads
+		// is blocked on the disk.
 		return errors.Join(err, c.network.Listener.Close())
 	}
 }
@@ -271,7 +280,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 		err = errors.Join(err, c.network.Listener.Close())
 		_ = c.network.RaftListener.Close() // Open may have closed it
 		if errors.Is(err, context.Canceled) {
-			return nil // while it asked a cluster to let it join
+			return nil // canceled while waiting to join
 		}
 		return err
 	}
@@ -294,9 +303,9 @@ func (c *Coordinator) run(ctx context.Context) error {
 	group.Go(func() error { c.node.Lead(ctx, c.runTerm); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
 	group.Go(func() error { c.memory.Run(ctx, c.store); return nil })
-	group.Go(func() error { c.followRuns(ctx); return nil })
+	group.Go(func() error { c.syncRunIndex(ctx); return nil })
 	group.Go(func() error { return c.certs.Run(ctx) })
-	group.Go(func() error { return c.followSecrets(ctx) })
+	group.Go(func() error { return c.watchSecretRotation(ctx) })
 	group.Go(func() error {
 		<-ctx.Done()
 		c.health.Shutdown()
@@ -311,7 +320,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 	return errors.Join(err, closeRaft(), c.runs.Close())
 }
 
-// listen opens what New did not get.
+// listen opens the listeners that were not passed to New.
 func (c *Coordinator) listen() (err error) {
 	if c.network.Listener == nil {
 		address := c.self.Address
@@ -332,9 +341,9 @@ func (c *Coordinator) listen() (err error) {
 
 func (c *Coordinator) newServer() *grpc.Server {
 	server := grpc.NewServer(
-		grpc.WaitForHandlers(true), grpc.NumStreamWorkers(auth.MaxCalls), // which keep their stacks, as large as calls need them
+		grpc.WaitForHandlers(true), grpc.NumStreamWorkers(auth.MaxCalls), // Reusing workers avoids growing a new stack per call.
 		grpc.MaxRecvMsgSize(control.MaxMessageBytes), grpc.MaxSendMsgSize(control.MaxMessageBytes),
-		// Ends the streams of processes that are gone or hang before a lease has passed.
+		// Keepalives close the streams of dead or hung processes before their lease expires.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 4 * time.Second, Timeout: 5 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.Creds(portmux.Credentials{}),
@@ -355,8 +364,8 @@ func (c *Coordinator) newServer() *grpc.Server {
 	return server
 }
 
-// openRuns opens the index of ended runs, beside the log. Where its file cannot be written, as on a full disk, it is in memory until the next
-// start: a coordinator has more to do than to list runs.
+// openRuns opens the index of finished runs in the data directory. If the file cannot be written, for example because
+// the disk is full, it uses an in-memory index until the next restart rather than fail to start.
 func (c *Coordinator) openRuns() (err error) {
 	path := ""
 	if !c.inMemory {
@@ -369,9 +378,9 @@ func (c *Coordinator) openRuns() (err error) {
 	return err
 }
 
-// followRuns keeps the index up to the state until ctx ends.
-func (c *Coordinator) followRuns(ctx context.Context) {
-	told := ""
+// syncRunIndex keeps the index of finished runs up to date with the run archive until ctx is canceled.
+func (c *Coordinator) syncRunIndex(ctx context.Context) {
+	lastProblem := ""
 	for ctx.Err() == nil {
 		var head runs.Head
 		c.store.View(func(m *state.Machine) { head.Number, head.Digest = m.Archive() })
@@ -379,33 +388,34 @@ func (c *Coordinator) followRuns(ctx context.Context) {
 		if err := c.runs.Follow(ctx, head); err != nil && ctx.Err() == nil {
 			problem = err.Error()
 		}
-		if problem != told && problem != "" {
+		if problem != lastProblem && problem != "" {
 			c.logger.Warn("the index of finished runs is lagging", "error", problem)
 		}
-		told = problem
+		lastProblem = problem
 		wait.Until(ctx, nil, time.Now().Add(retention.ArchiveInterval))
 	}
 }
 
-// followSecrets keeps the ring of this coordinator up to date until ctx ends, and lets the leader ask how far it is.
-func (c *Coordinator) followSecrets(ctx context.Context) error {
+// watchSecretRotation applies each step of a secret rotation to the keyring and certificates until ctx is canceled. It
+// publishes the completed steps through the health service, where the leader polls them.
+func (c *Coordinator) watchSecretRotation(ctx context.Context) error {
 	for ctx.Err() == nil {
-		var now *weirv1.SecretRotation
-		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { now = m.Rotation() })
-		news, err := c.ring.Apply(now)
+		var rotation *weirv1.SecretRotation
+		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Rotation() })
+		updated, err := c.ring.Apply(rotation)
 		if err != nil {
 			return err
 		}
-		if news {
+		if updated {
 			c.certs.Invalidate()
 			if err := c.certs.Renew(); err != nil {
 				return err
 			}
-			c.logger.Info("rotating the cluster secret", "step", now.Step, "authority", now.To)
+			c.logger.Info("rotating the cluster secret", "step", rotation.Step, "authority", rotation.To)
 		}
-		if now != nil {
-			for step := range now.Step {
-				c.health.SetServingStatus(control.SecretService(now.To, step+1), healthv1.HealthCheckResponse_SERVING)
+		if rotation != nil {
+			for step := range rotation.Step {
+				c.health.SetServingStatus(control.SecretService(rotation.To, step+1), healthv1.HealthCheckResponse_SERVING)
 			}
 		}
 		select {
@@ -416,17 +426,18 @@ func (c *Coordinator) followSecrets(ctx context.Context) error {
 	return nil
 }
 
-// Keep is how long the logs and checkpoints of an ended run stay if Config does not say: a month. That is long enough to look into what
-// went wrong in the last weeks, and to let it go on; a daily training takes some thirty times its own space.
+// Keep is the default of Config.Keep. A month leaves time to investigate and resume recent failures, and limits a daily
+// training job to about thirty times its own storage.
 const Keep = 30 * 24 * time.Hour
 
-// shelfBytes is the memory for series that somebody has looked at.
-const shelfBytes = 128 << 20
+// seriesCacheBytes is the size of the cache for step metrics.
+const seriesCacheBytes = 128 << 20
 
-// historyBytes is the memory for what programs have logged.
-const historyBytes = 256 << 20
+// historyCacheBytes is the size of the cache for metrics that programs log.
+const historyCacheBytes = 256 << 20
 
-// ServingToken returns what opens gateways for whoever has a token of people, which is that, or the secret of the cluster.
+// ServingToken returns the token to present to gateways. A user token is returned unchanged. Any other value is treated
+// as the cluster secret, from which the serving token is derived.
 func ServingToken(token string) string {
 	if _, err := pki.ParseToken(token); err == nil {
 		return token
@@ -434,14 +445,14 @@ func ServingToken(token string) string {
 	return keyring.Derive(token, "serving")
 }
 
-// Guard lets those look at this process who may look at the cluster.
+// Guard returns the access control for this process's telemetry endpoints. It requires the cluster-wide viewer role.
 func (c *Coordinator) Guard() *telemetry.Guard {
 	return &telemetry.Guard{Certificate: c.certs.GetCertificate, May: func(_ context.Context, token string) error {
-		who, ok := c.auth.Identify(token, time.Now())
-		if !ok || who.Role != auth.RoleUser {
+		identity, ok := c.auth.Identify(token, time.Now())
+		if !ok || identity.Role != auth.RoleUser {
 			return errors.New("the token is not valid in this cluster")
 		}
-		return who.Caller.LacksOverCluster(rbac.Viewer)
+		return identity.Caller.LacksOverCluster(rbac.Viewer)
 	}}
 }
 

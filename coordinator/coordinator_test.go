@@ -24,7 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// start runs one of three peers and returns how it is stopped.
+// start runs one coordinator of the cluster c1, c2, c3, and returns a function that stops it.
 func start(t *testing.T, network *memnet.Network, id, directory string, storage *coordinator.Storage) (stop func() error) {
 	t.Helper()
 	blobs, err := blob.Open(t.Context(), "file://"+t.TempDir())
@@ -59,8 +59,8 @@ func startWith(t *testing.T, network *memnet.Network, id, directory string, stor
 	return func() error { cancel(); running.Wait(); return err }
 }
 
-// safely connects as programs on other machines do, for requests whose addresses begin with http:// all the same.
-func safely(network *memnet.Network) func(ctx context.Context, _, address string) (net.Conn, error) {
+// tlsDialer returns a dial function that uses TLS, as remote clients must, even for http:// URLs.
+func tlsDialer(network *memnet.Network) func(ctx context.Context, _, address string) (net.Conn, error) {
 	dialer := pki.Dialer{Keys: pki.KeyringOf("secret"), Protocols: []string{"http/1.1"}, Dial: network.Dial}
 	return func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) }
 }
@@ -83,12 +83,12 @@ func leader(t *testing.T, network *memnet.Network) string {
 			return c.Id
 		}
 	}
-	t.Fatal("nobody leads")
+	t.Fatal("no coordinator is the leader")
 	return ""
 }
 
-// A coordinator has to end soon in every state that it can be in.
-func TestCoordinatorEndsSoon(t *testing.T) {
+// A coordinator must shut down promptly in every Raft state.
+func TestShutdownIsPrompt(t *testing.T) {
 	const soon = 8 * time.Second
 	stopSoon := func(t *testing.T, name string, stop func() error) {
 		t.Helper()
@@ -103,16 +103,16 @@ func TestCoordinatorEndsSoon(t *testing.T) {
 	t.Run("alone, without a quorum", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			stop := start(t, memnet.New(), "c1", "", coordinator.NewMemoryStorage())
-			<-time.After(10 * time.Second) // of virtual time, in which it fails to be elected
+			<-time.After(10 * time.Second) // virtual time, during which its elections fail
 			stopSoon(t, "candidate", stop)
 		})
 	})
-	t.Run("at once", func(t *testing.T) {
+	t.Run("immediately after start", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			stopSoon(t, "newcomer", start(t, memnet.New(), "c1", "", coordinator.NewMemoryStorage()))
 		})
 	})
-	t.Run("leader that is cut off", func(t *testing.T) {
+	t.Run("partitioned leader", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network := memnet.New()
 			stops := make(map[string]func() error)
@@ -130,10 +130,10 @@ func TestCoordinatorEndsSoon(t *testing.T) {
 	})
 }
 
-func TestDataDirectoryHasOneUser(t *testing.T) {
+func TestDataDirectoryIsLocked(t *testing.T) {
 	directory, network := t.TempDir(), memnet.New()
 	stop := start(t, network, "c1", directory, nil)
-	// A server that answers has the directory.
+	// Once the server responds, it holds the directory lock.
 	conn, err := network.Dial(t.Context(), "c1:1")
 	if err == nil {
 		_, err = io.WriteString(conn, "GET / HTTP/1.0\r\n\r\n")
@@ -154,7 +154,7 @@ func TestDataDirectoryHasOneUser(t *testing.T) {
 	}
 }
 
-func TestPortInUseIsNamed(t *testing.T) {
+func TestPortInUseIsReported(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -171,15 +171,15 @@ func TestPortInUseIsNamed(t *testing.T) {
 	}
 }
 
-// silent is a store that does not answer writes.
-type silent struct{ blob.Store }
+// hangingStore is a blob store whose Touch blocks until it is canceled.
+type hangingStore struct{ blob.Store }
 
-func (silent) Touch(ctx context.Context, _ string) (bool, error) {
+func (hangingStore) Touch(ctx context.Context, _ string) (bool, error) {
 	<-ctx.Done()
 	return false, context.Cause(ctx)
 }
 
-func TestCallersHearOfAStoreThatDoesNotAnswer(t *testing.T) {
+func TestUnresponsiveStoreIsReportedToCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		blobs, err := blob.Open(t.Context(), "file://"+t.TempDir())
@@ -187,7 +187,7 @@ func TestCallersHearOfAStoreThatDoesNotAnswer(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"c1", "c2", "c3"} {
-			stop := startWith(t, network, id, t.TempDir(), nil, silent{blobs})
+			stop := startWith(t, network, id, t.TempDir(), nil, hangingStore{blobs})
 			defer func() {
 				if err := stop(); err != nil {
 					t.Error(err)
@@ -204,9 +204,9 @@ func TestCallersHearOfAStoreThatDoesNotAnswer(t *testing.T) {
 		if err := os.WriteFile(file, []byte("x\n1\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
+		start := time.Now()
 		_, err = client.StoreData(t.Context(), cluster.Control(), []string{file}, nil)
-		if took := time.Since(began); err == nil || !strings.Contains(err.Error(), "is waiting for the blob store") || took > 2*time.Minute {
+		if took := time.Since(start); err == nil || !strings.Contains(err.Error(), "is waiting for the blob store") || took > 2*time.Minute {
 			t.Errorf("after %v: %v", took, err)
 		}
 	})

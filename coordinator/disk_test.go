@@ -22,44 +22,44 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// disk is storage that can hang and be full.
-type disk struct {
+// faultyDisk is Raft storage that can hang or run out of space.
+type faultyDisk struct {
 	*raft.InmemStore
-	turn chan error   // holds what the next write gets; nothing while the disk hangs
-	room atomic.Int64 // bytes that still fit; 0 for any number
+	result chan error   // holds the result of the next write; empty while the disk hangs
+	free   atomic.Int64 // free bytes; 0 for unlimited
 }
 
-func (d *disk) tryRoom(bytes int64) error {
-	if room := d.room.Load(); room > 0 && bytes > room {
+func (d *faultyDisk) checkSpace(bytes int64) error {
+	if free := d.free.Load(); free > 0 && bytes > free {
 		return syscall.ENOSPC
 	}
 	return nil
 }
 
-func newDisk() *disk {
-	d := &disk{InmemStore: raft.NewInmemStore(), turn: make(chan error, 1)}
-	d.turn <- nil
+func newFaultyDisk() *faultyDisk {
+	d := &faultyDisk{InmemStore: raft.NewInmemStore(), result: make(chan error, 1)}
+	d.result <- nil
 	return d
 }
 
-func (d *disk) write() error {
-	err := <-d.turn
-	d.turn <- err
+func (d *faultyDisk) write() error {
+	err := <-d.result
+	d.result <- err
 	return err
 }
 
-func (d *disk) hang() { <-d.turn }
+func (d *faultyDisk) hang() { <-d.result }
 
-func (d *disk) recover() { d.turn <- nil }
+func (d *faultyDisk) recover() { d.result <- nil }
 
-func (d *disk) fill(err error) {
-	<-d.turn
-	d.turn <- err
+func (d *faultyDisk) failWith(err error) {
+	<-d.result
+	d.result <- err
 }
 
-func (d *disk) StoreLogs(logs []*raft.Log) error {
+func (d *faultyDisk) StoreLogs(logs []*raft.Log) error {
 	for _, log := range logs {
-		if err := d.tryRoom(int64(len(log.Data))); err != nil {
+		if err := d.checkSpace(int64(len(log.Data))); err != nil {
 			return err
 		}
 	}
@@ -69,25 +69,25 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return d.InmemStore.StoreLogs(logs)
 }
 
-func (d *disk) SetUint64(key []byte, value uint64) error {
+func (d *faultyDisk) SetUint64(key []byte, value uint64) error {
 	if err := d.write(); err != nil {
 		return err
 	}
 	return d.InmemStore.SetUint64(key, value)
 }
 
-// ward is a cluster with disks that fail.
-type ward struct {
-	t       *testing.T
-	network *memnet.Network
-	disks   map[string]*disk
-	series  []*prometheus.Registry // of the coordinators
-	ends    map[string]chan error
-	client  *control.Client
+// diskCluster is a cluster whose coordinators run on faulty disks.
+type diskCluster struct {
+	t          *testing.T
+	network    *memnet.Network
+	disks      map[string]*faultyDisk
+	registries []*prometheus.Registry // one per coordinator
+	exits      map[string]chan error
+	client     *control.Client
 }
 
-func newWard(t *testing.T, size int) (w *ward, closeAll func()) {
-	w = &ward{t: t, network: memnet.New(), disks: make(map[string]*disk), ends: make(map[string]chan error)}
+func newDiskCluster(t *testing.T, size int) (w *diskCluster, closeAll func()) {
+	w = &diskCluster{t: t, network: memnet.New(), disks: make(map[string]*faultyDisk), exits: make(map[string]chan error)}
 	var peers []Peer
 	var addresses []string
 	for i := range size {
@@ -97,25 +97,25 @@ func newWard(t *testing.T, size int) (w *ward, closeAll func()) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	for _, peer := range peers {
-		d := newDisk()
+		d := newFaultyDisk()
 		listener, err := w.network.Listen(peer.Address)
 		raftListener, raftErr := w.network.Listen(peer.RaftAddress)
 		if err := errors.Join(err, raftErr); err != nil {
 			t.Fatal(err)
 		}
 		registry := prometheus.NewRegistry()
-		w.series = append(w.series, registry)
+		w.registries = append(w.registries, registry)
 		c, err := New(Config{ID: peer.ID, Peers: peers, Token: "s", Profile: "lan", Registry: registry},
 			Network{Listener: listener, RaftListener: raftListener, Dial: w.network.Host(peer.ID).Dial},
-			&Storage{Logs: d, Stable: d, Snapshots: raft.NewInmemSnapshotStore(), Canary: d.write, TryRoom: d.tryRoom}, nil, nil)
+			&Storage{Logs: d, Stable: d, Snapshots: raft.NewInmemSnapshotStore(), Canary: d.write, TryRoom: d.checkSpace}, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		end := make(chan error, 1)
-		w.disks[peer.ID], w.ends[peer.ID] = d, end
+		w.disks[peer.ID], w.exits[peer.ID] = d, end
 		go func() { // closeAll waits for it
 			end <- c.Run(ctx)
-			w.network.Isolate(peer.ID) // its process has ended
+			w.network.Isolate(peer.ID) // simulates the process exiting
 		}()
 	}
 	var err error
@@ -125,24 +125,24 @@ func newWard(t *testing.T, size int) (w *ward, closeAll func()) {
 	return w, func() {
 		w.client.Close()
 		cancel()
-		for _, end := range w.ends {
+		for _, end := range w.exits {
 			<-end
 		}
-		<-time.After(time.Minute) // in which ends what Run has left behind on a hung disk
+		<-time.After(time.Minute) // lets goroutines that were blocked on a hung disk exit
 	}
 }
 
-// unwritable counts the coordinators whose series say that they cannot write.
-func (w *ward) unwritable() (n int) {
+// unwritable counts the coordinators whose metrics report an unwritable log.
+func (w *diskCluster) unwritable() (n int) {
 	w.t.Helper()
-	for _, registry := range w.series {
+	for _, registry := range w.registries {
 		families, err := registry.Gather()
 		if err != nil {
 			w.t.Fatal(err)
 		}
 		i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "weir_coordinator_log_writable" })
 		if i < 0 {
-			w.t.Fatal("there is no weir_coordinator_log_writable")
+			w.t.Fatal("the metric weir_coordinator_log_writable is missing")
 		}
 		if families[i].GetMetric()[0].GetGauge().GetValue() == 0 {
 			n++
@@ -151,7 +151,7 @@ func (w *ward) unwritable() (n int) {
 	return n
 }
 
-func (w *ward) leader() string {
+func (w *diskCluster) leader() string {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
@@ -164,14 +164,14 @@ func (w *ward) leader() string {
 			return c.Id
 		}
 	}
-	w.t.Fatal("nobody leads")
+	w.t.Fatal("no coordinator is the leader")
 	return ""
 }
 
-func (w *ward) submit(patience time.Duration) error { return w.submitCommand("x", patience) }
+func (w *diskCluster) submit(timeout time.Duration) error { return w.submitCommand("x", timeout) }
 
-func (w *ward) submitCommand(command string, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+func (w *diskCluster) submitCommand(command string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	defer cancel()
 	_, err := w.client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{
 		Spec: "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [" + command + "]}}}}",
@@ -181,77 +181,78 @@ func (w *ward) submitCommand(command string, patience time.Duration) error {
 
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, closeAll := newWard(t, 3)
+		w, closeAll := newDiskCluster(t, 3)
 		defer closeAll()
 		leader := w.leader()
-		<-time.After(10 * time.Second) // in which it comes to know its disk
+		<-time.After(10 * time.Second) // lets the watchdog sample the write latency
 		w.disks[leader].hang()
-		began := time.Now()
+		start := time.Now()
 		if err := w.submit(time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the next leader wrote after %v", took)
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("the next leader committed after %v, want at most 1s", took)
 		}
-		err := <-w.ends[leader]
+		err := <-w.exits[leader]
 		if !errors.Is(err, consensus.ErrDiskHangs) {
-			t.Errorf("the leader ended with %v", err)
+			t.Errorf("the leader exited with %v, want ErrDiskHangs", err)
 		}
 		w.disks[leader].recover()
-		w.ends[leader] <- nil // for closeAll
+		w.exits[leader] <- nil // for closeAll
 	})
 }
 
 func TestFullDisksRecover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, closeAll := newWard(t, 3)
+		w, closeAll := newDiskCluster(t, 3)
 		defer closeAll()
-		// One full disk is in nobody's way.
+		// One full disk does not block the cluster.
 		leader := w.leader()
-		w.disks[leader].fill(syscall.ENOSPC)
+		w.disks[leader].failWith(syscall.ENOSPC)
 		if err := w.submit(10 * time.Second); err != nil {
 			t.Errorf("with one full disk: %v", err)
 		}
 		for _, d := range w.disks {
-			d.fill(syscall.ENOSPC)
+			d.failWith(syscall.ENOSPC)
 		}
 		if err := w.submit(10 * time.Second); err == nil {
-			t.Error("a run was accepted that nobody could write down")
+			t.Error("a run was accepted although all disks are full")
 		}
 		if n := w.unwritable(); n == 0 {
-			t.Error("no series says that disks are full")
+			t.Error("no metric reports a full disk")
 		}
 		for _, d := range w.disks {
-			d.fill(nil)
+			d.failWith(nil)
 		}
 		if err := w.submit(10 * time.Second); err != nil {
-			t.Errorf("with space again: %v", err)
+			t.Errorf("after freeing space: %v", err)
 		}
 		<-time.After(time.Minute)
 		if n := w.unwritable(); n > 0 {
-			t.Errorf("with space again %d coordinators say that they cannot write", n)
+			t.Errorf("after freeing space, %d coordinators report an unwritable log", n)
 		}
 	})
 }
 
-// A coordinator that is alone would be elected again and again as long as small entries fit, and nobody would learn why nothing gets on.
-func TestADiskWithRoomForLittleIsFull(t *testing.T) {
+// If small entries were still accepted, a single coordinator would be reelected endlessly and never report the full
+// disk.
+func TestNearlyFullDiskIsReportedAsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, closeAll := newWard(t, 1)
+		w, closeAll := newDiskCluster(t, 1)
 		defer closeAll()
 		w.leader()
-		w.disks["c1"].room.Store(2000)
+		w.disks["c1"].free.Store(2000)
 		if err := w.submitCommand(strings.Repeat("x", 3000), time.Second); err == nil {
-			t.Error("a run was accepted that nobody could write down")
+			t.Error("a run was accepted although it does not fit on the disk")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if _, err := w.client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{}); err == nil || !strings.Contains(err.Error(), "cannot write its Raft log: no space left on device") {
-			t.Errorf("who asks for the leader hears: %v", err)
+			t.Errorf("GetCluster: got %v, want an error about the full disk", err)
 		}
-		w.disks["c1"].room.Store(0)
+		w.disks["c1"].free.Store(0)
 		if err := w.submit(10 * time.Second); err != nil {
-			t.Errorf("with space again: %v", err)
+			t.Errorf("after freeing space: %v", err)
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// awaitFormat waits until a coordinator has the newest rules in force.
+// awaitFormat waits until a coordinator has applied the newest log format.
 func awaitFormat(ctx context.Context, c *Coordinator) error {
 	for ctx.Err() == nil {
 		var format uint32
@@ -30,7 +30,7 @@ func awaitFormat(ctx context.Context, c *Coordinator) error {
 	return context.Cause(ctx)
 }
 
-func TestNewRulesComeWhenAllCoordinatorsKnowThem(t *testing.T) {
+func TestFormatIsRaisedOnceAllCoordinatorsSupportIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -39,9 +39,9 @@ func TestNewRulesComeWhenAllCoordinatorsKnowThem(t *testing.T) {
 		p.start("a", 1)
 		p.start("b", 1)
 		_, leader := p.submit(ctx)
-		<-time.After(10 * time.Second) // of virtual time: c might run an older release
+		<-time.After(10 * time.Second) // virtual time; c is down and might run an older release
 		if leader.store.Format() != 1 {
-			t.Fatalf("format %d is in force, and c was not asked", leader.store.Format())
+			t.Fatalf("format %d is in force although c has not confirmed it", leader.store.Format())
 		}
 		p.start("c", 1)
 		for id, c := range p.running {
@@ -76,8 +76,8 @@ func TestOlderReleaseMayNotJoin(t *testing.T) {
 	})
 }
 
-// What a newer release has written ends a coordinator: in the log, and in a snapshot.
-func TestCoordinatorEndsBeforeWhatItCannotRead(t *testing.T) {
+// A coordinator exits when it reads an entry of a newer release, and again after a restart.
+func TestCoordinatorExitsOnNewerEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -101,10 +101,10 @@ func TestCoordinatorEndsBeforeWhatItCannotRead(t *testing.T) {
 		}
 		_, _ = c.node.Propose(ctx, &weirv1.Entry{Format: state.Format + 1})
 		if err := <-ended; !errors.Is(err, state.ErrNewer) {
-			t.Errorf("it ended with %v", err)
+			t.Errorf("Run returned %v, want ErrNewer", err)
 		}
 		if _, ended = run(); !errors.Is(<-ended, state.ErrNewer) {
-			t.Error("after a start it reads on")
+			t.Error("the coordinator skipped the newer entry after a restart")
 		}
 	})
 }

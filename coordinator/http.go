@@ -20,20 +20,20 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// routeAPIs passes requests of MLflow's clients to theirs, and all others to our own.
-func routeAPIs(own, clients http.Handler) http.Handler {
+// routeAPIs routes MLflow requests to mlflowAPI and all others to weirAPI.
+func routeAPIs(weirAPI, mlflowAPI http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for _, path := range append([]string{"/api/2.0/", "/api/3.0/"}, mlflow.Paths...) {
 			if strings.HasPrefix(r.URL.Path, path) {
-				clients.ServeHTTP(w, r)
+				mlflowAPI.ServeHTTP(w, r)
 				return
 			}
 		}
-		own.ServeHTTP(w, r)
+		weirAPI.ServeHTTP(w, r)
 	})
 }
 
-// hosts are the names and addresses under which people reach the coordinators, as far as the configuration says.
+// hosts returns the configured host names and addresses of the coordinators.
 func (c *Coordinator) hosts() []string {
 	hosts := slices.Clone(c.cfg.Hostnames)
 	for _, peer := range c.cfg.Peers {
@@ -44,7 +44,8 @@ func (c *Coordinator) hosts() []string {
 	return hosts
 }
 
-// serveHTTP answers programs without gRPC until ctx ends. Their requests become calls of whichever coordinator leads.
+// serveHTTP serves the console, the HTTP API and the MLflow API until ctx is canceled. Requests are forwarded to the
+// leader as gRPC calls.
 func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) error {
 	hosts := append(c.hosts(), c.certs.PublicNames()...)
 	addresses := []string{c.self.Address}
@@ -60,9 +61,9 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 		return err
 	}
 	defer client.Close()
-	// What browsers have been given follows from the secret of the cluster.
+	// Browser credentials derive from the cluster secret, so the handler is rebuilt when the secret rotates.
 	var handler atomic.Pointer[http.Handler]
-	renew := func() (changed <-chan struct{}) {
+	rebuild := func() (changed <-chan struct{}) {
 		changed = c.ring.Changed()
 		secret := c.ring.Current()
 		leader := auth.ForwardOrigin(client.Conn(), secret)
@@ -77,7 +78,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 		handler.Store(&next)
 		return changed
 	}
-	changed := renew()
+	changed := rebuild()
 	server := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load()).ServeHTTP(w, r) }),
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
@@ -92,10 +93,10 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 			select {
 			case <-ctx.Done():
 			case <-changed:
-				changed = renew()
+				changed = rebuild()
 			}
 		}
-		_ = server.Close() // nothing depends on how the connections end
+		_ = server.Close() // Errors from closing connections are irrelevant at shutdown.
 	})
 	err = server.Serve(listener)
 	if ctx.Err() != nil || errors.Is(err, http.ErrServerClosed) {
@@ -105,7 +106,8 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 	return err
 }
 
-// requireTLS refuses requests in clear from other machines, and leads browsers to the safe address.
+// requireTLS rejects plaintext requests from other machines if the cluster requires TLS. Browsers are redirected to
+// HTTPS.
 func (c *Coordinator) requireTLS(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {

@@ -23,7 +23,7 @@ steps:
   greet: {operator: command, with: {command: [echo, "${inputs.greeting}"]}}
 `
 
-// TestHTTP asks a follower, as a script does.
+// TestHTTP exercises the HTTP API through a follower.
 func TestHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
@@ -39,9 +39,9 @@ func TestHTTP(t *testing.T) {
 		if leader(t, network) == follower {
 			follower = "c2"
 		}
-		transport := &http.Transport{DialContext: safely(network)}
+		transport := &http.Transport{DialContext: tlsDialer(network)}
 		defer transport.CloseIdleConnections()
-		ask := func(method, path, body string, header ...string) (int, map[string]any) {
+		do := func(method, path, body string, header ...string) (int, map[string]any) {
 			t.Helper()
 			request, err := http.NewRequestWithContext(t.Context(), method, "http://"+follower+":1/api/v1"+path, strings.NewReader(body))
 			if err != nil {
@@ -59,52 +59,52 @@ func TestHTTP(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer response.Body.Close()
-			answer := make(map[string]any)
-			if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
+			reply := make(map[string]any)
+			if err := json.NewDecoder(response.Body).Decode(&reply); err != nil {
 				t.Fatalf("%s %s: %v", method, path, err)
 			}
-			return response.StatusCode, answer
+			return response.StatusCode, reply
 		}
 
 		spec, _ := json.Marshal(helloSpec)
 		submission := `{"spec": ` + string(spec) + `, "inputs": {"greeting": "hello"}}`
-		code, answer := ask("POST", "/runs", submission, "Idempotency-Key", "once")
-		run, _ := answer["run"].(map[string]any)
+		code, reply := do("POST", "/runs", submission, "Idempotency-Key", "once")
+		run, _ := reply["run"].(map[string]any)
 		if code != http.StatusOK || run["number"] != 1.0 || run["inputs"].(map[string]any)["greeting"] != "hello" {
-			t.Fatalf("%d %v", code, answer)
+			t.Fatalf("%d %v", code, reply)
 		}
-		if _, answer := ask("POST", "/runs", submission, "Idempotency-Key", "once"); answer["run"].(map[string]any)["id"] != run["id"] {
-			t.Error("a request that was repeated under its key had a second effect")
+		if _, reply := do("POST", "/runs", submission, "Idempotency-Key", "once"); reply["run"].(map[string]any)["id"] != run["id"] {
+			t.Error("a repeated request with the same idempotency key created a second run")
 		}
 		other := strings.Replace(submission, `"hello"}`, `"bye"}`, 1)
-		if code, answer := ask("POST", "/runs", other, "Idempotency-Key", "once"); code != http.StatusConflict {
-			t.Errorf("another request under that key: %d %v", code, answer)
+		if code, reply := do("POST", "/runs", other, "Idempotency-Key", "once"); code != http.StatusConflict {
+			t.Errorf("a different request with the same idempotency key: %d %v", code, reply)
 		}
-		if code, answer := ask("GET", "/runs?limit=5", ""); code != http.StatusOK || len(answer["runs"].([]any)) != 1 {
-			t.Errorf("%d %v", code, answer)
-		}
-
-		// Whoever looks in sees what goes on, and is helped to find it.
-		if _, answer := ask("GET", "/overview?since=2000-01-01T00:00:00Z", ""); answer["total"] != 1.0 || answer["total_running"] != 1.0 ||
-			answer["running"].([]any)[0].(map[string]any)["run"].(map[string]any)["workflow"] != "hello" {
-			t.Errorf("overview: %v", answer)
-		}
-		if _, answer := ask("GET", "/filter?text=hel", ""); answer["proposals"].([]any)[0].(map[string]any)["filter"] != "workflow = 'hello'" {
-			t.Errorf("proposals: %v", answer)
-		}
-		if _, answer := ask("GET", "/runs?summaries&columns=params.greeting&newest=1&order=number+desc", ""); answer["summaries"].([]any)[0].(map[string]any)["params"].(map[string]any)["greeting"] != "hello" {
-			t.Errorf("a list with a column: %v", answer)
-		}
-		if code, _ := ask("GET", "/runs?summaries&columns=greeting", ""); code != http.StatusBadRequest {
-			t.Errorf("a column that is no field: %d", code)
+		if code, reply := do("GET", "/runs?limit=5", ""); code != http.StatusOK || len(reply["runs"].([]any)) != 1 {
+			t.Errorf("%d %v", code, reply)
 		}
 
-		// A day of data is one request. Sent again, it is no second day.
+		// Overview, filter completion and list columns.
+		if _, reply := do("GET", "/overview?since=2000-01-01T00:00:00Z", ""); reply["total"] != 1.0 || reply["total_running"] != 1.0 ||
+			reply["running"].([]any)[0].(map[string]any)["run"].(map[string]any)["workflow"] != "hello" {
+			t.Errorf("overview: %v", reply)
+		}
+		if _, reply := do("GET", "/filter?text=hel", ""); reply["proposals"].([]any)[0].(map[string]any)["filter"] != "workflow = 'hello'" {
+			t.Errorf("proposals: %v", reply)
+		}
+		if _, reply := do("GET", "/runs?summaries&columns=params.greeting&newest=1&order=number+desc", ""); reply["summaries"].([]any)[0].(map[string]any)["params"].(map[string]any)["greeting"] != "hello" {
+			t.Errorf("a list with a column: %v", reply)
+		}
+		if code, _ := do("GET", "/runs?summaries&columns=greeting", ""); code != http.StatusBadRequest {
+			t.Errorf("unknown column: got status %d, want 400", code)
+		}
+
+		// Uploading the same data twice creates one version.
 		for range 2 {
-			code, answer := ask("PUT", "/data/clicks/monday.csv", "user,click\nu1,1\n")
-			version, _ := answer["version"].(map[string]any)
+			code, reply := do("PUT", "/data/clicks/monday.csv", "user,click\nu1,1\n")
+			version, _ := reply["version"].(map[string]any)
 			if code != http.StatusOK || version["version"] != 1.0 || version["bytes"] != 16.0 || !strings.Contains(fmt.Sprint(version["value"]), "monday.csv") {
-				t.Fatalf("%d %v", code, answer)
+				t.Fatalf("%d %v", code, reply)
 			}
 		}
 
@@ -116,32 +116,32 @@ func TestHTTP(t *testing.T) {
 		}{
 			{"no token", "GET", "/runs", "", []string{"Authorization", ""}, 401, "a token is required"},
 			{"a wrong token", "GET", "/runs", "", []string{"Authorization", "Bearer guess"}, 401, "not valid"},
-			{"a page that gave loopback its own name", "GET", "/runs", "", []string{"Host", "evil.example:7070"}, 421, "evil.example"},
-			{"a page of somebody else", "GET", "/runs", "", []string{"Origin", "http://evil.example"}, 403, "evil.example"},
-			{"a run that there is not", "GET", "/runs/99", "", nil, 404, "99"},
+			{"DNS rebinding", "GET", "/runs", "", []string{"Host", "evil.example:7070"}, 421, "evil.example"},
+			{"a cross-origin request", "GET", "/runs", "", []string{"Origin", "http://evil.example"}, 403, "evil.example"},
+			{"an unknown run", "GET", "/runs/99", "", nil, 404, "99"},
 			{"an unknown parameter", "GET", "/runs?limt=5", "", nil, 400, "unknown field limt"},
-			{"an unknown address", "GET", "/rums", "", nil, 404, "openapi.json"},
+			{"an unknown path", "GET", "/rums", "", nil, 404, "openapi.json"},
 			{"a mistake in the spec", "POST", "/runs", `{"spec_name": "a.yaml", "spec": "name: x"}`, nil, 400, "a.yaml:1:1: "},
 			{"a run that is too long", "POST", "/runs", `{"spec_name": "a.yaml", "spec": "` + strings.Repeat("#", 2<<20) + `"}`, nil, 400, "a.yaml has 2097152 bytes"},
 			{"a schedule that is too long", "POST", "/schedules", `{"run": {"spec": "` + strings.Repeat("#", 2<<20) + `"}}`, nil, 400, "the workflow has 2097152 bytes"},
 			{"a workflow that is too long", "POST", "/workflows/needs", `{"spec": "` + strings.Repeat("#", 2<<20) + `"}`, nil, 400, "the limit for a workflow is 1048576"},
 			{"a setting of a schedule without its step", "POST", "/schedules", `{"run": {"spec": ` + string(spec) + `, "settings": {"none.timeout": "1m"}}}`, nil, 400, "has no such step"},
-			{"data that is no JSON", "POST", "/versions", `{"version": {"kind": "data", "name": "clicks", "value": "/data/monday.csv"}}`, nil, 400, "/data/NAME/FILE"},
+			{"data that is not JSON", "POST", "/versions", `{"version": {"kind": "data", "name": "clicks", "value": "/data/monday.csv"}}`, nil, 400, "/data/NAME/FILE"},
 			{
-				"data that nobody has stored", "POST", "/versions",
+				"data that was not uploaded", "POST", "/versions",
 				`{"version": {"kind": "data", "name": "clicks", "value": "{\"$file\": \"a.csv\", \"bytes\": 1, \"object\": \"` + strings.Repeat("0", 64) + `\"}"}}`,
 				nil, 400, "not found; upload the file first",
 			},
 			{"data without a format", "PUT", "/data/clicks/.csv", "x", nil, 400, "invalid file name"},
 			{"no object", "POST", "/runs", `[]`, nil, 400, "not a JSON object"},
 		} {
-			code, answer := ask(c.method, c.path, c.body, c.header...)
-			if message, _ := answer["error"].(string); code != c.code || !strings.Contains(message, c.want) {
-				t.Errorf("%s: %d %v, want %d and %q", c.name, code, answer, c.code, c.want)
+			code, reply := do(c.method, c.path, c.body, c.header...)
+			if message, _ := reply["error"].(string); code != c.code || !strings.Contains(message, c.want) {
+				t.Errorf("%s: %d %v, want %d and %q", c.name, code, reply, c.code, c.want)
 			}
 		}
 
-		// Whoever watches hears of the end.
+		// The event stream reports the end of the run.
 		request, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+follower+":1/api/v1/runs/1/events", nil)
 		request.Header.Set("Authorization", "Bearer secret")
 		request.Header.Set("Accept", "text/event-stream")
@@ -164,8 +164,8 @@ func TestHTTP(t *testing.T) {
 		if first := next(); !strings.HasPrefix(first, "data: {") || !strings.Contains(first, `"state":"running"`) {
 			t.Errorf("the first event is %.200s", first)
 		}
-		if code, answer := ask("POST", "/runs/1/cancel", ""); code != http.StatusOK {
-			t.Errorf("%d %v", code, answer)
+		if code, reply := do("POST", "/runs/1/cancel", ""); code != http.StatusOK {
+			t.Errorf("%d %v", code, reply)
 		}
 		last := ""
 		for line := next(); line != "event: end"; line = next() {

@@ -26,16 +26,17 @@ import (
 	"github.com/weir-ml/weir/internal/wording"
 )
 
-// admit lets a call in. The context that it returns ends with the term if the call needs the leader.
+// admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that
+// needs the leader, the returned context carries the auth.Call and is canceled when the term ends.
 func (c *Coordinator) admit(ctx context.Context, method string, request any) (context.Context, context.CancelFunc, error) {
-	who, r, err := c.auth.Authorize(ctx, method)
+	identity, r, err := c.auth.Authorize(ctx, method)
 	t := c.currentLeader()
 	if err != nil {
-		if t == nil && c.auth.LeaderMayKnow(ctx, who) {
+		if t == nil && c.auth.LeaderMayKnow(ctx, identity) {
 			return nil, nil, consensus.Redirect(fmt.Sprintf("coordinator %s is not the leader and may not know this token yet", c.cfg.ID), "")
 		}
 		if t != nil {
-			t.auditor.RecordRefusal(ctx, who, method, request, err)
+			t.auditor.RecordRefusal(ctx, identity, method, request, err)
 		}
 		return nil, nil, err
 	}
@@ -45,52 +46,54 @@ func (c *Coordinator) admit(ctx context.Context, method string, request any) (co
 	if t == nil {
 		return nil, nil, c.notLeader()
 	}
-	ctx = auth.NewContext(context.WithValue(ctx, leaderStateKey{}, t), who, r, t.Term)
-	ctx, leave := t.Bind(ctx, who.Role == auth.RoleUser)
-	return ctx, leave, nil
+	ctx = auth.NewContext(context.WithValue(ctx, leaderStateKey{}, t), identity, r, t.Term)
+	ctx, release := t.Bind(ctx, identity.Role == auth.RoleUser)
+	return ctx, release, nil
 }
 
+// interceptUnary wraps a handler with authorization, admission control, ownership checks, error mapping, metrics and
+// auditing.
 func (c *Coordinator) interceptUnary(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
-	ctx, leave, err := c.admit(ctx, info.FullMethod, request)
+	ctx, release, err := c.admit(ctx, info.FullMethod, request)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	began := time.Now()
+	defer release()
+	start := time.Now()
 	if auth.CallOf(ctx).Term != nil {
 		done, ok := c.admission.Acquire(ctx)
 		if !ok && ctx.Err() != nil {
 			return nil, c.statusOf(ctx, context.Cause(ctx))
 		} else if !ok {
-			return nil, c.tooBusy()
+			return nil, c.overloadedError()
 		}
 		defer done()
 		if err := grpc.SetHeader(ctx, c.responseHeader()); err != nil {
 			return nil, err
 		}
 	}
-	watched, unwatch := c.watchStore(ctx, info.FullMethod, false)
+	watchedCtx, unwatch := c.watchStore(ctx, info.FullMethod, false)
 	defer unwatch()
-	working, stop := withDeadlineMargin(watched)
+	handlerCtx, stop := withDeadlineMargin(watchedCtx)
 	defer stop()
 	if t := auth.CallOf(ctx).Term; t != nil && t.Caller() != nil {
-		if err := leaderOf(ctx).owners.For(t).CheckRequest(working, request); err != nil {
-			return nil, c.statusOf(watched, err)
+		if err := leaderOf(ctx).owners.For(t).CheckRequest(handlerCtx, request); err != nil {
+			return nil, c.statusOf(watchedCtx, err)
 		}
 	}
-	response, err := handle(working, request)
+	response, err := handle(handlerCtx, request)
 	if err == nil {
-		err = expandResponse(working, response)
+		err = expandResponse(handlerCtx, response)
 	}
-	if err != nil && working.Err() != nil && watched.Err() == nil {
-		err = c.tooSlow()
+	if err != nil && handlerCtx.Err() != nil && watchedCtx.Err() == nil {
+		err = c.timeoutError()
 	} else {
-		err = c.statusOf(watched, err)
+		err = c.statusOf(watchedCtx, err)
 	}
-	c.metrics.ObserveRequest(info.FullMethod, began, err)
-	if who := auth.CallOf(ctx); who.Rule.Audited {
+	c.metrics.ObserveRequest(info.FullMethod, start, err)
+	if call := auth.CallOf(ctx); call.Rule.Audited {
 		leaderOf(ctx).auditor.RecordCall(ctx, info.FullMethod, request, response, err)
 	}
 	return response, err
@@ -99,15 +102,15 @@ func (c *Coordinator) interceptUnary(
 func (c *Coordinator) interceptStream(
 	server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler,
 ) error {
-	ctx, leave, err := c.admit(stream.Context(), info.FullMethod, nil)
+	ctx, release, err := c.admit(stream.Context(), info.FullMethod, nil)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer release()
 	ctx, done := c.auth.WatchPermissions(ctx)
 	defer done()
 	if auth.CallOf(ctx).Term != nil {
-		// Tells the client that it has found the leader.
+		// The header confirms to the client that it has reached the leader.
 		if err := stream.SendHeader(c.responseHeader()); err != nil {
 			return err
 		}
@@ -117,6 +120,7 @@ func (c *Coordinator) interceptStream(
 	return c.statusOf(ctx, handle(server, &admittedStream{stream, ctx, unwatch}))
 }
 
+// admittedStream is a server stream with the context from admit. It expands the responses that it sends.
 type admittedStream struct {
 	grpc.ServerStream
 	ctx          context.Context
@@ -126,7 +130,7 @@ type admittedStream struct {
 func (s *admittedStream) RecvMsg(message any) error {
 	err := s.ServerStream.RecvMsg(message)
 	if request, ok := message.(*weirv1.ReadLogsRequest); ok && request.GetFollow() {
-		s.unwatchStore() // A follower outlasts an outage, as the run does.
+		s.unwatchStore() // Following a log survives a store outage, as the run does.
 	}
 	return err
 }
@@ -140,7 +144,8 @@ func (s *admittedStream) SendMsg(message any) error {
 
 func (s *admittedStream) Context() context.Context { return s.ctx }
 
-// statusOf turns a handler's error into one for the wire. Whatever ended with the term is tried again at the next leader.
+// statusOf converts a handler's error to a gRPC status. A call that was interrupted by the end of the term becomes a
+// redirect, so the client retries it at the next leader.
 func (c *Coordinator) statusOf(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -160,15 +165,16 @@ func (c *Coordinator) statusOf(ctx context.Context, err error) error {
 	return c.encodeError(err)
 }
 
-// tooBusy sends a caller away and names this coordinator as the leader, so that package control comes back after a pause.
-func (c *Coordinator) tooBusy() error {
+// overloadedError returns a redirect to this same coordinator, which makes the client back off and retry.
+func (c *Coordinator) overloadedError() error {
 	return consensus.Redirect(fmt.Sprintf("coordinator %s is overloaded with requests", c.cfg.ID), c.self.Address)
 }
 
-// deadlineMargin is what is left of a caller's patience when a call is given up, so that the caller hears why.
+// deadlineMargin is how long before the caller's deadline a call is aborted, so that the caller receives the reason
+// instead of a bare timeout.
 const deadlineMargin = 250 * time.Millisecond
 
-// withDeadlineMargin returns a context that ends a moment before that of a call.
+// withDeadlineMargin shortens the deadline of ctx by deadlineMargin, unless there is none or it is already close.
 func withDeadlineMargin(ctx context.Context) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if left := time.Until(deadline); !ok || left < 4*deadlineMargin {
@@ -177,10 +183,10 @@ func withDeadlineMargin(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
 }
 
-// tooSlow says what keeps a call from being answered in time: most often the blob store.
-func (c *Coordinator) tooSlow() error {
-	if obstacle := c.blobs.Obstacle(); obstacle != "" {
-		return consensus.Redirect(obstacle, c.self.Address)
+// timeoutError returns a retryable error that explains why a call timed out. The usual cause is the blob store.
+func (c *Coordinator) timeoutError() error {
+	if reason := c.blobs.Obstacle(); reason != "" {
+		return consensus.Redirect(reason, c.self.Address)
 	}
 	return consensus.Redirect(fmt.Sprintf("coordinator %s is waiting for the blob store or for other coordinators", c.cfg.ID), c.self.Address)
 }
@@ -195,8 +201,8 @@ const (
 
 // failsWithStore reports whether a slow call is ended when the store does not respond. Calls of running programs wait
 // instead, so that an outage does not fail them. Predictions and most streams take long without needing the store.
-func failsWithStore(who auth.Call, method string, stream bool) bool {
-	if who.Term == nil || who.Role != auth.RoleUser || who.IsJob {
+func failsWithStore(call auth.Call, method string, stream bool) bool {
+	if call.Term == nil || call.Role != auth.RoleUser || call.IsJob {
 		return false
 	}
 	switch method {
@@ -219,9 +225,9 @@ func (c *Coordinator) watchStore(ctx context.Context, method string, stream bool
 	probing, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(probeStoreAfter, func() {
 		for probing.Err() == nil {
-			began := time.Now()
+			start := time.Now()
 			if err := gc.Probe(probing, c.blobs); errors.Is(err, gc.ErrUnavailable) {
-				if wait.Until(probing, nil, began.Add(storeGrace)); probing.Err() == nil {
+				if wait.Until(probing, nil, start.Add(storeGrace)); probing.Err() == nil {
 					fail(err)
 				}
 				return
@@ -311,7 +317,8 @@ func (c *Coordinator) encodeError(err error) error {
 	return status.Error(code, err.Error())
 }
 
-// responseHeader tells a client where all coordinators are.
+// responseHeader returns the metadata for the leader's responses: the coordinators' addresses, the store marker and,
+// during a secret rotation, the current authority.
 func (c *Coordinator) responseHeader() metadata.MD {
 	var addresses []string
 	c.store.View(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
@@ -327,21 +334,22 @@ func (c *Coordinator) responseHeader() metadata.MD {
 	return header
 }
 
-// maxExpandedBytes bounds what is put into an answer for programs that do not know of stored values.
+// maxExpandedBytes limits how much expandResponse adds to a response.
 const maxExpandedBytes = control.MaxMessageBytes * 3 / 4
 
-// expandResponse puts into an answer what is kept apart from the state, unless the caller has said that it needs none of it.
-func expandResponse(ctx context.Context, answer any) error {
+// expandResponse inlines the run details that are kept in the blob store instead of the state. Clients that do not need
+// them opt out with control.ShortKey.
+func expandResponse(ctx context.Context, response any) error {
 	t := auth.CallOf(ctx).Term
 	if t == nil || len(metadata.ValueFromIncomingContext(ctx, control.ShortKey)) > 0 {
 		return nil
 	}
 	var runs []*weirv1.Run
-	switch answer := answer.(type) {
+	switch response := response.(type) {
 	case interface{ GetRun() *weirv1.Run }:
-		runs = []*weirv1.Run{answer.GetRun()}
+		runs = []*weirv1.Run{response.GetRun()}
 	case interface{ GetRuns() []*weirv1.Run }:
-		runs = answer.GetRuns()
+		runs = response.GetRuns()
 	}
 	if err := ownership.CompleteRuns(ctx, t, runs, maxExpandedBytes); err != nil {
 		return fmt.Errorf("read run details: %w", err)

@@ -29,20 +29,20 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// jobCluster is three coordinators, whose logs and blob store lie below one folder.
+// jobCluster is three coordinators whose logs and blob store share one parent directory.
 type jobCluster struct {
 	t       *testing.T
 	ctx     context.Context
-	folder  string
+	dir     string
 	store   blob.Store
 	network *memnet.Network
 }
 
 func startJobCluster(t *testing.T) *jobCluster {
-	c := &jobCluster{t: t, folder: t.TempDir(), network: memnet.New()}
-	c.store = must(t)(blob.Open(t.Context(), "file://"+filepath.Join(c.folder, "store"))).(blob.Store)
+	c := &jobCluster{t: t, dir: t.TempDir(), network: memnet.New()}
+	c.store = must(t)(blob.Open(t.Context(), "file://"+filepath.Join(c.dir, "store"))).(blob.Store)
 	for _, id := range []string{"c1", "c2", "c3"} {
-		stop := startWith(t, c.network, id, filepath.Join(c.folder, id), nil, c.store)
+		stop := startWith(t, c.network, id, filepath.Join(c.dir, id), nil, c.store)
 		t.Cleanup(func() {
 			if err := stop(); err != nil {
 				t.Error(err)
@@ -71,12 +71,12 @@ func (c *jobCluster) client(token string) *control.Client {
 	return client
 }
 
-// person lets somebody into a team.
-func (c *jobCluster) person(name, team string, right weirv1.Right) weirv1.ControlClient {
+// user adds a user to a team and returns a client with the user's token.
+func (c *jobCluster) user(name, team string, right weirv1.Right) weirv1.ControlClient {
 	root := c.client("secret").Control()
-	_, _ = root.ChangeTeam(c.ctx, &weirv1.ChangeTeamRequest{Team: team}) // It may be there.
-	made := must(c.t)(root.CreateToken(c.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: right})).(*weirv1.CreateTokenResponse)
-	return c.client(made.Token).Control()
+	_, _ = root.ChangeTeam(c.ctx, &weirv1.ChangeTeamRequest{Team: team}) // It may already exist.
+	created := must(c.t)(root.CreateToken(c.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: right})).(*weirv1.CreateTokenResponse)
+	return c.client(created.Token).Control()
 }
 
 func batchJob(terms *weirv1.JobTerms) *weirv1.SubmitJobRequest {
@@ -85,27 +85,27 @@ func batchJob(terms *weirv1.JobTerms) *weirv1.SubmitJobRequest {
 	}}
 }
 
-func (c *jobCluster) change(who weirv1.ControlClient, id uint64, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
+func (c *jobCluster) change(client weirv1.ControlClient, id uint64, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
 	c.t.Helper()
-	answer := must(c.t)(who.ChangeJobs(c.ctx, &weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: id}}, Change: change})).(*weirv1.ChangeJobsResponse)
-	if len(answer.Refusals) == 0 {
+	response := must(c.t)(client.ChangeJobs(c.ctx, &weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: id}}, Change: change})).(*weirv1.ChangeJobsResponse)
+	if len(response.Refusals) == 0 {
 		return 0
 	}
-	return answer.Refusals[0].Cause
+	return response.Refusals[0].Cause
 }
 
 func TestJobsOfTeams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const value = "a-value-that-is-secret"
 		c, cancel := startJobCluster(t), &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}
-		ada, bob := c.person("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.person("bob", "vision", weirv1.Right_RIGHT_SUBMITTER)
-		olga, eve := c.person("olga", "vision", weirv1.Right_RIGHT_OPERATOR), c.person("eve", "speech", weirv1.Right_RIGHT_ADMIN)
+		ada, bob := c.user("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.user("bob", "vision", weirv1.Right_RIGHT_SUBMITTER)
+		olga, eve := c.user("olga", "vision", weirv1.Right_RIGHT_OPERATOR), c.user("eve", "speech", weirv1.Right_RIGHT_ADMIN)
 		request := batchJob(nil)
 		request.Spec.Requeue = proto.Bool(true)
 		request.Spec.Export, request.Environment = "ALL,KEY="+value, [][]byte{[]byte("KEY=" + value), []byte("WEIR_TOKEN=hers")}
 		must(t)(ada.SubmitJob(c.ctx, request))
 
-		// Only the node of the job can read its variables.
+		// Only the job's node can decrypt its environment variables.
 		node := must(t)(c.client(coordinator.NodeToken("secret")).Node(c.ctx)).(weirv1.NodeService_ConnectClient)
 		report := func(r *weirv1.NodeReport) { must(t)(nil, node.Send(r)) }
 		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: &weirv1.NodeHello{
@@ -117,14 +117,14 @@ func TestJobsOfTeams(t *testing.T) {
 		for len(order.GetTasks()) == 0 {
 			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
 		}
-		task, place := order.Tasks[0].TaskId, order.Tasks[0].Job
-		wrapped := must(t)(cas.In(c.store).Get(c.ctx, place.Spec.EnvironmentDigest, 1<<20)).([]byte)
-		if got := must(t)(vault.Unwrap(place.EnvironmentKey, wrapped)).([]byte); string(got) != "KEY="+value {
-			t.Errorf("the job gets %q", got)
+		task, job := order.Tasks[0].TaskId, order.Tasks[0].Job
+		wrapped := must(t)(cas.In(c.store).Get(c.ctx, job.Spec.EnvironmentDigest, 1<<20)).([]byte)
+		if got := must(t)(vault.Unwrap(job.EnvironmentKey, wrapped)).([]byte); string(got) != "KEY="+value {
+			t.Errorf("the job's environment is %q", got)
 		}
-		must(t)(nil, filepath.WalkDir(c.folder, func(path string, _ fs.DirEntry, err error) error {
-			if content, _ := os.ReadFile(path); bytes.Contains(content, []byte(value)) { // A folder has none.
-				t.Errorf("%s has the value", path)
+		must(t)(nil, filepath.WalkDir(c.dir, func(path string, _ fs.DirEntry, err error) error {
+			if content, _ := os.ReadFile(path); bytes.Contains(content, []byte(value)) { // Directories read as empty.
+				t.Errorf("%s contains the secret in plaintext", path)
 			}
 			return err
 		}))
@@ -133,67 +133,67 @@ func TestJobsOfTeams(t *testing.T) {
 		}}})
 		synctest.Wait()
 
-		// Only its owner gets to its nodes, and others change it as their rights allow.
-		for name, who := range map[string]weirv1.ControlClient{"ada": ada, "bob": bob, "olga": olga} {
-			watch := must(t)(who.WatchJob(c.ctx, &weirv1.WatchJobRequest{Id: 1})).(weirv1.Control_WatchJobClient)
+		// Only the owner receives the key to the job's nodes. Changes depend on the caller's role.
+		for name, client := range map[string]weirv1.ControlClient{"ada": ada, "bob": bob, "olga": olga} {
+			watch := must(t)(client.WatchJob(c.ctx, &weirv1.WatchJobRequest{Id: 1})).(weirv1.Control_WatchJobClient)
 			var seen *weirv1.WatchJobResponse
 			for seen.GetJob().GetState() != weirv1.JobState_JOB_STATE_RUNNING || name == "ada" && seen.Address == "" {
 				seen = must(t)(watch.Recv()).(*weirv1.WatchJobResponse)
 			}
-			if bytes.Equal(seen.Key, place.Key) != (name == "ada") {
-				t.Errorf("%s is told %v", name, seen)
+			if bytes.Equal(seen.Key, job.Key) != (name == "ada") {
+				t.Errorf("%s received %v; only the owner may get the key", name, seen)
 			}
 		}
 		longer := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, MoreTimeMs: 1000}
 		for what, causes := range map[string][2]weirv1.JobRefusal_Cause{
-			"a colleague cancels it":      {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
-			"another team cancels it":     {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
-			"its owner gives it longer":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
-			"its owner keeps its room":    {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: proto.Bool(false)}), weirv1.JobRefusal_CAUSE_DENIED},
-			"its owner gives it less":     {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
-			"an operator gives it longer": {c.change(olga, 1, longer), 0},
+			"a colleague cancels it":        {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
+			"another team cancels it":       {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
+			"its owner extends the limit":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner disables requeueing": {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: proto.Bool(false)}), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner lowers the limit":    {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
+			"an operator extends the limit": {c.change(olga, 1, longer), 0},
 		} {
 			if causes[0] != causes[1] {
 				t.Errorf("%s: %v, want %v", what, causes[0], causes[1])
 			}
 		}
-		_, ofOthers := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:1"}))
-		_, ofNone := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:9"}))
-		if ofOthers == nil || ofNone == nil || ofOthers.Error() != strings.ReplaceAll(ofNone.Error(), "9", "1") {
-			t.Errorf("a dependency tells of another team: %v, and else %v", ofOthers, ofNone)
+		_, otherTeamErr := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:1"}))
+		_, missingErr := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:9"}))
+		if otherTeamErr == nil || missingErr == nil || otherTeamErr.Error() != strings.ReplaceAll(missingErr.Error(), "9", "1") {
+			t.Errorf("a dependency reveals another team's job: got %v, but %v for a missing job", otherTeamErr, missingErr)
 		}
 
-		// The job acts for its owner, with Slurm's commands alone, and only while it lives.
-		itself := c.client(place.Token).Control()
-		if next := must(t)(itself.SubmitJob(c.ctx, batchJob(nil))).(*weirv1.SubmitJobResponse).Job; next.User != "ada" || next.Team != "vision" {
-			t.Errorf("it submits %v", next)
+		// The job's token acts as its owner, only for the Slurm methods, and only while the job runs.
+		jobClient := c.client(job.Token).Control()
+		if next := must(t)(jobClient.SubmitJob(c.ctx, batchJob(nil))).(*weirv1.SubmitJobResponse).Job; next.User != "ada" || next.Team != "vision" {
+			t.Errorf("the job submitted %v, want user ada in team vision", next)
 		}
-		if _, err := itself.CreateToken(c.ctx, &weirv1.CreateTokenRequest{}); status.Code(err) != codes.PermissionDenied {
-			t.Errorf("it makes a token: %v", err)
+		if _, err := jobClient.CreateToken(c.ctx, &weirv1.CreateTokenRequest{}); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("CreateToken with a job token: got %v, want PermissionDenied", err)
 		}
 		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_ENDED}}})
 		for len(order.GetConfirmed()) == 0 {
 			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
 		}
-		if _, err := itself.ListJobs(c.ctx, &weirv1.ListJobsRequest{}); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("after its end it lists jobs: %v", err)
+		if _, err := jobClient.ListJobs(c.ctx, &weirv1.ListJobsRequest{}); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("ListJobs after the job ended: got %v, want Unauthenticated", err)
 		}
 	})
 }
 
-func TestJobNamesNoContentAndItsScriptIsOfItsTeam(t *testing.T) {
+func TestJobScriptIsTeamScopedAndVariablesAreNotDigests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startJobCluster(t)
-		ada, eve := c.person("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.person("eve", "speech", weirv1.Right_RIGHT_SUBMITTER)
-		dan := c.person("dan", "default", weirv1.Right_RIGHT_SUBMITTER)
+		ada, eve := c.user("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.user("eve", "speech", weirv1.Right_RIGHT_SUBMITTER)
+		dan := c.user("dan", "default", weirv1.Right_RIGHT_SUBMITTER)
 		long := batchJob(nil)
 		long.Spec.Script = append(long.Spec.Script, bytes.Repeat([]byte("#"), batch.MaxScriptBytes-len(long.Spec.Script))...)
 		must(t)(ada.SubmitJob(c.ctx, long))
 		digest := cas.Digest(long.Spec.Script)
-		for name, who := range map[string]weirv1.ControlClient{"ada": ada, "dan": dan} {
-			found := must(t)(who.FindObjects(c.ctx, &weirv1.FindObjectsRequest{Digests: []string{digest}})).(*weirv1.FindObjectsResponse)
+		for name, client := range map[string]weirv1.ControlClient{"ada": ada, "dan": dan} {
+			found := must(t)(client.FindObjects(c.ctx, &weirv1.FindObjectsRequest{Digests: []string{digest}})).(*weirv1.FindObjectsResponse)
 			if has := len(found.Missing) == 0; has != (name == "ada") {
-				t.Errorf("%s has the script: %t", name, has)
+				t.Errorf("%s can find the script: %t", name, has)
 			}
 		}
 		request := batchJob(nil)
@@ -225,15 +225,15 @@ func TestRequestsThatNameManyJobs(t *testing.T) {
 		}
 
 		cancel.Jobs = slices.Repeat([]*weirv1.JobID{{Id: 1}}, 100_001)
-		_, ofChange := root.ChangeJobs(c.ctx, cancel)
-		_, ofList := root.ListJobs(c.ctx, &weirv1.ListJobsRequest{Jobs: cancel.Jobs})
-		if status.Code(ofChange) != codes.InvalidArgument || status.Code(ofList) != codes.InvalidArgument {
-			t.Errorf("too many are changed: %v, and listed: %v", ofChange, ofList)
+		_, changeErr := root.ChangeJobs(c.ctx, cancel)
+		_, listErr := root.ListJobs(c.ctx, &weirv1.ListJobsRequest{Jobs: cancel.Jobs})
+		if status.Code(changeErr) != codes.InvalidArgument || status.Code(listErr) != codes.InvalidArgument {
+			t.Errorf("too many jobs: ChangeJobs returned %v and ListJobs %v, want InvalidArgument", changeErr, listErr)
 		}
 	})
 }
 
-func TestJobsThatHaveLeftTheState(t *testing.T) {
+func TestArchivedJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 220
 		c := startJobCluster(t)
@@ -252,7 +252,7 @@ func TestJobsThatHaveLeftTheState(t *testing.T) {
 			if batches := must(t)(c.store.List(c.ctx, "runs/")).([]blob.Object); len(batches) > 0 {
 				break
 			}
-			time.Sleep(time.Minute) // on the clock of the test
+			time.Sleep(time.Minute) // virtual time
 		}
 		list := func(request *weirv1.ListJobsRequest) []*weirv1.Job {
 			return must(t)(root.ListJobs(c.ctx, request)).(*weirv1.ListJobsResponse).Jobs

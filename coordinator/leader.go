@@ -67,13 +67,13 @@ type leaderState struct {
 	adminService    *admin.Service
 }
 
-// runTerm leads until ctx ends, and returns when all loops of the term have returned.
+// runTerm acts as the leader until ctx is canceled, and then waits for all loops of the term.
 func (c *Coordinator) runTerm(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
 	deps := leader.Deps{Node: c.node, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger}
-	if c.blobs.Store != nil { // Some tests have none.
+	if c.blobs.Store != nil { // nil in some tests
 		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
 	}
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
@@ -110,11 +110,11 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.checkpoints = checkpointer.New(t, c.metrics)
 	l.routing = routing.New(t, c.store)
 	l.rollout = rollout.New(t, l.routing)
-	l.finder = lookup.NewFinder(t, l.obstacles, c.shelf, c.histories)
+	l.finder = lookup.NewFinder(t, l.obstacles, c.seriesCache, c.historyCache)
 	l.owners = ownership.NewRegistry(t, l.finder)
 	l.auditor = auth.NewAuditor(t)
 	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.obstacles, c.metrics)
-	tracker := tracking.New(t, l.finder, c.histories, c.feed)
+	tracker := tracking.New(t, l.finder, c.historyCache, c.feed)
 	cleanup := retention.New(t, c.store, l.finder, &c.memory)
 	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
 
@@ -144,7 +144,7 @@ func (c *Coordinator) leaderConfig() leader.Config {
 	}
 }
 
-// currentLeader returns the state of the current term, or nil if this coordinator does not lead.
+// currentLeader returns the state of the current term, or nil if this coordinator is not the leader.
 func (c *Coordinator) currentLeader() *leaderState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,43 +210,44 @@ func newControlService() controlService {
 }
 
 const (
-	// markerPrefix has an object of each leader, by its id.
+	// markerPrefix is the blob key prefix of the store markers, which are grouped by coordinator id.
 	markerPrefix = "cluster/"
-	// markerTimeout is how long a new leader waits for its first mark. Without it, nobody checks his store.
+	// markerTimeout is how long a new leader waits for its marker before it admits calls. Agents that connect earlier
+	// skip the check.
 	markerTimeout = 300 * time.Millisecond
 )
 
-// writeMarker writes an object of this term to the blob store, and names it to whoever connects: so an agent whose store is another one,
-// such as a folder that machines do not share, learns that before it takes work. It is written again if somebody deletes it. tried is closed after the
-// first try.
-func (l *leaderState) writeMarker(ctx context.Context, tried chan<- struct{}) {
-	if l.Blobs().Store == nil { // in tests that train nothing
-		close(tried)
+// writeMarker writes a randomly named object to the blob store, and responseHeader advertises its key. An agent that
+// cannot find the object uses a different store, such as an unshared directory, and detects this before it accepts
+// work. The marker is recreated periodically in case it is deleted. attempted is closed after the first attempt.
+func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}) {
+	if l.Blobs().Store == nil { // in tests without training jobs
+		close(attempted)
 		return
 	}
-	folder := markerPrefix + l.Config().ID + "/"
-	mark := folder + rand.Text()
-	for again := time.Duration(0); ctx.Err() == nil; {
+	prefix := markerPrefix + l.Config().ID + "/"
+	mark := prefix + rand.Text()
+	for delay := time.Duration(0); ctx.Err() == nil; {
 		_, err := l.Blobs().Create(ctx, mark, nil)
 		if err != nil {
 			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
-			again = min(max(2*again, wait.RetryInterval), retention.SweepInterval)
+			delay = min(max(2*delay, wait.RetryInterval), retention.SweepInterval)
 		} else {
 			l.storeMark.Store(&mark)
-			again = retention.SweepInterval
+			delay = retention.SweepInterval
 		}
-		if tried != nil {
-			close(tried)
-			tried = nil
-			l.deleteOldMarkers(ctx, folder, mark)
+		if attempted != nil {
+			close(attempted)
+			attempted = nil
+			l.deleteOldMarkers(ctx, prefix, mark)
 		}
-		wait.Until(ctx, nil, time.Now().Add(again))
+		wait.Until(ctx, nil, time.Now().Add(delay))
 	}
 }
 
-// deleteOldMarkers deletes those of this coordinator's earlier terms. What it leaves is a few bytes.
-func (l *leaderState) deleteOldMarkers(ctx context.Context, folder, mark string) {
-	objects, err := l.Blobs().List(ctx, folder)
+// deleteOldMarkers deletes the markers of this coordinator's earlier terms. It is best effort, since markers are empty.
+func (l *leaderState) deleteOldMarkers(ctx context.Context, prefix, mark string) {
+	objects, err := l.Blobs().List(ctx, prefix)
 	for _, object := range objects {
 		if object.Key != mark && err == nil {
 			err = l.Blobs().Delete(ctx, object.Key)
@@ -257,19 +258,21 @@ func (l *leaderState) deleteOldMarkers(ctx context.Context, folder, mark string)
 	}
 }
 
+// RunSummaries returns the summaries of changed runs for the change feed, at most changefeed.MaxRuns.
 func (l *leaderState) RunSummaries(ids map[string]bool) []*weirv1.RunSummary {
-	var foremost []*weirv1.Run
-	l.View(func(m *state.Machine) { foremost = m.Foremost(ids, changefeed.MaxRuns) })
-	if err := l.runs().AddLatestMetrics(l.Context(), foremost...); err != nil {
+	var top []*weirv1.Run
+	l.View(func(m *state.Machine) { top = m.Foremost(ids, changefeed.MaxRuns) })
+	if err := l.runs().AddLatestMetrics(l.Context(), top...); err != nil {
 		l.Logger().Debug("change feed update is missing logged metrics", "error", err)
 	}
-	list := make([]*weirv1.RunSummary, len(foremost))
-	for i, run := range foremost {
+	list := make([]*weirv1.RunSummary, len(top))
+	for i, run := range top {
 		list[i] = summary.Of(run)
 	}
 	return list
 }
 
+// RunProgress returns the progress of the given runs for the change feed.
 func (l *leaderState) RunProgress(ids []string) []*weirv1.RunProgress {
 	list := make([]*weirv1.RunProgress, len(ids))
 	l.View(func(m *state.Machine) {

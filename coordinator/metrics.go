@@ -13,73 +13,73 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// Series that are read from the state when somebody asks.
+// These metrics are computed from the state at scrape time.
 var (
-	isLeaderSeries = prometheus.NewDesc("weir_raft_is_leader", "1 if this coordinator is the leader, otherwise 0.", nil, nil)
-	runsSeries     = prometheus.NewDesc("weir_runs", "Unfinished runs. Reported by the leader only.", []string{"state"}, nil)
-	stepsSeries    = prometheus.NewDesc("weir_steps",
+	isLeaderDesc = prometheus.NewDesc("weir_raft_is_leader", "1 if this coordinator is the leader, otherwise 0.", nil, nil)
+	runsDesc     = prometheus.NewDesc("weir_runs", "Unfinished runs. Reported by the leader only.", []string{"state"}, nil)
+	stepsDesc    = prometheus.NewDesc("weir_steps",
 		"Steps of unfinished runs; queued steps are waiting for node capacity. Reported by the leader only.", []string{"state"}, nil)
-	nodesSeries  = prometheus.NewDesc("weir_nodes", "Nodes that have joined the cluster. Reported by the leader only.", []string{"state"}, nil)
-	wantedSeries = prometheus.NewDesc("weir_deployment_replicas_wanted",
+	nodesDesc           = prometheus.NewDesc("weir_nodes", "Nodes that have joined the cluster. Reported by the leader only.", []string{"state"}, nil)
+	desiredReplicasDesc = prometheus.NewDesc("weir_deployment_replicas_wanted",
 		"Desired replicas of a deployment. With more than 1000 deployments, only those with missing "+
 			"replicas are listed. Reported by the leader only.", []string{"deployment"}, nil)
-	readySeries = prometheus.NewDesc("weir_deployment_replicas_ready",
+	readyReplicasDesc = prometheus.NewDesc("weir_deployment_replicas_ready",
 		"Replicas of a deployment that have the model loaded. Reported by the leader only.", []string{"deployment"}, nil)
-	logWritableSeries = prometheus.NewDesc("weir_coordinator_log_writable",
+	logWritableDesc = prometheus.NewDesc("weir_coordinator_log_writable",
 		"0 while this coordinator cannot write its Raft log and commit changes, for example because its disk is full; otherwise 1.", nil, nil)
-	archiveLagSeries = prometheus.NewDesc("weir_log_archive_lag_seconds",
+	archiveLagDesc = prometheus.NewDesc("weir_log_archive_lag_seconds",
 		"Age of the oldest committed change that is not in the blob store yet, which a restore would lose. Reported by the leader only.", nil, nil)
-	hinderedSeries = prometheus.NewDesc("weir_tasks_hindered",
+	blockedTasksDesc = prometheus.NewDesc("weir_tasks_hindered",
 		"Tasks that are blocked, for example because the blob store is full. Reported by the leader only.", nil, nil)
 )
 
-// stateCollector makes series of the replicated state. All coordinators have it; the leader alone shows it, so that sums
-// count it once.
+// stateCollector is a Prometheus collector for the replicated state. Only the leader exports the cluster-wide metrics,
+// so that a sum over all coordinators counts each value once.
 type stateCollector struct{ *Coordinator }
 
 func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{isLeaderSeries, runsSeries, stepsSeries, nodesSeries, wantedSeries, readySeries, logWritableSeries, archiveLagSeries, hinderedSeries, nodeFaultSeries} {
+	for _, d := range []*prometheus.Desc{isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc, logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc} {
 		descriptions <- d
 	}
 }
 
-func (c stateCollector) Collect(series chan<- prometheus.Metric) {
+func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value int, labels ...string) {
-		series <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
 	writable := 1
 	if c.opened.Load() && c.node.DiskError() != nil {
 		writable = 0
 	}
-	gauge(logWritableSeries, writable)
+	gauge(logWritableDesc, writable)
 	t := c.currentLeader()
 	if t == nil {
-		gauge(isLeaderSeries, 0)
+		gauge(isLeaderDesc, 0)
 		return
 	}
-	gauge(isLeaderSeries, 1)
-	series <- prometheus.MustNewConstMetric(archiveLagSeries, prometheus.GaugeValue, t.LogArchiveStatus().Lag.Seconds())
+	gauge(isLeaderDesc, 1)
+	ch <- prometheus.MustNewConstMetric(archiveLagDesc, prometheus.GaugeValue, t.LogArchiveStatus().Lag.Seconds())
 	var census state.Census
 	c.store.View(func(m *state.Machine) { census = m.Census() })
 	for _, s := range []weirv1.RunState{weirv1.RunState_RUN_STATE_PENDING, weirv1.RunState_RUN_STATE_RUNNING} {
-		gauge(runsSeries, census.Runs[s], metrics.Label(s.String(), "RUN_STATE_"))
+		gauge(runsDesc, census.Runs[s], metrics.Label(s.String(), "RUN_STATE_"))
 	}
 	for _, s := range []weirv1.StepState{
 		weirv1.StepState_STEP_STATE_WAITING, weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING,
 	} {
-		gauge(stepsSeries, census.Steps[s], metrics.Label(s.String(), "STEP_STATE_"))
+		gauge(stepsDesc, census.Steps[s], metrics.Label(s.String(), "STEP_STATE_"))
 	}
-	gauge(nodesSeries, census.Connected, "connected")
-	gauge(nodesSeries, census.Lost, "lost")
-	collectNodeFaults(series, census.Unhealthy)
-	gauge(hinderedSeries, len(t.obstacles.Current().Tasks))
+	gauge(nodesDesc, census.Connected, "connected")
+	gauge(nodesDesc, census.Lost, "lost")
+	collectNodeFaults(ch, census.Unhealthy)
+	gauge(blockedTasksDesc, len(t.obstacles.Current().Tasks))
 	for name, replicas := range t.routing.ReplicaCounts() {
-		gauge(wantedSeries, replicas.Wanted, name)
-		gauge(readySeries, replicas.Ready, name)
+		gauge(desiredReplicasDesc, replicas.Wanted, name)
+		gauge(readyReplicasDesc, replicas.Ready, name)
 	}
 }
 
-// Checks say whether this coordinator can help its callers: whether it has its log, and knows who leads.
+// Checks returns the readiness checks: the Raft log is open, its disk is writable, and a leader is known.
 func (c *Coordinator) Checks() []telemetry.Check {
 	running := func() error {
 		if !c.opened.Load() {
@@ -107,12 +107,12 @@ func (c *Coordinator) Checks() []telemetry.Check {
 	}
 }
 
-var nodeFaultSeries = prometheus.NewDesc("weir_node_fault",
+var nodeFaultDesc = prometheus.NewDesc("weir_node_fault",
 	"1 for each connected node that fails a health probe. Reported by the leader only.", []string{"node", "probe", "quarantined", "reason"}, nil)
 
-func collectNodeFaults(series chan<- prometheus.Metric, unhealthy []*weirv1.Node) {
+func collectNodeFaults(ch chan<- prometheus.Metric, unhealthy []*weirv1.Node) {
 	for _, node := range unhealthy {
-		series <- prometheus.MustNewConstMetric(nodeFaultSeries, prometheus.GaugeValue, 1,
+		ch <- prometheus.MustNewConstMetric(nodeFaultDesc, prometheus.GaugeValue, 1,
 			node.Name, node.Fault.Probe, strconv.FormatBool(node.Quarantined), node.Fault.Reason)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// hashicorp/raft reports to whatever its build chose; that choice must be the one which CollectRaft listens to.
-func TestLeaderShowsItsStateAndRaft(t *testing.T) {
+// hashicorp/raft selects its metrics library by build tag, and CollectRaft must register with the same one.
+func TestLeaderExportsStateAndRaftMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		if err := coordinator.CollectRaft(registry); err != nil {
@@ -54,7 +54,7 @@ func TestLeaderShowsItsStateAndRaft(t *testing.T) {
 		}
 		expectLeader("0")
 		if reasons := notReady(); len(reasons) == 0 || reasons[0] != "log: the Raft log is not open yet" {
-			t.Errorf("before its start it lacks %q, want the log first", reasons)
+			t.Errorf("failed checks before Run: %q, want the log check first", reasons)
 		}
 
 		ctx, cancel := context.WithCancel(t.Context())
@@ -76,7 +76,7 @@ func TestLeaderShowsItsStateAndRaft(t *testing.T) {
 			"raft_commit_seconds", "raft_fsm_apply_seconds", "raft_boltdb_store_logs_seconds", "weir_nodes", "weir_runs", "weir_steps",
 		} {
 			if n, err := testutil.GatherAndCount(registry, name); err != nil || n == 0 {
-				t.Errorf("there is no %s: %v", name, err)
+				t.Errorf("metric %s is missing: %v", name, err)
 			}
 		}
 		cancel()

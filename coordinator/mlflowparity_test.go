@@ -9,23 +9,23 @@ import (
 	"testing/synctest"
 )
 
-// must sends a request to an endpoint of MLflow, and returns the response.
-func (c *tracked) must(method, endpoint, format string, args ...any) string {
+// must sends a request to an MLflow endpoint, requires status 200, and returns the response body.
+func (c *mlflowCluster) must(method, endpoint, format string, args ...any) string {
 	c.t.Helper()
-	code, response := c.ask(method, "/api/2.0/mlflow/"+endpoint, fmt.Sprintf(format, args...))
+	code, response := c.do(method, "/api/2.0/mlflow/"+endpoint, fmt.Sprintf(format, args...))
 	if code != http.StatusOK {
 		c.t.Fatalf("%s: %d %s", endpoint, code, response)
 	}
 	return response
 }
 
-func (c *tracked) createRun(name string, start int) string {
+func (c *mlflowCluster) createRun(name string, start int) string {
 	c.t.Helper()
-	return random.FindString(c.must("POST", "runs/create", `{"run_name": %q, "start_time": %d}`, name, start))
+	return volatile.FindString(c.must("POST", "runs/create", `{"run_name": %q, "start_time": %d}`, name, start))
 }
 
 // search returns the names of the runs of the default experiment that match, in order.
-func (c *tracked) search(filter, order string) string {
+func (c *mlflowCluster) search(filter, order string) string {
 	c.t.Helper()
 	var found struct {
 		Runs []struct {
@@ -47,9 +47,9 @@ func (c *tracked) search(filter, order string) string {
 
 func TestMLflowRegistersTheSameFilesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		run := c.createRun("first", 1)
-		if code, response := c.ask("PUT", "/api/2.0/mlflow-artifacts/artifacts/0/"+run+"/artifacts/model/w", "1"); code != http.StatusOK {
+		if code, response := c.do("PUT", "/api/2.0/mlflow-artifacts/artifacts/0/"+run+"/artifacts/model/w", "1"); code != http.StatusOK {
 			t.Fatal(response)
 		}
 		c.must("POST", "registered-models/create", `{"name": "m"}`)
@@ -59,7 +59,7 @@ func TestMLflowRegistersTheSameFilesAgain(t *testing.T) {
 			t.Errorf("second registration: %s", got)
 		}
 		// A transition that fails must not archive the version in production.
-		c.ask("POST", "/api/2.0/mlflow/model-versions/transition-stage", `{"name": "m", "version": "9", "stage": "Production", "archive_existing_versions": true}`)
+		c.do("POST", "/api/2.0/mlflow/model-versions/transition-stage", `{"name": "m", "version": "9", "stage": "Production", "archive_existing_versions": true}`)
 		if got := c.must("GET", "model-versions/get?name=m&version=1", ""); !strings.Contains(got, `"Production","description":"reviewed"`) {
 			t.Errorf("version 1: %s", got)
 		}
@@ -68,7 +68,7 @@ func TestMLflowRegistersTheSameFilesAgain(t *testing.T) {
 
 func TestMLflowSearchesByExactKeysAndStrings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		for i, run := range []struct{ name, metrics, version string }{
 			{"a", `{"key": "loss", "value": 0.4}, {"key": "val.loss", "value": 0.8}`, "2.50"},
 			{"b", `{"key": "val.loss", "value": 0.1}, {"key": "val.auc", "value": 0.9}`, "2.5"},
@@ -85,7 +85,7 @@ func TestMLflowSearchesByExactKeysAndStrings(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.must("POST", "experiments/create", `{"name": "other"}`)), &other); err != nil {
 			t.Fatal(err)
 		}
-		id := random.FindString(c.must("POST", "runs/create", `{"experiment_id": %q}`, other.ID))
+		id := volatile.FindString(c.must("POST", "runs/create", `{"experiment_id": %q}`, other.ID))
 		c.must("POST", "runs/log-metric", `{"run_id": %q, "key": "auc", "value": 1}`, id)
 
 		for _, q := range []struct{ filter, order, want string }{
@@ -107,7 +107,7 @@ func TestMLflowSearchesByExactKeysAndStrings(t *testing.T) {
 
 func TestMLflowNestsARunLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		study, trial := c.createRun("study", 1), c.createRun("trial", 2)
 		nest := func(child, parent string) {
 			c.must("POST", "runs/set-tag", `{"run_id": %q, "key": "mlflow.parentRunId", "value": %q}`, child, parent)
@@ -117,7 +117,7 @@ func TestMLflowNestsARunLater(t *testing.T) {
 			if got := c.search("tags.mlflow.parentRunId = '"+parent+"'", "name"); got != tagged {
 				t.Errorf("children by tag: got %q, want %q", got, tagged)
 			}
-			if _, got := c.ask("GET", "/api/v1/runs?summaries", ""); !strings.Contains(got, fmt.Sprintf(`"total":%d`, topLevel)) {
+			if _, got := c.do("GET", "/api/v1/runs?summaries", ""); !strings.Contains(got, fmt.Sprintf(`"total":%d`, topLevel)) {
 				t.Errorf("want %d runs without a parent: %s", topLevel, got)
 			}
 		}
@@ -128,7 +128,7 @@ func TestMLflowNestsARunLater(t *testing.T) {
 		c.must("POST", "runs/delete-tag", `{"run_id": %q, "key": "mlflow.parentRunId"}`, trial)
 		check(study, "", 2)
 
-		if code, got := c.ask("POST", "/api/v1/runs", `{"like": "1"}`); code != http.StatusBadRequest || !strings.Contains(got, "has no workflow") {
+		if code, got := c.do("POST", "/api/v1/runs", `{"like": "1"}`); code != http.StatusBadRequest || !strings.Contains(got, "has no workflow") {
 			t.Errorf("a new run from a logged one: %d %s", code, got)
 		}
 	})

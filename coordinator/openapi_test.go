@@ -61,7 +61,7 @@ func TestOpenAPIMatchesHandlers(t *testing.T) {
 			}()
 		}
 		address := "http://" + leader(t, network) + ":1"
-		transport := &http.Transport{DialContext: safely(network)}
+		transport := &http.Transport{DialContext: tlsDialer(network)}
 		defer transport.CloseIdleConnections()
 		send := func(method, path, body string) (code int, failure string) {
 			request, err := http.NewRequestWithContext(t.Context(), method, address+path, strings.NewReader(body))

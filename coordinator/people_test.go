@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// TestPeople lets an admin in, who lets in a colleague, who is cut off again.
-func TestPeople(t *testing.T) {
+// TestUserLifecycle creates an admin, who adds users with limited roles and then revokes a token.
+func TestUserLifecycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		for _, id := range []string{"c1", "c2", "c3"} {
@@ -58,71 +58,71 @@ func TestPeople(t *testing.T) {
 			t.Errorf("bob is %v, %v", me, err)
 		}
 		for what, err := range map[string]error{
-			"submits":               errorOf(bob.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec})),
-			"drains":                errorOf(bob.DrainNode(ctx, &weirv1.DrainNodeRequest{Node: "n1"})),
-			"makes a token for ada": errorOf(bob.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada"})),
-			"becomes an admin":      errorOf(bob.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision", Member: "bob", Right: weirv1.Right_RIGHT_ADMIN})),
-			"reads the trail":       errorOf(bob.ReadAudit(ctx, &weirv1.ReadAuditRequest{})),
+			"submits":                 errorOf(bob.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec})),
+			"drains":                  errorOf(bob.DrainNode(ctx, &weirv1.DrainNodeRequest{Node: "n1"})),
+			"creates a token for ada": errorOf(bob.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada"})),
+			"becomes an admin":        errorOf(bob.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision", Member: "bob", Right: weirv1.Right_RIGHT_ADMIN})),
+			"reads the audit log":     errorOf(bob.ReadAudit(ctx, &weirv1.ReadAuditRequest{})),
 		} {
 			if status.Code(err) != codes.PermissionDenied {
 				t.Errorf("a viewer %s: %v", what, err)
 			}
 		}
 		if _, err := bob.ListRuns(ctx, &weirv1.ListRunsRequest{}); err != nil {
-			t.Errorf("a viewer may not look: %v", err)
+			t.Errorf("a viewer cannot list runs: %v", err)
 		}
 
-		// Whoever may run workflows may not deploy by one.
+		// A submitter cannot use a workflow to deploy.
 		third, err := ada.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "eve", Team: "vision"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		eve := as(third.Token)
 		if _, err := eve.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec}); err != nil {
-			t.Errorf("a submitter may not run a workflow: %v", err)
+			t.Errorf("a submitter cannot run a workflow: %v", err)
 		}
 		deploying := helloSpec + "  serve: {operator: deploy, with: {name: hello, model: hello@1}}\n"
 		if _, err := eve.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: deploying}); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("a submitter deploys: %v", err)
 		}
 
-		// Whoever loses a token is cut off in the middle of a stream, and cannot come back.
-		news, err := bob.WatchChanges(ctx, &weirv1.WatchChangesRequest{})
+		// Revoking a token ends its open streams and rejects new calls.
+		changes, err := bob.WatchChanges(ctx, &weirv1.WatchChangesRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := news.Recv(); err != nil {
+		if _, err := changes.Recv(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := ada.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: second.About.Id}); err != nil {
 			t.Fatal(err)
 		}
 		for err = nil; err == nil; {
-			_, err = news.Recv()
+			_, err = changes.Recv()
 		}
 		if err == io.EOF || ctx.Err() != nil {
-			t.Errorf("the stream of a token that was removed ends with %v", err)
+			t.Errorf("the stream of a revoked token ended with %v", err)
 		}
 		if _, err := bob.GetCaller(ctx, &weirv1.GetCallerRequest{}); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("with a token that was removed: %v", err)
+			t.Errorf("with a revoked token: got %v, want Unauthenticated", err)
 		}
 
-		trail, err := ada.ReadAudit(ctx, &weirv1.ReadAuditRequest{})
-		if err != nil || trail.Damage != "" {
-			t.Fatalf("%v, %v", trail, err)
+		auditLog, err := ada.ReadAudit(ctx, &weirv1.ReadAuditRequest{})
+		if err != nil || auditLog.Damage != "" {
+			t.Fatalf("%v, %v", auditLog, err)
 		}
-		var told strings.Builder
-		for _, record := range trail.Records {
-			told.WriteString(record.Person + " " + record.Action + " " + record.Subject + " " + record.Problem + "\n")
+		var lines strings.Builder
+		for _, record := range auditLog.Records {
+			lines.WriteString(record.Person + " " + record.Action + " " + record.Subject + " " + record.Problem + "\n")
 		}
 		for _, want := range []string{"ada ChangeTeam team vision", "ada CreateToken team vision, person bob", "bob SubmitRun  requires the role submitter in team vision", "ada RemoveToken id " + second.About.Id} {
-			if !strings.Contains(told.String(), want) {
-				t.Errorf("the trail lacks %q:\n%s", want, told.String())
+			if !strings.Contains(lines.String(), want) {
+				t.Errorf("the audit log lacks %q:\n%s", want, lines.String())
 			}
 		}
 		for _, token := range []string{first.Token, second.Token} {
-			if _, secret, _ := strings.Cut(token, "."); strings.Contains(told.String(), secret[9:]) {
-				t.Error("the trail has a token")
+			if _, secret, _ := strings.Cut(token, "."); strings.Contains(lines.String(), secret[9:]) {
+				t.Error("the audit log contains a token")
 			}
 		}
 	})

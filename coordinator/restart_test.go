@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// peers is a cluster of three whose coordinators can be looked into.
+// peers is a cluster of three coordinators whose internals a test can inspect.
 type peers struct {
 	t       *testing.T
 	network *memnet.Network
@@ -44,7 +44,7 @@ func newPeers(t *testing.T) *peers {
 	return p
 }
 
-// start runs a coordinator; all listen on ports of their own, that of the log being one higher.
+// start runs a coordinator with its API on port and Raft on port+1.
 func (p *peers) start(id string, port int) {
 	p.t.Helper()
 	p.list = nil
@@ -80,7 +80,7 @@ func (p *peers) stopAll() {
 	}
 }
 
-// submit makes a run and returns the leader that answered.
+// submit submits a run, and returns it and the current leader.
 func (p *peers) submit(ctx context.Context) (*weirv1.Run, *Coordinator) {
 	p.t.Helper()
 	var addresses []string
@@ -92,7 +92,7 @@ func (p *peers) submit(ctx context.Context) (*weirv1.Run, *Coordinator) {
 		p.t.Fatal(err)
 	}
 	defer client.Close()
-	answer, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{
+	response, err := client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{
 		Spec: "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [x]}}}}",
 	})
 	if err != nil {
@@ -100,14 +100,14 @@ func (p *peers) submit(ctx context.Context) (*weirv1.Run, *Coordinator) {
 	}
 	for _, c := range p.running {
 		if c.currentTerm() != nil {
-			return answer.Run, c
+			return response.Run, c
 		}
 	}
-	p.t.Fatal("nobody leads")
+	p.t.Fatal("no coordinator is the leader")
 	return nil, nil
 }
 
-// awaitRun waits until a coordinator knows a run.
+// awaitRun waits until a coordinator's state contains a run.
 func awaitRun(ctx context.Context, c *Coordinator, id string) error {
 	for {
 		var err error
@@ -151,7 +151,7 @@ func TestCoordinatorThatMissedTheLogGetsASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if snapshots, err := p.storage[late].Snapshots.List(); err != nil || len(snapshots) == 0 {
-			t.Errorf("the run came without a snapshot: %v, %v", snapshots, err)
+			t.Errorf("the follower caught up without a snapshot: %v, %v", snapshots, err)
 		}
 	})
 }

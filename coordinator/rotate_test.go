@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-func TestAClusterChangesItsSecret(t *testing.T) {
+func TestClusterSecretRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -35,32 +35,32 @@ func TestAClusterChangesItsSecret(t *testing.T) {
 		}
 		defer client.Close()
 		if _, err := client.Control().RotateSecret(ctx, &weirv1.RotateSecretRequest{}); status.Code(err) != codes.FailedPrecondition {
-			t.Errorf("without an admin who gets in by another way than the old secret: %v", err)
+			t.Errorf("rotation without an admin token: got %v, want FailedPrecondition", err)
 		}
-		let := &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN}
-		if _, err := client.Control().CreateToken(ctx, let); err != nil {
+		adminToken := &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN}
+		if _, err := client.Control().CreateToken(ctx, adminToken); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := client.Control().SetSecret(ctx, &weirv1.SetSecretRequest{Name: "TOKEN", Value: []byte("hunter22")}); err != nil {
 			t.Fatal(err)
 		}
-		answer, err := client.Control().RotateSecret(ctx, &weirv1.RotateSecretRequest{})
+		response, err := client.Control().RotateSecret(ctx, &weirv1.RotateSecretRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for !leader.ring.HasApplied(&weirv1.SecretRotation{To: answer.Authority, Step: state.ForgetSecret}) {
+		for !leader.ring.HasApplied(&weirv1.SecretRotation{To: response.Authority, Step: state.ForgetSecret}) {
 			wait.Until(ctx, leader.ring.Changed(), time.Now().Add(time.Second))
 			if ctx.Err() != nil {
-				t.Fatalf("the change stands still: %v", secrets.CurrentRotation(leader.currentTerm()))
+				t.Fatalf("the rotation stalled: %v", secrets.CurrentRotation(leader.currentTerm()))
 			}
 		}
-		<-time.After(time.Second) // of virtual time: the others hear of it with the next heartbeat
+		<-time.After(time.Second) // virtual time; followers apply it after the next heartbeat
 		for id, c := range p.running {
-			if !slices.Equal(c.certs.Pins(), pki.Pins{pki.Digest(answer.Authority)}) || c.ring.Current() != leader.ring.Current() {
+			if !slices.Equal(c.certs.Pins(), pki.Pins{pki.Digest(response.Authority)}) || c.ring.Current() != leader.ring.Current() {
 				t.Errorf("coordinator %s trusts %v", id, c.certs.Pins())
 			}
 		}
-		// Whoever has the old secret still finds the cluster, and is refused there.
+		// A client with the old secret can still connect, but fails authentication.
 		if _, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("with the old secret: %v", err)
 		}
@@ -74,10 +74,10 @@ func TestAClusterChangesItsSecret(t *testing.T) {
 		}
 		use := state.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
 		if opened := secrets.Open(leader.currentTerm(), use); string(opened[0].Value) != "hunter22" {
-			t.Errorf("a stored secret has become %v", opened[0])
+			t.Errorf("a stored secret changed to %v", opened[0])
 		}
 		if leader.ring.SecretOfRun(before.Number) != "s" || leader.ring.SecretOfRun(before.Number+1) == "s" {
-			t.Error("gangs have other keys than when they began")
+			t.Error("existing runs must keep the old secret, and new runs must use the new one")
 		}
 	})
 }

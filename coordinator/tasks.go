@@ -26,27 +26,29 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// taskService serves workers, parameter servers and serving replicas.
+// taskService implements weirv1.TaskServiceServer for workers, parameter servers and serving replicas.
 type taskService struct {
 	weirv1.UnimplementedTaskServiceServer
 	*Coordinator
 }
 
+// Join serves the stream of one task: it sends the task's spec, assignments and liveness probes, and handles its
+// reports.
 func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	ctx := stream.Context()
 	l, caller := leaderOf(ctx), auth.CallOf(ctx)
 	reports := receive(s.Coordinator, ctx, func() (*weirv1.TaskReport, error) {
 		report, err := stream.Recv()
 		if err == nil {
-			l.liveness.Prober().RecordResponse(caller.TaskID) // now, since what it says may have to wait
+			l.liveness.Prober().RecordResponse(caller.TaskID) // on arrival, since handling may be delayed
 		}
 		return report, err
 	})
-	opening, err := firstMessage(ctx, reports)
+	first, err := firstMessage(ctx, reports)
 	if err != nil {
 		return err
 	}
-	hello := opening.GetHello()
+	hello := first.GetHello()
 	if hello.GetTaskId() != caller.TaskID {
 		return status.Errorf(codes.PermissionDenied, "the token is for task %s, not for task %q", caller.TaskID, hello.GetTaskId())
 	}
@@ -54,15 +56,15 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	l.liveness.Sessions().Open(caller.TaskID)
 	defer l.liveness.Sessions().Close(caller.TaskID)
 	defer l.obstacles.SetTask(caller.TaskID, "")
-	c := &taskSession{leaderState: l, taskID: caller.TaskID, send: stream.Send, leave: func() {}}
-	defer func() { c.leave() }()
-	planned, forget := l.faults.Register(caller.TaskID)
-	defer forget()
-	var line <-chan struct{}
+	c := &taskSession{leaderState: l, taskID: caller.TaskID, send: stream.Send, unregister: func() {}}
+	defer func() { c.unregister() }()
+	injected, unregisterFaults := l.faults.Register(caller.TaskID)
+	defer unregisterFaults()
+	var probes <-chan struct{}
 	if hello.Answers {
-		var hangUp func()
-		line, hangUp = c.liveness.Prober().Register(c.taskID)
-		defer hangUp()
+		var unregisterProbes func()
+		probes, unregisterProbes = c.liveness.Prober().Register(c.taskID)
+		defer unregisterProbes()
 	}
 	if err := c.recordJoin(ctx, hello); err != nil {
 		return err
@@ -74,17 +76,17 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 		}
 		select {
 		case <-changed:
-		case <-c.held:
+		case <-c.modelsChanged:
 			for _, order := range c.routing.Orders(c.taskID) {
 				if err := c.send(order); err != nil {
 					return err
 				}
 			}
-		case faults := <-planned:
+		case faults := <-injected:
 			if err := c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Fault{Fault: faults}}); err != nil {
 				return err
 			}
-		case <-line:
+		case <-probes:
 			c.liveness.Prober().RecordProbe(c.taskID)
 			if err := c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Ping{Ping: 1}}); err != nil {
 				return err
@@ -102,7 +104,7 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	}
 }
 
-// taskSession is one stream of a task: what it was told, and which of its reports wait for a receipt.
+// taskSession is the state of one task stream: what was sent to the task, and which of its reports are unacknowledged.
 type taskSession struct {
 	*leaderState
 	taskID string
@@ -110,25 +112,27 @@ type taskSession struct {
 
 	sent    state.Task
 	stopped bool
-	// held has a token when a process has to be told which models it shall hold; leave ends that.
-	held  <-chan struct{}
-	leave func()
-	// open are the reports that are not recorded yet, by number ascending.
-	open []openReport
-	// last is the highest number received, receipted the one that the task knows of.
-	last, receipted uint64
+	// modelsChanged signals that a serving process has new orders to load or unload models. unregister ends the
+	// subscription.
+	modelsChanged <-chan struct{}
+	unregister    func()
+	// pending holds the reports that cannot be acknowledged yet, in ascending order.
+	pending []pendingReport
+	// last is the highest report number received, and acked the highest acknowledged.
+	last, acked uint64
 }
 
-type openReport struct {
+// pendingReport is a checkpoint report whose acknowledgment is deferred.
+type pendingReport struct {
 	number uint64
-	// settled reports whether the receipt can be given.
+	// settled reports whether it can be acknowledged.
 	settled func(m *state.Machine) bool
 }
 
-// recordJoin records that the task has joined, unless the state knows that from an earlier stream.
+// recordJoin commits that the task has joined, unless an earlier stream already did.
 func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) error {
 	if hello.Frames = hello.Frames && c.Has(state.RulePools); hello.Frames {
-		c.held, c.leave = c.routing.Register(c.taskID)
+		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)
 	}
 	known := false
 	c.View(func(m *state.Machine) { known = m.Joined(hello) })
@@ -145,30 +149,31 @@ func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) e
 	return nil
 }
 
-// sendUpdates tells the task what is new for it and gives receipts. The channel is closed when it has to be called again.
+// sendUpdates sends acknowledgments and state changes to the task, or a stop order if the task is no longer desired.
+// The returned channel is closed when there may be more to send.
 func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{}, err error) {
-	var now state.Task
-	var wanted error
+	var current state.Task
+	var lookupErr error
 	changed = c.Watch(fsm.TaskTopic(c.taskID), func(m *state.Machine) {
-		now, wanted = m.Task(c.taskID)
-		for len(c.open) > 0 && c.open[0].settled(m) {
-			c.open = c.open[1:]
+		current, lookupErr = m.Task(c.taskID)
+		for len(c.pending) > 0 && c.pending[0].settled(m) {
+			c.pending = c.pending[1:]
 		}
 	})
-	// The receipt goes first: a task that ends must know that its outputs are safe.
-	orders := c.receipts()
-	if wanted != nil {
+	// Acknowledge before stopping: an exiting task must know that its outputs are committed.
+	orders := c.acks()
+	if lookupErr != nil {
 		if !c.stopped {
 			c.stopped = true
-			orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{Reason: wanted.Error()}}})
+			orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{Reason: lookupErr.Error()}}})
 		}
 	} else {
 		if c.sent.Spec == nil {
-			if now.Spec.Scope, err = c.scopeOfTask(ctx, now); err != nil {
+			if current.Spec.Scope, err = c.scopeOfTask(ctx, current); err != nil {
 				return nil, err
 			}
 		}
-		orders = append(orders, c.updates(now)...)
+		orders = append(orders, c.updates(current)...)
 	}
 	for _, order := range orders {
 		if err := c.send(order); err != nil {
@@ -181,60 +186,62 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 	return changed, nil
 }
 
-// receipts returns a receipt for all reports before the first that is still open.
-func (c *taskSession) receipts() []*weirv1.TaskOrder {
+// acks returns a cumulative acknowledgment of all reports before the first pending one, or nil if that was already
+// sent.
+func (c *taskSession) acks() []*weirv1.TaskOrder {
 	recorded := c.last
-	if len(c.open) > 0 {
-		recorded = c.open[0].number - 1
+	if len(c.pending) > 0 {
+		recorded = c.pending[0].number - 1
 	}
-	if recorded <= c.receipted {
+	if recorded <= c.acked {
 		return nil
 	}
-	c.receipted = recorded
+	c.acked = recorded
 	return []*weirv1.TaskOrder{{Order: &weirv1.TaskOrder_Received{Received: recorded}}}
 }
 
-// updates returns orders for everything that the task has not been told on this stream.
-func (c *taskSession) updates(now state.Task) []*weirv1.TaskOrder {
+// updates returns orders for the parts of current that have not been sent on this stream.
+func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 	var orders []*weirv1.TaskOrder
 	if c.sent.Spec == nil {
-		now.Spec.Token = keyring.TaskToken(c.Keyring().Current(), c.taskID)
-		if now.Spec.Role == weirv1.Role_ROLE_SERVE {
-			now.Spec.Doors = c.servingAccess()
+		current.Spec.Token = keyring.TaskToken(c.Keyring().Current(), c.taskID)
+		if current.Spec.Role == weirv1.Role_ROLE_SERVE {
+			current.Spec.Doors = c.servingAccess()
 		}
-		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: now.Spec}})
+		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: current.Spec}})
 	}
-	if now.Assignment != nil && !proto.Equal(now.Assignment, c.sent.Assignment) {
-		order := proto.CloneOf(now.Assignment)
+	if current.Assignment != nil && !proto.Equal(current.Assignment, c.sent.Assignment) {
+		order := proto.CloneOf(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
 		var number uint64
 		c.View(func(m *state.Machine) { number = m.RunNumber(run) })
 		order.Secret = keyring.GangSecret(c.Keyring().SecretOfRun(number), order.Training)
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: order}})
 	}
-	if !proto.Equal(now.Checkpoint, c.sent.Checkpoint) {
-		checkpoint := now.Checkpoint
+	if !proto.Equal(current.Checkpoint, c.sent.Checkpoint) {
+		checkpoint := current.Checkpoint
 		if checkpoint == nil {
-			checkpoint = new(weirv1.Checkpoint) // All were damaged.
+			checkpoint = new(weirv1.Checkpoint) // All checkpoints were damaged.
 		}
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: checkpoint}})
 	}
-	if now.Yield != nil && c.sent.Yield == nil {
-		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: now.Yield}})
+	if current.Yield != nil && c.sent.Yield == nil {
+		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: current.Yield}})
 	}
-	if now.Deployment != nil && !sameModel(now.Deployment, c.sent.Deployment) {
-		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: now.Deployment}})
+	if current.Deployment != nil && !sameModel(current.Deployment, c.sent.Deployment) {
+		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: current.Deployment}})
 	}
-	c.sent = now
+	c.sent = current
 	return orders
 }
 
-// sameModel reports whether two states of a deployment ask the same of a replica.
+// sameModel reports whether two states of a deployment require a replica to load the same model.
 func sameModel(a, b *weirv1.Deployment) bool {
 	return b != nil && a.Model == b.Model && a.Version == b.Version && a.Prefix == b.Prefix
 }
 
-// handleReport handles one report.
+// handleReport passes a report to the component that owns it. Outputs, yields, failures and serving states are
+// committed to the log.
 func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskReport) error {
 	c.Config().Faults.At(fault.ReportReceived, fault.Whenever)
 	if report.Number != 0 {
@@ -248,7 +255,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		}
 		return nil
 	case *weirv1.TaskReport_Pong:
-		return nil // The roll call has heard it.
+		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:
 		if !c.Has(state.RuleCopies) {
 			return nil
@@ -262,16 +269,16 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		c.obstacles.SetTask(c.taskID, r.Obstacle.GetReason())
 		return nil
 	case *weirv1.TaskReport_Part:
-		c.deferReceipt(report.Number, r.Part)
+		c.deferAck(report.Number, r.Part)
 		return c.checkpoints.AddPart(r.Part)
 	case *weirv1.TaskReport_Digest:
-		c.deferReceipt(report.Number, r.Digest)
+		c.deferAck(report.Number, r.Digest)
 		c.checkpoints.AddDigest(r.Digest)
 		return nil
 	case *weirv1.TaskReport_Damage:
 		return checkpointer.ReportDamage(ctx, c.Term, r.Damage)
 	case *weirv1.TaskReport_Outputs:
-		if !r.Outputs.GetOwnershipRecorded() { // The worker is of an earlier release.
+		if !r.Outputs.GetOwnershipRecorded() { // The worker runs an earlier release.
 			c.owners.For(c.Term).RecordOutputs(ctx, c.taskID, r.Outputs.GetOutputs())
 		}
 		delivery.Delivery = &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: r.Outputs.GetOutputs()}}
@@ -294,7 +301,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		return err
 	}
 	if result.Err != nil {
-		// Refused for good: the task learns from its next order that it is not wanted.
+		// The rejection is final. The task's next order stops it.
 		c.Logger().Info("task output rejected", "task", c.taskID, "error", result.Err)
 	} else if delivery.GetOutputs() != nil {
 		stepcache.Record(ctx, c.Term, c.taskID)
@@ -302,26 +309,27 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	return nil
 }
 
-// deferReceipt keeps the receipt of a report back until the checkpoint is committed or given up: a new leader needs it again.
-func (c *taskSession) deferReceipt(number uint64, r checkpointer.Report) {
+// deferAck withholds the acknowledgment of a report until its checkpoint is committed or abandoned. The task resends
+// unacknowledged reports, so a new leader can finish the checkpoint.
+func (c *taskSession) deferAck(number uint64, r checkpointer.Report) {
 	if number != 0 {
-		c.open = append(c.open, openReport{number, func(m *state.Machine) bool {
+		c.pending = append(c.pending, pendingReport{number, func(m *state.Machine) bool {
 			return m.CheckpointSettled(r.GetTraining(), r.GetLineage(), r.GetVersion())
 		}})
 	}
 }
 
-// received is a message of a stream, or the error that ended it.
+// received is a message from a stream, or the error that ended the stream.
 type received[M any] struct {
 	message M
 	err     error
 }
 
-// readAhead is how many messages wait for their handler. Then the stream waits too.
+// readAhead is how many messages are buffered for a handler. A full buffer applies backpressure to the stream.
 const readAhead = 64
 
-// receive reads a stream in a goroutine of its own, so that its handler can wait for other things too. The goroutine ends
-// when the handler has returned; the coordinator waits for it.
+// receive reads a stream in a new goroutine, so that the handler can select on other events too. The goroutine exits
+// when the handler returns, and Coordinator.Run waits for it.
 func receive[M any](c *Coordinator, ctx context.Context, recv func() (M, error)) <-chan received[M] {
 	messages := make(chan received[M], readAhead)
 	c.readers.Go(func() {
@@ -340,7 +348,7 @@ func receive[M any](c *Coordinator, ctx context.Context, recv func() (M, error))
 	return messages
 }
 
-// firstMessage waits for the message that opens a conversation.
+// firstMessage waits for the first message of a stream.
 func firstMessage[M any](ctx context.Context, messages <-chan received[M]) (M, error) {
 	select {
 	case r := <-messages:
@@ -351,7 +359,7 @@ func firstMessage[M any](ctx context.Context, messages <-chan received[M]) (M, e
 	}
 }
 
-// endOfStream returns nil if the other side has closed the stream in an orderly way.
+// endOfStream maps io.EOF, an orderly close by the peer, to nil.
 func endOfStream(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -359,9 +367,7 @@ func endOfStream(err error) error {
 	return err
 }
 
-// This file connects the leader to package scope, which limits work that is done for a team to the data of that team.
-
-// scopeOfTask returns what a worker or parameter server may reach; nil for a serving process.
+// scopeOfTask returns the team data that a worker or parameter server may access, or nil for a serving process.
 func (l *leaderState) scopeOfTask(ctx context.Context, task state.Task) (*weirv1.TaskScope, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
 	defer cancel()
@@ -375,10 +381,11 @@ func (l *leaderState) scopeOfTask(ctx context.Context, task state.Task) (*weirv1
 	return limits, nil
 }
 
-// servingAccess is what serving processes have to know: people ask them through gateways.
+// servingAccess returns the access rules for serving processes. It omits user tokens, because users' requests pass
+// through gateways.
 func (l *leaderState) servingAccess() *weirv1.Doors {
-	var doors *weirv1.Doors
-	l.View(func(m *state.Machine) { doors = routing.AccessRules(m, l.Keyring().ServingSecrets(), time.Now()) })
-	doors.Visitors = nil
-	return doors
+	var rules *weirv1.Doors
+	l.View(func(m *state.Machine) { rules = routing.AccessRules(m, l.Keyring().ServingSecrets(), time.Now()) })
+	rules.Visitors = nil
+	return rules
 }

@@ -24,118 +24,126 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// things are a run, and the name that a model, a data set, a workflow, a deployment and a schedule have together.
-type things struct{ run, name string }
+// resources names a run, and a model, dataset, workflow, deployment and schedule that share one name.
+type resources struct{ run, name string }
 
 const (
-	// plain says that a method is about no team.
-	noTeam = "it is about machines, people or storage"
-	ownNow = "it is about whoever calls"
+	// Reasons why a method is exempt.
+	noTeam     = "it concerns machines, users or storage"
+	callerOnly = "it concerns only the caller"
 )
 
-// askedByName has, for each method that takes the name of something, requests about it.
-var askedByName = map[string]func(of things) []proto.Message{
-	"GetRun":    func(of things) []proto.Message { return []proto.Message{&weirv1.GetRunRequest{Run: of.run}} },
-	"WatchRun":  func(of things) []proto.Message { return []proto.Message{&weirv1.WatchRunRequest{Run: of.run}} },
-	"CancelRun": func(of things) []proto.Message { return []proto.Message{&weirv1.CancelRunRequest{Run: of.run}} },
-	"RemoveRun": func(of things) []proto.Message { return []proto.Message{&weirv1.RemoveRunRequest{Run: of.run}} },
-	"RetryRun":  func(of things) []proto.Message { return []proto.Message{&weirv1.RetryRunRequest{Run: of.run}} },
-	"SetPriority": func(of things) []proto.Message {
+// namedRequests builds, for each method that takes a resource name, requests for the given resources.
+var namedRequests = map[string]func(of resources) []proto.Message{
+	"GetRun":    func(of resources) []proto.Message { return []proto.Message{&weirv1.GetRunRequest{Run: of.run}} },
+	"WatchRun":  func(of resources) []proto.Message { return []proto.Message{&weirv1.WatchRunRequest{Run: of.run}} },
+	"CancelRun": func(of resources) []proto.Message { return []proto.Message{&weirv1.CancelRunRequest{Run: of.run}} },
+	"RemoveRun": func(of resources) []proto.Message { return []proto.Message{&weirv1.RemoveRunRequest{Run: of.run}} },
+	"RetryRun":  func(of resources) []proto.Message { return []proto.Message{&weirv1.RetryRunRequest{Run: of.run}} },
+	"SetPriority": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.SetPriorityRequest{Run: of.run, Priority: weirv1.Priority_PRIORITY_LOW}}
 	},
-	"ListQueue": func(of things) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
-	"ScaleRun": func(of things) []proto.Message {
+	"ListQueue": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
+	"ScaleRun": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ScaleRunRequest{Run: of.run, Workers: 2}}
 	},
-	"PlanFaults": func(of things) []proto.Message {
+	"PlanFaults": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.PlanFaultsRequest{Run: of.run, Faults: []*weirv1.Fault{{Role: weirv1.Role_ROLE_PS, Version: 1}}}}
 	},
-	"LabelRun": func(of things) []proto.Message {
+	"LabelRun": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.LabelRunRequest{Run: of.run, Note: proto.String("mine")}}
 	},
-	"ShowTimes":    func(of things) []proto.Message { return []proto.Message{&weirv1.ShowTimesRequest{Run: of.run}} },
-	"ReadLogs":     func(of things) []proto.Message { return []proto.Message{&weirv1.ReadLogsRequest{Run: of.run}} },
-	"ExplainRun":   func(of things) []proto.Message { return []proto.Message{&weirv1.ExplainRunRequest{Run: of.run}} },
-	"ReadLogLines": func(of things) []proto.Message { return []proto.Message{&weirv1.ReadLogLinesRequest{Run: of.run}} },
-	"SearchLog": func(of things) []proto.Message {
+	"ShowTimes":    func(of resources) []proto.Message { return []proto.Message{&weirv1.ShowTimesRequest{Run: of.run}} },
+	"ReadLogs":     func(of resources) []proto.Message { return []proto.Message{&weirv1.ReadLogsRequest{Run: of.run}} },
+	"ExplainRun":   func(of resources) []proto.Message { return []proto.Message{&weirv1.ExplainRunRequest{Run: of.run}} },
+	"ReadLogLines": func(of resources) []proto.Message { return []proto.Message{&weirv1.ReadLogLinesRequest{Run: of.run}} },
+	"SearchLog": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.SearchLogRequest{Run: of.run, Text: "a"}}
 	},
-	"ListPoints": func(of things) []proto.Message { return []proto.Message{&weirv1.ListPointsRequest{Run: of.run}} },
-	"ReadEvents": func(of things) []proto.Message { return []proto.Message{&weirv1.ReadEventsRequest{Run: of.run}} },
-	"ListCurves": func(of things) []proto.Message {
+	"ListPoints": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListPointsRequest{Run: of.run}} },
+	"ReadEvents": func(of resources) []proto.Message { return []proto.Message{&weirv1.ReadEventsRequest{Run: of.run}} },
+	"ListCurves": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ListCurvesRequest{Runs: []string{of.run}}}
 	},
-	"CompareRuns": func(of things) []proto.Message {
+	"CompareRuns": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.CompareRunsRequest{Runs: []string{of.run, of.run}}}
 	},
-	"ListCheckpoints": func(of things) []proto.Message { return []proto.Message{&weirv1.ListCheckpointsRequest{Run: of.run}} },
-	"ReadFile": func(of things) []proto.Message {
+	"ListCheckpoints": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ListCheckpointsRequest{Run: of.run}}
+	},
+	"ReadFile": func(of resources) []proto.Message {
 		return []proto.Message{
 			&weirv1.ReadFileRequest{Run: of.run, Output: "greet.table"}, &weirv1.ReadFileRequest{Model: of.name + "@1"},
 			&weirv1.ReadFileRequest{Deployment: of.name}, &weirv1.ReadFileRequest{Artifact: of.run + "/plot.png"},
 		}
 	},
-	"SubmitRun": func(of things) []proto.Message {
+	"SubmitRun": func(of resources) []proto.Message {
 		return []proto.Message{
 			&weirv1.SubmitRunRequest{Like: of.run}, &weirv1.SubmitRunRequest{Base: of.run}, &weirv1.SubmitRunRequest{Base: of.name + "@1"},
 			&weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", of.name, 1)},
 		}
 	},
-	"CheckWorkflow": func(of things) []proto.Message {
+	"CheckWorkflow": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.CheckWorkflowRequest{Base: of.run}, &weirv1.CheckWorkflowRequest{Spec: strings.Replace(readerSpec, "NAME", of.name, 1)}}
 	},
-	"ListModels": func(of things) []proto.Message { return []proto.Message{&weirv1.ListModelsRequest{Model: of.name}} },
-	"DescribeModel": func(of things) []proto.Message {
+	"ListModels": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListModelsRequest{Model: of.name}} },
+	"DescribeModel": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.DescribeModelRequest{Model: of.name}, &weirv1.DescribeModelRequest{Model: of.name + "@1"}}
 	},
-	"Predict": func(of things) []proto.Message {
+	"Predict": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.PredictRequest{Model: of.name, Records: []string{`{"x":1}`}}}
 	},
-	"ListVersions": func(of things) []proto.Message {
+	"ListVersions": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ListVersionsRequest{Kind: "data", Name: of.name}}
 	},
-	"InspectData": func(of things) []proto.Message {
+	"InspectData": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.InspectDataRequest{Data: of.name + "@1"}}
 	},
-	"ProposeWorkflow": func(of things) []proto.Message {
+	"ProposeWorkflow": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ProposeWorkflowRequest{Data: of.name + "@1"}}
 	},
-	"ListDeployments": func(of things) []proto.Message { return []proto.Message{&weirv1.ListDeploymentsRequest{Name: of.name}} },
-	"ShowDeployment":  func(of things) []proto.Message { return []proto.Message{&weirv1.ShowDeploymentRequest{Name: of.name}} },
-	"ListLoad":        func(of things) []proto.Message { return []proto.Message{&weirv1.ListLoadRequest{Name: of.name}} },
-	"ShowRecords":     func(of things) []proto.Message { return []proto.Message{&weirv1.ShowRecordsRequest{Name: of.name}} },
-	"DeleteDeployment": func(of things) []proto.Message {
+	"ListDeployments": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ListDeploymentsRequest{Name: of.name}}
+	},
+	"ShowDeployment": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ShowDeploymentRequest{Name: of.name}}
+	},
+	"ListLoad":    func(of resources) []proto.Message { return []proto.Message{&weirv1.ListLoadRequest{Name: of.name}} },
+	"ShowRecords": func(of resources) []proto.Message { return []proto.Message{&weirv1.ShowRecordsRequest{Name: of.name}} },
+	"DeleteDeployment": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.DeleteDeploymentRequest{Name: of.name}}
 	},
-	"ChangeDeployment": func(of things) []proto.Message {
+	"ChangeDeployment": func(of resources) []proto.Message {
 		return []proto.Message{
 			&weirv1.ChangeDeploymentRequest{Name: of.name, Action: weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK},
 			&weirv1.ChangeDeploymentRequest{Name: of.name, Action: weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE, Replicas: "0"},
 		}
 	},
-	"Deploy": func(of things) []proto.Message {
+	"Deploy": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.DeployRequest{Deployments: []string{`{"model":"` + of.name + `@1"}`}}}
 	},
-	"RemoveVersion": func(of things) []proto.Message {
+	"RemoveVersion": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.RemoveVersionRequest{Kind: "data", Name: of.name, Version: 1}, &weirv1.RemoveVersionRequest{Kind: "model", Name: of.name, Version: 1}}
 	},
-	"SetAlias": func(of things) []proto.Message {
+	"SetAlias": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.SetAliasRequest{Kind: "data", Name: of.name, Alias: "best", Version: 1}, &weirv1.SetAliasRequest{Kind: "model", Name: of.name, Alias: "best", Version: 1}}
 	},
-	"ShareName": func(of things) []proto.Message {
+	"ShareName": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ShareNameRequest{Kind: "model", Name: of.name, Team: "default"}}
 	},
-	"ListSchedules": func(of things) []proto.Message { return []proto.Message{&weirv1.ListSchedulesRequest{Name: of.name}} },
-	"ChangeSchedule": func(of things) []proto.Message {
+	"ListSchedules": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ListSchedulesRequest{Name: of.name}}
+	},
+	"ChangeSchedule": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ChangeScheduleRequest{Name: of.name, Action: weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE}}
 	},
-	"RemoveSecret": func(of things) []proto.Message {
+	"RemoveSecret": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.RemoveSecretRequest{Name: strings.ToUpper(of.name)}}
 	},
 }
 
-// lists are what tells of many things at once, or finds them.
-var lists = map[string][]proto.Message{
+// listRequests holds requests that list or search resources.
+var listRequests = map[string][]proto.Message{
 	"ListRuns": {
 		&weirv1.ListRunsRequest{}, &weirv1.ListRunsRequest{Summaries: true, Whole: true, Children: true, Telling: 9}, &weirv1.ListRunsRequest{Summaries: true, Filter: "params.colour = 'vista'"},
 	},
@@ -159,25 +167,25 @@ var lists = map[string][]proto.Message{
 	"GetRun":          {&weirv1.GetRunRequest{Run: "last"}, &weirv1.GetRunRequest{Run: "1"}},
 }
 
-// makes has requests that would take a name which another team has.
-var makes = map[string]proto.Message{
+// conflictingRequests holds requests that create a resource under a name that another team uses.
+var conflictingRequests = map[string]proto.Message{
 	"AddVersion":  &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: "vista", Value: `"other"`}},
 	"PutSchedule": &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: plannedSpec}},
 	"Deploy":      &weirv1.DeployRequest{Deployments: []string{`{"model":"talk@1","name":"vista"}`}},
 	"SubmitRun":   &weirv1.SubmitRunRequest{Spec: strings.Replace(servingSpec, "NAME", "vista", 1)},
 }
 
-// others are methods that know nothing of what teams have.
-var others = map[string]string{
+// exemptMethods gives the reason for each method that this test does not call.
+var exemptMethods = map[string]string{
 	"FindNeeds": "it reads the request alone", "LocateFiles": noTeam, "StoreObjects": "it takes content", "FindObjects": "it knows content by its digest",
 	"DrainNode": noTeam, "UndrainNode": noTeam, "RemoveNode": noTeam, "GetCluster": noTeam, "JoinCluster": noTeam, "RemoveCoordinator": noTeam,
 	"LabelNode": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
-	"ShowStore": noTeam, "PruneStore": noTeam, "SetStoreQuota": noTeam, "BackUp": noTeam, "CreateLogin": ownNow, "UseLogin": ownNow, "GetCaller": ownNow,
+	"ShowStore": noTeam, "PruneStore": noTeam, "SetStoreQuota": noTeam, "BackUp": noTeam, "CreateLogin": callerOnly, "UseLogin": callerOnly, "GetCaller": callerOnly,
 	"ChangeBucketAccess": noTeam,
 	"SubmitJob":          "see TestJobsOfTeams", "SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
 }
 
-// sharedProcess answers for deployments of all teams.
+// sharedProcess is a serving process that is shared by all teams.
 const sharedProcess = "pool/shared/1/serve/0/1"
 
 const (
@@ -187,19 +195,20 @@ inputs: {vistacolour: {type: string, default: vista}}, steps: {greet: {operator:
 	servingSpec = `{apiVersion: weir/v1, kind: Workflow, name: server, steps: {serve: {operator: deploy, with: {model: talk@1, name: NAME}}}}`
 )
 
-// teammate calls in the name of a team.
-type teammate struct {
-	t    *testing.T
-	ctx  context.Context
-	call reflect.Value
+// teamClient calls API methods by name on behalf of a team.
+type teamClient struct {
+	t      *testing.T
+	ctx    context.Context
+	client reflect.Value
 }
 
-// ask calls a method and returns all that comes back as text. A stream is read until it ends or is silent.
-func (m teammate) ask(method string, request proto.Message) (answer string, err error) {
+// call invokes a method and returns the response or error message as a string. It reads a stream until the stream ends
+// or three seconds have passed.
+func (m teamClient) call(method string, request proto.Message) (got string, err error) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.ctx, 3*time.Second)
 	defer cancel()
-	results := m.call.MethodByName(method).Call([]reflect.Value{reflect.ValueOf(ctx), reflect.ValueOf(request)})
+	results := m.client.MethodByName(method).Call([]reflect.Value{reflect.ValueOf(ctx), reflect.ValueOf(request)})
 	if err, _ = results[1].Interface().(error); err != nil {
 		return status.Convert(err).Message(), err
 	}
@@ -209,25 +218,25 @@ func (m teammate) ask(method string, request proto.Message) (answer string, err 
 	for {
 		received := results[0].MethodByName("Recv").Call(nil)
 		if err, _ = received[1].Interface().(error); errors.Is(err, io.EOF) || ctx.Err() != nil {
-			return answer, nil
+			return got, nil
 		} else if err != nil {
-			return answer + status.Convert(err).Message(), err
+			return got + status.Convert(err).Message(), err
 		}
-		answer += protojson.Format(received[0].Interface().(proto.Message))
+		got += protojson.Format(received[0].Interface().(proto.Message))
 	}
 }
 
-func (m teammate) must(method string, request proto.Message) string {
+func (m teamClient) must(method string, request proto.Message) string {
 	m.t.Helper()
-	answer, err := m.ask(method, request)
+	got, err := m.call(method, request)
 	if err != nil {
 		m.t.Fatalf("%s: %v", method, err)
 	}
-	return answer
+	return got
 }
 
-// makeModel registers a model that another program has made.
-func (m teammate) makeModel(name string) {
+// addModel registers an imported model.
+func (m teamClient) addModel(name string) {
 	m.t.Helper()
 	const digest = "2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae" // of "foo"
 	m.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{[]byte("foo")}})
@@ -239,8 +248,8 @@ func (m teammate) makeModel(name string) {
 	m.must("AddVersion", &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "model", Name: name, Value: string(description)}})
 }
 
-// What one team has does not exist for another one, whatever it asks: the answer is that for a name that nobody has ever used. A new method
-// belongs into one of the tables above.
+// Another team's resources must be indistinguishable from missing ones in every method. Add each new method to one of
+// the tables above.
 func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, store := memnet.New(), openStore(t)
@@ -257,72 +266,72 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		of := func(team string) teammate {
-			return teammate{t, control.For(control.Whole(t.Context()), team), reflect.ValueOf(client.Control())}
+		of := func(team string) teamClient {
+			return teamClient{t, control.For(control.Whole(t.Context()), team), reflect.ValueOf(client.Control())}
 		}
 		vision, speech := of("vision"), of("speech")
 		for _, team := range []string{"vision", "speech"} {
 			of("").must("ChangeTeam", &weirv1.ChangeTeamRequest{Team: team})
 		}
-		made := vision.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: plannedSpec, Tags: map[string]string{"vista": "vista"}})
+		submitted := vision.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: plannedSpec, Tags: map[string]string{"vista": "vista"}})
 		var run struct{ Run struct{ ID, Team string } }
-		if err := json.Unmarshal([]byte(made), &run); err != nil || run.Run.Team != "vision" {
-			t.Fatalf("%s, %v", made, err)
+		if err := json.Unmarshal([]byte(submitted), &run); err != nil || run.Run.Team != "vision" {
+			t.Fatalf("%s, %v", submitted, err)
 		}
 		vision.must("PutSchedule", &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: plannedSpec}})
 		vision.must("AddVersion", &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: "vista", Value: `"vista"`}})
 		vision.must("SetSecret", &weirv1.SetSecretRequest{Name: "VISTA", Value: []byte("vista-vista")})
-		vision.makeModel("vista")
+		vision.addModel("vista")
 		vision.must("Deploy", &weirv1.DeployRequest{Deployments: []string{`{"model":"vista@1"}`}})
-		speech.makeModel("talk")
+		speech.addModel("talk")
 		line := `{"t": "2026-01-01T00:00:00Z", "s": "stderr", "m": "msg=\"model serves\" deployment=vista"}` + "\n"
 		if err := store.Put(t.Context(), "logs/"+sharedProcess+"/00000001.jsonl", []byte(line)); err != nil {
 			t.Fatal(err)
 		}
 		if own := vision.must("ReadLogs", &weirv1.ReadLogsRequest{TaskId: sharedProcess}); !strings.Contains(own, "deployment=vista") {
-			t.Errorf("a team does not see what a shared process says of its deployment: %q", own)
+			t.Errorf("a team cannot see a shared process's log lines about its deployment: %q", own)
 		}
 
-		theirs, nobodys := things{run.Run.ID, "vista"}, things{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "nosuc"}
+		theirs, missing := resources{run.Run.ID, "vista"}, resources{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "nosuc"}
 		before := vision.must("ListRuns", &weirv1.ListRunsRequest{}) + vision.must("ListDeployments", &weirv1.ListDeploymentsRequest{}) +
 			vision.must("ListVersions", &weirv1.ListVersionsRequest{}) + vision.must("ListModels", &weirv1.ListModelsRequest{}) + vision.must("ListSchedules", &weirv1.ListSchedulesRequest{})
 		methods := weirv1.File_weir_v1_control_proto.Services().ByName("Control").Methods()
 		for i := range methods.Len() {
 			method := string(methods.Get(i).Name())
-			byName, inLists, taken := askedByName[method], lists[method], makes[method]
-			if byName == nil && inLists == nil && taken == nil && others[method] == "" && !isAboutPeople(methods.Get(i)) {
-				t.Errorf("%s is in no table: can it tell one team of another?", method)
+			byName, inLists, conflicting := namedRequests[method], listRequests[method], conflictingRequests[method]
+			if byName == nil && inLists == nil && conflicting == nil && exemptMethods[method] == "" && !isAccessMethod(methods.Get(i)) {
+				t.Errorf("%s is in no table; add it, to check that it isolates teams", method)
 			}
 			if byName != nil {
-				wanted := byName(nobodys)
+				wanted := byName(missing)
 				for i, request := range byName(theirs) {
-					answer, err := speech.ask(method, request)
-					want, wantErr := speech.ask(method, wanted[i])
-					answer = strings.NewReplacer(theirs.run, "RUN", "vista", "NAME", "VISTA", "NAME").Replace(answer)
-					want = strings.NewReplacer(nobodys.run, "RUN", "nosuc", "NAME", "NOSUC", "NAME").Replace(want)
-					if answer != want || status.Code(err) != status.Code(wantErr) {
-						t.Errorf("%s of %v tells that it exists:\n%v %s\nand where nothing is:\n%v %s", method, request, status.Code(err), answer, status.Code(wantErr), want)
+					got, err := speech.call(method, request)
+					want, wantErr := speech.call(method, wanted[i])
+					got = strings.NewReplacer(theirs.run, "RUN", "vista", "NAME", "VISTA", "NAME").Replace(got)
+					want = strings.NewReplacer(missing.run, "RUN", "nosuc", "NAME", "NOSUC", "NAME").Replace(want)
+					if got != want || status.Code(err) != status.Code(wantErr) {
+						t.Errorf("%s(%v) reveals that the resource exists:\n%v %s\nbut for a missing resource:\n%v %s", method, request, status.Code(err), got, status.Code(wantErr), want)
 					}
 				}
 			}
 			for _, request := range inLists {
-				if answer, _ := speech.ask(method, request); strings.Contains(strings.ToLower(answer), "vista") && !strings.Contains(protojson.Format(request), "vista") || strings.Contains(answer, theirs.run) {
-					t.Errorf("%s of %v tells of another team: %s", method, request, answer)
+				if got, _ := speech.call(method, request); strings.Contains(strings.ToLower(got), "vista") && !strings.Contains(protojson.Format(request), "vista") || strings.Contains(got, theirs.run) {
+					t.Errorf("%s(%v) reveals another team's data: %s", method, request, got)
 				}
 			}
-			if taken != nil {
-				if answer, err := speech.ask(method, taken); err == nil || !strings.Contains(answer, "is already used by another team") {
-					t.Errorf("%s takes a name that another team has: %s", method, answer)
+			if conflicting != nil {
+				if got, err := speech.call(method, conflicting); err == nil || !strings.Contains(got, "is already used by another team") {
+					t.Errorf("%s accepted a name that another team uses: %s", method, got)
 				}
 			}
 		}
 		after := vision.must("ListRuns", &weirv1.ListRunsRequest{}) + vision.must("ListDeployments", &weirv1.ListDeploymentsRequest{}) +
 			vision.must("ListVersions", &weirv1.ListVersionsRequest{}) + vision.must("ListModels", &weirv1.ListModelsRequest{}) + vision.must("ListSchedules", &weirv1.ListSchedulesRequest{})
-		if squeeze(before) != squeeze(after) {
-			t.Errorf("another team has changed something:\n%s\n%s", before, after)
+		if stripSpace(before) != stripSpace(after) {
+			t.Errorf("another team modified the resources:\n%s\n%s", before, after)
 		}
 
-		// Knowing a digest does not give the content. Bringing it does.
+		// Knowing a digest does not grant access to the content, but uploading the content does.
 		content := []byte("what vista knows")
 		digest := cas.Digest(content)
 		file := fmt.Sprintf(`{"$file":"notes.txt","bytes":%d,"object":"%s"}`, len(content), digest)
@@ -332,34 +341,34 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 		vision.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{content}})
 		vision.must("AddVersion", naming("notes", file))
 		speech.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{[]byte(file)}})
-		for _, team := range []teammate{speech, of("default")} {
-			if answer := team.must("FindObjects", &weirv1.FindObjectsRequest{Digests: []string{digest}}); !strings.Contains(answer, digest) {
-				t.Errorf("content of another team is there: %s", answer)
+		for _, team := range []teamClient{speech, of("default")} {
+			if got := team.must("FindObjects", &weirv1.FindObjectsRequest{Digests: []string{digest}}); !strings.Contains(got, digest) {
+				t.Errorf("FindObjects reveals another team's content: %s", got)
 			}
 			for _, value := range []string{file, `{"$object":"` + cas.Digest([]byte(file)) + `"}`} {
-				if answer, err := team.ask("AddVersion", naming("copied", value)); err == nil || !strings.Contains(answer, "not found; upload") {
-					t.Errorf("%s names content of another team: %s, %v", value, answer, err)
+				if got, err := team.call("AddVersion", naming("copied", value)); err == nil || !strings.Contains(got, "not found; upload") {
+					t.Errorf("%s may refer to another team's content: %s, %v", value, got, err)
 				}
 			}
 		}
 		speech.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{content}})
 		speech.must("AddVersion", naming("copied", file))
 
-		// What is shared can be used, and stays with its team.
+		// A shared resource is read-only for the other team.
 		vision.must("ShareName", &weirv1.ShareNameRequest{Kind: "data", Name: "vista", Team: "default"})
 		first := of("default")
 		first.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", "vista", 1)})
-		if answer, err := first.ask("RemoveVersion", &weirv1.RemoveVersionRequest{Kind: "data", Name: "vista", Version: 1}); err == nil {
-			t.Errorf("a team removes what another one shares with it: %s", answer)
+		if got, err := first.call("RemoveVersion", &weirv1.RemoveVersionRequest{Kind: "data", Name: "vista", Version: 1}); err == nil {
+			t.Errorf("a team removed a version that is only shared with it: %s", got)
 		}
 	})
 }
 
-// squeeze takes out what protojson adds at random.
-func squeeze(text string) string { return strings.Join(strings.Fields(text), "") }
+// stripSpace removes whitespace, which protojson randomizes.
+func stripSpace(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// isAboutPeople reports whether a method has to do with people and their teams alone, whose rights have a test of their own.
-func isAboutPeople(method protoreflect.MethodDescriptor) bool {
+// isAccessMethod reports whether a method manages users, teams or tokens. Other tests cover those permissions.
+func isAccessMethod(method protoreflect.MethodDescriptor) bool {
 	file := method.Input().ParentFile().Path()
 	return file == "weir/v1/people.proto" || file == "weir/v1/join.proto" || file == "weir/v1/access.proto"
 }

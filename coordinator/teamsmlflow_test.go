@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// asTeam asks as MLflow's client does, for a team.
-func (c *tracked) asTeam(team, method, path, body string) (int, string) {
+// asTeam sends a request as the MLflow client does, on behalf of a team.
+func (c *mlflowCluster) asTeam(team, method, path, body string) (int, string) {
 	c.t.Helper()
 	request, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+c.host+":1/api/"+path, strings.NewReader(body))
 	if err != nil {
@@ -27,25 +27,26 @@ func (c *tracked) asTeam(team, method, path, body string) (int, string) {
 		c.t.Fatal(err)
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	got, err := io.ReadAll(response.Body)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return response.StatusCode, string(answer)
+	return response.StatusCode, string(got)
 }
 
-// Programs that log by MLflow's client see the experiments, runs, files and models of their team, and may use the names that others have.
+// MLflow clients see only their team's experiments, runs, files and models, and may reuse another team's experiment
+// names.
 func TestMLflowClientsOfTeams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		must := func(team, method, path, body string) map[string]any {
 			t.Helper()
 			code, text := c.asTeam(team, method, path, body)
-			answer := make(map[string]any)
-			if code != http.StatusOK || json.Unmarshal([]byte(text), &answer) != nil {
+			got := make(map[string]any)
+			if code != http.StatusOK || json.Unmarshal([]byte(text), &got) != nil {
 				t.Fatalf("%s %s for %s: %d %s", method, path, team, code, text)
 			}
-			return answer
+			return got
 		}
 		if code, text := c.asTeam("vision", "POST", "2.0/mlflow/experiments/create", `{"name":"vista"}`); code != http.StatusNotFound {
 			t.Errorf("an experiment of a team that does not exist: %d %s", code, text)
@@ -61,8 +62,8 @@ func TestMLflowClientsOfTeams(t *testing.T) {
 			}
 		}
 		experiment := must("vision", "POST", "2.0/mlflow/experiments/create", `{"name":"vista","tags":[{"key":"vista","value":"vista"}]}`)["experiment_id"].(string)
-		made := must("vision", "POST", "2.0/mlflow/runs/create", `{"experiment_id":"`+experiment+`","run_name":"vista"}`)
-		run := made["run"].(map[string]any)["info"].(map[string]any)["run_id"].(string)
+		created := must("vision", "POST", "2.0/mlflow/runs/create", `{"experiment_id":"`+experiment+`","run_name":"vista"}`)
+		run := created["run"].(map[string]any)["info"].(map[string]any)["run_id"].(string)
 		file := "2.0/mlflow-artifacts/artifacts/" + experiment + "/" + run + "/artifacts/vista.txt"
 		must("vision", "PUT", file, "vista")
 		must("vision", "POST", "2.0/mlflow/runs/log-metric", `{"run_id":"`+run+`","key":"vista","value":1,"timestamp":1,"step":0}`)
@@ -71,7 +72,7 @@ func TestMLflowClientsOfTeams(t *testing.T) {
 		model := logged["model"].(map[string]any)["info"].(map[string]any)["model_id"].(string)
 
 		before := fmt.Sprint(must("vision", "GET", "2.0/mlflow/runs/get?run_id="+run, ""))
-		for _, ask := range []struct{ method, path, body string }{
+		for _, request := range []struct{ method, path, body string }{
 			{"POST", "2.0/mlflow/experiments/search", `{"max_results":100}`},
 			{"GET", "2.0/mlflow/experiments/get?experiment_id=" + experiment, ""},
 			{"GET", "2.0/mlflow/experiments/get-by-name?experiment_name=vista", ""},
@@ -100,10 +101,10 @@ func TestMLflowClientsOfTeams(t *testing.T) {
 			{"POST", "2.0/mlflow/logged-models/search", `{"experiment_ids":["` + experiment + `"]}`},
 			{"DELETE", "2.0/mlflow/logged-models/" + model, ""},
 		} {
-			code, answer := c.asTeam("speech", ask.method, ask.path, ask.body)
-			told := strings.NewReplacer(run, "", experiment, "").Replace(answer)
-			if code == http.StatusOK && strings.Contains(told, "vista") || code != http.StatusOK && code != http.StatusNotFound && code != http.StatusBadRequest {
-				t.Errorf("%s %s tells another team: %d %s", ask.method, ask.path, code, answer)
+			code, got := c.asTeam("speech", request.method, request.path, request.body)
+			scrubbed := strings.NewReplacer(run, "", experiment, "").Replace(got)
+			if code == http.StatusOK && strings.Contains(scrubbed, "vista") || code != http.StatusOK && code != http.StatusNotFound && code != http.StatusBadRequest {
+				t.Errorf("%s %s leaks to another team: %d %s", request.method, request.path, code, got)
 			}
 		}
 		if after := fmt.Sprint(must("vision", "GET", "2.0/mlflow/runs/get?run_id="+run, "")); after != before {
@@ -112,6 +113,6 @@ func TestMLflowClientsOfTeams(t *testing.T) {
 		if code, content := c.asTeam("vision", "GET", file, ""); code != http.StatusOK || content != "vista" {
 			t.Errorf("another team has changed a file: %d %s", code, content)
 		}
-		must("speech", "POST", "2.0/mlflow/experiments/create", `{"name":"vista"}`) // Each team has its own.
+		must("speech", "POST", "2.0/mlflow/experiments/create", `{"name":"vista"}`) // Experiment names are per team.
 	})
 }

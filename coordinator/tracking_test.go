@@ -18,10 +18,10 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the answers that MLflow's client gets to testdata")
+var rewrite = flag.Bool("rewrite", false, "regenerate the golden files in testdata")
 
-// tracked is a cluster whose follower is asked as MLflow's client does it.
-type tracked struct {
+// mlflowCluster is a cluster that receives MLflow requests through a follower.
+type mlflowCluster struct {
 	t       *testing.T
 	network *memnet.Network
 	leader  string
@@ -30,7 +30,7 @@ type tracked struct {
 	stop    map[string]func() error
 }
 
-func newTracked(t *testing.T) *tracked {
+func newMLflowCluster(t *testing.T) *mlflowCluster {
 	network, store, stops := memnet.New(), openStore(t), make(map[string]func() error)
 	for _, id := range []string{"c1", "c2", "c3"} {
 		stop := startWith(t, network, id, t.TempDir(), nil, store)
@@ -41,11 +41,11 @@ func newTracked(t *testing.T) *tracked {
 			}
 		})
 	}
-	c := &tracked{t: t, network: network, leader: leader(t, network), host: "c1", stop: stops}
+	c := &mlflowCluster{t: t, network: network, leader: leader(t, network), host: "c1", stop: stops}
 	if c.leader == c.host {
 		c.host = "c2"
 	}
-	transport := &http.Transport{DialContext: safely(network)}
+	transport := &http.Transport{DialContext: tlsDialer(network)}
 	t.Cleanup(transport.CloseIdleConnections)
 	c.client = &http.Client{Transport: transport, Timeout: time.Minute}
 	return c
@@ -59,13 +59,13 @@ func openStore(t *testing.T) blob.Store {
 	return store
 }
 
-func (c *tracked) ask(method, path, body string) (int, string) {
+func (c *mlflowCluster) do(method, path, body string) (int, string) {
 	c.t.Helper()
 	request, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+c.host+":1"+path, strings.NewReader(body))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	request.SetBasicAuth("ann", "secret") // A password is a token for MLflow's client.
+	request.SetBasicAuth("ann", "secret") // The MLflow client sends the token as its password.
 	if strings.HasPrefix(path, "/api/v1/") {
 		request.Header.Set("Authorization", "Bearer secret")
 	}
@@ -74,17 +74,18 @@ func (c *tracked) ask(method, path, body string) (int, string) {
 		c.t.Fatal(err)
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	reply, err := io.ReadAll(response.Body)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return response.StatusCode, string(bytes.TrimSpace(answer))
+	return response.StatusCode, string(bytes.TrimSpace(reply))
 }
 
-// random matches what differs from time to time: ids of runs and logged models, and times.
-var random = regexp.MustCompile(`\b(?:m-)?[0-9a-f]{32}\b|\b9466\d{8}\b`)
+// volatile matches the parts of a response that vary between test runs: ids of runs and logged models, and timestamps.
+var volatile = regexp.MustCompile(`\b(?:m-)?[0-9a-f]{32}\b|\b9466\d{8}\b`)
 
-// TestMLflowTranscript holds the interface to testdata/mlflow.txt, which is rewritten by -rewrite.
+// TestMLflowTranscript replays the requests in testdata/mlflow.txt and compares the responses. -rewrite regenerates the
+// file.
 func TestMLflowTranscript(t *testing.T) {
 	const file = "testdata/mlflow.txt"
 	wanted, err := os.ReadFile(file)
@@ -92,9 +93,9 @@ func TestMLflowTranscript(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		names, ids := make(map[string]string), make(map[string]string)
-		hide := func(found string) string {
+		normalize := func(found string) string {
 			switch {
 			case strings.HasPrefix(found, "9466"):
 				return "T"
@@ -116,14 +117,14 @@ func TestMLflowTranscript(t *testing.T) {
 			return names[found]
 		}
 		var got strings.Builder
-		answered := false
+		inResponse := false
 		for _, line := range strings.Split(string(wanted), "\n") {
-			request, asks := strings.CutPrefix(line, "> ")
-			if answered = answered && line != ""; answered {
-				continue // the answer of before
+			request, isRequest := strings.CutPrefix(line, "> ")
+			if inResponse = inResponse && line != ""; inResponse {
+				continue // the recorded response
 			}
 			fmt.Fprintln(&got, line)
-			if !asks {
+			if !isRequest {
 				continue
 			}
 			for name, id := range ids {
@@ -131,9 +132,9 @@ func TestMLflowTranscript(t *testing.T) {
 			}
 			method, rest, _ := strings.Cut(request, " ")
 			path, body, _ := strings.Cut(rest, " ")
-			code, answer := c.ask(method, "/api/2.0/mlflow/"+path, body)
-			fmt.Fprintf(&got, "%d %s\n", code, random.ReplaceAllStringFunc(answer, hide))
-			answered = true
+			code, reply := c.do(method, "/api/2.0/mlflow/"+path, body)
+			fmt.Fprintf(&got, "%d %s\n", code, volatile.ReplaceAllStringFunc(reply, normalize))
+			inResponse = true
 		}
 		text := strings.TrimRight(got.String(), "\n") + "\n"
 		if *rewrite {
@@ -143,89 +144,90 @@ func TestMLflowTranscript(t *testing.T) {
 			return
 		}
 		if text != string(wanted) {
-			t.Errorf("the client gets other answers than %s has; -rewrite writes these:\n%s", file, text)
+			t.Errorf("the responses differ from %s; -rewrite would write:\n%s", file, text)
 		}
 	})
 }
 
-// Files go through any coordinator, and each side finds what the other one has.
-func TestMLflowFilesAndOwnInterface(t *testing.T) {
+// Artifacts can be uploaded, replaced, listed and downloaded through a follower.
+func TestMLflowArtifacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
-		_, answer := c.ask("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first"}`)
-		id := random.FindString(answer)
+		c := newMLflowCluster(t)
+		_, reply := c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first"}`)
+		id := volatile.FindString(reply)
 		address := "/api/2.0/mlflow-artifacts/artifacts/0/" + id + "/artifacts"
 		content := strings.Repeat("all work and no play\n", 400_000) // more than a chunk
 		for path, content := range map[string]string{"/a%20b/c.txt": content, "/a%20b/c.txt.gz": "zip", "/top": "old"} {
-			if code, answer := c.ask("PUT", address+path, content); code != http.StatusOK {
-				t.Fatalf("%s: %d %s", path, code, answer)
+			if code, reply := c.do("PUT", address+path, content); code != http.StatusOK {
+				t.Fatalf("%s: %d %s", path, code, reply)
 			}
 		}
-		if code, _ := c.ask("PUT", address+"/top", "new"); code != http.StatusOK {
+		if code, _ := c.do("PUT", address+"/top", "new"); code != http.StatusOK {
 			t.Fatal("a file could not be replaced")
 		}
-		if _, got := c.ask("GET", address+"/top", ""); got != "new" {
+		if _, got := c.do("GET", address+"/top", ""); got != "new" {
 			t.Errorf("a file that was replaced has %q", got)
 		}
-		if _, got := c.ask("GET", address+"/a%20b/c.txt", ""); got != strings.TrimSpace(content) {
-			t.Errorf("%d of %d bytes came back", len(got), len(content))
+		if _, got := c.do("GET", address+"/a%20b/c.txt", ""); got != strings.TrimSpace(content) {
+			t.Errorf("downloaded %d of %d bytes", len(got), len(content))
 		}
 		want := `{"files":[{"path":"a b","is_dir":true},{"path":"top","is_dir":false,"file_size":3}]}`
-		if _, got := c.ask("GET", "/api/2.0/mlflow-artifacts/artifacts?path=0/"+id+"/artifacts", ""); got != want {
+		if _, got := c.do("GET", "/api/2.0/mlflow-artifacts/artifacts?path=0/"+id+"/artifacts", ""); got != want {
 			t.Errorf("files %s", got)
 		}
 		for _, path := range []string{"/..%2f..%2fx", "/a/../../b", "/" + strings.Repeat("x", 2000)} {
-			if code, answer := c.ask("PUT", address+path, "x"); code == http.StatusOK {
-				t.Errorf("%.20s was stored: %s", path, answer)
+			if code, reply := c.do("PUT", address+path, "x"); code == http.StatusOK {
+				t.Errorf("%.20s was stored: %s", path, reply)
 			}
 		}
-		if code, answer := c.ask("GET", address+"/none", ""); code != http.StatusNotFound || !strings.Contains(answer, "RESOURCE_DOES_NOT_EXIST") {
-			t.Errorf("a file that is not there: %d %s", code, answer)
+		if code, reply := c.do("GET", address+"/none", ""); code != http.StatusNotFound || !strings.Contains(reply, "RESOURCE_DOES_NOT_EXIST") {
+			t.Errorf("missing file: %d %s", code, reply)
 		}
-		if _, got := c.ask("GET", "/version", ""); !strings.HasPrefix(got, "3.") {
+		if _, got := c.do("GET", "/version", ""); !strings.HasPrefix(got, "3.") {
 			t.Errorf("version %q", got)
 		}
 	})
 }
 
-// Programs that start together set the same new experiment. Each has to get it, since MLflow's client logs to another one if it is refused.
+// Programs that start together race to create the same experiment. Each must succeed, because the MLflow client logs to
+// a different experiment after an error.
 func TestMLflowClientsCreateAnExperimentTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
-		look := func() (int, string) {
-			return c.ask("GET", "/api/2.0/mlflow/experiments/get-by-name?experiment_name=sweep", "")
+		c := newMLflowCluster(t)
+		lookUp := func() (int, string) {
+			return c.do("GET", "/api/2.0/mlflow/experiments/get-by-name?experiment_name=sweep", "")
 		}
-		create := func() (int, string) { return c.ask("POST", "/api/2.0/mlflow/experiments/create", `{"name": "sweep"}`) }
+		create := func() (int, string) { return c.do("POST", "/api/2.0/mlflow/experiments/create", `{"name": "sweep"}`) }
 		for range 3 {
-			if code, answer := look(); code != http.StatusNotFound {
-				t.Fatalf("%d %s", code, answer)
+			if code, reply := lookUp(); code != http.StatusNotFound {
+				t.Fatalf("%d %s", code, reply)
 			}
 		}
 		_, first := create()
 		for range 2 {
-			if code, answer := create(); code != http.StatusOK || answer != first {
-				t.Errorf("a client that was told that there is no experiment gets %d %s, and the first one %s", code, answer, first)
+			if code, reply := create(); code != http.StatusOK || reply != first {
+				t.Errorf("a client that saw no experiment got %d %s, but the first client got %s", code, reply, first)
 			}
 		}
-		if code, answer := create(); code != http.StatusBadRequest || !strings.Contains(answer, "RESOURCE_ALREADY_EXISTS") {
-			t.Errorf("a client that has not looked gets %d %s", code, answer)
+		if code, reply := create(); code != http.StatusBadRequest || !strings.Contains(reply, "RESOURCE_ALREADY_EXISTS") {
+			t.Errorf("a client that did not look up the experiment got %d %s", code, reply)
 		}
 	})
 }
 
-// What was acknowledged is there, in lists too, whoever leads and however the run is.
+// Acknowledged metrics stay visible, in lists too, across an election and after the run ends.
 func TestLoggedValuesOutliveTheirLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
-		_, answer := c.ask("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "outer"}`)
-		outer := random.FindString(answer)
-		_, answer = c.ask("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "inner", "tags": [{"key": "mlflow.parentRunId", "value": "`+outer+`"}]}`)
-		inner := random.FindString(answer)
+		c := newMLflowCluster(t)
+		_, reply := c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "outer"}`)
+		outer := volatile.FindString(reply)
+		_, reply = c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "inner", "tags": [{"key": "mlflow.parentRunId", "value": "`+outer+`"}]}`)
+		inner := volatile.FindString(reply)
 		log := func(run string, value int) {
 			t.Helper()
 			body := fmt.Sprintf(`{"run_id": %q, "key": "auc", "value": %d, "timestamp": %[2]d, "step": %[2]d}`, run, value)
-			if code, answer := c.ask("POST", "/api/2.0/mlflow/runs/log-metric", body); code != http.StatusOK {
-				t.Fatalf("%d %s", code, answer)
+			if code, reply := c.do("POST", "/api/2.0/mlflow/runs/log-metric", body); code != http.StatusOK {
+				t.Fatalf("%d %s", code, reply)
 			}
 		}
 		check := func(when string, want int) {
@@ -236,36 +238,36 @@ func TestLoggedValuesOutliveTheirLeader(t *testing.T) {
 				"/api/v1/runs/" + outer + "/points":                               fmt.Sprintf(`"auc":%d`, want),
 				"/api/v1/curves?runs=1":                                           `"metric":"auc"`,
 			} {
-				if _, answer := c.ask("GET", path, ""); !strings.Contains(answer, part) {
-					t.Errorf("%s: %s has no %s: %s", when, path, part, answer)
+				if _, reply := c.do("GET", path, ""); !strings.Contains(reply, part) {
+					t.Errorf("%s: %s has no %s: %s", when, path, part, reply)
 				}
 			}
 		}
 		log(outer, 1)
 		log(inner, 9)
-		check("while it goes on", 1)
-		if _, answer := c.ask("GET", "/api/v1/runs?summaries", ""); !strings.Contains(answer, `"children":1`) || strings.Contains(answer, `"inner"`) {
-			t.Errorf("a run does not stand for its inner one: %s", answer)
+		check("while running", 1)
+		if _, reply := c.do("GET", "/api/v1/runs?summaries", ""); !strings.Contains(reply, `"children":1`) || strings.Contains(reply, `"inner"`) {
+			t.Errorf("the list does not fold the nested run into its parent: %s", reply)
 		}
 		if err := c.stop[c.leader](); err != nil {
 			t.Fatal(err)
 		}
 		check("after an election", 1)
 		log(outer, 2)
-		if code, answer := c.ask("POST", "/api/2.0/mlflow/runs/update", `{"run_id": "`+outer+`", "status": "FINISHED"}`); code != http.StatusOK {
-			t.Fatalf("%d %s", code, answer)
+		if code, reply := c.do("POST", "/api/2.0/mlflow/runs/update", `{"run_id": "`+outer+`", "status": "FINISHED"}`); code != http.StatusOK {
+			t.Fatalf("%d %s", code, reply)
 		}
-		check("when it has ended", 2)
+		check("when finished", 2)
 		log(outer, 3)
-		time.Sleep(time.Minute) // The clock is that of the test: the record of the run is brought up to date.
-		check("behind its end", 3)
+		time.Sleep(time.Minute) // Virtual time, during which the run's record is updated.
+		check("logged after the run finished", 3)
 	})
 }
 
-// What programs send may be any number and of any length. It does no harm to the cluster, and is refused if nobody could read it later.
-func TestMLflowBearsOddRequests(t *testing.T) {
+// Extreme numbers and lengths must not harm the cluster. Values that could not be read back are rejected.
+func TestMLflowHandlesExtremeValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
+		c := newMLflowCluster(t)
 		for _, request := range []struct {
 			method, path, body string
 			code               int
@@ -274,7 +276,7 @@ func TestMLflowBearsOddRequests(t *testing.T) {
 			{"POST", "/api/2.0/mlflow/experiments/create", `{"name": "fraud"}`, http.StatusOK, `"experiment_id"`},
 			{"GET", "/api/2.0/mlflow/experiments/search?page_token=1&max_results=9223372036854775807", "", http.StatusOK, `"Default"`},
 			{"GET", "/api/2.0/mlflow/experiments/search?page_token=9223372036854775807&max_results=1", "", http.StatusOK, `"experiments":[]`},
-			// Microseconds, where milliseconds are asked for.
+			// Microseconds instead of milliseconds.
 			{"POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first", "start_time": 1766590000000000}`, http.StatusOK, `"run_id"`},
 			{"POST", "/api/2.0/mlflow/runs/log-metric", `{"run_id": "1", "key": "auc", "value": 0.5, "timestamp": 1766590000000000000}`, http.StatusOK, "{}"},
 			{"GET", "/api/v1/runs/1", "", http.StatusOK, `"started_at":"2000-`},
@@ -283,8 +285,8 @@ func TestMLflowBearsOddRequests(t *testing.T) {
 			{"GET", "/api/2.0/mlflow/metrics/get-history?run_id=1&metric_key=auc", "", http.StatusOK, `"value":0.5`},
 			{"PUT", "/api/2.0/mlflow-artifacts/artifacts/0/1/artifacts/model.bin", "x", http.StatusNotFound, "by run id"},
 		} {
-			if code, answer := c.ask(request.method, request.path, request.body); code != request.code || !strings.Contains(answer, request.want) {
-				t.Errorf("%s %s %.100s: %d %s, want %d with %s", request.method, request.path, request.body, code, answer, request.code, request.want)
+			if code, reply := c.do(request.method, request.path, request.body); code != request.code || !strings.Contains(reply, request.want) {
+				t.Errorf("%s %s %.100s: %d %s, want %d with %s", request.method, request.path, request.body, code, reply, request.code, request.want)
 			}
 		}
 	})
@@ -292,13 +294,13 @@ func TestMLflowBearsOddRequests(t *testing.T) {
 
 func TestEventFilesHaveLoggedValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTracked(t)
-		c.ask("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first"}`)
-		c.ask("POST", "/api/2.0/mlflow/runs/log-metric", `{"run_id": "1", "key": "auc", "value": 0.5, "timestamp": 946684800001, "step": 1}`)
-		_, answer := c.ask("GET", "/api/v1/runs/1/tensorboard", "")
+		c := newMLflowCluster(t)
+		c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first"}`)
+		c.do("POST", "/api/2.0/mlflow/runs/log-metric", `{"run_id": "1", "key": "auc", "value": 0.5, "timestamp": 946684800001, "step": 1}`)
+		_, reply := c.do("GET", "/api/v1/runs/1/tensorboard", "")
 		var events struct{ Files []struct{ Content []byte } }
-		if err := json.Unmarshal([]byte(answer), &events); err != nil || len(events.Files) != 1 || !bytes.Contains(events.Files[0].Content, []byte("auc")) {
-			t.Errorf("%v: %s", err, answer)
+		if err := json.Unmarshal([]byte(reply), &events); err != nil || len(events.Files) != 1 || !bytes.Contains(events.Files[0].Content, []byte("auc")) {
+			t.Errorf("%v: %s", err, reply)
 		}
 	})
 }

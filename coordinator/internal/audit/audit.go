@@ -1,11 +1,12 @@
-// Package audit stores the audit log of a cluster. Start with Trail.
+// Package audit stores the audit log of a cluster. Start with Log.
 //
-// Records lie in the blob store, as lines of JSON in objects that are written once and never again. Each has the digest of the line before it, and
-// the replicated state has that of the last one. So a record that was changed, taken out or cut off at the end shows when the trail is read.
+// Records are JSON lines in immutable objects in the blob store. They form a hash chain: each record has the digest of
+// the previous line, and the replicated state has the digest of the last. Reading the log therefore detects records
+// that were modified, removed or truncated.
 //
-// The leader writes records in batches. Those that the store has not taken after a second go into the replicated state,
-// where the next leader finds them, so a leader that dies loses no more than its last second. Both queues are bounded,
-// and the trail reports how many records did not fit.
+// The leader writes records in batches. Records that are not stored within a second are committed to the replicated
+// state, where the next leader finds them, so a leader crash loses at most one second of records. Both queues are
+// bounded, and the log reports how many records were dropped.
 package audit
 
 import (
@@ -28,62 +29,62 @@ import (
 )
 
 const (
-	// pause is how long records are batched. It leaves the store time to take them before replicateAfter.
-	pause = 750 * time.Millisecond
-	// patience bounds a write, also the last one of a leader that ends.
-	patience = 5 * time.Second
-	// maxWaiting bounds what waits for the store.
+	// batchDelay is how long records are batched. It leaves time to store them before replicateAfter.
+	batchDelay = 750 * time.Millisecond
+	// writeTimeout bounds a write, including the final one of a term.
+	writeTimeout = 5 * time.Second
+	// maxWaiting limits the number of records that wait to be stored. Further records are dropped and counted.
 	maxWaiting = 100_000
-	// maxBatch is how many records one object has, and maxBytes more than it takes.
+	// maxBatch limits the records in one object. maxBytes is the read limit, which exceeds the size of a full batch.
 	maxBatch = 10_000
 	maxBytes = 64 << 20
 )
 
-// Trail is that of a leader.
+// Log appends to and reads the audit log for one leader. It is safe for concurrent use.
 type Trail struct {
 	store  blob.Store
 	logger *slog.Logger
-	// mark tells the replicated state how far the trail goes.
+	// mark commits the end of the log to the replicated state.
 	mark func(context.Context, *weirv1.AuditMark) error
 
 	// commit merges an update into the replicated backlog; nil without Replicate.
 	commit func(context.Context, *weirv1.AuditBacklog) error
 
-	news, added chan struct{} // hold a token for the writer and for replicateLate
+	wakeWriter, wakeReplicator chan struct{} // wake the writer and replicateLate, respectively
 
 	mu        sync.Mutex // guards the fields below
-	waiting   []pending  // by sequence; a record leaves when it is stored
-	lost      int        // records that did not fit, and are not reported yet
-	lostSince time.Time  // when the first of them came that is not replicated
+	waiting   []pending  // ordered by sequence; removed once stored
+	lost      int        // dropped records that are not reported yet
+	lostSince time.Time  // when the first unreplicated one was dropped
 	// Sequence numbers: the last one assigned, in the store, proposed to the log, and committed to it.
 	sequence, stored, offered, replicated uint64
 
-	writing  chan struct{} // holds a token for a whole write, and guards the fields below
+	writing  chan struct{} // mutex that is held for a whole write and guards the fields below
 	end      *weirv1.AuditMark
-	found    bool   // end is the true one
+	found    bool   // end was checked against the store
 	unmarked bool   // the replicated state lacks end
 	released uint64 // the backlog has no record up to this sequence number
 }
 
-// New returns a trail that goes on behind end, or behind what an earlier leader has written since.
+// New returns a log that continues after end, or after any batches that an earlier leader has written since.
 func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *weirv1.AuditMark) error, logger *slog.Logger) *Trail {
 	if end == nil {
 		end = new(weirv1.AuditMark)
 	}
 	return &Trail{
 		store: store, logger: logger, mark: mark, end: end,
-		news: make(chan struct{}, 1), added: make(chan struct{}, 1), writing: make(chan struct{}, 1),
+		wakeWriter: make(chan struct{}, 1), wakeReplicator: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 	}
 }
 
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // signalled already
+	default: // already signaled
 	}
 }
 
-// Add takes a record without number and digest. It never waits.
+// Add queues a record, whose number and digest are assigned when it is written. It never blocks.
 func (t *Trail) Add(record *weirv1.AuditRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,11 +95,11 @@ func (t *Trail) Add(record *weirv1.AuditRecord) {
 	} else {
 		t.waiting = append(t.waiting, pending{record, t.sequence, time.Now()})
 	}
-	signal(t.news)
-	signal(t.added)
+	signal(t.wakeWriter)
+	signal(t.wakeReplicator)
 }
 
-// Run writes what Add has taken, until ctx ends and nothing waits any more.
+// Run writes queued records until ctx is canceled, and then makes a final attempt to write the rest.
 func (t *Trail) Run(ctx context.Context) {
 	var replicating sync.WaitGroup
 	defer replicating.Wait()
@@ -107,23 +108,23 @@ func (t *Trail) Run(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		select {
-		case <-t.news:
+		case <-t.wakeWriter:
 		case <-ctx.Done():
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(batchDelay):
 		case <-ctx.Done():
 		}
 		if err := t.Write(context.WithoutCancel(ctx)); err != nil {
 			t.logger.Warn("cannot write the audit log", "error", err)
-			signal(t.news) // tries again
+			signal(t.wakeWriter) // retry
 		}
 	}
 }
 
-// Write stores all that waits.
+// Write stores all queued records and commits the new end of the log.
 func (t *Trail) Write(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	if err := t.lock(ctx); err != nil {
 		return err
@@ -138,8 +139,8 @@ func (t *Trail) Write(ctx context.Context) error {
 	if !t.unmarked {
 		return nil
 	}
-	// Without these, the next mark or the next leader finds the end all the same. The backlog goes first: the next
-	// leader recognizes only the records after the mark as stored.
+	// These steps may fail: the next mark, or the next leader, finds the end anyway. Release the backlog first, because
+	// the next leader recognizes only the records after the mark as stored.
 	err := t.release(ctx)
 	if err == nil {
 		err = t.mark(ctx, t.end)
@@ -173,8 +174,8 @@ func (t *Trail) next() []pending {
 	return t.waiting[:min(len(t.waiting), maxBatch)]
 }
 
-// noteStored advances stored to the first record that is pending. The caller holds mu.
-func (t *Trail) noteStored() {
+// updateStored advances stored to just before the first pending record. The caller holds mu.
+func (t *Trail) updateStored() {
 	if len(t.waiting) > 0 {
 		t.stored = t.waiting[0].sequence - 1
 	} else {
@@ -182,7 +183,8 @@ func (t *Trail) noteStored() {
 	}
 }
 
-// append tries to write one batch behind the end. The caller holds writing.
+// append attempts to write the next batch. Creating the object fails if it exists, which keeps two leaders from forking
+// the chain. The caller holds writing.
 func (t *Trail) append(ctx context.Context) error {
 	if err := t.findEnd(ctx); err != nil {
 		return err
@@ -208,7 +210,7 @@ func (t *Trail) append(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("audit: write records up to record %d: %w", next.Record, err)
 	}
-	if !created { // Another leader was quicker, or an earlier attempt succeeded after all.
+	if !created { // Another leader wrote it first, or an earlier attempt succeeded after all.
 		t.found = false
 		return nil
 	}
@@ -216,11 +218,11 @@ func (t *Trail) append(ctx context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waiting = t.waiting[len(batch):]
-	t.noteStored()
+	t.updateStored()
 	return nil
 }
 
-// findEnd looks for what others have written behind the end that this trail knows.
+// findEnd advances end past the batches that other leaders have written.
 func (t *Trail) findEnd(ctx context.Context) error {
 	for !t.found {
 		records, last, err := t.read(ctx, t.end.Batch+1)
@@ -245,7 +247,7 @@ type stored struct {
 	digest string
 }
 
-// read returns the records of an object, at least one, and the digest of the last.
+// read returns the records of a batch, of which there is at least one, and the digest of the last.
 func (t *Trail) read(ctx context.Context, batch uint64) (records []stored, last string, err error) {
 	content, err := t.store.Get(ctx, key(batch), maxBytes)
 	if err != nil {
@@ -273,5 +275,5 @@ func digest(line []byte) string {
 
 const prefix = "audit/"
 
-// key has numbers of one length, so that a listing has the order of time.
+// key returns the blob key of a batch. Numbers are zero-padded, so keys sort chronologically.
 func key(batch uint64) string { return fmt.Sprintf("%s%016d.jsonl", prefix, batch) }

@@ -29,8 +29,8 @@ type pending struct {
 	added    time.Time
 }
 
-// Replicate makes the trail survive its leader while the store is down. It adopts the backlog that earlier leaders
-// left, and commit merges an update into the replicated one. Call it before Add and Run.
+// Replicate makes queued records survive a leader failure while the store is down. It adopts the backlog that earlier
+// leaders left, and commit merges an update into the replicated backlog. Call it before Add and Run.
 func (t *Trail) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Context, *weirv1.AuditBacklog) error) {
 	t.commit, t.sequence, t.replicated, t.released = commit, backlog.GetLast(), backlog.GetLast(), backlog.GetStored()
 	last := backlog.GetStored()
@@ -45,7 +45,7 @@ func (t *Trail) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Cont
 		t.waiting, last = append(t.waiting, pending{record: record, sequence: record.Number}), record.Number
 	}
 	if gapUpTo(backlog.GetLast()); len(t.waiting) > 0 {
-		signal(t.news)
+		signal(t.wakeWriter)
 	}
 }
 
@@ -53,13 +53,13 @@ func gap(problem string) *weirv1.AuditRecord {
 	return &weirv1.AuditRecord{Time: timestamppb.Now(), Action: "Audit", Problem: problem}
 }
 
-// replicateLate commits the records that the store has not taken in time, until ctx ends. It runs beside the writer,
-// which may be blocked by the store.
+// replicateLate commits the records that were not stored in time, until ctx is canceled. It runs separately from the
+// writer, which may be blocked on the store.
 func (t *Trail) replicateLate(ctx context.Context) {
 	for ctx.Err() == nil {
 		update, due := t.unreplicated(time.Now())
 		var retry <-chan time.Time
-		added := t.added
+		added := t.wakeReplicator
 		if update == nil && !due.IsZero() {
 			retry, added = time.After(time.Until(due)), nil
 		} else if update != nil {
@@ -81,7 +81,8 @@ func (t *Trail) replicateLate(ctx context.Context) {
 	}
 }
 
-// unreplicated returns the update of the backlog that is due now, or else when one will be: zero for never.
+// unreplicated returns the backlog update that is due now. If there is none, due is the time of the next one, or zero
+// if nothing is pending.
 func (t *Trail) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,7 +94,7 @@ func (t *Trail) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due ti
 	switch {
 	case len(late) > 0:
 		update.Last, due = late[len(late)-1].sequence, late[0].added.Add(replicateAfter)
-	case t.lost > 0 && t.replicated < t.sequence: // Of records that did not fit, only the count is replicated.
+	case t.lost > 0 && t.replicated < t.sequence: // For dropped records, only the count is replicated.
 		update.Last, due = t.sequence, t.lostSince.Add(replicateAfter)
 	default:
 		return nil, time.Time{}
@@ -147,10 +148,11 @@ func (t *Trail) dropStored(batch []stored) {
 		}
 		return true
 	})
-	t.noteStored()
+	t.updateStored()
 }
 
-// identity is a record without its position in the chain. Its time has nanoseconds.
+// identity returns a deduplication key: the record without its position in the chain. Nanosecond timestamps keep
+// distinct records apart.
 func identity(record *weirv1.AuditRecord) string {
 	record = proto.CloneOf(record)
 	record.Number, record.Previous = 0, ""

@@ -77,14 +77,14 @@ func TestBacklogIsStoredOnce(t *testing.T) {
 				r := &replicated{store: newCluster(t).store, machine: state.New()}
 				old := r.elect(t)
 				old.noStore.Store(true)
-				did(old.Trail, "a", "b")
+				addRecords(old.Trail, "a", "b")
 				time.Sleep(time.Second)
 				synctest.Wait()
 				old.noLog.Store(true)
 				old.noStore.Store(!test.before)
 				time.Sleep(time.Minute)
 				next := r.elect(t)
-				did(next.Trail, "c")
+				addRecords(next.Trail, "c")
 				time.Sleep(time.Minute)
 				old.noStore.Store(!test.before && !test.after)
 				time.Sleep(time.Minute)
@@ -107,14 +107,14 @@ func TestBacklogOverflowShowsAsAGap(t *testing.T) {
 		old := r.elect(t)
 		old.noStore.Store(true)
 		for i := range 10_005 {
-			did(old.Trail, fmt.Sprint(i))
+			addRecords(old.Trail, fmt.Sprint(i))
 		}
 		time.Sleep(2 * time.Second)
 		old.noLog.Store(true)
 		var newest []*weirv1.AuditRecord
 		_, err := r.elect(t).Read(t.Context(), func(r *weirv1.AuditRecord) bool { newest = append(newest, r); return len(newest) < 2 })
 		if err != nil || len(newest) != 2 || !strings.Contains(newest[0].Problem, "up to 5 records are missing") || newest[1].Subject != "9999" {
-			t.Errorf("the trail ends with %v, %v", newest, err)
+			t.Errorf("the log ends with %v, %v", newest, err)
 		}
 	})
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// ahead is how many objects are read at once.
-const ahead = 32
+// readAhead is how many batches are read concurrently.
+const readAhead = 32
 
-// Read passes records to f, newest first, until f returns false or there are none left. damage says where the trail is not whole, as far as it
-// was read.
+// Read calls f for each record, newest first, until f returns false. damage describes the first break in the hash chain
+// among the records read, and is empty if there is none.
 func (t *Trail) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool)) (damage string, err error) {
 	if err := t.Write(ctx); err != nil {
 		return "", err
@@ -29,8 +29,8 @@ func (t *Trail) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool
 	if err != nil {
 		return "", err
 	}
-	next, above := end.Digest, end.Record+1 // what the record below shall be
-	for top := end.Batch; top > 0; top -= min(top, ahead) {
+	next, above := end.Digest, end.Record+1 // expected digest of the next record, and number of its successor
+	for top := end.Batch; top > 0; top -= min(top, readAhead) {
 		for i, part := range t.readMany(ctx, top) {
 			batch := top - uint64(i)
 			if errors.Is(part.err, blob.ErrNotFound) {
@@ -60,22 +60,22 @@ func (t *Trail) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool
 	return damage, nil
 }
 
-type part struct {
+type batchResult struct {
 	records []stored
 	err     error
 }
 
-// readMany returns up to ahead objects, from top down.
-func (t *Trail) readMany(ctx context.Context, top uint64) []part {
-	batches := make([]uint64, min(top, ahead))
+// readMany reads up to readAhead batches, from top downward.
+func (t *Trail) readMany(ctx context.Context, top uint64) []batchResult {
+	batches := make([]uint64, min(top, readAhead))
 	for i := range batches {
 		batches[i] = top - uint64(i)
 	}
 	return t.readBatches(ctx, batches)
 }
 
-func (t *Trail) readBatches(ctx context.Context, batches []uint64) []part {
-	parts := make([]part, len(batches))
+func (t *Trail) readBatches(ctx context.Context, batches []uint64) []batchResult {
+	parts := make([]batchResult, len(batches))
 	var reading sync.WaitGroup
 	for i, batch := range batches {
 		reading.Go(func() { parts[i].records, _, parts[i].err = t.read(ctx, batch) })
@@ -84,31 +84,31 @@ func (t *Trail) readBatches(ctx context.Context, batches []uint64) []part {
 	return parts
 }
 
-// Query says which records somebody wants.
+// Query selects audit records.
 type Query struct {
 	*weirv1.ReadAuditRequest
-	// Sees reports whether the caller may know of a record.
+	// Visible reports whether the caller may see a record.
 	Sees func(*weirv1.AuditRecord) bool
 }
 
 const (
-	usualLimit = 100
-	maxLimit   = 10_000
+	defaultLimit = 100
+	maxLimit     = 10_000
 )
 
-// Find returns the records that fit a query.
+// Find returns the records that match a query, newest first.
 func (t *Trail) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, error) {
 	limit := min(int(q.GetLimit()), maxLimit)
 	if limit == 0 {
-		limit = usualLimit
+		limit = defaultLimit
 	}
 	response := new(weirv1.ReadAuditResponse)
 	damage, err := t.Read(ctx, func(record *weirv1.AuditRecord) bool {
 		at := record.GetTime().AsTime()
-		if q.Since != nil && at.Before(q.Since.AsTime().Add(-time.Minute)) { // Clocks of two leaders may differ a little.
+		if q.Since != nil && at.Before(q.Since.AsTime().Add(-time.Minute)) { // Allow for clock skew between leaders.
 			return false
 		}
-		if q.fits(record) {
+		if q.matches(record) {
 			response.Records = append(response.Records, record)
 		}
 		return len(response.Records) < limit
@@ -117,7 +117,7 @@ func (t *Trail) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, e
 	return response, err
 }
 
-func (q Query) fits(record *weirv1.AuditRecord) bool {
+func (q Query) matches(record *weirv1.AuditRecord) bool {
 	at := record.GetTime().AsTime()
 	return (q.Since == nil || !at.Before(q.Since.AsTime())) && (q.Until == nil || at.Before(q.Until.AsTime())) &&
 		(q.Person == "" || q.Person == record.Person) && (!q.Refused || record.Problem != "") &&

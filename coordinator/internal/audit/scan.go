@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Scan visits the records in all batches after the given one, oldest first. Unlike Trail.Read it needs no leader, and
+// Scan visits the records in all batches after the given one, oldest first. Unlike Log.Read it needs no leader, and
 // continues past missing and damaged batches, which it reports as problems.
 func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv1.AuditRecord)) (problems []string, err error) {
 	objects, err := store.List(ctx, prefix)
@@ -27,7 +27,7 @@ func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv
 		}
 	}
 	t := &Trail{store: store}
-	for group := range slices.Chunk(batches, ahead) {
+	for group := range slices.Chunk(batches, readAhead) {
 		for i, part := range t.readBatches(ctx, group) {
 			if group[i] != after+1 {
 				problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))

@@ -14,7 +14,7 @@ type ScheduleSearch struct {
 	byUser  map[string]bool // by schedule; absent without evidence
 }
 
-// NewScheduleSearch starts a search. Pass Visit to Trail.Read.
+// NewScheduleSearch starts a search. Pass Visit to Log.Read.
 func NewScheduleSearch(schedules []*weirv1.Schedule) *ScheduleSearch {
 	return &ScheduleSearch{pending: slices.Clone(schedules), byUser: make(map[string]bool)}
 }
@@ -22,7 +22,7 @@ func NewScheduleSearch(schedules []*weirv1.Schedule) *ScheduleSearch {
 // clockSkew is how much the clocks of two leaders may differ.
 const clockSkew = time.Minute
 
-// Visit takes records, newest first, and reports whether older ones can still matter.
+// Visit processes one record and reports whether older ones are still needed. Records must be passed newest first.
 func (s *ScheduleSearch) Visit(record *weirv1.AuditRecord) (more bool) {
 	s.pending = slices.DeleteFunc(s.pending, func(schedule *weirv1.Schedule) bool {
 		switch {
@@ -33,7 +33,7 @@ func (s *ScheduleSearch) Visit(record *weirv1.AuditRecord) (more bool) {
 			s.byUser[schedule.Name] = record.Token != ""
 			return true
 		case record.GetAction() == "RemovePerson" && record.Subject == "person "+schedule.User:
-			s.byUser[schedule.Name] = true // Holds unless the record of the addition turns up.
+			s.byUser[schedule.Name] = true // Assumed until the PutSchedule record is found.
 		}
 		return false
 	})

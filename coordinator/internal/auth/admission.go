@@ -6,21 +6,23 @@ import (
 )
 
 const (
-	// MaxCalls is how many calls of people are worked on at once; as many entries fit into one write of the log.
+	// MaxCalls limits how many user calls are handled concurrently. It equals the number of entries in one group
+	// commit.
 	MaxCalls = 64
-	// maxWaitingCalls is how many more may wait for their turn. Beyond that callers are told to come again.
+	// maxWaitingCalls limits how many calls wait for a slot. Further calls are rejected and must retry.
 	maxWaitingCalls = 2048
 )
 
-// Admission keeps a herd of callers from taking the processor from the log. Agents and tasks do not pass through it.
+// Admission limits concurrent user calls, so that a burst of clients cannot starve Raft of CPU. Agents and tasks bypass
+// it.
 type Admission struct {
-	slots   chan struct{} // holds a token for every call that is worked on
+	slots   chan struct{} // semaphore
 	waiting atomic.Int64
 }
 
-// Acquire waits for a turn, which ends with the call of leave. It returns false at once if too many wait already, and when ctx
-// ends.
-func (a *Admission) Acquire(ctx context.Context) (leave func(), ok bool) {
+// Acquire waits for a slot, which the caller must free with release. It returns false immediately if too many calls are
+// waiting, or when ctx is canceled.
+func (a *Admission) Acquire(ctx context.Context) (release func(), ok bool) {
 	defer a.waiting.Add(-1)
 	if a.waiting.Add(1) > maxWaitingCalls {
 		return nil, false

@@ -6,33 +6,33 @@ import (
 	"testing/synctest"
 )
 
-func TestTooManyCallsAreSentAway(t *testing.T) {
+func TestAdmissionRejectsExcessCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewAdmission()
 		ctx, cancel := context.WithCancel(t.Context())
-		worked, sentAway := make(chan func(), MaxCalls), make(chan bool, 2*maxWaitingCalls)
+		admitted, rejected := make(chan func(), MaxCalls), make(chan bool, 2*maxWaitingCalls)
 		for range MaxCalls + maxWaitingCalls + 5 {
 			go func() {
-				if leave, ok := a.Acquire(ctx); ok {
-					worked <- leave
+				if release, ok := a.Acquire(ctx); ok {
+					admitted <- release
 				} else {
-					sentAway <- true
+					rejected <- true
 				}
 			}()
 		}
 		synctest.Wait()
-		if len(worked) != MaxCalls || len(sentAway) > 5 {
-			t.Errorf("%d calls are worked on and %d sent away, want %d and at most 5", len(worked), len(sentAway), MaxCalls)
+		if len(admitted) != MaxCalls || len(rejected) > 5 {
+			t.Errorf("got %d admitted and %d rejected calls, want %d and at most 5", len(admitted), len(rejected), MaxCalls)
 		}
-		(<-worked)() // the next one has its turn
+		(<-admitted)() // Free a slot.
 		synctest.Wait()
-		if len(worked) != MaxCalls {
-			t.Error("nobody took the free turn")
+		if len(admitted) != MaxCalls {
+			t.Error("no waiting call took the free slot")
 		}
 		cancel()
 		synctest.Wait()
-		if len(worked)+len(sentAway) != MaxCalls+maxWaitingCalls+4 {
-			t.Error("somebody waits for ever")
+		if len(admitted)+len(rejected) != MaxCalls+maxWaitingCalls+4 {
+			t.Error("a call is still waiting after cancellation")
 		}
 	})
 }

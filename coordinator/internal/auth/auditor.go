@@ -28,23 +28,24 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 )
 
-// Auditor notes calls that change something, and calls that are refused.
+// Auditor records mutating and denied calls in the audit log.
 type Auditor struct {
 	*audit.Trail
 	term *leader.Term
 
-	mu sync.Mutex // guards told
-	// lastRefused has when somebody was last noted as refused, so that a program that tries again and again does not fill the store.
+	mu sync.Mutex // guards lastRefused
+	// lastRefused holds the time of the last record for each caller and method, so that a retry loop cannot fill the
+	// store.
 	lastRefused map[string]time.Time
 }
 
-// refusalInterval is how long the same refusal is not noted again, and maxRefusals how many are remembered.
+// Repeated denials are recorded once per refusalInterval. maxRefusals bounds the size of Auditor.lastRefused.
 const (
 	refusalInterval = time.Minute
 	maxRefusals     = 10_000
 )
 
-// NewAuditor returns the auditor for a term. It continues the log where the replicated state says that it ends.
+// NewAuditor returns the auditor for a term. It continues the audit log from the mark in the replicated state.
 func NewAuditor(t *leader.Term) *Auditor {
 	var end *weirv1.AuditMark
 	var backlog *weirv1.AuditBacklog
@@ -55,10 +56,10 @@ func NewAuditor(t *leader.Term) *Auditor {
 		}
 		return ChangeAccess(ctx, t, &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: proto.CloneOf(end)}})
 	}
-	noted := &Auditor{term: t, lastRefused: make(map[string]time.Time)}
-	if t.Blobs().Store != nil { // In some tests there is none.
-		noted.Trail = audit.New(t.Blobs(), end, mark, t.Logger())
-		noted.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
+	auditor := &Auditor{term: t, lastRefused: make(map[string]time.Time)}
+	if t.Blobs().Store != nil { // nil in some tests
+		auditor.Trail = audit.New(t.Blobs(), end, mark, t.Logger())
+		auditor.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
 			if !t.Has(state.RuleLogArchive) {
 				return errors.New("not all coordinators are upgraded")
 			}
@@ -66,12 +67,12 @@ func NewAuditor(t *leader.Term) *Auditor {
 			return err
 		})
 	}
-	return noted
+	return auditor
 }
 
-func (t *Auditor) recordOf(ctx context.Context, who Identity, user, method string, err error) *weirv1.AuditRecord {
+func (t *Auditor) recordOf(ctx context.Context, id Identity, user, method string, err error) *weirv1.AuditRecord {
 	record := &weirv1.AuditRecord{
-		Time: timestamppb.Now(), Person: user, Token: who.Token, Team: Truncate(who.Caller.Team), Address: originOf(ctx, t.term), Action: path.Base(method),
+		Time: timestamppb.Now(), Person: user, Token: id.Token, Team: Truncate(id.Caller.Team), Address: originOf(ctx, t.term), Action: path.Base(method),
 	}
 	if err != nil {
 		record.Problem = Truncate(status.Convert(err).Message())
@@ -79,27 +80,27 @@ func (t *Auditor) recordOf(ctx context.Context, who Identity, user, method strin
 	return record
 }
 
-// Run writes what is noted until ctx ends.
+// Run writes records to the blob store until ctx is canceled.
 func (t *Auditor) Run(ctx context.Context) {
 	if t.Trail != nil {
 		t.Trail.Run(ctx)
 	}
 }
 
-// RecordCall notes a call that was let in.
+// RecordCall records an admitted call and its result. After a revocation, it waits for the record to be stored (LA4).
 func (t *Auditor) RecordCall(ctx context.Context, method string, request, response any, err error) {
-	who := CallOf(ctx)
-	if t.Trail == nil || status.Code(err) == codes.Unavailable { // The next leader gets it again.
+	id := CallOf(ctx)
+	if t.Trail == nil || status.Code(err) == codes.Unavailable { // The client retries at the next leader.
 		return
 	}
-	if asked, ok := request.(*weirv1.AdmitTerminalRequest); ok && asked.GetAsk() {
-		return // It changes nothing yet.
+	if admit, ok := request.(*weirv1.AdmitTerminalRequest); ok && admit.GetAsk() {
+		return // This is only a lookup.
 	}
-	record := t.recordOf(ctx, who.Identity, who.User, method, err)
+	record := t.recordOf(ctx, id.Identity, id.User, method, err)
 	record.Subject = subjectOf(request, response)
 	t.Add(record)
 	if err == nil && reconcile.IsRevocation(record.Action) {
-		t.persist(ctx, who.Term)
+		t.persist(ctx, id.Term)
 	}
 }
 
@@ -117,14 +118,14 @@ func (t *Auditor) persist(ctx context.Context, term *leader.Term) {
 	}
 }
 
-// RecordRefusal notes a call that was not let in.
-func (t *Auditor) RecordRefusal(ctx context.Context, who Identity, method string, request any, err error) {
+// RecordRefusal records a denied call, unless it repeats a recent one.
+func (t *Auditor) RecordRefusal(ctx context.Context, id Identity, method string, request any, err error) {
 	if t.Trail == nil {
 		return
 	}
-	record := t.recordOf(ctx, who, who.Caller.Name, method, err)
-	if record.Person == "" && who.Role != "" {
-		record.Person = string(who.Role)
+	record := t.recordOf(ctx, id, id.Caller.Name, method, err)
+	if record.Person == "" && id.Role != "" {
+		record.Person = string(id.Role)
 	}
 	record.Subject = subjectOf(request, nil)
 	key, now := strings.Join([]string{record.Person, record.Token, record.Address, record.Action}, " "), time.Now()
@@ -140,12 +141,13 @@ func (t *Auditor) RecordRefusal(ctx context.Context, who Identity, method string
 	t.Add(record)
 }
 
-// subjects are the fields of requests that say what a call is about. All others may hold whole specs, values of secrets, or tokens.
-var subjects = []protoreflect.Name{
+// subjectFields is the allowlist of request fields that identify the target of a call. Other fields may contain specs,
+// secrets or tokens.
+var subjectFields = []protoreflect.Name{
 	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member", "person", "schedule", "alias", "version", "action", "id", "role", "removed",
 }
 
-// maxSubject is more than names have.
+// maxSubject is the length in bytes at which a field of a record is truncated. It exceeds any valid name.
 const maxSubject = 300
 
 // Truncate shortens text to the length that the audit log keeps.
@@ -156,7 +158,7 @@ func Truncate(text string) string {
 	return text
 }
 
-// subjectOf says what a call was about, such as "run 12" or "team vision, member anna".
+// subjectOf describes the target of a call, such as "run 12" or "team vision, member anna".
 func subjectOf(request, response any) string {
 	if subject := jobSubject(request, response); subject != "" {
 		return subject
@@ -164,7 +166,7 @@ func subjectOf(request, response any) string {
 	var parts []string
 	if m, ok := request.(proto.Message); ok {
 		m := m.ProtoReflect()
-		for _, name := range subjects {
+		for _, name := range subjectFields {
 			field := m.Descriptor().Fields().ByName(name)
 			if field == nil || field.IsList() || field.IsMap() || field.Kind() == protoreflect.MessageKind || field.Kind() == protoreflect.BytesKind || !m.Has(field) {
 				continue
@@ -188,10 +190,10 @@ func subjectOf(request, response any) string {
 		parts = append(parts, "coordinator "+request.GetCoordinator().GetId())
 	case *weirv1.DeployRequest:
 		for _, settings := range request.GetDeployments() {
-			var asked struct{ Model, Name string }
-			if err := json.Unmarshal([]byte(settings), &asked); err == nil { // The problem says so of others.
-				name, _, _ := strings.Cut(asked.Model, "@")
-				parts = append(parts, "model "+asked.Model+" as "+cmp.Or(asked.Name, name))
+			var deployment struct{ Model, Name string }
+			if err := json.Unmarshal([]byte(settings), &deployment); err == nil { // The record's Problem covers invalid JSON.
+				name, _, _ := strings.Cut(deployment.Model, "@")
+				parts = append(parts, "model "+deployment.Model+" as "+cmp.Or(deployment.Name, name))
 			}
 		}
 	case *weirv1.AddVersionRequest:
@@ -214,8 +216,8 @@ func subjectOf(request, response any) string {
 			parts = append(parts, fmt.Sprintf("quota %d bytes", request.GetBytes()))
 		}
 	case *weirv1.AddVersionResponse:
-		if made := response.GetVersion(); made != nil {
-			parts = append(parts, fmt.Sprintf("version %d", made.Version))
+		if version := response.GetVersion(); version != nil {
+			parts = append(parts, fmt.Sprintf("version %d", version.Version))
 		}
 	case *weirv1.PutScheduleResponse:
 		if schedule := response.GetSchedule(); schedule != nil {
@@ -224,16 +226,16 @@ func subjectOf(request, response any) string {
 	case *weirv1.AdmitTerminalResponse:
 		parts = append(parts, "terminal on "+response.GetHost())
 	case *weirv1.CreateTokenResponse:
-		if about := response.GetAbout(); about != nil {
-			parts = append(parts, "token "+about.Id)
+		if info := response.GetAbout(); info != nil {
+			parts = append(parts, "token "+info.Id)
 		}
 	}
 	return Truncate(strings.Join(parts, ", "))
 }
 
-// jobSubject names for the audit trail the jobs that a call is about; it is empty for other calls.
+// jobSubject describes the batch jobs that a call affects. It returns "" for other calls.
 func jobSubject(request, response any) string {
-	const named = 20
+	const maxJobs = 20
 	if submitted, ok := response.(*weirv1.SubmitJobResponse); ok && submitted.GetJob() != nil {
 		if request.(*weirv1.SubmitJobRequest).GetTestOnly() {
 			return "test only"
@@ -245,7 +247,7 @@ func jobSubject(request, response any) string {
 		return ""
 	}
 	subject := strings.ToLower(strings.TrimPrefix(change.GetChange().GetVerb().String(), "VERB_"))
-	for _, id := range change.Jobs[:min(len(change.Jobs), named)] {
+	for _, id := range change.Jobs[:min(len(change.Jobs), maxJobs)] {
 		subject += ", run " + slurm.JobID{Number: id.GetId(), Indices: id.GetIndices()}.String()
 	}
 	return Truncate(subject)
@@ -253,8 +255,8 @@ func jobSubject(request, response any) string {
 
 // ChangeAccess commits a change of users, teams, tokens or the audit mark.
 func ChangeAccess(ctx context.Context, t *leader.Term, change *weirv1.AccessChange) error {
-	if somebody := change.GetGrant().GetPerson(); somebody != nil {
-		if problem := state.PersonProblem(somebody.Name); problem != "" {
+	if user := change.GetGrant().GetPerson(); user != nil {
+		if problem := state.PersonProblem(user.Name); problem != "" {
 			return status.Error(codes.InvalidArgument, problem)
 		}
 	}

@@ -8,8 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Whoever asks who has changed something finds it by its name.
-func TestTheTrailNamesWhatWasChanged(t *testing.T) {
+func TestSubjectNamesTheChangedResource(t *testing.T) {
 	for _, c := range []struct {
 		request, response proto.Message
 		want              string
@@ -23,7 +22,7 @@ func TestTheTrailNamesWhatWasChanged(t *testing.T) {
 		{&weirv1.ChangeDeploymentRequest{Name: "offers", Action: weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK}, nil, "name offers, rollback"},
 	} {
 		if got := subjectOf(c.request, c.response); got != c.want {
-			t.Errorf("%T is about %q, want %q", c.request, got, c.want)
+			t.Errorf("%T: got subject %q, want %q", c.request, got, c.want)
 		}
 	}
 }

@@ -44,25 +44,28 @@ type Authenticator struct {
 	currentTerm func() *leader.Term
 }
 
-// NewAuthenticator returns an Authenticator. currentTerm must return nil while the coordinator does not lead.
+// NewAuthenticator returns an Authenticator. currentTerm must return nil unless the coordinator is the leader.
 func NewAuthenticator(node *consensus.Node, store *fsm.Store, ring *keyring.Ring, certs *keyring.Certificates, currentTerm func() *leader.Term) *Authenticator {
 	return &Authenticator{node: node, store: store, ring: ring, certs: certs, currentTerm: currentTerm}
 }
 
-// Identity is who calls.
+// Identity is an authenticated caller.
 type Identity struct {
 	Role   Role
 	TaskID string // set for RoleTask
-	// Node is the name of a node with a certificate, and expired is set if that has to be renewed before all else.
+	// Node is the name of a node that presented a certificate. expired is set if the certificate must be renewed before
+	// any other call.
 	Node    string
 	expired bool
-	// Caller is a person, with their rights and the team for which they work.
+	// Caller is the user, with their roles and the team that they act for.
 	Caller rbac.Caller
-	// Token is the id of the person's token.
+	// Token is the id of the user's token.
 	Token string
-	// HasClusterSecret is set for whoever has the secret of the cluster: an admin, and a coordinator of an earlier release.
+	// HasClusterSecret is set if the caller presented the cluster secret, as admins and coordinators of earlier
+	// releases do.
 	HasClusterSecret bool
-	// IsJob is set for a person whose batch job calls for them, and vouched as in its spec.
+	// IsJob is set if a batch job calls on behalf of its owner. Vouched is set if that job was submitted with the
+	// cluster secret.
 	IsJob, Vouched bool
 	// JoinToken is set for RoleJoining.
 	JoinToken *weirv1.JoinToken
@@ -70,7 +73,7 @@ type Identity struct {
 
 func (i Identity) is(r Role) bool { return i.Role == r || i.HasClusterSecret && r == RoleCoordinator }
 
-// Identify returns who a token belongs to.
+// Identify returns the identity that a token authenticates, and false if the token is invalid.
 func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	equal := func(want string) bool { return hmac.Equal([]byte(token), []byte(want)) }
 	for _, secret := range a.ring.Accepted() {
@@ -87,14 +90,14 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	if strings.HasPrefix(token, keyring.JobTokenPrefix) {
 		return a.identifyJob(token)
 	}
-	if own, err := pki.ParseToken(token); err == nil {
+	if parsed, err := pki.ParseToken(token); err == nil {
 		var caller rbac.Caller
 		var ok bool
-		a.store.View(func(m *state.Machine) { caller, ok = m.Caller(own.ID, own.Hash(), now) })
-		if joining := a.findJoinToken(own, now); !ok && joining != nil {
+		a.store.View(func(m *state.Machine) { caller, ok = m.Caller(parsed.ID, parsed.Hash(), now) })
+		if joining := a.findJoinToken(parsed, now); !ok && joining != nil {
 			return Identity{Role: RoleJoining, JoinToken: joining}, true
 		}
-		return Identity{Role: RoleUser, Caller: caller, Token: own.ID}, ok
+		return Identity{Role: RoleUser, Caller: caller, Token: parsed.ID}, ok
 	}
 	for _, secret := range a.ring.Accepted() {
 		if id, ok := keyring.ParseBrowserToken(secret, token, now); ok {
@@ -111,14 +114,14 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	return Identity{}, false
 }
 
-// authenticate goes by the token of a call, or without one by the certificate of its connection.
-func (a *Authenticator) authenticate(header []string, arrival portmux.ConnInfo) (Identity, error) {
+// authenticate identifies a caller by its bearer token or, without one, by its client certificate.
+func (a *Authenticator) authenticate(header []string, conn portmux.ConnInfo) (Identity, error) {
 	if len(header) != 1 {
-		return a.identifyCertificate(arrival)
+		return a.identifyCertificate(conn)
 	}
 	token := strings.TrimPrefix(header[0], "Bearer ")
-	if who, ok := a.Identify(token, time.Now()); ok {
-		return who, nil
+	if id, ok := a.Identify(token, time.Now()); ok {
+		return id, nil
 	}
 	if _, err := pki.ParseToken(token); err == nil {
 		return Identity{}, a.unknownCallerError("invalid token: it is mistyped, expired, already used or revoked; ask an admin for a new one")
@@ -126,48 +129,52 @@ func (a *Authenticator) authenticate(header []string, arrival portmux.ConnInfo) 
 	return Identity{}, status.Error(codes.Unauthenticated, "the token is not valid in this cluster")
 }
 
-// Authorize says who makes a call, if the rules let them.
+// Authorize authenticates a call and checks it against the method's rule. If permission is denied, it still returns the
+// identity, for the audit log.
 func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity, Rule, error) {
-	arrival := portmux.FromContext(ctx)
-	if a.LacksTLS(arrival) {
+	conn := portmux.FromContext(ctx)
+	if a.LacksTLS(conn) {
 		return Identity{}, Rule{}, status.Error(codes.Unauthenticated, tlsRequiredMessage)
 	}
-	who, err := a.authenticate(metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey), arrival)
+	id, err := a.authenticate(metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey), conn)
 	if err != nil {
 		return Identity{}, Rule{}, err
 	}
 	r := rules[method]
 	switch {
-	case who.expired && method != weirv1.MachineService_Enter_FullMethodName:
-		// not Unauthenticated: nodes take that for their removal, and end
+	case id.expired && method != weirv1.MachineService_Enter_FullMethodName:
+		// Not Unauthenticated, which an agent interprets as its removal and exits.
 		err = status.Error(codes.FailedPrecondition, "the node's certificate is outdated; it is renewed within an hour, or when the agent restarts")
-	case !slices.ContainsFunc(r.roles, who.is):
-		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", who.Role, method)
-	case who.IsJob && !slices.Contains(jobMethods, method):
+	case !slices.ContainsFunc(r.roles, id.is):
+		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", id.Role, method)
+	case id.IsJob && !slices.Contains(jobMethods, method):
 		err = status.Errorf(codes.PermissionDenied, "a batch job is not allowed to call the method %s", method)
-	case who.Role == RoleUser:
-		who.Caller, err = a.actFor(who.Caller, requestedTeam(ctx), method, r)
+	case id.Role == RoleUser:
+		id.Caller, err = a.actFor(id.Caller, requestedTeam(ctx), method, r)
 	}
-	return who, r, err
+	return id, r, err
 }
 
-// tlsRequiredMessage is what people in clear are told.
+// tlsRequiredMessage is the error message for plaintext calls.
 const tlsRequiredMessage = "this cluster requires TLS; use a client of the same release as the coordinators"
 
-// LacksTLS reports whether a call must be refused for having come in clear over the network.
+// LacksTLS reports whether a connection must be rejected because it is remote and unencrypted, and the cluster requires
+// TLS.
 func (a *Authenticator) LacksTLS(conn portmux.ConnInfo) bool {
 	return !conn.Local && !conn.Secure && a.store.RequiresTLS()
 }
 
-// unknownCallerError refuses somebody whom the state does not have. One that does not lead may not have heard yet, and sends them to the leader.
-func (a *Authenticator) unknownCallerError(why string) error {
+// unknownCallerError returns the error for a caller that is not in the state. A follower's state may be stale, so a
+// follower redirects to the leader instead.
+func (a *Authenticator) unknownCallerError(message string) error {
 	if a.node.IsOpen() && a.currentTerm() == nil {
 		return a.node.NotLeaderError(a.currentTerm() != nil)
 	}
-	return status.Error(codes.Unauthenticated, why)
+	return status.Error(codes.Unauthenticated, message)
 }
 
-// identifyCertificate returns who calls by a certificate. That of a node counts as long as the cluster has it on its list.
+// identifyCertificate identifies a caller by its client certificate. A node's certificate is valid only while the state
+// lists the node with the same key.
 func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, error) {
 	switch conn.Peer.Role {
 	case pki.Coordinator:
@@ -187,21 +194,21 @@ func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, er
 	return Identity{}, status.Error(codes.Unauthenticated, "a token is required")
 }
 
-// identifyJob returns who calls with the token of a job.
-func (a *Authenticator) identifyJob(token string) (who Identity, ok bool) {
+// identifyJob identifies a caller by the token of a batch job.
+func (a *Authenticator) identifyJob(token string) (id Identity, ok bool) {
 	key, err := a.ring.JobsKey(a.store.View)
 	end := strings.LastIndexByte(token, '.')
 	if err != nil || end < len(keyring.JobTokenPrefix) || !hmac.Equal([]byte(token), []byte(keyring.JobToken(key, token[len(keyring.JobTokenPrefix):end]))) {
 		return Identity{}, false
 	}
-	who = Identity{Role: RoleUser, IsJob: true}
+	id = Identity{Role: RoleUser, IsJob: true}
 	a.store.View(func(m *state.Machine) {
-		who.Caller, who.Vouched, ok = m.JobCaller(token[len(keyring.JobTokenPrefix):end])
+		id.Caller, id.Vouched, ok = m.JobCaller(token[len(keyring.JobTokenPrefix):end])
 	})
-	return who, ok
+	return id, ok
 }
 
-// findJoinToken returns what lets somebody join who has this token, nil if it does not count.
+// findJoinToken returns the stored join token that matches token, or nil if there is no valid one.
 func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *weirv1.JoinToken) {
 	a.store.View(func(m *state.Machine) { found = m.JoinToken(token.ID, now) })
 	if found == nil || subtle.ConstantTimeCompare(found.Hash, token.Hash()) != 1 {
@@ -263,9 +270,10 @@ func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
 	return result.Err == nil, nil
 }
 
-// LeaderMayKnow reports whether the leader may know somebody whom this coordinator refuses: tokens and rights reach the others a moment later.
-func (a *Authenticator) LeaderMayKnow(ctx context.Context, who Identity) bool {
-	if who.Role == RoleUser {
+// LeaderMayKnow reports whether the leader might accept a caller that this follower has rejected, because new tokens
+// and roles reach followers with a delay.
+func (a *Authenticator) LeaderMayKnow(ctx context.Context, id Identity) bool {
+	if id.Role == RoleUser {
 		return true
 	}
 	header := metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey)
@@ -276,24 +284,24 @@ func (a *Authenticator) LeaderMayKnow(ctx context.Context, who Identity) bool {
 	return err == nil && token.Authority == a.certs.Pins()[0]
 }
 
-// WatchPermissions returns a context that ends when somebody's token, or their rights, are no longer what they were when they called. Their client calls
-// again, and hears what holds now.
+// WatchPermissions returns a context that is canceled with ErrPermissionsChanged when the caller's token expires or is
+// revoked, or the caller's roles change. The client then retries and is authorized again.
 func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, context.CancelFunc) {
-	who := CallOf(ctx)
-	if who.Token == "" {
+	id := CallOf(ctx)
+	if id.Token == "" {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	go func() { // ends with ctx
+	go func() { // exits when ctx is canceled
 		for ctx.Err() == nil {
 			var until time.Time
 			changed := a.store.Watch(fsm.TopicAccess, func(m *state.Machine) {
-				token := m.Token(who.Token, time.Now())
+				token := m.Token(id.Token, time.Now())
 				if token == nil {
 					cancel(ErrPermissionsChanged)
 					return
 				}
-				if now, err := m.Bearer(token).For(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, who.Caller) {
+				if now, err := m.Bearer(token).For(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, id.Caller) {
 					cancel(ErrPermissionsChanged)
 				}
 				if token.ExpiresAt != nil {
@@ -306,5 +314,5 @@ func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, 
 	return ctx, func() { cancel(nil) }
 }
 
-// ErrPermissionsChanged ends streams.
+// ErrPermissionsChanged is the cancellation cause of a context from WatchPermissions.
 var ErrPermissionsChanged = errors.New("the permissions of this token have changed")

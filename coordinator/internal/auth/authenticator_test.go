@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-func TestWhoseCertificateCounts(t *testing.T) {
+func TestIdentifyCertificate(t *testing.T) {
 	store := fsm.New(changefeed.New(), nil)
 	a := NewAuthenticator(new(consensus.Node), store, keyring.New("s"), nil, func() *leader.Term { return nil })
 	now := time.Now()
@@ -36,26 +36,26 @@ func TestWhoseCertificateCounts(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		who  pki.Identity
-		role Role // empty for nobody
+		role Role // empty if rejected
 	}{
-		"a coordinator":                {pki.Identity{Role: pki.Coordinator, Name: "b"}, RoleCoordinator},
-		"a node":                       {pki.Identity{Role: pki.Node, Name: "n1", Key: "k1"}, RoleNode},
-		"an earlier one with its name": {pki.Identity{Role: pki.Node, Name: "n1", Key: "k0"}, ""},
-		"one that was removed":         {pki.Identity{Role: pki.Node, Name: "n2", Key: "k1"}, ""},
-		"nobody":                       {pki.Identity{}, ""},
+		"a coordinator":              {pki.Identity{Role: pki.Coordinator, Name: "b"}, RoleCoordinator},
+		"a node":                     {pki.Identity{Role: pki.Node, Name: "n1", Key: "k1"}, RoleNode},
+		"a node with a replaced key": {pki.Identity{Role: pki.Node, Name: "n1", Key: "k0"}, ""},
+		"a removed node":             {pki.Identity{Role: pki.Node, Name: "n2", Key: "k1"}, ""},
+		"no certificate":             {pki.Identity{}, ""},
 	} {
-		who, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.who})
-		if who.Role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
-			t.Errorf("%s is a %q: %v", name, who.Role, err)
+		id, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.who})
+		if id.Role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
+			t.Errorf("%s: got role %q, %v", name, id.Role, err)
 		}
 	}
 	old := portmux.ConnInfo{Secure: true, Peer: pki.Identity{Role: pki.Node, Name: "n1", Key: "k1", Expired: true}}
 	for method, want := range map[string]codes.Code{
 		weirv1.MachineService_Enter_FullMethodName: codes.OK,
-		weirv1.NodeService_Connect_FullMethodName:  codes.FailedPrecondition, // not a refusal, at which its agent would end
+		weirv1.NodeService_Connect_FullMethodName:  codes.FailedPrecondition, // not Unauthenticated, which would stop the agent
 	} {
 		if _, _, err := a.Authorize(portmux.NewContext(t.Context(), old), method); status.Code(err) != want {
-			t.Errorf("a node with an old certificate calls %s: %v", method, err)
+			t.Errorf("%s with an expired node certificate: %v", method, err)
 		}
 	}
 }

@@ -18,12 +18,12 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// Call is what a handler learns from its context.
+// Call describes an authorized call. Handlers get it from CallOf.
 type Call struct {
 	Identity
 	Rule Rule
 	Term *leader.Term
-	// User is the name of the person. Whoever has the secret of the cluster says it, for people's convenience.
+	// User is the caller's name. With the cluster secret, it is an unverified label that the client supplies.
 	User string
 }
 
@@ -43,20 +43,20 @@ func WithCall(ctx context.Context, c Call) context.Context {
 
 // NewContext returns the context for an authorized call in term t. A user gets a view of t that is limited to the user's
 // teams.
-func NewContext(ctx context.Context, who Identity, r Rule, t *leader.Term) context.Context {
-	user := who.Caller.Name
-	if who.HasClusterSecret {
+func NewContext(ctx context.Context, id Identity, r Rule, t *leader.Term) context.Context {
+	user := id.Caller.Name
+	if id.HasClusterSecret {
 		user = claimedUser(ctx)
 	}
-	if who.Role == RoleUser {
-		if t = t.For(who.Caller, r.right); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
+	if id.Role == RoleUser {
+		if t = t.For(id.Caller, r.right); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
 			t = t.WithTeams(nil)
 		}
 	}
-	return WithCall(ctx, Call{who, r, t, user})
+	return WithCall(ctx, Call{id, r, t, user})
 }
 
-// maxUserName is more than systems allow.
+// maxUserName limits a client-supplied user name, in bytes. It exceeds the limits of operating systems.
 const maxUserName = 256
 
 func claimedUser(ctx context.Context) string {
@@ -67,12 +67,12 @@ func claimedUser(ctx context.Context) string {
 	return names[0]
 }
 
-// requestedTeam returns the team for which a caller says to work, if any.
+// requestedTeam returns the team in the call's metadata, or "".
 func requestedTeam(ctx context.Context) string {
 	return strings.Join(metadata.ValueFromIncomingContext(ctx, control.TeamKey), ",")
 }
 
-// CallerTeam returns the team to which belongs what the caller makes.
+// CallerTeam returns the team that owns the resources that the caller creates.
 func CallerTeam(ctx context.Context) string {
 	if team, given := ctx.Value(teamKey{}).(string); given {
 		return cmp.Or(team, rbac.DefaultTeam)
@@ -82,16 +82,16 @@ func CallerTeam(ctx context.Context) string {
 
 type teamKey struct{}
 
-// WithTeam is for what the leader does by itself in the name of a team.
+// WithTeam overrides CallerTeam, for work that the leader does on behalf of a team.
 func WithTeam(ctx context.Context, team string) context.Context {
 	return context.WithValue(ctx, teamKey{}, team)
 }
 
-// originKey is the metadata key by which a coordinator says where a request of HTTP came from that it passes on. It is signed, since anybody could
-// write it.
+// originKey is the metadata key for the client address of an HTTP request that a coordinator forwards. The value is
+// signed, because any client could set it.
 const originKey = "weir-origin"
 
-// forwardingConn tells the leader where the requests come from that a coordinator makes calls of.
+// forwardingConn adds originKey to each outgoing call.
 type forwardingConn struct {
 	grpc.ClientConnInterface
 	secret string
@@ -115,12 +115,12 @@ func (p forwardingConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 	return p.ClientConnInterface.NewStream(p.withOrigin(ctx), desc, method, options...)
 }
 
-// originOf returns the address of whoever calls, without the port.
+// originOf returns the client's host: the forwarded origin if its signature is valid, and otherwise the peer address.
 func originOf(ctx context.Context, t *leader.Term) string {
-	for _, said := range metadata.ValueFromIncomingContext(ctx, originKey) {
-		address, mark, _ := strings.Cut(said, " ")
+	for _, origin := range metadata.ValueFromIncomingContext(ctx, originKey) {
+		address, signature, _ := strings.Cut(origin, " ")
 		for _, secret := range t.Keyring().Accepted() {
-			if hmac.Equal([]byte(mark), []byte(keyring.Derive(secret, "origin:"+address))) {
+			if hmac.Equal([]byte(signature), []byte(keyring.Derive(secret, "origin:"+address))) {
 				return address
 			}
 		}

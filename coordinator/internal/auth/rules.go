@@ -10,46 +10,48 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// Role is what a token or a certificate makes of its bearer.
+// Role is the kind of caller that a token or certificate identifies. It is distinct from a user's RBAC role,
+// rbac.Right.
 type Role string
 
 const (
-	RoleUser        Role = "person" // also a program that acts for one, and whoever has the secret of the cluster
+	RoleUser        Role = "person" // a user, a program acting for one, or a holder of the cluster secret
 	RoleNode        Role = "node"   // an agent
 	RoleTask        Role = "task"   // one process of a gang
 	RoleCoordinator Role = "coordinator"
-	RoleJoining     Role = "newcomer" // a machine that comes with a token to join
+	RoleJoining     Role = "newcomer" // a machine with a join token
 )
 
-// scope says where a person needs the right that a method takes.
+// scope specifies where a user must hold the RBAC role that a method requires.
 type scope int
 
 const (
-	// scopeNone is for methods that are no business of people, or take no right.
+	// scopeNone is for methods that users cannot call, or that require no role.
 	scopeNone scope = iota
-	// scopeCallerTeam is the team that the caller works for: it will have what the method makes.
+	// scopeCallerTeam is the team that the caller acts for, which will own the created resource.
 	scopeCallerTeam
-	// scopeOwnerTeam is the team that has what the request names. At the door, a right in any team is enough; whoever finds the thing looks again.
+	// scopeOwnerTeam is the team that owns the named resource. Authorize accepts the role in any team, and the owner is
+	// checked when the resource is looked up.
 	scopeOwnerTeam
-	// scopeCluster is no team: machines, people and storage belong to all.
+	// scopeCluster requires a cluster-wide role, for machines, users and storage.
 	scopeCluster
 )
 
-// Rule says who may call a method, and whether only the leader answers it.
+// Rule specifies which callers may call a method, and whether only the leader serves it.
 type Rule struct {
 	roles       []Role
 	NeedsLeader bool
 	right       rbac.Right
 	scope       scope
-	// Audited is set where a call changes something, so the audit trail has it.
+	// Audited is set for mutating methods, which the audit log records.
 	Audited bool
 }
 
-func userRule(right rbac.Right, of scope, changes bool) Rule {
-	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, right: right, scope: of, Audited: changes}
+func userRule(right rbac.Right, of scope, audited bool) Rule {
+	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, right: right, scope: of, Audited: audited}
 }
 
-// readRule is for whoever may see a team, and preparing for those who are about to make something there.
+// readRule is for viewers of a team. prepareRule is for the unaudited calls that precede a submission.
 var (
 	readRule    = userRule(rbac.Viewer, scopeOwnerTeam, false)
 	prepareRule = userRule(rbac.Submitter, scopeCallerTeam, false)
@@ -61,7 +63,7 @@ func changeRule(right rbac.Right) Rule { return userRule(right, scopeOwnerTeam, 
 
 func clusterRule(right rbac.Right) Rule { return userRule(right, scopeCluster, right > rbac.Viewer) }
 
-// selfRule is for every person, whatever their rights.
+// selfRule admits every user, regardless of role.
 var selfRule = userRule(rbac.None, scopeNone, false)
 
 func leaderRule(roles ...Role) Rule { return Rule{roles: roles, NeedsLeader: true} }
@@ -70,21 +72,21 @@ func anyCoordinatorRule(roles ...Role) Rule { return Rule{roles: roles} }
 
 func (r Rule) and(other Role) Rule { r.roles = append(slices.Clip(r.roles), other); return r }
 
-// allows returns an error if a person lacks the right.
-func (r Rule) allows(who rbac.Caller) error {
+// allows returns an error if a user lacks the required role.
+func (r Rule) allows(id rbac.Caller) error {
 	switch r.scope {
 	case scopeCallerTeam:
-		return who.Lacks(r.right, who.Team)
+		return id.Lacks(r.right, id.Team)
 	case scopeOwnerTeam:
-		return who.LacksEverywhere(r.right)
+		return id.LacksEverywhere(r.right)
 	case scopeCluster:
-		return who.LacksOverCluster(r.right)
+		return id.LacksOverCluster(r.right)
 	default:
 		return nil
 	}
 }
 
-// rules has every method that may be called. What is not here is denied.
+// rules holds the rule of every method. A method without a rule is denied.
 var rules = map[string]Rule{
 	weirv1.Control_SubmitRun_FullMethodName:        createRule(rbac.Submitter),
 	weirv1.Control_FindNeeds_FullMethodName:        prepareRule,
@@ -161,7 +163,8 @@ var rules = map[string]Rule{
 	weirv1.Control_ListSecrets_FullMethodName:      userRule(rbac.Viewer, scopeCallerTeam, false),
 	weirv1.Control_RemoveSecret_FullMethodName:     createRule(rbac.Admin),
 	weirv1.Control_BackUp_FullMethodName:           clusterRule(rbac.Admin),
-	// Whoever gives or takes what is not theirs has to be an admin of all that it is about, see service/admin/users.go.
+	// The handlers check these further: managing another user's access requires the admin role in its whole scope. See
+	// service/admin/users.go.
 	weirv1.Control_CreateToken_FullMethodName:   userRule(rbac.None, scopeNone, true),
 	weirv1.Control_ListTokens_FullMethodName:    selfRule,
 	weirv1.Control_RemoveToken_FullMethodName:   userRule(rbac.None, scopeNone, true),
@@ -173,7 +176,7 @@ var rules = map[string]Rule{
 	weirv1.Control_SignIn_FullMethodName:        leaderRule(RoleCoordinator),
 	weirv1.Control_OpenTerminal_FullMethodName:  leaderRule(RoleCoordinator),
 	weirv1.Control_TakeTerminal_FullMethodName:  leaderRule(RoleCoordinator),
-	// What a request of MLflow's client needs says package mlflow.
+	// Package mlflow checks the role that each MLflow request needs.
 	weirv1.Control_Track_FullMethodName: readRule,
 
 	weirv1.Control_UseLogin_FullMethodName:           leaderRule(RoleCoordinator),
@@ -195,7 +198,7 @@ var rules = map[string]Rule{
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": anyCoordinatorRule(RoleUser),
 }
 
-// jobMethods are those that Slurm's commands call, and all that the token of a job opens.
+// jobMethods lists the only methods that a job's token may call: those that the Slurm commands use.
 var jobMethods = []string{
 	weirv1.Control_SubmitJob_FullMethodName, weirv1.Control_ListJobs_FullMethodName, weirv1.Control_ChangeJobs_FullMethodName,
 	weirv1.Control_WatchJob_FullMethodName, weirv1.Control_GetCluster_FullMethodName, weirv1.Control_GetCaller_FullMethodName,
@@ -209,6 +212,6 @@ var jobMethods = []string{
 func Rules() map[string]Rule { return maps.Clone(rules) }
 
 // AllowsUser reports whether the rule admits a user with these roles.
-func (r Rule) AllowsUser(who rbac.Caller) bool {
-	return slices.Contains(r.roles, RoleUser) && r.allows(who) == nil
+func (r Rule) AllowsUser(id rbac.Caller) bool {
+	return slices.Contains(r.roles, RoleUser) && r.allows(id) == nil
 }

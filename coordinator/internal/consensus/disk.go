@@ -19,58 +19,61 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// What a coordinator does when its disk fails it.
+// This file handles two failures of a coordinator's disk.
 //
-// Full: the log refuses entries, so a leader steps down and a follower does not answer for them. Nothing is half written,
-// since the log commits whole. Until there is space for what was refused, it takes no smaller entries either: with these a coordinator
-// that is alone would be elected, refuse the same again, and be elected again. Then everything goes on.
+// A full disk makes the log reject entries, so a leader steps down and a follower stops acknowledging. Appends are
+// atomic, so nothing needs repair. The log also rejects smaller entries until the rejected batch would fit. Otherwise a
+// single coordinator would loop: win an election, fail the same write, and step down.
 //
-// Hanging: raft waits for the disk in the goroutine that would notice, while its heartbeats go on, so the others would never
-// elect another leader. The leader therefore writes a canary beside the log, and when that is late it hands over and ends.
+// A hung disk blocks Raft's main loop while its heartbeats continue, so the followers would never start an election.
+// The leader therefore writes a canary file beside the log. If that write times out, it transfers leadership and exits.
 
-// ErrLogNotWritten marks entries that the disk has refused.
+// ErrLogNotWritten is returned when entries cannot be written to the disk.
 var ErrLogNotWritten = errors.New("cannot write the Raft log")
 
-// ErrDiskHangs ends a leader.
+// ErrDiskHangs is the error with which a leader exits when its disk hangs.
 var ErrDiskHangs = errors.New("the disk is unresponsive")
 
-// retryingStorage is raft's storage. It tells people when the disk is full, and bears with it where raft would panic.
+// retryingStorage wraps Raft's storage to survive a full disk. It logs write failures, and retries the writes whose
+// failure would make Raft panic.
 type retryingStorage struct {
 	raft.LogStore
 	raft.StableStore
 	logger *slog.Logger
 	closed chan struct{}
-	faults *fault.Plan // nil for none
+	faults *fault.Plan // may be nil
 
-	// probeSpace returns an error if the disk has no room for so many bytes; nil if that cannot be tried.
+	// probeSpace returns an error if the disk cannot store this many bytes. It is nil if the storage cannot be probed.
 	probeSpace func(bytes int64) error
 
 	mu      sync.Mutex // guards the fields below
-	lastErr error      // of the last write
-	refused int64      // bytes of the entries that were refused last; 0 if the last ones were written
+	lastErr error      // result of the last write
+	refused int64      // free bytes required before the next append; 0 unless the last one failed
 
-	// truncated is set while the newest entries are deleted and those of the leader, which follow at once, are not written.
+	// truncated is set between deleting a conflicting suffix of the log and appending the leader's entries in its
+	// place.
 	truncated atomic.Bool
 }
 
-func newretryingStorage(storage *Storage, logger *slog.Logger) *retryingStorage {
+func newRetryingStorage(storage *Storage, logger *slog.Logger) *retryingStorage {
 	cached, err := raft.NewLogCache(cachedEntries, storage.Logs)
 	if err != nil {
-		panic(fmt.Sprintf("coordinator: cache of the log: %v", err)) // its size is wrong
+		panic(fmt.Sprintf("coordinator: cache of the log: %v", err)) // only for an invalid cache size
 	}
 	return &retryingStorage{LogStore: cached, StableStore: storage.Stable, probeSpace: storage.TryRoom, logger: logger, closed: make(chan struct{})}
 }
 
-// cachedEntries is how many entries stay in memory for those that follow and for the state, which read them soon after they are written.
+// cachedEntries is the number of recent entries kept in memory. Replication and the state machine read entries soon
+// after they are written.
 const cachedEntries = 256
 
-// IsMonotonic implements raft.MonotonicLogStore as the log below does: raft then leaves no gap.
+// IsMonotonic implements raft.MonotonicLogStore by delegation. Raft leaves no index gaps in a monotonic store.
 func (s *retryingStorage) IsMonotonic() bool {
 	log, ok := s.LogStore.(raft.MonotonicLogStore)
 	return ok && log.IsMonotonic()
 }
 
-// recordResult keeps the outcome of a write, and tells when it changes.
+// recordResult saves the result of a write, and logs transitions between failing and writable.
 func (s *retryingStorage) recordResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +86,7 @@ func (s *retryingStorage) recordResult(err error) {
 	s.lastErr = err
 }
 
-// lastError returns why the last write failed, or nil.
+// lastError returns the error of the last write, or nil.
 func (s *retryingStorage) lastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +96,7 @@ func (s *retryingStorage) lastError() error {
 func (s *retryingStorage) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 func (s *retryingStorage) StoreLogs(logs []*raft.Log) error {
-	if s.truncated.Swap(false) { // raft would take the log for longer than it is until it is started again
+	if s.truncated.Swap(false) { // After a failure here, Raft's cached last index would be too high until a restart.
 		return s.retry(func() error { return s.LogStore.StoreLogs(logs) })
 	}
 	err := s.checkSpace()
@@ -111,10 +114,10 @@ func (s *retryingStorage) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// spaceMargin is how much more than the refused entries must fit before the next ones are written.
+// spaceMargin is the free space required, in addition to the rejected entries, before appends resume.
 const spaceMargin = 1 << 20
 
-// recordRefused notes what has found no room.
+// recordRefused records how much space the rejected entries need.
 func (s *retryingStorage) recordRefused(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +128,7 @@ func (s *retryingStorage) recordRefused(logs []*raft.Log) {
 	s.refused += spaceMargin
 }
 
-// checkSpace returns an error while there is none for the entries that were refused last.
+// checkSpace returns an error while the last rejected entries would still not fit.
 func (s *retryingStorage) checkSpace() error {
 	s.mu.Lock()
 	bytes := s.refused
@@ -144,7 +147,8 @@ func (s *retryingStorage) checkSpace() error {
 	return nil
 }
 
-// newSpaceProbe returns a function that writes so many bytes to a file in directory. The file has no name by then, so none is left after a crash.
+// newSpaceProbe returns a function that writes the given number of bytes to a temporary file in directory. The file is
+// unlinked first, so a crash does not leak the space.
 func newSpaceProbe(directory string) func(bytes int64) error {
 	return func(bytes int64) error {
 		file, err := os.CreateTemp(directory, "room-")
@@ -168,7 +172,7 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// DeleteRange deletes the oldest entries, or the newest if they are not those of the leader.
+// DeleteRange deletes a prefix of the log (compaction) or a suffix that conflicts with the leader's log.
 func (s *retryingStorage) DeleteRange(first, last uint64) error {
 	oldest, err := s.FirstIndex()
 	newest, lastErr := s.LastIndex()
@@ -186,8 +190,9 @@ func (s *retryingStorage) SetUint64(key []byte, value uint64) error {
 	return s.retry(func() error { return s.StableStore.SetUint64(key, value) })
 }
 
-// retry repeats a write until it succeeds: raft has no use for the failure of a term, a vote or a deletion. After close it gives up
-// without saying so, which does no harm, since nothing that follows from it leaves this coordinator any more.
+// retry repeats a write until it succeeds, because Raft cannot recover from a failure to store a term or vote, or to
+// delete entries. After close it gives up and returns nil. That is safe because the transport is already closed, so no
+// peer can observe the lost write.
 func (s *retryingStorage) retry(write func() error) error {
 	for {
 		err := write()
@@ -205,7 +210,7 @@ func (s *retryingStorage) retry(write func() error) error {
 
 func (s *retryingStorage) close() { close(s.closed) }
 
-// newCanary returns a function that writes to a file in directory and returns when the disk has it.
+// newCanary returns a function that writes and syncs a small file in directory.
 func newCanary(directory string) (write func() error, closeFile func() error, err error) {
 	file, err := os.OpenFile(filepath.Join(directory, "canary"), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -219,7 +224,7 @@ func newCanary(directory string) (write func() error, closeFile func() error, er
 	}, file.Close, nil
 }
 
-// writeLatencies remembers how long a disk took lately.
+// writeLatencies is a ring buffer of recent canary latencies, from which the timeout is derived.
 type writeLatencies struct {
 	recent []time.Duration // at most maxLatencySamples, oldest overwritten first
 	next   int
@@ -227,9 +232,9 @@ type writeLatencies struct {
 
 const (
 	maxLatencySamples = 1000
-	// A write is late when it takes tardiness times as long as 99 of 100 others, and never before the limit of the profile.
+	// A write times out after timeoutFactor times the p99 latency, but never before the profile's timeout.
 	timeoutFactor = 10
-	// As long as fewer than this have been seen, the limit is tardiness times that of the profile.
+	// With fewer than minLatencySamples samples, the timeout is timeoutFactor times the profile's.
 	minLatencySamples = 10
 )
 
@@ -242,52 +247,54 @@ func (p *writeLatencies) add(took time.Duration) {
 	p.next = (p.next + 1) % maxLatencySamples
 }
 
-// limit returns how long the next write may take; least is that of the profile.
-func (p *writeLatencies) limit(least time.Duration) time.Duration {
+// timeout returns how long the next write may take. floor is the profile's timeout.
+func (p *writeLatencies) timeout(floor time.Duration) time.Duration {
 	if len(p.recent) < minLatencySamples {
-		return timeoutFactor * least
+		return timeoutFactor * floor
 	}
 	sorted := slices.Sorted(slices.Values(p.recent))
-	return max(least, timeoutFactor*sorted[(len(sorted)-1)*99/100])
+	return max(floor, timeoutFactor*sorted[(len(sorted)-1)*99/100])
 }
 
-// watchDisk writes the canary until ctx ends. When it is late, the term ends.
+// watchDisk writes the canary periodically until ctx is canceled, and steps down if a write times out.
 func (l *Leadership) watchDisk(ctx context.Context) {
 	if l.node.canary == nil {
 		return
 	}
 	limits := profiles[l.node.cfg.Profile]
-	var pulse writeLatencies
+	var latencies writeLatencies
 	for ctx.Err() == nil {
-		began := time.Now()
+		start := time.Now()
 		written := make(chan struct{})
 		l.node.futures.Go(func() {
 			defer close(written)
-			_ = l.node.canary() // the log meets the same error, and tells it
+			_ = l.node.canary() // Only latency matters here; the log reports write errors.
 		})
-		late := time.AfterFunc(pulse.limit(limits.canaryTimeout), func() { l.abdicate(time.Since(began)) })
+		late := time.AfterFunc(latencies.timeout(limits.canaryTimeout), func() { l.stepDown(time.Since(start)) })
 		select {
 		case <-written:
-			pulse.add(time.Since(began))
+			latencies.add(time.Since(start))
 		case <-ctx.Done():
 		}
 		late.Stop()
-		wait.Until(ctx, nil, began.Add(limits.canaryInterval))
+		wait.Until(ctx, nil, start.Add(limits.canaryInterval))
 	}
 }
 
-// abdicate lets another coordinator lead and ends this one. One that is alone can only wait.
-func (l *Leadership) abdicate(silence time.Duration) {
+// stepDown transfers leadership after a disk stall and makes the coordinator exit. Without a reachable successor, it
+// only logs the stall.
+func (l *Leadership) stepDown(stalled time.Duration) {
 	successor := l.successor()
 	if successor == "" {
-		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", silence)
+		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", stalled)
 		return
 	}
-	l.node.logger.Error("the disk is unresponsive; transferring leadership and exiting", "silence", silence, "successor", successor)
+	l.node.logger.Error("the disk is unresponsive; transferring leadership and exiting", "silence", stalled, "successor", successor)
 	l.resign()
 	ctx, cancel := context.WithTimeout(context.Background(), profiles[l.node.cfg.Profile].election)
 	defer cancel()
-	// LeadershipTransfer would wait for the disk, in the same loop as the log. This is what it says to the successor in the end.
+	// LeadershipTransfer runs in Raft's main loop, which is blocked on the disk, so send its final TimeoutNow request
+	// directly.
 	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.node.cfg.Self.ID), Addr: []byte(l.node.cfg.Self.ID),
 	}}
@@ -298,16 +305,16 @@ func (l *Leadership) abdicate(silence time.Duration) {
 		l.node.logger.Warn("the successor is not responding; the other coordinators will elect a leader after a timeout", "error", err)
 	}
 	select {
-	case l.node.stuck <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v", ErrDiskHangs, l.node.cfg.Directory, silence.Round(time.Millisecond)):
-	default: // said already
+	case l.node.stuck <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v", ErrDiskHangs, l.node.cfg.Directory, stalled.Round(time.Millisecond)):
+	default: // already reported
 	}
 }
 
-// successor returns a voter that answers, or "".
+// successor returns another voter that is reachable, or "" if there is none.
 func (l *Leadership) successor() raft.ServerID {
-	silent := l.Unreachable()
+	unreachable := l.Unreachable()
 	for _, server := range l.node.servers() {
-		if server.Suffrage == raft.Voter && server.ID != raft.ServerID(l.node.cfg.Self.ID) && !silent[string(server.ID)] {
+		if server.Suffrage == raft.Voter && server.ID != raft.ServerID(l.node.cfg.Self.ID) && !unreachable[string(server.ID)] {
 			return server.ID
 		}
 	}

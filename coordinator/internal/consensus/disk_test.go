@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-func TestLateDependsOnTheDisk(t *testing.T) {
-	const least = 300 * time.Millisecond
+func TestCanaryTimeoutAdaptsToLatency(t *testing.T) {
+	const floor = 300 * time.Millisecond
 	for _, test := range []struct {
 		name   string
 		writes []time.Duration
 		want   time.Duration
 	}{
-		{"an unknown disk gets time", nil, 3 * time.Second},
-		{"a fast one is late by the limit of the profile", repeat(time.Millisecond, 100), least},
-		{"a slow one by ten times its slowest but one in a hundred", append(repeat(50*time.Millisecond, 199), time.Hour), 500 * time.Millisecond},
-		{"what is long ago does not count", append(repeat(time.Hour, 100), repeat(time.Millisecond, maxLatencySamples)...), least},
+		{"too few samples", nil, 3 * time.Second},
+		{"a fast disk gets the profile's timeout", repeat(time.Millisecond, 100), floor},
+		{"a slow disk gets ten times its p99", append(repeat(50*time.Millisecond, 199), time.Hour), 500 * time.Millisecond},
+		{"old samples are evicted", append(repeat(time.Hour, 100), repeat(time.Millisecond, maxLatencySamples)...), floor},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var p writeLatencies
 			for _, took := range test.writes {
 				p.add(took)
 			}
-			if got := p.limit(least); got != test.want {
-				t.Errorf("late after %v, want %v", got, test.want)
+			if got := p.timeout(floor); got != test.want {
+				t.Errorf("got timeout %v, want %v", got, test.want)
 			}
 		})
 	}

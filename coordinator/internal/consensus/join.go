@@ -19,15 +19,16 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// membershipInterval is the time between two looks at this coordinator's own place. They cost nothing while all is well.
+// membershipInterval is how often a coordinator checks its own membership. The check is local unless something is
+// wrong.
 const membershipInterval = 250 * time.Millisecond
 
-// ErrRemoved ends a coordinator that is no member any more.
+// ErrRemoved is returned by Node.Run when the coordinator is no longer a member of the cluster.
 var ErrRemoved = errors.New("removed from the cluster")
 
-// watchMembership asks the leader for this coordinator's place whenever something is amiss with it: when it has not been given a
-// vote yet, has moved, or hears of no leader. That is also how it learns that it was removed, wherever it was at that time;
-// then it returns ErrRemoved. Else it returns nil when ctx ends.
+// watchMembership sends a join request whenever this coordinator is not yet a voter, has changed its address, or knows
+// no leader. The response also reveals a removal, even one that happened while the coordinator was down, and
+// watchMembership then returns ErrRemoved. It returns nil when ctx is canceled.
 func (n *Node) watchMembership(ctx context.Context) error {
 	ticker := time.NewTicker(membershipInterval)
 	defer ticker.Stop()
@@ -80,15 +81,16 @@ func (n *Node) isSettledMember() bool {
 	if _, leader := n.raft.LeaderWithID(); leader == "" {
 		return false
 	}
-	placed := false
+	settled := false
 	n.store.View(func(m *state.Machine) {
 		me := m.Coordinator(n.cfg.Self.ID)
-		placed = me.GetVoter() && n.cfg.Self.hasAddresses(me) || m.Index() == 0
+		settled = me.GetVoter() && n.cfg.Self.hasAddresses(me) || m.Index() == 0
 	})
-	return placed
+	return settled
 }
 
-// requestMembership asks whichever coordinator leads, for RPCTimeout at most. It tries the extra addresses too.
+// requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
+// times out after wait.RPCTimeout.
 func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...string) error {
 	var addresses []string
 	for _, address := range append(n.knownAddresses(), extra...) {
@@ -108,14 +110,15 @@ func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...st
 		Format: state.Format,
 	}
 	n.store.View(func(m *state.Machine) { request.AppliedIndex = m.Index() })
-	answer, err := client.Control().JoinCluster(ctx, request)
-	if err == nil && answer.GetSealed() {
+	response, err := client.Control().JoinCluster(ctx, request)
+	if err == nil && response.GetSealed() {
 		err = n.latch.close()
 	}
 	return err
 }
 
-// knownAddresses returns where coordinators may be: as the state says, as the configuration says, and this one at the end.
+// knownAddresses returns the possible addresses of coordinators: those in the state, then the configured ones, then
+// this coordinator's.
 func (n *Node) knownAddresses() []string {
 	var addresses []string
 	n.store.View(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
@@ -128,7 +131,7 @@ func (n *Node) knownAddresses() []string {
 	return append(addresses, n.cfg.Self.Address)
 }
 
-// joinCluster asks a cluster to take this coordinator in, until it has agreed or refused, or ctx ends.
+// joinCluster requests membership as a new coordinator until the cluster accepts or rejects it, or ctx is canceled.
 func (n *Node) joinCluster(ctx context.Context) error {
 	n.logger.Info("joining the cluster", "coordinators", n.cfg.Join)
 	for {
@@ -155,7 +158,8 @@ func (idResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
 
-// dialPeer connects to the log of the peer with this id, wherever it may be.
+// dialPeer connects to a peer's Raft port, trying each of its possible addresses. Every attempt but the last gets half
+// of the remaining time.
 func (n *Node) dialPeer(ctx context.Context, id string) (net.Conn, error) {
 	addresses := n.raftAddresses(id)
 	err := fmt.Errorf("unknown coordinator %s", id)
@@ -174,8 +178,8 @@ func (n *Node) dialPeer(ctx context.Context, id string) (net.Conn, error) {
 	return nil, err
 }
 
-// raftAddresses returns where the log of a peer may be: where it was when it last had a place; after a start, when the state is
-// still empty, where it was for raft; and where the configuration says, in case all coordinators have moved at once.
+// raftAddresses returns the possible Raft addresses of a peer, in order: from the state; from Raft's configuration, for
+// a restart when the state is still empty; and from Config, in case all coordinators moved at the same time.
 func (n *Node) raftAddresses(id string) []string {
 	var addresses []string
 	add := func(address string) {

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// Leadership is what the Raft layer does only during a term in which its node leads.
+// Leadership runs the Raft-level tasks of a leader for one term.
 type Leadership struct {
 	node      *Node
 	peers     *peerHealth
@@ -49,30 +49,31 @@ func (l *Leadership) commit(ctx context.Context, entry *weirv1.Entry) error {
 	return cmp.Or(err, result.Err)
 }
 
-// The state says who shall be a coordinator, and where they are; the leader makes raft's own configuration follow it. So a
-// change that loses its leader in the middle is finished by the next one.
+// The replicated state defines the coordinators and their addresses, and the leader reconciles Raft's configuration
+// with it. If leadership changes during a membership change, the next leader completes it (K5).
 
-// MaxJoinLag is how many entries a newcomer may be behind when it begins to count for the majority.
+// MaxJoinLag is how many entries a new member may lag behind when it is promoted to voter.
 const MaxJoinLag = 256
 
-// configurationChange is one step from raft's configuration to the one that the state asks for.
+// configurationChange is one step from Raft's configuration toward the membership in the state.
 type configurationChange struct {
 	kind    changeKind
 	id      raft.ServerID
-	address raft.ServerAddress // of its log; for those that stay
+	address raft.ServerAddress // Raft address; unset for a removal
 }
 
 type changeKind string
 
 const (
-	addMember     changeKind = "add"     // to receive the log
-	promoteMember changeKind = "promote" // to count for the majority
+	addMember     changeKind = "add"     // as a non-voter
+	promoteMember changeKind = "promote" // to voter
 	moveMember    changeKind = "move"    // to another address
 	removeMember  changeKind = "remove"
-	transferFirst changeKind = "handOver" // the leader itself has to go: the next one will remove it
+	transferFirst changeKind = "handOver" // the leader is being removed, which its successor must do
 )
 
-// nextChange returns what to do next, or nil if raft knows all members as they shall be.
+// nextChange returns the next change to make, or nil if Raft's configuration matches members. Additions precede
+// removals, and the leader is removed last.
 func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self string) *configurationChange {
 	for _, member := range members {
 		id, address := raft.ServerID(member.Id), raft.ServerAddress(member.RaftAddress)
@@ -99,17 +100,18 @@ func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self strin
 	return change
 }
 
-// reconcileMembers makes raft's configuration follow the state until ctx ends.
+// reconcileMembers reconciles Raft's configuration with the state until ctx is canceled. When the addresses change, it
+// makes agents and tasks reconnect.
 func (l *Leadership) reconcileMembers(ctx context.Context) {
-	var told []string
+	var lastAddresses []string
 	for ctx.Err() == nil {
 		var members []*weirv1.Coordinator
 		changed := l.node.store.Watch(fsm.TopicMembers, func(m *state.Machine) { members = m.Coordinators() })
-		if addresses := fsm.AddressesOf(members); !slices.Equal(addresses, told) {
-			if told != nil {
+		if addresses := fsm.AddressesOf(members); !slices.Equal(addresses, lastAddresses) {
+			if lastAddresses != nil {
 				l.reconnect()
 			}
-			told = addresses
+			lastAddresses = addresses
 		}
 		change := nextChange(l.node.servers(), members, l.node.cfg.Self.ID)
 		if change == nil {
@@ -130,7 +132,7 @@ func (l *Leadership) reconcileMembers(ctx context.Context) {
 
 func (l *Leadership) reconfigure(change *configurationChange) error {
 	switch change.kind {
-	case addMember, moveMember: // which leaves a voter what it is
+	case addMember, moveMember: // AddNonvoter does not demote an existing voter.
 		return l.node.raft.AddNonvoter(change.id, change.address, 0, wait.RPCTimeout).Error()
 	case promoteMember:
 		return l.node.raft.AddVoter(change.id, change.address, 0, wait.RPCTimeout).Error()
@@ -141,26 +143,26 @@ func (l *Leadership) reconfigure(change *configurationChange) error {
 	}
 }
 
-// RecordMembers names the members of a new cluster, and corrects the address of this one if it has moved.
+// RecordMembers commits the initial members of a new cluster, or this coordinator's address if it has changed.
 func (l *Leadership) RecordMembers(ctx context.Context) error {
 	var known []*weirv1.Coordinator
 	l.node.store.View(func(m *state.Machine) { known = m.Coordinators() })
-	var news []*weirv1.Coordinator
+	var updates []*weirv1.Coordinator
 	if len(known) == 0 {
 		for _, peer := range l.node.cfg.Peers {
-			news = append(news, &weirv1.Coordinator{Id: peer.ID, Address: peer.Address, RaftAddress: peer.RaftAddress, Voter: true})
+			updates = append(updates, &weirv1.Coordinator{Id: peer.ID, Address: peer.Address, RaftAddress: peer.RaftAddress, Voter: true})
 		}
 	}
 	for _, member := range known {
 		if member.Id == l.node.cfg.Self.ID && !l.node.cfg.Self.hasAddresses(member) {
 			member.Address, member.RaftAddress = l.node.cfg.Self.Address, l.node.cfg.Self.RaftAddress
-			news = append(news, member)
+			updates = append(updates, member)
 		}
 	}
-	if len(news) == 0 {
+	if len(updates) == 0 {
 		return nil
 	}
-	entry := &weirv1.Coordinators{Coordinators: news}
+	entry := &weirv1.Coordinators{Coordinators: updates}
 	if len(known) == 0 {
 		entry.TlsOnly, entry.FoundedFormat = true, state.Format
 	}
@@ -168,9 +170,9 @@ func (l *Leadership) RecordMembers(ctx context.Context) error {
 	return err
 }
 
-// peerHealth knows which members do not answer the leader.
+// peerHealth tracks which members fail to respond to the leader's heartbeats.
 type peerHealth struct {
-	mu          sync.Mutex      // guards mute
+	mu          sync.Mutex      // guards unreachable
 	unreachable map[string]bool // by id
 }
 
@@ -181,15 +183,15 @@ func (l *Leadership) Unreachable() map[string]bool {
 	return maps.Clone(l.peers.unreachable)
 }
 
-func (c *peerHealth) set(id raft.ServerID, mute bool) {
+func (c *peerHealth) set(id raft.ServerID, unreachable bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unreachable[string(id)] = mute
+	c.unreachable[string(id)] = unreachable
 }
 
-// watch follows the heartbeats of r until ctx ends.
+// watch observes the heartbeat results of r until ctx is canceled.
 func (c *peerHealth) watch(ctx context.Context, r *raft.Raft) {
-	observations := make(chan raft.Observation, 64) // when it is full, raft drops them; a silent member is told again
+	observations := make(chan raft.Observation, 64) // Raft drops observations when this is full, but repeats failures.
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation:
@@ -214,41 +216,43 @@ func (c *peerHealth) watch(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// Package state says what a format is. Here the leader raises it, and each coordinator keeps older releases out of its folder.
+// Package state defines the log formats. The code below raises the format on the leader, and keeps older releases from
+// using the data directory of each coordinator.
 
-// FormatInterval is the time between two questions whether all coordinators know the next format.
+// FormatInterval is how often the leader checks whether all coordinators support the next format.
 const FormatInterval = time.Second
 
-// raiseFormat puts the rules of each newer format into force as soon as all coordinators know it, until ctx ends.
+// raiseFormat commits each newer format as soon as all coordinators support it. It returns at the newest format, or
+// when ctx is canceled.
 func (l *Leadership) raiseFormat(ctx context.Context) {
 	client, err := l.node.NewClient(l.node.cfg.Self.Address)
 	if err != nil {
 		panic(fmt.Sprintf("coordinator: create client: %v", err))
 	}
 	defer client.Close()
-	told := ""
+	lastBlocker := ""
 	for ctx.Err() == nil && l.node.store.Format() < state.Format {
 		next := l.node.store.Format() + 1
 		members := l.node.store.Coordinators()
-		obstacle := l.formatBlocker(ctx, client, members, next)
-		if obstacle == "" {
+		blocker := l.formatBlocker(ctx, client, members, next)
+		if blocker == "" {
 			if err := l.CommitFormat(ctx, next, members); err == nil {
 				l.node.logger.Info("state format upgraded", "format", next)
-				l.reconnect() // agents and tasks say again what they can do
+				l.reconnect() // Agents and tasks report their capabilities again.
 				continue
 			} else if ctx.Err() == nil {
-				obstacle = err.Error()
+				blocker = err.Error()
 			}
 		}
-		if obstacle != told && ctx.Err() == nil {
-			l.node.logger.Info("state format not upgraded yet", "format", next-1, "reason", obstacle)
-			told = obstacle
+		if blocker != lastBlocker && ctx.Err() == nil {
+			l.node.logger.Info("state format not upgraded yet", "format", next-1, "reason", blocker)
+			lastBlocker = blocker
 		}
 		wait.Until(ctx, nil, time.Now().Add(FormatInterval))
 	}
 }
 
-// formatBlocker says which coordinator keeps a format from being put into force, or "".
+// formatBlocker returns the reason why a format cannot be committed yet, or "" if there is none.
 func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, members []*weirv1.Coordinator, format uint32) string {
 	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
 	defer cancel()
@@ -261,16 +265,17 @@ func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, 
 		if member.Id == l.node.cfg.Self.ID {
 			continue
 		}
-		if knows, err := client.KnowsFormat(ctx, member.Address, format); err != nil {
+		if supported, err := client.KnowsFormat(ctx, member.Address, format); err != nil {
 			return fmt.Sprintf("coordinator %s is not responding", member.Id)
-		} else if !knows {
+		} else if !supported {
 			return fmt.Sprintf("coordinator %s runs an older release", member.Id)
 		}
 	}
 	return ""
 }
 
-// CommitFormat puts a format into force that these members know.
+// CommitFormat commits a format that the given members support. It fails if the membership has changed since they were
+// checked.
 func (l *Leadership) CommitFormat(ctx context.Context, format uint32, members []*weirv1.Coordinator) error {
 	done, err := l.joining.Lock(ctx)
 	if err != nil {
@@ -280,17 +285,17 @@ func (l *Leadership) CommitFormat(ctx context.Context, format uint32, members []
 	if !slices.Equal(fsm.AddressesOf(members), fsm.AddressesOf(l.node.store.Coordinators())) {
 		return fmt.Errorf("cluster membership has changed")
 	}
-	// It names no member: all that it does is to be of a newer format.
-	raising := new(weirv1.Coordinators)
-	l.node.store.View(func(m *state.Machine) { raising.FoundedFormat = m.FoundedFormat() })
-	err = l.commit(ctx, &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: raising}})
+	// The entry changes no member. Its only effect is its format.
+	empty := new(weirv1.Coordinators)
+	l.node.store.View(func(m *state.Machine) { empty.FoundedFormat = m.FoundedFormat() })
+	err = l.commit(ctx, &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: empty}})
 	return err
 }
 
-// followFormat returns an error when this coordinator meets what a newer release has written, and nil when ctx ends. Whenever
-// the format in force is raised, it saves the state as often as snapshots are kept: an older release that is put back later then
-// finds none that it could read, and ends, instead of taking the log for an empty one.
-func (n *Node) followFormat(ctx context.Context) error {
+// watchFormat returns an error if this coordinator reads data of a newer release, and nil when ctx is canceled. Each
+// time the format is raised, it replaces all retained snapshots with new ones. After a downgrade, the older release
+// then finds no readable snapshot and exits, instead of treating the log as empty.
+func (n *Node) watchFormat(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():

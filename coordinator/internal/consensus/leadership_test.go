@@ -9,11 +9,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestNextChangeOfMembers(t *testing.T) {
+func TestNextChange(t *testing.T) {
 	voter := func(id string) raft.Server {
 		return raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id + ":2"), Suffrage: raft.Voter}
 	}
-	reader := func(id string) raft.Server {
+	nonvoter := func(id string) raft.Server {
 		s := voter(id)
 		s.Suffrage = raft.Nonvoter
 		return s
@@ -32,12 +32,12 @@ func TestNextChangeOfMembers(t *testing.T) {
 		want    string
 	}{
 		{"nothing to do", servers{voter("a"), voter("b")}, members{member("a", true), member("b", true)}, "<nil>"},
-		{"a newcomer reads first", servers{voter("a")}, members{member("a", true), member("b", true)}, "add b"},
-		{"then it votes", servers{voter("a"), reader("b")}, members{member("a", true), member("b", true)}, "promote b"},
-		{"not before it has read", servers{voter("a"), reader("b")}, members{member("a", true), member("b", false)}, "<nil>"},
-		{"one has moved", servers{voter("a"), voter("b")}, members{member("a", true), moved}, "move b"},
-		{"one leaves", servers{voter("a"), voter("b")}, members{member("a", true)}, "remove b"},
-		{"its replacement comes first", servers{voter("a"), voter("b")}, members{member("a", true), member("c", false)}, "add c"},
+		{"a new member starts as a non-voter", servers{voter("a")}, members{member("a", true), member("b", true)}, "add b"},
+		{"it is then promoted", servers{voter("a"), nonvoter("b")}, members{member("a", true), member("b", true)}, "promote b"},
+		{"no promotion before it has caught up", servers{voter("a"), nonvoter("b")}, members{member("a", true), member("b", false)}, "<nil>"},
+		{"a member has moved", servers{voter("a"), voter("b")}, members{member("a", true), moved}, "move b"},
+		{"a member leaves", servers{voter("a"), voter("b")}, members{member("a", true)}, "remove b"},
+		{"additions precede removals", servers{voter("a"), voter("b")}, members{member("a", true), member("c", false)}, "add c"},
 		{"the leader leaves", servers{voter("a"), voter("b")}, members{member("b", true)}, "handOver a"},
 		{"the leader leaves last", servers{voter("a"), voter("b"), voter("c")}, members{member("b", true)}, "remove c"},
 	} {

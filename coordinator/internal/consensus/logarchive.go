@@ -61,8 +61,8 @@ func (s archiveSource) Reserve(ctx context.Context, r *weirv1.ReserveNumbers) er
 	return errors.Join(err, result.Err)
 }
 
-// archiveSecret returns the secret that encrypts a state, out of those that a coordinator knows. Until a rotation is
-// complete that is the old one, which a restore needs to finish the rotation.
+// archiveSecret selects the known secret that encrypts the archive. Until a rotation is complete it is the old secret,
+// which a restore needs to finish the rotation.
 func archiveSecret(known []string, rotation *weirv1.SecretRotation) string {
 	wanted := rotation.GetFrom()
 	if rotation.GetStep() == state.ForgetSecret {

@@ -79,7 +79,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { n.watchDisconnects(ctx); return nil })
 	group.Go(func() error { return n.watchMembership(ctx) })
-	group.Go(func() error { return n.followFormat(ctx) })
+	group.Go(func() error { return n.watchFormat(ctx) })
 	return group.Wait()
 }
 
@@ -131,10 +131,10 @@ func Redirect(message, address string) error {
 	return s.Err()
 }
 
-// timeouts say how soon a leader that is silent, or whose disk is, has a successor.
+// timeouts determine how quickly a failed leader, or one with a hung disk, is replaced.
 type timeouts struct {
-	heartbeat, election, lease    time.Duration // of hashicorp/raft
-	canaryInterval, canaryTimeout time.Duration // of the canary: from one to the next, and how long one may take at least
+	heartbeat, election, lease    time.Duration // passed to hashicorp/raft
+	canaryInterval, canaryTimeout time.Duration // period and minimum timeout of the disk watchdog
 }
 
 var profiles = map[string]timeouts{
@@ -149,17 +149,19 @@ var profiles = map[string]timeouts{
 }
 
 const (
-	// lockTimeout is how long another process may hold the data directory, which is as long as its end may take.
+	// lockTimeout is how long to wait for the data directory lock, which an exiting process may still hold.
 	lockTimeout = 2 * time.Second
-	// stopTimeout bounds the wait for raft at the end.
+	// stopTimeout bounds each wait for Raft during shutdown.
 	stopTimeout   = 5 * time.Second
 	keptSnapshots = 2
-	// maxEntryBytes bounds an entry. It is more than any message has, and raft sends many at once.
+	// maxEntryBytes limits the size of an entry, because Raft sends entries in batches. It exceeds the largest gRPC
+	// message.
 	maxEntryBytes = 2 * control.MaxMessageBytes
 	raftPool      = 3 // idle connections to each peer
 )
 
-// Open joins the other peers. The returned function leaves them; it takes a few seconds at most, whatever their state.
+// Open starts Raft. A node without a log first joins Config.Join, or else bootstraps a cluster of Config.Peers. The
+// returned function stops Raft in bounded time, whatever the state of the peers.
 func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func() error, err error) {
 	logger := NewRaftLogger(n.logger)
 	storage, closeStorage := n.storage, func() error { return nil }
@@ -185,9 +187,9 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	t := profiles[n.cfg.Profile]
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.heartbeat, t.election, t.lease
 	cfg.Logger, cfg.LogLevel = logger, ""
-	cfg.ShutdownOnRemove = false // watchMembership ends the whole coordinator
-	cfg.BatchApplyCh = true      // what waits while the disk writes is written next, at once
-	cfg.NoLegacyTelemetry = true // the same series again, with peers in their names instead of a label
+	cfg.ShutdownOnRemove = false // watchMembership stops the whole coordinator instead
+	cfg.BatchApplyCh = true      // group commit (K1)
+	cfg.NoLegacyTelemetry = true // omit duplicate metrics that have the peer in their name
 	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
 	if err != nil {
 		return fail(fmt.Errorf("read log: %w", err))
@@ -197,7 +199,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 			return fail(err)
 		}
 	} else if !known {
-		if err := n.latch.close(); err != nil { // the other founders are of this release, too
+		if err := n.latch.close(); err != nil { // All bootstrap peers run this release, so they support TLS.
 			return fail(fmt.Errorf("bootstrap log: %w", err))
 		}
 		if err := raft.BootstrapCluster(cfg, storage.Logs, storage.Stable, storage.Snapshots, transport, n.bootstrapConfiguration()); err != nil {
@@ -205,7 +207,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		}
 	}
 	n.canary, n.transport, n.disconnects = storage.Canary, transport, streams.disconnects
-	n.disk = newretryingStorage(storage, n.logger)
+	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
 	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, transport); err != nil {
 		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), err)))
@@ -215,9 +217,9 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	}
 	n.opened.Store(true)
 	return func() error {
-		// While raft runs, it answers everybody who waits: without a quorum it soon ceases to lead.
+		// Wait while Raft still runs: it then resolves every future, because a leader without a quorum soon steps down.
 		n.awaitFutures()
-		// The connections go first: raft waits for those who use them.
+		// Close the connections first, because Shutdown waits for the goroutines that use them.
 		closed := transport.Close()
 		transport.CloseStreams()
 		n.disk.close()
@@ -230,21 +232,21 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	}, nil
 }
 
-// awaitFutures waits until raft has answered everything, for stopTimeout at most.
+// awaitFutures waits up to stopTimeout for the goroutines in n.futures.
 func (n *Node) awaitFutures() {
-	answered := make(chan struct{})
-	go func() { // ends when raft has answered, or with the process
+	done := make(chan struct{})
+	go func() { // leaks until the process exits if a future never resolves
 		n.futures.Wait()
-		close(answered)
+		close(done)
 	}()
 	select {
-	case <-answered:
+	case <-done:
 	case <-time.After(stopTimeout):
 		n.logger.Warn("Raft operations still pending at shutdown")
 	}
 }
 
-// bootstrapConfiguration are the members of a cluster that begins.
+// bootstrapConfiguration returns the initial Raft configuration of a new cluster.
 func (n *Node) bootstrapConfiguration() raft.Configuration {
 	var configuration raft.Configuration
 	for _, peer := range n.cfg.Peers {
@@ -255,20 +257,20 @@ func (n *Node) bootstrapConfiguration() raft.Configuration {
 	return configuration
 }
 
-// await waits for an answer of raft, or for ctx: raft's own waits know no context.
-func (n *Node) await(ctx context.Context, answer func() error) error {
-	answered := make(chan error, 1)
-	n.futures.Go(func() { answered <- answer() })
+// await runs f in a goroutine and waits for it or for ctx, because Raft's futures do not accept a context.
+func (n *Node) await(ctx context.Context, f func() error) error {
+	done := make(chan error, 1)
+	n.futures.Go(func() { done <- f() })
 	select {
-	case err := <-answered:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Propose commits an entry, in the format in force unless it names one, and returns what it did. After an error nobody knows
-// whether it will still take effect.
+// Propose commits an entry and returns the state machine's result. An entry without a format gets the one in force.
+// After an error the outcome is unknown: the entry may still be committed.
 func (n *Node) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {
 	results, err := n.ProposeAll(ctx, []*weirv1.Entry{entry})
 	if err != nil {
@@ -277,8 +279,8 @@ func (n *Node) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, 
 	return results[0], nil
 }
 
-// ProposeAll is propose for several entries. They are applied in their order, but others may come between them, and the disk takes all
-// together.
+// ProposeAll is like Propose for several entries, which can share one disk write. They are applied in order, but not
+// atomically: other entries may be interleaved.
 func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state.Result, error) {
 	if len(entries) == 0 {
 		return nil, nil
@@ -298,7 +300,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 		}
 	}
 	n.cfg.Faults.At(fault.EntryProposed, fault.Whenever)
-	began := time.Now()
+	start := time.Now()
 	results := make([]state.Result, len(entries))
 	err := n.await(ctx, func() error {
 		futures := make([]raft.ApplyFuture, len(contents))
@@ -320,7 +322,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	if err != nil {
 		return nil, fmt.Errorf("commit entry: %w", err)
 	}
-	n.metrics.ApplySeconds.Observe(time.Since(began).Seconds())
+	n.metrics.ApplySeconds.Observe(time.Since(start).Seconds())
 	for _, result := range results {
 		n.metrics.CountEvents(result.News)
 		n.logEvents(result.News)
@@ -328,10 +330,10 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	return results, nil
 }
 
-// Peer is a coordinator of the cluster.
+// Peer identifies a coordinator of the cluster.
 type Peer struct {
 	ID string
-	// Address is host:port of its gRPC services, RaftAddress that of its log replication.
+	// Address is the host:port of its gRPC services, and RaftAddress that of its Raft transport.
 	Address, RaftAddress string
 }
 
@@ -339,23 +341,23 @@ func (p Peer) hasAddresses(member *weirv1.Coordinator) bool {
 	return p.Address == member.GetAddress() && p.RaftAddress == member.GetRaftAddress()
 }
 
-// servers returns raft's latest configuration.
+// servers returns Raft's latest configuration.
 func (n *Node) servers() []raft.Server {
 	future := n.raft.GetConfiguration()
 	if future.Error() != nil {
-		return nil // never: raft answers from memory
+		return nil // unreachable: the configuration is read from memory
 	}
 	return future.Configuration().Servers
 }
 
-// HasServer reports whether raft counts on a coordinator.
+// HasServer reports whether a coordinator is in Raft's configuration.
 func (n *Node) HasServer(id string) bool {
 	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return s.ID == raft.ServerID(id) })
 }
 
-// logEvents tells what became of runs to whoever reads the leader's log: losses and ends, and all else for debugging.
-func (n *Node) logEvents(news []state.News) {
-	for _, item := range news {
+// logEvents logs run events: lost tasks and finished runs at info level, and the rest at debug level.
+func (n *Node) logEvents(events []state.News) {
+	for _, item := range events {
 		level := slog.LevelDebug
 		if item.Ended != 0 || item.Event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			level = slog.LevelInfo
@@ -371,7 +373,7 @@ func (n *Node) Lead(ctx context.Context, runTerm func(context.Context)) {
 	for {
 		select {
 		case leads := <-n.raft.LeaderCh():
-			end() // raft may have lost and won an election since it last said so
+			end() // LeaderCh can skip a loss of leadership between two wins.
 			end = func() {}
 			if leads {
 				end = n.startTerm(ctx, runTerm)
@@ -384,10 +386,10 @@ func (n *Node) Lead(ctx context.Context, runTerm func(context.Context)) {
 	}
 }
 
-// transferTimeout bounds how long a leaving leader looks for a successor.
+// transferTimeout bounds the leadership transfer at shutdown.
 const transferTimeout = time.Second
 
-// transferLeadership spares the others the wait for an election.
+// transferLeadership hands over leadership at shutdown, so that the followers need not wait for an election timeout.
 func (n *Node) transferLeadership() {
 	if len(n.servers()) < 2 || n.raft.State() != raft.Leader {
 		return
@@ -399,7 +401,7 @@ func (n *Node) transferLeadership() {
 	}
 }
 
-// startTerm begins a term. The returned function ends it and waits for that.
+// startTerm starts runTerm in a goroutine. The returned function cancels it and waits for it.
 func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (end func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var running sync.WaitGroup
@@ -420,17 +422,19 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 	}
 }
 
-// ErrTermEnded ends everything that needs leadership.
+// ErrTermEnded is the cancellation cause of a term's context.
 var ErrTermEnded = errors.New("this coordinator is no longer the leader")
 
 // IsProfile reports whether name is a known profile of timeouts.
 func IsProfile(name string) bool { return profiles[name] != timeouts{} }
 
-// Raft misses a silent leader after one to three heartbeat timeouts, since it may only be slow. The connections of a process that has died are
-// closed, which those of a slow one are not. A follower that sees this, and then hears nothing for the leader's lease, stands for election at
-// once. It still needs the pre-votes of a majority that has lost the leader too, so one broken connection deposes no leader.
+// Raft detects a failed leader only after one to three heartbeat timeouts, because the leader may just be slow. A dead
+// process, unlike a slow one, closes its connections. A follower that sees a connection close, and then receives
+// nothing for one leader lease, therefore starts an election immediately. It still needs pre-votes from a majority that
+// has also lost the leader, so a single broken connection cannot depose a leader.
 
-// watchDisconnects calls an early election when the leader has closed a connection and stays silent, until ctx ends.
+// watchDisconnects starts an early election when the leader closes a connection and then sends nothing. It runs until
+// ctx is canceled.
 func (n *Node) watchDisconnects(ctx context.Context) {
 	lease := profiles[n.cfg.Profile].lease
 	var due <-chan time.Time
@@ -439,27 +443,27 @@ func (n *Node) watchDisconnects(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-n.disconnects:
-			// All followers see it at once. They stand one after the other, so that the vote is not split.
+			// All followers see the disconnect simultaneously. Stagger their candidacies to avoid a split vote.
 			rank := slices.IndexFunc(n.servers(), func(s raft.Server) bool { return s.ID == raft.ServerID(n.cfg.Self.ID) })
 			due = time.After(lease + time.Duration(rank+1)*lease/10)
 		case <-due:
-			if heard := n.raft.LastContact(); n.raft.State() == raft.Follower && !heard.IsZero() && time.Since(heard) >= lease {
-				n.electEarly(ctx, heard)
+			if lastContact := n.raft.LastContact(); n.raft.State() == raft.Follower && !lastContact.IsZero() && time.Since(lastContact) >= lease {
+				n.electEarly(ctx, lastContact)
 			}
 		}
 	}
 }
 
-// electEarly gives raft the shortest timeouts that it allows, until there is a leader or an ordinary election would have begun. heard is the
-// last contact with the old leader.
-func (n *Node) electEarly(ctx context.Context, heard time.Time) {
+// electEarly lowers Raft's timeouts to the minimum that it accepts, until there is a leader or a regular election would
+// have started. lastContact is the last contact with the old leader.
+func (n *Node) electEarly(ctx context.Context, lastContact time.Time) {
 	t := profiles[n.cfg.Profile]
 	n.logger.Info("the leader closed its connection; starting an election early")
-	n.setTimeouts(t.lease, t.lease) // A follower looks at its last contact as soon as the timeout is lowered.
+	n.setTimeouts(t.lease, t.lease) // Lowering the timeout makes a follower recheck its last contact.
 	defer n.setTimeouts(t.heartbeat, t.election)
 	ctx, cancel := context.WithTimeout(ctx, 2*t.heartbeat)
 	defer cancel()
-	for ctx.Err() == nil && n.raft.State() != raft.Leader && n.raft.LastContact().Equal(heard) {
+	for ctx.Err() == nil && n.raft.State() != raft.Leader && n.raft.LastContact().Equal(lastContact) {
 		wait.Until(ctx, nil, time.Now().Add(t.lease/20))
 	}
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// RaftLogger hands raft's log to slog, one level lower: an election or a peer that does not answer is what raft is for, and
-// nobody has to act. Raft repeats several times a second that a peer does not answer; here once a minute is enough.
+// RaftLogger adapts slog to hclog.Logger for hashicorp/raft. It lowers each message by one level, because elections and
+// unreachable peers are routine and need no operator action. Raft reports an unreachable peer several times a second,
+// so repeats within a minute are logged at debug level.
 type RaftLogger struct {
 	logger  *slog.Logger
 	repeats *repeatFilter
@@ -25,22 +26,22 @@ func NewRaftLogger(logger *slog.Logger) RaftLogger {
 	return RaftLogger{logger, &repeatFilter{last: make(map[string]time.Time)}}
 }
 
-// repeatFilter knows when something was last said.
+// repeatFilter records when each message was last logged.
 type repeatFilter struct {
 	mu   sync.Mutex // guards last
 	last map[string]time.Time
 }
 
-// isRepeat reports whether the same was said of the same subject within the last minute.
+// isRepeat reports whether the same message, with the same first attribute, was logged in the last minute.
 func (t *repeatFilter) isRepeat(message string, args []any) bool {
-	const pause = time.Minute
+	const window = time.Minute
 	if len(args) > 1 {
 		message += fmt.Sprint(args[1]) // the value of the first attribute
 	}
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.last, func(_ string, said time.Time) bool { return now.Sub(said) >= pause })
+	maps.DeleteFunc(t.last, func(_ string, logged time.Time) bool { return now.Sub(logged) >= window })
 	if _, known := t.last[message]; known {
 		return true
 	}

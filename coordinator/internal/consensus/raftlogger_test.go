@@ -10,7 +10,7 @@ import (
 )
 
 // A dead peer must not fill the log.
-func TestRaftSaysTheSameOnceAMinute(t *testing.T) {
+func TestRaftLoggerSuppressesRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		logger := NewRaftLogger(slog.New(slog.NewTextHandler(&log, nil)))

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// raftSeries are the metrics of hashicorp/raft and its store that help to find a fault, by their names there. The others are
-// left out. A name without unit is a counter or a gauge; timings are histograms.
+// raftSeries maps the hashicorp/raft metrics that are useful for troubleshooting to Prometheus names. All others are
+// dropped. The suffix selects the type: _total is a counter, _seconds a histogram, and anything else a gauge.
 var raftSeries = map[string]struct{ name, help string }{
 	"raft.apply":                           {"raft_applies_total", "Entries proposed to this peer while it was the leader."},
 	"raft.state.candidate":                 {"raft_candidacies_total", "Times that this peer became a candidate in an election."},
@@ -34,11 +34,11 @@ var raftSeries = map[string]struct{ name, help string }{
 // raftSink feeds it with the log writes of both the leader and the followers.
 const storeLogsKey = "raft.boltdb.storeLogs"
 
-// perPeer are the names of series with one value for each other coordinator.
+// perPeer is the set of metrics that have a peer label.
 var perPeer = map[string]bool{"raft_replication_append_entries_seconds": true, "raft_replication_heartbeat_seconds": true}
 
-// CollectRaft registers the series of hashicorp/raft. That library keeps them in a variable of the whole process, so this is
-// called once and before any Coordinator runs; several coordinators in one process share the series.
+// CollectRaft registers the metrics of hashicorp/raft. That library uses a process-wide sink, so call CollectRaft once,
+// before any Node is opened. All nodes in a process share the metrics.
 func CollectRaft(registry prometheus.Registerer) error {
 	sink := &raftSink{series: make(map[string]func(value float64, peer string))}
 	for key, s := range raftSeries {
@@ -55,7 +55,8 @@ func CollectRaft(registry prometheus.Registerer) error {
 	return err
 }
 
-// newRaftSeries returns a collector of the type that the name asks for, and how it takes a value.
+// newRaftSeries returns a collector whose type depends on the suffix of name, and a function that records a value in
+// it.
 func newRaftSeries(name, help string) (prometheus.Collector, func(value float64, peer string)) {
 	switch {
 	case strings.HasSuffix(name, "_total"):
@@ -81,9 +82,9 @@ func newRaftSeries(name, help string) (prometheus.Collector, func(value float64,
 	return gauge, func(value float64, _ string) { gauge.Set(value) }
 }
 
-// raftSink implements gometrics.MetricSink. It is never changed after its creation.
+// raftSink implements gometrics.MetricSink. It is immutable.
 type raftSink struct {
-	series map[string]func(value float64, peer string) // by raft's name
+	series map[string]func(value float64, peer string) // by Raft's metric name
 }
 
 func (s *raftSink) record(key []string, value float32, labels []gometrics.Label) {
@@ -99,7 +100,7 @@ func (s *raftSink) record(key []string, value float32, labels []gometrics.Label)
 		}
 	}
 	if name == "raft.leader.lastContact" {
-		value /= 1000 // the one that does not go through raft's timers, and is in milliseconds
+		value /= 1000 // Unlike the timers, this sample is always in milliseconds.
 	}
 	record(float64(value), peer)
 	if name == "raft.leader.dispatchLog" || name == "raft.rpc.appendEntries.storeLogs" {

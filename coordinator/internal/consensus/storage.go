@@ -16,36 +16,38 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
-// What lies in the data directory beside the snapshots.
+// Names in the data directory, which also holds the snapshots.
 const (
-	// entriesDir has the log.
+	// entriesDir holds the write-ahead log.
 	entriesDir = "entries"
-	// votesFile has the terms and votes. Its lock is that of the whole directory.
+	// votesFile holds the term and vote. Its file lock protects the whole directory.
 	votesFile = "votes.db"
-	// legacyFile had all of that in the first release. Now it keeps that release away, see migrate.
+	// legacyFile held the log, term and vote in the first release. migrate replaces it with a note that locks that
+	// release out.
 	legacyFile = "log.db"
 )
 
-// Storage is where a coordinator keeps its log.
+// Storage holds a coordinator's Raft log, votes and snapshots.
 type Storage struct {
 	Logs      raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
-	// Canary writes a little and returns when that is safe; nil for a storage that cannot hang.
+	// Canary performs a small synced write. It is nil for storage that cannot hang.
 	Canary func() error
-	// TryRoom returns an error if so many bytes cannot be written; nil for a storage that is never full.
+	// TryRoom returns an error if this many bytes cannot be written. It is nil for storage that cannot fill up.
 	TryRoom func(bytes int64) error
 
 	entries *wal.Log // nil unless the log is on disk
 }
 
-// NewMemoryStorage returns a storage that ends with the process, for tests. A coordinator may be started again on it.
+// NewMemoryStorage returns an in-memory Storage for tests. A coordinator can be restarted on it.
 func NewMemoryStorage() *Storage {
 	logs := raft.NewInmemStore()
 	return &Storage{Logs: logs, Stable: logs, Snapshots: raft.NewInmemSnapshotStore()}
 }
 
-// OpenStorage opens the data directory. No two coordinators can hold the same.
+// OpenStorage opens and locks the data directory, and migrates or repairs the log if necessary. The returned function
+// closes the storage.
 func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() error, err error) {
 	if err := os.MkdirAll(directory, 0o700); err != nil {
 		return nil, nil, fmt.Errorf("coordinator: data directory: %w", err)
@@ -81,7 +83,7 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 	if err != nil {
 		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
 	}
-	closers = append([]func() error{entries.Close}, closers...) // the lock goes last
+	closers = append([]func() error{entries.Close}, closers...) // Release the lock last.
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, logger)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open snapshots: %w", err)
@@ -121,7 +123,7 @@ func (s *Storage) AcceptLoss() error {
 	return s.entries.AcceptLoss()
 }
 
-// openBolt opens a file of raft-boltdb, unless another process holds it for longer than its end may take.
+// openBolt opens a raft-boltdb file. It fails if another process holds the file for longer than lockTimeout.
 func openBolt(directory, name string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(directory, name), BoltOptions: &bbolt.Options{Timeout: lockTimeout},
@@ -134,23 +136,24 @@ func openBolt(directory, name string) (*raftboltdb.BoltStore, error) {
 	return store, nil
 }
 
-// The first release kept entries, terms and votes in one file. They are copied when a newer one opens the directory; the last act
-// puts a note into the place of that file. As long as the file is there, it is what counts, and what was copied is made anew: so a
-// copy that was cut off does no harm. The note keeps the first release from taking the directory for that of a new cluster.
+// The first release kept entries, term and vote in one file. Migration copies them, and commits by atomically replacing
+// that file with a note. Until then the old file is authoritative and any partial copy is discarded, so an interrupted
+// migration is harmless. The note stops the first release from bootstrapping a new cluster in the directory.
 
-// migrationNote is what people read if they look for the reason why an older release refuses the directory.
+// migrationNote explains to an operator why an older release rejects the directory. It must not change, because
+// isMigrationNote compares it byte for byte.
 const migrationNote = `The log of this coordinator lies in the folder "entries" and in the file "votes.db".
 Releases of Weir before that cannot read it and refuse this file: "invalid database". Install the newer release again.
 `
 
-// copyBytes is about how much is copied by one write.
+// copyBytes is the approximate size of a batch of migrated entries.
 const copyBytes = 4 << 20
 
-// migrate takes over the log of the first release, if there is one. The caller holds the directory.
+// migrate converts the log of the first release, if there is one. The caller must hold the directory lock.
 func migrate(directory string, votes *raftboltdb.BoltStore) error {
 	name := filepath.Join(directory, legacyFile)
-	noted, err := isMigrationNote(name)
-	if err != nil || noted {
+	migrated, err := isMigrationNote(name)
+	if err != nil || migrated {
 		return err
 	}
 	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
@@ -159,9 +162,9 @@ func migrate(directory string, votes *raftboltdb.BoltStore) error {
 	entries := filepath.Join(directory, entriesDir)
 	if err := copyLegacyLog(directory, entries, votes); err != nil {
 		err = fmt.Errorf("migrate the Raft log of an older release in %s (the original is unchanged): %w", directory, err)
-		return errors.Join(err, os.RemoveAll(entries)) // it may be what fills the disk
+		return errors.Join(err, os.RemoveAll(entries)) // The partial copy may have filled the disk.
 	}
-	return atomicfile.Replace(name, []byte(migrationNote)) // at once and for good
+	return atomicfile.Replace(name, []byte(migrationNote)) // the atomic commit point
 }
 
 func isMigrationNote(name string) (bool, error) {
@@ -175,14 +178,14 @@ func isMigrationNote(name string) (bool, error) {
 	return string(content) == migrationNote, err
 }
 
-// copyLegacyLog makes the folder of entries, and writes the votes.
+// copyLegacyLog copies the term and vote of the legacy file to votes, and its log to a new directory, entries.
 func copyLegacyLog(directory, entries string, votes *raftboltdb.BoltStore) (err error) {
-	released, err := openBolt(directory, legacyFile)
+	legacy, err := openBolt(directory, legacyFile)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, released.Close()) }()
-	if err := copyVotes(votes, released); err != nil {
+	defer func() { err = errors.Join(err, legacy.Close()) }()
+	if err := copyVotes(votes, legacy); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(entries); err != nil {
@@ -193,15 +196,15 @@ func copyLegacyLog(directory, entries string, votes *raftboltdb.BoltStore) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	return copyEntries(log, released)
+	return copyEntries(log, legacy)
 }
 
-// copyVotes copies everything that raft keeps outside its log.
+// copyVotes copies the keys that Raft keeps in its stable store.
 func copyVotes(to, from raft.StableStore) error {
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"} {
 		value, err := from.Get([]byte(key))
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-			continue // it has never voted
+			continue // The node has never voted.
 		}
 		if err == nil {
 			err = to.Set([]byte(key), value)
@@ -213,8 +216,8 @@ func copyVotes(to, from raft.StableStore) error {
 	return nil
 }
 
-// copyEntries copies all entries. The first release has left a gap before those that follow a snapshot of its leader; what lies before it is
-// part of that snapshot.
+// copyEntries copies a log. The first release left an index gap after installing a snapshot from the leader. The
+// snapshot covers the entries before the gap, so wal.Log drops them.
 func copyEntries(to, from raft.LogStore) error {
 	first, err := from.FirstIndex()
 	if err != nil {

@@ -33,8 +33,8 @@ func contents(t *testing.T, log raft.LogStore) (entries []string) {
 	return entries
 }
 
-// releasedFolder returns a copy of a folder that the first release has left, and what it has.
-func releasedFolder(t *testing.T) (directory string, entries []string, term uint64) {
+// legacyDir returns a copy of a data directory of the first release, with its entries and term.
+func legacyDir(t *testing.T) (directory string, entries []string, term uint64) {
 	t.Helper()
 	directory = t.TempDir()
 	copyFile(t, "../../../test/cluster/testdata/format-1/coordinator/log.db", filepath.Join(directory, legacyFile))
@@ -49,10 +49,10 @@ func releasedFolder(t *testing.T) (directory string, entries []string, term uint
 	return directory, contents(t, bolt), term
 }
 
-// The log of a release is taken over whole, wherever an earlier try was cut off, and then belongs to this release alone.
-func TestLogOfAReleaseIsTakenOver(t *testing.T) {
-	for _, cut := range []int{-1, 0, 1, 10, 1000} { // entries that the earlier try has copied, −1 for none
-		directory, want, term := releasedFolder(t)
+// Migration copies the whole log, wherever an earlier attempt was interrupted, and then locks the first release out.
+func TestLegacyLogIsMigrated(t *testing.T) {
+	for _, cut := range []int{-1, 0, 1, 10, 1000} { // entries copied by the earlier attempt; -1 for no attempt
+		directory, want, term := legacyDir(t)
 		if cut >= 0 {
 			partial, err := wal.Open(filepath.Join(directory, entriesDir))
 			if err != nil {
@@ -67,13 +67,13 @@ func TestLogOfAReleaseIsTakenOver(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 2 { // from the old form, then from the new one
+		for range 2 { // First migrate, then reopen.
 			storage, closeAll, err := OpenStorage(directory, hclog.NewNullLogger())
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got := contents(t, storage.Logs); !slices.Equal(got, want) {
-				t.Errorf("%d entries after a try that copied %d, want %d", len(got), cut, len(want))
+				t.Errorf("got %d entries after an attempt that copied %d, want %d", len(got), cut, len(want))
 			}
 			if got, err := storage.Stable.GetUint64([]byte("CurrentTerm")); got != term || err != nil {
 				t.Errorf("term %d, %v, want %d", got, err, term)
@@ -83,13 +83,13 @@ func TestLogOfAReleaseIsTakenOver(t *testing.T) {
 			}
 		}
 		if _, err := openBolt(directory, legacyFile); err == nil {
-			t.Error("the first release would take the folder")
+			t.Error("the first release can still open the directory")
 		}
 	}
 }
 
-func TestLogThatCannotBeTakenOverStays(t *testing.T) {
-	directory, want, _ := releasedFolder(t)
+func TestFailedMigrationKeepsLegacyLog(t *testing.T) {
+	directory, want, _ := legacyDir(t)
 	name := filepath.Join(directory, legacyFile)
 	bolt, err := bbolt.Open(name, 0o600, nil)
 	if err != nil {
@@ -104,7 +104,7 @@ func TestLogThatCannotBeTakenOverStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err = OpenStorage(directory, hclog.NewNullLogger()); err == nil {
-		t.Fatal("a log was taken over that cannot be read")
+		t.Fatal("a corrupt log was migrated")
 	}
 	if bolt, err = bbolt.Open(name, 0o600, nil); err != nil {
 		t.Fatal(err)
@@ -120,12 +120,13 @@ func TestLogThatCannotBeTakenOverStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(directory, entriesDir)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("what was copied is left: %v", err)
+		t.Errorf("the partial copy was not removed: %v", err)
 	}
 }
 
-// A follower of the first release that has got a snapshot may have older entries, a gap, and those after the snapshot.
-func TestOnlyEntriesAfterTheGapAreTakenOver(t *testing.T) {
+// A follower of the first release that installed a snapshot may have old entries, a gap, and then the entries after the
+// snapshot.
+func TestMigrationDropsEntriesBeforeGap(t *testing.T) {
 	from := raft.NewInmemStore()
 	for _, index := range []uint64{1, 2, 3, 7, 8, 9} {
 		if err := from.StoreLog(&raft.Log{Index: index}); err != nil {
@@ -141,7 +142,7 @@ func TestOnlyEntriesAfterTheGapAreTakenOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first, err := to.FirstIndex(); first != 7 || err != nil || len(contents(t, to)) != 3 {
-		t.Errorf("the log begins with entry %d, %v", first, err)
+		t.Errorf("the log starts at entry %d, %v; want entries 7 to 9", first, err)
 	}
 }
 

@@ -16,48 +16,49 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// Whoever writes to the log decides everything, so its port takes coordinators alone, and knows them by their certificates. Earlier releases
-// have none: in a cluster of theirs the port takes connections in clear, too, until all coordinators know the rules of today. The entry that
-// puts these into force ends such connections, and from then on this coordinator remembers that it is sealed.
+// Write access to the Raft log means full control of the cluster, so the Raft port accepts only coordinators, which
+// authenticate with mutual TLS. Earlier releases have no certificates, so during an upgrade the port also accepts
+// plaintext. When all coordinators support state.RuleTLS, the entry that enables it closes the plaintext connections,
+// and each coordinator permanently records that it requires TLS.
 
-// raftProtocol keeps connections for the log apart from those for people.
+// raftProtocol is the ALPN protocol that distinguishes Raft connections from API connections.
 const raftProtocol = "weir-log"
 
-// sealedKey is that of the storage of votes under which a sealed coordinator remembers it: after a start it would else have to read the
-// log first.
+// sealedKey is the stable store key that persists a closed tlsLatch, so that TLS is enforced after a restart before the
+// log is replayed.
 var sealedKey = []byte("weir sealed")
 
-// tlsLatch is closed for good.
+// tlsLatch is a one-way switch: once it is closed, the Raft transport requires TLS.
 type tlsLatch struct {
 	closed atomic.Bool
 	stable raft.StableStore
 
-	mu        sync.Mutex            // guards clear
+	mu        sync.Mutex            // guards plaintext
 	plaintext map[net.Conn]struct{} // connections without TLS
 }
 
 func newTLSLatch(stable raft.StableStore) *tlsLatch {
 	s := &tlsLatch{stable: stable, plaintext: make(map[net.Conn]struct{})}
-	value, err := stable.Get(sealedKey) // a missing one is an error, too
+	value, err := stable.Get(sealedKey) // A missing key is an error too.
 	s.closed.Store(err == nil && len(value) > 0)
 	return s
 }
 
-// close ends connections in clear, and refuses new ones.
+// close closes all plaintext connections, rejects new ones, and persists that decision.
 func (s *tlsLatch) close() error {
 	if s.closed.Swap(true) {
 		return nil
 	}
 	s.mu.Lock()
 	for conn := range s.plaintext {
-		_ = conn.Close() // raft opens it anew
+		_ = conn.Close() // Raft reconnects.
 	}
 	clear(s.plaintext)
 	s.mu.Unlock()
 	return s.stable.Set(sealedKey, []byte{1})
 }
 
-// admitPlaintext lets a connection in clear live until the seal is closed, and reports whether it may.
+// admitPlaintext reports whether plaintext is still allowed. If so, it tracks conn, to close it with the latch.
 func (s *tlsLatch) admitPlaintext(conn net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,10 +75,10 @@ func (s *tlsLatch) forget(conn net.Conn) {
 	delete(s.plaintext, conn)
 }
 
-// MayHaveOlderPeers reports whether other coordinators may be of a release without certificates.
+// MayHaveOlderPeers reports whether other coordinators may run a release without certificates.
 func (n *Node) MayHaveOlderPeers() bool { return n.latch != nil && !n.latch.closed.Load() }
 
-// latchTLS does so if the rules of today are in force.
+// latchTLS closes the latch if state.RuleTLS is in force.
 func (n *Node) latchTLS() error {
 	if !n.store.Has(state.RuleTLS) {
 		return nil
@@ -85,7 +86,7 @@ func (n *Node) latchTLS() error {
 	return n.latch.close()
 }
 
-// dialRaft connects to the log of another coordinator.
+// dialRaft connects to the Raft port of another coordinator.
 func (n *Node) dialRaft(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := pki.Dialer{
 		Keys: n.certs.Keys, Protocols: []string{raftProtocol}, Everywhere: true, Older: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
@@ -102,30 +103,31 @@ func (n *Node) dialRaft(ctx context.Context, address string) (net.Conn, error) {
 	return &plaintextConn{conn, conn, n.latch}, nil
 }
 
-// plaintextConn leaves the list of its seal when it is closed.
+// plaintextConn unregisters a connection from the latch when it is closed.
 type plaintextConn struct {
 	net.Conn
-	listed net.Conn
-	latch  *tlsLatch
+	tracked net.Conn
+	latch   *tlsLatch
 }
 
 func (c *plaintextConn) Close() error {
-	c.latch.forget(c.listed)
+	c.latch.forget(c.tracked)
 	return c.Conn.Close()
 }
 
-// newRaftListener returns the listener for the logs of other coordinators.
+// newRaftListener wraps listener so that it accepts only authenticated coordinators.
 func (n *Node) newRaftListener(listener net.Listener) net.Listener {
-	door := &pki.Listener{Listener: listener, TLS: pki.Server(n.certs.GetCertificate, []string{raftProtocol}), Admit: n.authenticatePeer}
-	return plaintextListener{door, n.latch}
+	tlsListener := &pki.Listener{Listener: listener, TLS: pki.Server(n.certs.GetCertificate, []string{raftProtocol}), Admit: n.authenticatePeer}
+	return plaintextListener{tlsListener, n.latch}
 }
 
-// authenticatePeer returns an error for those who are no coordinators of this cluster.
+// authenticatePeer returns an error unless the peer has a valid coordinator certificate of this cluster, or uses
+// plaintext while the latch is open.
 func (n *Node) authenticatePeer(conn *pki.Conn) error {
 	err := pki.ErrStranger
 	if state := conn.State(); state != nil {
-		var who pki.Identity
-		if who, err = n.certs.Pins().Identify(*state, time.Now()); err == nil && (who.Role != pki.Coordinator || who.Expired) {
+		var peer pki.Identity
+		if peer, err = n.certs.Pins().Identify(*state, time.Now()); err == nil && (peer.Role != pki.Coordinator || peer.Expired) {
 			err = pki.ErrStranger
 		}
 	} else if n.latch.admitPlaintext(conn.Conn) {
@@ -137,7 +139,7 @@ func (n *Node) authenticatePeer(conn *pki.Conn) error {
 	return err
 }
 
-// plaintextListener lets its connections leave the list of the seal when they are closed.
+// plaintextListener wraps each accepted connection in a plaintextConn.
 type plaintextListener struct {
 	net.Listener
 	latch *tlsLatch
@@ -151,13 +153,13 @@ func (l plaintextListener) Accept() (net.Conn, error) {
 	return &plaintextConn{conn, conn.(*pki.Conn).Conn, l.latch}, nil
 }
 
-// streamLayer carries raft over the coordinator's own network. Closing it closes the connections that it accepted: raft
-// would leave them to the other side.
+// streamLayer implements raft.StreamLayer. Closing it also closes the accepted connections, which Raft would leave open
+// until the peer closes them.
 type streamLayer struct {
 	net.Listener
 	address string
 	dial    func(ctx context.Context, address string) (net.Conn, error)
-	// disconnects gets a token when the other side has closed or broken an accepted connection.
+	// disconnects is signaled when a peer closes or resets an accepted connection.
 	disconnects chan struct{}
 
 	mu       sync.Mutex // guards the fields below
@@ -178,7 +180,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	return s.dial(ctx, string(address))
 }
 
-// Addr returns the address that others use, which may differ from the one that is listened on.
+// Addr returns the advertised address, which may differ from the listening address.
 func (s *streamLayer) Addr() net.Addr { return peerAddress(s.address) }
 
 func (s *streamLayer) Accept() (net.Conn, error) {
@@ -189,7 +191,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		_ = conn.Close() // nobody used it
+		_ = conn.Close() // The connection was never used.
 		return nil, net.ErrClosed
 	}
 	s.accepted[conn] = struct{}{}
@@ -201,19 +203,19 @@ func (s *streamLayer) Close() error {
 	defer s.mu.Unlock()
 	s.closed = true
 	for conn := range s.accepted {
-		_ = conn.Close() // raft repeats what was lost
+		_ = conn.Close() // Raft retransmits anything that is lost.
 	}
 	clear(s.accepted)
 	return s.Listener.Close()
 }
 
-// acceptedConn leaves the list when raft closes it.
+// acceptedConn reports disconnects to its streamLayer, and unregisters itself when it is closed.
 type acceptedConn struct {
 	net.Conn
 	layer *streamLayer
 }
 
-// Read ends with io.EOF when this side has closed the connection: raft complains about anything else.
+// Read returns io.EOF after a local close, because Raft logs any other error.
 func (c *acceptedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if errors.Is(err, net.ErrClosed) {
@@ -222,7 +224,7 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 	if err != nil {
 		select {
 		case c.layer.disconnects <- struct{}{}:
-		default: // One is enough.
+		default: // A signal is already pending.
 		}
 	}
 	return n, err
@@ -241,7 +243,7 @@ func (peerAddress) Network() string { return "raft" }
 
 func (a peerAddress) String() string { return string(a) }
 
-// TrackConnections returns a listener that closes the connections that it has accepted when it is closed.
+// TrackConnections returns a listener whose Close also closes all accepted connections.
 func TrackConnections(listener net.Listener, address string) net.Listener {
 	return newStreamLayer(listener, address, nil)
 }

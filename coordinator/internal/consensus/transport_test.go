@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// Whoever writes to the log can run commands on every node.
-func TestWhoMayWriteToTheLog(t *testing.T) {
+// Write access to the Raft log would allow running commands on every node.
+func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		certs, err := keyring.NewCertificates("a", "", "", keyring.New("ours"), []string{"a"})
@@ -31,27 +31,27 @@ func TestWhoMayWriteToTheLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		door := c.newRaftListener(listener)
-		defer door.Close()
+		tlsListener := c.newRaftListener(listener)
+		defer tlsListener.Close()
 		go func() { // ends with the listener
 			for {
-				conn, err := door.Accept()
+				conn, err := tlsListener.Accept()
 				if err != nil {
 					return
 				}
 				go func() { _, _ = io.Copy(conn, conn); conn.Close() }()
 			}
 		}()
-		// answers reports whether somebody with this certificate is heard; nil is for nobody's, and clear for connections without TLS.
-		answers := func(clear bool, own *tls.Certificate) bool {
+		// accepted reports whether the listener accepts a client with this certificate, which may be nil.
+		accepted := func(plaintext bool, cert *tls.Certificate) bool {
 			conn, err := network.Dial(t.Context(), "a:2")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			if !clear {
+			if !plaintext {
 				pins, _ := c.certs.Keys.Pins()
-				conn = tls.Client(conn, pins.Client(own, []string{raftProtocol}, pki.Coordinator))
+				conn = tls.Client(conn, pins.Client(cert, []string{raftProtocol}, pki.Coordinator))
 			}
 			return echoes(conn)
 		}
@@ -60,55 +60,55 @@ func TestWhoMayWriteToTheLog(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			own, err := authority.Own(pki.Identity{Role: role, Name: "b"}, nil, time.Now())
+			cert, err := authority.Own(pki.Identity{Role: role, Name: "b"}, nil, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
-			return own
+			return cert
 		}
 		for name, test := range map[string]struct {
-			clear bool
-			own   *tls.Certificate
-			want  bool
+			plaintext bool
+			cert      *tls.Certificate
+			want      bool
 		}{
 			"a coordinator":                    {false, certificate("ours", pki.Coordinator), true},
 			"a node":                           {false, certificate("ours", pki.Node), false},
 			"a coordinator of another cluster": {false, certificate("theirs", pki.Coordinator), false},
-			"nobody":                           {false, nil, false},
+			"no certificate":                   {false, nil, false},
 			"an older coordinator":             {true, nil, true},
 		} {
-			if got := answers(test.clear, test.own); got != test.want {
-				t.Errorf("%s is heard: %v", name, got)
+			if got := accepted(test.plaintext, test.cert); got != test.want {
+				t.Errorf("%s: accepted is %v", name, got)
 			}
 		}
 
-		// The entry that puts today's rules into force ends what is open in clear, too.
+		// Closing the latch also closes existing plaintext connections.
 		old, err := network.Dial(t.Context(), "a:2")
 		if err != nil || !echoes(old) {
-			t.Fatal("an older coordinator is not heard: ", err)
+			t.Fatal("an older coordinator was rejected: ", err)
 		}
 		if err := c.latch.close(); err != nil {
 			t.Fatal(err)
 		}
-		if echoes(old) || answers(true, nil) {
-			t.Error("an older coordinator is heard after the seal was closed")
+		if echoes(old) || accepted(true, nil) {
+			t.Error("an older coordinator was accepted after the latch closed")
 		}
 		if !newTLSLatch(c.latch.stable).closed.Load() {
-			t.Error("after a start the seal is open again")
+			t.Error("the latch is open again after a restart")
 		}
 		conn, err := c.dialRaft(context.Background(), "a:2")
 		if err != nil {
-			t.Fatal("a coordinator of today: ", err)
+			t.Fatal("dial with TLS: ", err)
 		}
 		conn.Close()
 	})
 }
 
 func echoes(conn net.Conn) bool {
-	answer := make([]byte, 1)
+	reply := make([]byte, 1)
 	_, err := conn.Write([]byte{1})
 	if err == nil {
-		_, err = io.ReadFull(conn, answer)
+		_, err = io.ReadFull(conn, reply)
 	}
-	return err == nil && answer[0] == 1
+	return err == nil && reply[0] == 1
 }

@@ -182,7 +182,7 @@ func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return
 // ReconnectStreams ends the calls of all agents and tasks, which then reconnect.
 func (t *Term) ReconnectStreams() { t.streams.renew(t.ctx) }
 
-// AwaitRule is has, but gives a cluster that has just begun the moment that it takes to put its rules into force.
+// AwaitRule is like Has, but waits briefly for the rule, because a new cluster needs a moment to raise its format.
 func (t *Term) AwaitRule(ctx context.Context, rule state.Rule) bool {
 	for end := time.Now().Add(2 * consensus.FormatInterval); !t.Has(rule) && ctx.Err() == nil && time.Now().Before(end); {
 		wait.Until(ctx, nil, time.Now().Add(consensus.FormatInterval/100))
@@ -190,7 +190,8 @@ func (t *Term) AwaitRule(ctx context.Context, rule state.Rule) bool {
 	return t.Has(rule)
 }
 
-// RequireRule refuses what older coordinators would not understand.
+// RequireRule returns a FailedPrecondition error unless a rule is in force, which requires all coordinators to support
+// it.
 func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
 	if !t.AwaitRule(ctx, rule) {
 		return status.Error(codes.FailedPrecondition, "this feature requires the newest release of Weir on all coordinators; upgrade them")
@@ -198,14 +199,14 @@ func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
 	return nil
 }
 
-// Edition returns that of new runs: the newest one that every connected node knows, so that an upgrade of one node after the other
-// leaves no run without a place.
+// Edition returns the edition for new runs. It is the newest that every connected node supports, so that runs stay
+// schedulable during a rolling upgrade.
 func (t *Term) Edition() (e edition.Edition) {
 	t.View(func(m *state.Machine) { e = m.Edition() })
 	return e
 }
 
-// Read calls f with a state that is no older than the call.
+// Read is a linearizable View: it confirms leadership with a quorum before it calls f.
 func (t *Term) Read(ctx context.Context, f func(m *state.Machine)) error {
 	if err := t.deps.Node.VerifyLeader(ctx); err != nil {
 		return fmt.Errorf("verify leadership: %w", err)
@@ -214,43 +215,44 @@ func (t *Term) Read(ctx context.Context, f func(m *state.Machine)) error {
 	return nil
 }
 
-// streamScope are the agents and tasks that listen to the leader. Their streams end when coordinators come, go or move, so that
-// they open them anew and learn the new addresses.
+// streamScope holds the context that bounds the streams of agents and tasks. It is renewed when the set of coordinators
+// changes, which makes them reconnect and learn the new addresses.
 type streamScope struct {
 	mu     sync.Mutex // guards the fields below
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
 
-// renew ends all streams of the audience; ctx is the term's.
-func (a *streamScope) renew(ctx context.Context) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.cancel(consensus.ErrTermEnded)
-	a.ctx, a.cancel = context.WithCancelCause(ctx)
+// renew cancels all current streams and derives a new context from ctx, the context of the term.
+func (s *streamScope) renew(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cancel(consensus.ErrTermEnded)
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
 }
 
-func (a *streamScope) context() context.Context {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.ctx
+func (s *streamScope) context() context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ctx
 }
 
 func newStreamScope(ctx context.Context) *streamScope {
-	a := &streamScope{cancel: func(error) {}}
-	a.renew(ctx)
-	return a
+	s := &streamScope{cancel: func(error) {}}
+	s.renew(ctx)
+	return s
 }
 
-// Bind returns a context that ends with the term; for agents and tasks also when the coordinators change.
+// Bind returns a child of parent that is canceled when the term ends. Unless isUser is set, ReconnectStreams cancels it
+// too.
 func (t *Term) Bind(parent context.Context, isUser bool) (context.Context, context.CancelFunc) {
 	until := t.Context()
 	if !isUser {
 		until = t.streams.context()
 	}
-	joined, cancel := context.WithCancelCause(parent)
+	ctx, cancel := context.WithCancelCause(parent)
 	stop := context.AfterFunc(until, func() { cancel(consensus.ErrTermEnded) })
-	return joined, func() { stop(); cancel(nil) }
+	return ctx, func() { stop(); cancel(nil) }
 }
 
 // LogArchiveStatus returns the lag and problem of the log archive; zero without a blob store.
@@ -285,20 +287,21 @@ func (t *Term) Execute(ctx context.Context, entry *weirv1.Entry) (state.Result, 
 // Propose commits an entry without checking the caller's permissions, and adds the training progress that only the leader
 // knows. The error is that of the log; the state machine's is in the result. API handlers use Execute.
 func (t *Term) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {
-	t.addReached(entry)
+	t.attachProgress(entry)
 	return t.deps.Node.Propose(ctx, entry)
 }
 
 // ProposeAll is Propose for several entries, which are applied in order.
 func (t *Term) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state.Result, error) {
 	for _, entry := range entries {
-		t.addReached(entry)
+		t.attachProgress(entry)
 	}
 	return t.deps.Node.ProposeAll(ctx, entries)
 }
 
-// addReached tells the state machine how far the trainings are that may lose a process.
-func (t *Term) addReached(entry *weirv1.Entry) {
+// attachProgress adds to entry the progress of the training jobs that may lose a process through it. Progress exists
+// only in the leader's memory, and the state machine needs it for restart limits.
+func (t *Term) attachProgress(entry *weirv1.Entry) {
 	if !t.Has(state.RuleWear) {
 		return
 	}
@@ -308,22 +311,22 @@ func (t *Term) addReached(entry *weirv1.Entry) {
 		if command.TaskStatus.GetState() != weirv1.TaskState_TASK_STATE_RUNNING {
 			lost = []string{command.TaskStatus.GetTaskId()}
 		}
-	case *weirv1.Entry_Placements: // which may give up processes on nodes that are away
+	case *weirv1.Entry_Placements: // A placement may replace a process on a disconnected node.
 		for _, p := range command.Placements.GetPlacements() {
 			lost = append(lost, p.GetTaskId())
 		}
 	}
-	told := make(map[string]bool)
+	added := make(map[string]bool)
 	for _, id := range lost {
-		if reached := t.deps.Progress.Reached(id); reached != nil && !told[reached.Training] {
-			told[reached.Training] = true
+		if reached := t.deps.Progress.Reached(id); reached != nil && !added[reached.Training] {
+			added[reached.Training] = true
 			entry.Reached = append(entry.Reached, reached)
 		}
 	}
 }
 
-// awaitFirstReservation delays the first run of a new cluster until it knows which run numbers others have used in
-// its store.
+// awaitFirstReservation delays the first run of a new cluster until the log archive has tried to reserve run numbers,
+// so that it skips those that other clusters have used in the same store (LA3).
 func (t *Term) awaitFirstReservation(ctx context.Context, entry *weirv1.Entry) {
 	if entry.GetSubmit() == nil || t.LogArchive() == nil {
 		return
@@ -338,59 +341,60 @@ func (t *Term) awaitFirstReservation(ctx context.Context, entry *weirv1.Entry) {
 // ArchiveTimeout bounds how long a call waits for the log archive. The call succeeds either way.
 const ArchiveTimeout = 2 * time.Second
 
-// assignTeam lets an entry of a caller act for the team that has what it names, or else for the one that the caller works for. The state refuses
-// it if that has another team by then.
+// assignTeam checks the caller's permissions and sets entry.Team: to the owner of the resources that the entry names,
+// or else to the caller's team. The state machine rejects the entry if the owner changes before it is applied.
 func (t *Term) assignTeam(entry *weirv1.Entry) error {
 	if t.caller == nil || !t.Has(state.RuleTeams) {
 		return nil
 	}
 	team := ""
-	for _, thing := range state.Things(entry) {
-		owner, err := t.ownerOf(thing, entry)
+	for _, resource := range state.Things(entry) {
+		owner, err := t.ownerOf(resource, entry)
 		if err != nil {
 			return err
 		}
 		if owner.Team == "" {
-			continue // It is new, or the state says that it does not exist.
+			continue // The resource is new, or the state machine will report it as not found.
 		}
-		if err := t.MayChange(thing, owner); err != nil {
+		if err := t.MayChange(resource, owner); err != nil {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 		if team != "" && owner.Team != team {
-			return status.Errorf(codes.InvalidArgument, "%s belongs to team %s, but other items in this request belong to team %s; send one request per team", thing.Name, owner.Team, team)
+			return status.Errorf(codes.InvalidArgument, "%s belongs to team %s, but other items in this request belong to team %s; send one request per team", resource.Name, owner.Team, team)
 		}
 		team = owner.Team
 	}
-	_, begins := entry.GetCommand().(*weirv1.Entry_Submit)
-	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (begins || len(state.Things(entry)) > 0) {
+	_, isSubmit := entry.GetCommand().(*weirv1.Entry_Submit)
+	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(state.Things(entry)) > 0) {
 		return status.Error(codes.PermissionDenied, t.caller.Lacks(rbac.Submitter, "").Error())
 	}
 	return nil
 }
 
-// ownerOf returns who has what an entry names. What another team has does not exist for the caller, but its name is taken.
-func (t *Term) ownerOf(thing state.Thing, entry *weirv1.Entry) (owner state.Owner, err error) {
+// ownerOf returns the owner of a resource that an entry names. It returns an error if the owner is a team that the
+// caller cannot see: the resource is then read-only if shared, and otherwise hidden, although its name stays reserved.
+func (t *Term) ownerOf(resource state.Thing, entry *weirv1.Entry) (owner state.Owner, err error) {
 	t.ViewAll(func(m *state.Machine) {
-		owner = m.Owner(thing, entry)
+		owner = m.Owner(resource, entry)
 		switch {
 		case owner.Team == "" || t.teams.Has(owner.Team):
-		case t.Scope(m).Sees(thing.Kind, thing.Name):
-			err = status.Errorf(codes.PermissionDenied, "%s belongs to team %s, which shares it read-only", thing.Name, owner.Team)
+		case t.Scope(m).Sees(resource.Kind, resource.Name):
+			err = status.Errorf(codes.PermissionDenied, "%s belongs to team %s, which shares it read-only", resource.Name, owner.Team)
 		default:
-			err = state.Foreign(thing)
+			err = state.Foreign(resource)
 		}
 	})
 	return owner, err
 }
 
 // MayChange returns an error if the caller may not change a resource with this owner.
-func (t *Term) MayChange(thing state.Thing, owner state.Owner) error {
-	if t.right == rbac.Submitter && !thing.Made && (thing.Kind == state.KindRun || thing.Kind == state.KindSchedule) {
+func (t *Term) MayChange(resource state.Thing, owner state.Owner) error {
+	if t.right == rbac.Submitter && !resource.Made && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
 		if t.caller.MayChange(owner.Team, owner.User) {
 			return nil
 		}
 		if t.caller.May(rbac.Submitter, owner.Team) {
-			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), thing.Kind, owner.Team)
+			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), resource.Kind, owner.Team)
 		}
 	}
 	return t.caller.Lacks(t.right, owner.Team)
@@ -407,18 +411,19 @@ func (t *Term) SuggestTeam(err error) error {
 	return suggested
 }
 
-// UserError says what is wrong with a request in words for people. What is out of date may be asked for again.
+// UserError converts a state machine error to a gRPC status with a message for users. A stale request becomes Aborted,
+// which may be retried.
 func UserError(err error) error {
 	for _, reason := range []struct {
 		is   error
 		code codes.Code
 	}{{state.ErrNotFound, codes.NotFound}, {state.ErrStale, codes.Aborted}, {state.ErrInvalid, codes.FailedPrecondition}} {
 		if errors.Is(err, reason.is) {
-			text := strings.ReplaceAll(err.Error(), reason.is.Error()+": ", "")
-			if strings.HasPrefix(text, "deployment \"") {
-				text += " not found; list deployments with 'weir deployment ls'"
+			message := strings.ReplaceAll(err.Error(), reason.is.Error()+": ", "")
+			if strings.HasPrefix(message, "deployment \"") {
+				message += " not found; list deployments with 'weir deployment ls'"
 			}
-			return status.Error(reason.code, text)
+			return status.Error(reason.code, message)
 		}
 	}
 	return err

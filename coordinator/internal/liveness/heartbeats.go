@@ -17,46 +17,47 @@ import (
 )
 
 const (
-	// Agents send a heartbeat every second. One that was silent for ShortSilence may have been stopped, or replaced.
+	// ShortSilence is the time without a heartbeat after which an agent may have been stopped or replaced. Agents send
+	// one every second.
 	ShortSilence = 3 * time.Second
-	// heartbeatOverdue is the silence in which one heartbeat is missing.
+	// heartbeatOverdue is the time after which one heartbeat has been missed.
 	heartbeatOverdue = 1250 * time.Millisecond
-	// stallThreshold is the time between two looks at the clock after which this process must have stood still itself.
+	// stallThreshold is the gap between two clock checks that indicates a stall of this process.
 	stallThreshold = 2 * time.Second
 )
 
-// Heartbeats knows when this leader last heard of each node. What a node says while the leader itself stands still counts as
-// heard: nobody is silent because somebody else does not listen.
+// Heartbeats tracks the stream and last heartbeat of each node. After the leader itself has stalled, all silences
+// restart from zero, because it could not have received heartbeats (L1).
 type Heartbeats struct {
 	mu      sync.Mutex // guards the fields below
-	since   time.Time  // when this leader began to listen, or went on to after it had stood still
-	checked time.Time  // last look at the clock
+	since   time.Time  // start of the term, or end of the leader's last stall
+	checked time.Time  // last call of detectStall
 	nodes   map[string]*nodeContact
 }
 
-// nodeContact is what an agent's connection says of its node.
+// nodeContact is the connection state of one node.
 type nodeContact struct {
 	lastHeartbeat time.Time
-	// back is when it was heard again after a silence.
-	back time.Time
-	// left is when its last stream ended.
-	left time.Time
-	// doubted is set from the silence of one of its processes to the next heartbeat.
-	doubted bool
-	// stream is the open stream, nil without one.
+	// resumed is when heartbeats resumed after a silence.
+	resumed time.Time
+	// disconnected is when the node's last stream ended.
+	disconnected time.Time
+	// suspected is set by suspect and cleared by the next heartbeat.
+	suspected bool
+	// stream is the open stream, or nil.
 	stream *AgentStream
 }
 
-// AgentStream is a stream of an agent.
+// AgentStream is the handle for one stream of an agent.
 type AgentStream struct {
-	cancel context.CancelCauseFunc // ends it
-	// registered is set while the state should have the node among the connected ones.
+	cancel context.CancelCauseFunc // closes the stream
+	// registered is set while the state should list the node as connected.
 	registered bool
-	// conn it has come.
+	// conn describes the underlying connection.
 	conn portmux.ConnInfo
 }
 
-// errMustRegister says why the leader ends the stream of an agent.
+// errMustRegister closes the stream of an agent that has to register again.
 var errMustRegister = status.Error(codes.Unavailable, "the node missed heartbeats for too long and must register again")
 
 func newHeartbeats() *Heartbeats {
@@ -64,14 +65,14 @@ func newHeartbeats() *Heartbeats {
 	return &Heartbeats{since: now, checked: now, nodes: make(map[string]*nodeContact)}
 }
 
-// watchStalls notices when this process stands still, until ctx ends.
-func (a *Heartbeats) watchStalls(ctx context.Context) {
+// watchStalls detects stalls of this process until ctx is canceled.
+func (h *Heartbeats) watchStalls(ctx context.Context) {
 	ticker := time.NewTicker(stallThreshold / 4)
 	defer ticker.Stop()
 	for {
-		a.mu.Lock()
-		a.detectStall()
-		a.mu.Unlock()
+		h.mu.Lock()
+		h.detectStall()
+		h.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return
@@ -80,24 +81,25 @@ func (a *Heartbeats) watchStalls(ctx context.Context) {
 	}
 }
 
-// detectStall is called before anybody's silence is measured, since the ticker may be late. The caller holds mu.
-func (a *Heartbeats) detectStall() {
+// detectStall resets since if this process has stalled. It must be called before measuring any silence, because the
+// ticker may fire late. The caller holds mu.
+func (h *Heartbeats) detectStall() {
 	now := time.Now()
-	if now.Sub(a.checked) > stallThreshold {
-		a.since = now
+	if now.Sub(h.checked) > stallThreshold {
+		h.since = now
 	}
-	a.checked = now
+	h.checked = now
 }
 
-// Connect opens the stream of a node; dismiss has to end it and all that is done for it. It refuses a second agent of the same name: each
-// would end what the other runs.
-func (a *Heartbeats) Connect(node string, dismiss context.CancelCauseFunc) (*AgentStream, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	c := a.nodes[node]
+// Connect registers a node's stream. cancel must close the stream and abort its work. Connect rejects a second live
+// agent with the same name, because each would stop the other's tasks.
+func (h *Heartbeats) Connect(node string, cancel context.CancelCauseFunc) (*AgentStream, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.nodes[node]
 	if c == nil {
 		c = new(nodeContact)
-		a.nodes[node] = c
+		h.nodes[node] = c
 	}
 	if c.stream != nil {
 		if time.Since(c.lastHeartbeat) < ShortSilence {
@@ -105,60 +107,61 @@ func (a *Heartbeats) Connect(node string, dismiss context.CancelCauseFunc) (*Age
 		}
 		c.stream.cancel(errMustRegister)
 	}
-	c.stream = &AgentStream{cancel: dismiss}
+	c.stream = &AgentStream{cancel: cancel}
 	c.recordHeartbeat()
 	return c.stream, nil
 }
 
 // IsConnected reports whether an agent is connected under this name.
-func (a *Heartbeats) IsConnected(node string) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	c := a.nodes[node]
+func (h *Heartbeats) IsConnected(node string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.nodes[node]
 	return c != nil && c.stream != nil && time.Since(c.lastHeartbeat) < ShortSilence
 }
 
-// Expel ends the stream of a node for this reason.
-func (a *Heartbeats) Expel(node string, reason error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if c := a.nodes[node]; c != nil && c.stream != nil {
+// Expel closes a node's stream with the given error.
+func (h *Heartbeats) Expel(node string, reason error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.nodes[node]; c != nil && c.stream != nil {
 		c.stream.cancel(reason)
 		c.stream = nil
 	}
 }
 
-// SetConnInfo notes how the stream of a node was opened.
-func (a *Heartbeats) SetConnInfo(v *AgentStream, how portmux.ConnInfo) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	v.conn = how
+// SetConnInfo records the connection details of a stream.
+func (h *Heartbeats) SetConnInfo(stream *AgentStream, info portmux.ConnInfo) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	stream.conn = info
 }
 
-// SetAuthority notes that a node has a new certificate: it shows that with its next connection.
-func (a *Heartbeats) SetAuthority(node string, by pki.Digest) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if c := a.nodes[node]; c != nil && c.stream != nil {
-		c.stream.conn.Peer.Authority = by
+// SetAuthority records that a node was issued a new certificate, which it will present on its next connection.
+func (h *Heartbeats) SetAuthority(node string, authority pki.Digest) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.nodes[node]; c != nil && c.stream != nil {
+		c.stream.conn.Peer.Authority = authority
 	}
 }
 
-// Authority returns the one that has certified a node, "" if that has a token instead. here is false for a node that is not connected.
-func (a *Heartbeats) Authority(node string) (shown pki.Digest, here bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if c := a.nodes[node]; c != nil && c.stream != nil {
+// Authority returns the authority that issued a node's certificate, or "" if the node uses a token. connected is false
+// if the node has no stream.
+func (h *Heartbeats) Authority(node string) (authority pki.Digest, connected bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.nodes[node]; c != nil && c.stream != nil {
 		return c.stream.conn.Peer.Authority, true
 	}
 	return "", false
 }
 
-// PlaintextNodes are those that would be cut off if the cluster took TLS alone.
-func (a *Heartbeats) PlaintextNodes() (names []string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for name, c := range a.nodes {
+// PlaintextNodes returns the sorted names of the remote nodes that are connected without TLS.
+func (h *Heartbeats) PlaintextNodes() (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, c := range h.nodes {
 		if c.stream != nil && !c.stream.conn.Local && !c.stream.conn.Secure {
 			names = append(names, name)
 		}
@@ -168,107 +171,109 @@ func (a *Heartbeats) PlaintextNodes() (names []string) {
 }
 
 // Disconnect records that a stream has ended.
-func (a *Heartbeats) Disconnect(node string, v *AgentStream) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if c := a.nodes[node]; c.stream == v {
-		c.stream, c.left = nil, time.Now()
+func (h *Heartbeats) Disconnect(node string, stream *AgentStream) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.nodes[node]; c.stream == stream {
+		c.stream, c.disconnected = nil, time.Now()
 	}
 }
 
-// disconnectedFor returns for how long a node has been without the stream that it had; 0 if it has one, or never had.
-func (a *Heartbeats) disconnectedFor(node string) time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.detectStall()
-	c := a.nodes[node]
-	if c == nil || c.stream != nil || c.left.IsZero() {
+// disconnectedFor returns the time since a node's stream ended, or 0 if it is connected or never was.
+func (h *Heartbeats) disconnectedFor(node string) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.detectStall()
+	c := h.nodes[node]
+	if c == nil || c.stream != nil || c.disconnected.IsZero() {
 		return 0
 	}
-	return time.Since(wait.Later(c.left, a.since))
+	return time.Since(wait.Later(c.disconnected, h.since))
 }
 
-// SetRegistered notes whether the state should have the node among the connected ones.
-func (a *Heartbeats) SetRegistered(v *AgentStream, connected bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	v.registered = connected
+// SetRegistered records whether the state should list the stream's node as connected.
+func (h *Heartbeats) SetRegistered(stream *AgentStream, connected bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	stream.registered = connected
 }
 
-// Record records a message from the agent of a connected node.
-func (a *Heartbeats) Record(node string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.nodes[node].recordHeartbeat()
+// Record records a heartbeat. Any message from a connected agent counts as one.
+func (h *Heartbeats) Record(node string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.nodes[node].recordHeartbeat()
 }
 
 func (c *nodeContact) recordHeartbeat() {
 	now := time.Now()
 	if now.Sub(c.lastHeartbeat) > ShortSilence {
-		c.back = now
+		c.resumed = now
 	}
-	c.lastHeartbeat, c.doubted = now, false
+	c.lastHeartbeat, c.suspected = now, false
 }
 
-// suspect is called when a process of a node does not answer. If a heartbeat is missing too, the machine is silent, and must not get the successor.
-func (a *Heartbeats) suspect(node string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if c := a.nodes[node]; c != nil && time.Since(c.lastHeartbeat) > heartbeatOverdue {
-		c.doubted = true
+// suspect is called when a process on a node is unresponsive. If the node has also missed a heartbeat, it is suspected
+// too, so that the replacement is not placed there.
+func (h *Heartbeats) suspect(node string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.nodes[node]; c != nil && time.Since(c.lastHeartbeat) > heartbeatOverdue {
+		c.suspected = true
 	}
 }
 
-// uptime returns for how long this leader has been listening.
-func (a *Heartbeats) uptime() time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.detectStall()
-	return time.Since(a.since)
+// uptime returns the time since listeningSince.
+func (h *Heartbeats) uptime() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.detectStall()
+	return time.Since(h.since)
 }
 
-// listeningSince returns since when this leader has been listening.
-func (a *Heartbeats) listeningSince() time.Time {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.detectStall()
-	return a.since
+// listeningSince returns the start of the term, or the end of the leader's last stall.
+func (h *Heartbeats) listeningSince() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.detectStall()
+	return h.since
 }
 
-// Silence returns for how long a node has said nothing.
-func (a *Heartbeats) Silence(node string) time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.detectStall()
-	last := a.since
-	if c := a.nodes[node]; c != nil && c.lastHeartbeat.After(last) {
+// Silence returns the time since a node's last heartbeat, at most the leader's uptime.
+func (h *Heartbeats) Silence(node string) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.detectStall()
+	last := h.since
+	if c := h.nodes[node]; c != nil && c.lastHeartbeat.After(last) {
 		last = c.lastHeartbeat
 	}
 	return time.Since(last)
 }
 
-// aliveSince reports whether a node has spoken lately, and since when it does without a silence.
-func (a *Heartbeats) aliveSince(node string) (since time.Time, ok bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.detectStall()
-	c := a.nodes[node]
-	if c == nil || c.stream == nil || c.doubted || time.Since(c.lastHeartbeat) > ShortSilence {
+// aliveSince reports whether a node is connected and sending heartbeats, and since when it has done so without
+// interruption.
+func (h *Heartbeats) aliveSince(node string) (since time.Time, ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.detectStall()
+	c := h.nodes[node]
+	if c == nil || c.stream == nil || c.suspected || time.Since(c.lastHeartbeat) > ShortSilence {
 		return time.Time{}, false
 	}
-	if c.back.After(a.since) {
-		return c.back, true
+	if c.resumed.After(h.since) {
+		return c.resumed, true
 	}
-	return a.since, true
+	return h.since, true
 }
 
-// closeLostStreams ends the streams of all nodes that were introduced and are not connected as far as the state knows: the leader has
-// given them up, and they have to introduce themselves again. ask reads the state, by name ascending.
-func (a *Heartbeats) closeLostStreams(ask func() (connected []string)) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	connected := ask()
-	for node, c := range a.nodes {
+// closeLostStreams closes the streams of registered nodes that the state no longer lists as connected, which forces
+// them to register again (L3). listConnected must return the names in ascending order.
+func (h *Heartbeats) closeLostStreams(listConnected func() (connected []string)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	connected := listConnected()
+	for node, c := range h.nodes {
 		if c.stream == nil || !c.stream.registered {
 			continue
 		}
@@ -279,11 +284,12 @@ func (a *Heartbeats) closeLostStreams(ask func() (connected []string)) {
 	}
 }
 
-// AwaySince returns since when a node is away: since it was last heard, also when its lease is over and the state has the time of that.
+// AwaySince returns when a node became unreachable. It prefers the last heartbeat to the time in the state, which is
+// the later expiry of the lease.
 func AwaySince(node *weirv1.Node, silence time.Duration, now time.Time) *timestamppb.Timestamp {
-	heard := now.Add(-silence)
-	if silence <= ShortSilence || node.Stopped || node.AwaySince != nil && node.AwaySince.AsTime().Before(heard) {
+	lastHeard := now.Add(-silence)
+	if silence <= ShortSilence || node.Stopped || node.AwaySince != nil && node.AwaySince.AsTime().Before(lastHeard) {
 		return node.AwaySince
 	}
-	return timestamppb.New(heard)
+	return timestamppb.New(lastHeard)
 }

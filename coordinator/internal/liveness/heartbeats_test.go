@@ -15,15 +15,15 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestNodeHasOneAgent(t *testing.T) {
+func TestSecondAgentWithSameNameIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newHeartbeats()
-		ctx, dismiss := context.WithCancelCause(t.Context())
-		first, err := a.Connect("n", dismiss)
+		ctx, cancel := context.WithCancelCause(t.Context())
+		first, err := a.Connect("n", cancel)
 		if err != nil {
 			t.Fatal(err)
 		}
-		none := func(error) { t.Error("the newer stream was dismissed") }
+		none := func(error) { t.Error("the newer stream was canceled") }
 		<-time.After(2 * time.Second)
 		if _, err := a.Connect("n", none); status.Code(err) != codes.AlreadyExists {
 			t.Errorf("a second agent: %v", err)
@@ -31,39 +31,39 @@ func TestNodeHasOneAgent(t *testing.T) {
 		<-time.After(2 * time.Second)
 		second, err := a.Connect("n", none)
 		if err != nil {
-			t.Errorf("the same agent, whose first stream hangs: %v", err)
+			t.Errorf("reconnect while the first stream hangs: %v", err)
 		}
 		if !errors.Is(context.Cause(ctx), errMustRegister) {
-			t.Errorf("the stream that hangs goes on: %v", context.Cause(ctx))
+			t.Errorf("the hung stream was not canceled: %v", context.Cause(ctx))
 		}
-		a.SetRegistered(first, true) // an entry that was under way
+		a.SetRegistered(first, true) // a registration that was in flight
 		a.closeLostStreams(func() []string { return nil })
 		a.Disconnect("n", first)
 		a.Disconnect("n", second)
 		a.closeLostStreams(func() []string { return nil })
 		if _, err := a.Connect("n", none); err != nil {
-			t.Errorf("the same agent, at once after its end: %v", err)
+			t.Errorf("reconnect right after a disconnect: %v", err)
 		}
 	})
 }
 
-func TestSilenceOfANodeCountsFromItsLastWord(t *testing.T) {
+func TestAwaySinceUsesLastHeartbeat(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ago := func(s int) *timestamppb.Timestamp { return timestamppb.New(now.Add(-time.Duration(s) * time.Second)) }
 	for _, test := range []struct {
-		what    string
+		name    string
 		node    *weirv1.Node
 		silence time.Duration
 		want    *timestamppb.Timestamp
 	}{
-		{"it speaks", &weirv1.Node{Connected: true}, time.Second, nil},
-		{"it has its lease", &weirv1.Node{Connected: true}, 5 * time.Second, ago(5)},
-		{"its lease is over", &weirv1.Node{AwaySince: ago(2)}, 12 * time.Second, ago(12)},
+		{"heartbeats arrive", &weirv1.Node{Connected: true}, time.Second, nil},
+		{"silent within its lease", &weirv1.Node{Connected: true}, 5 * time.Second, ago(5)},
+		{"lease expired", &weirv1.Node{AwaySince: ago(2)}, 12 * time.Second, ago(12)},
 		{"the leader is newer than the silence", &weirv1.Node{AwaySince: ago(60)}, 5 * time.Second, ago(60)},
 		{"it was stopped", &weirv1.Node{Stopped: true, AwaySince: ago(4)}, 5 * time.Second, ago(4)},
 	} {
 		if got := AwaySince(test.node, test.silence, now); !proto.Equal(got, test.want) {
-			t.Errorf("%s: away since %v, want %v", test.what, got.AsTime(), test.want.AsTime())
+			t.Errorf("%s: away since %v, want %v", test.name, got.AsTime(), test.want.AsTime())
 		}
 	}
 }

@@ -54,20 +54,20 @@ func (a *suspicions) penalized(training, task string, now time.Time) (peerNode s
 }
 
 // ReportLinkFailure records that a process gets no response from a peer, and has the liveness loop probe the whole job.
-func (mon *Monitor) ReportLinkFailure(accuser string, report *weirv1.Accusation) {
+func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation) {
 	mon.term.Config().Faults.At(fault.AccusationHeard, fault.Whenever)
 	var assignment *weirv1.Assignment
 	mon.term.View(func(m *state.Machine) {
-		if task, err := m.Task(accuser); err == nil {
+		if task, err := m.Task(reporter); err == nil {
 			assignment = task.Assignment
 		}
 	})
 	if assignment.GetFence().GetIndex() != report.GetFence().GetIndex() || assignment == nil {
-		return // about a gang that has changed since
+		return // The report is for an earlier assignment.
 	}
 	mon.prober.suspect(assignment.Training)
 	mon.suspicions.with(assignment.Training, func(links *linkfail.Tracker) {
-		links.Report(accuser, report.TaskId, report.Reason, time.Now())
+		links.Report(reporter, report.TaskId, report.Reason, time.Now())
 	})
 }
 
@@ -78,12 +78,12 @@ func (mon *Monitor) routeAround(ctx context.Context, w state.Watched, now time.T
 	var v linkfail.Verdict
 	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
 	if v.Action == linkfail.None {
-		mon.noteLink(w.Training, "")
+		mon.setLinkReason(w.Training, "")
 		return false
 	}
 	reason := fmt.Sprintf("has a failed link to %s (%s)", state.DescribeProcess(v.Peer), v.Reason)
 	if v.Action == linkfail.Wait {
-		mon.noteLink(w.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
+		mon.setLinkReason(w.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
 			state.DescribeProcess(v.Process), reason))
 		return false
 	}
@@ -107,8 +107,8 @@ func (mon *Monitor) routeAround(ctx context.Context, w state.Watched, now time.T
 	return true
 }
 
-// noteLink sets the reason that is shown for a job that waits for a link; empty if it waits for none.
-func (mon *Monitor) noteLink(training, reason string) {
+// setLinkReason sets the reason that is shown while a job waits for a link. An empty reason clears it.
+func (mon *Monitor) setLinkReason(training, reason string) {
 	mon.obstacles.SetTask(training+"/link", reason)
 }
 

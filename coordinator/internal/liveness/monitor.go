@@ -61,8 +61,8 @@ func (mon *Monitor) Sessions() *Sessions { return mon.sessions }
 // Prober returns the record of the liveness probes.
 func (mon *Monitor) Prober() *Prober { return mon.prober }
 
-// watchNodes gives up nodes that were silent for longer than their lease, and lets those that are back introduce themselves again.
-// A new leader gives all of them a whole lease, which is longer than their search for it (control.SearchTime).
+// watchNodes marks a node as lost when its lease expires, and makes it register again if it returns. A new leader
+// grants every node a full lease, which exceeds the time to find the leader (control.SearchTime).
 func (mon *Monitor) watchNodes(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()
@@ -94,7 +94,7 @@ func (mon *Monitor) watchNodes(ctx context.Context) {
 	}
 }
 
-// removeOldNodes takes those off the list that have been away for long.
+// removeOldNodes removes the nodes that have been disconnected for too long.
 func (mon *Monitor) removeOldNodes(ctx context.Context) {
 	var old []string
 	mon.term.View(func(m *state.Machine) {
@@ -102,21 +102,21 @@ func (mon *Monitor) removeOldNodes(ctx context.Context) {
 			old = m.Forgettable(time.Now())
 		}
 	})
-	if len(old) > 0 { // one entry takes them all
+	if len(old) > 0 { // One entry removes all of them.
 		if err := MarkNodeLost(ctx, mon.term, &weirv1.NodeLost{Name: old[0], Reason: "was disconnected for too long"}); err != nil {
 			mon.term.Logger().Info("cannot remove disconnected nodes yet", "nodes", old, "error", err)
 		}
 	}
 }
 
-// IsSilent reports whether a node says nothing at the moment, so that it gets nothing new.
+// IsSilent reports whether a node is not currently sending heartbeats. Such a node gets no new tasks.
 func (mon *Monitor) IsSilent(node schedule.Node) bool {
 	_, ok := mon.heartbeats.aliveSince(node.Name)
 	return !ok
 }
 
-// MayLive returns a function that says which tasks live although their nodes are away: those that speak to this leader, and at first all,
-// since they may be on their way to it.
+// MayLive returns a predicate for the tasks that may be alive although their node is away: those that are connected to
+// this leader. At the start of a term it accepts all tasks, since they may still be looking for the leader (L2).
 func (mon *Monitor) MayLive() func(taskID string) bool {
 	if mon.heartbeats.uptime() < control.SearchTime {
 		return func(string) bool { return true }
@@ -129,11 +129,12 @@ func (mon *Monitor) connectedNodes() (names []string) {
 	return names
 }
 
-// joinLeases is how many leases a new process may take to join.
+// joinLeases is the time that a new process has to join, in leases.
 const joinLeases = 3
 
-// watchTasks replaces tasks that are out of touch while their node speaks: replicas, and those that hold up their step. A training that
-// goes on needs no coordinator, so its tasks are left alone. Most ends of tasks reach the leader much sooner, by their agents.
+// watchTasks replaces tasks that have been unreachable for a lease although their node is alive: serving replicas, and
+// tasks whose step has stalled. A training job that makes progress needs no coordinator, so its tasks are left alone.
+// This is a fallback, as agents report most exits much sooner.
 func (mon *Monitor) watchTasks(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()
@@ -143,26 +144,26 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		var speakers map[string]state.Speaker
-		mon.term.View(func(m *state.Machine) { speakers = m.Speakers() })
-		mon.sessions.keepOnly(speakers)
-		for id, speaker := range speakers {
-			start, ok := mon.heartbeats.aliveSince(speaker.Node)
+		var tasks map[string]state.Speaker
+		mon.term.View(func(m *state.Machine) { tasks = m.Speakers() })
+		mon.sessions.keepOnly(tasks)
+		for id, task := range tasks {
+			start, ok := mon.heartbeats.aliveSince(task.Node)
 			if !ok {
-				continue // it may hang or be cut off together with its node, and come back with it
+				continue // The task may be stalled or partitioned with its node, and return with it.
 			}
 			lease := mon.term.Config().Lease
-			if !speaker.Joined {
+			if !task.Joined {
 				lease *= joinLeases
 			}
-			if speaker.Started.After(start) {
-				start = speaker.Started
+			if task.Started.After(start) {
+				start = task.Started
 			}
 			since, absent := mon.sessions.absentSince(id, start)
 			if since.Before(start) {
 				since = start
 			}
-			if silence := time.Since(since); absent && silence >= lease && mon.progress.SinceLast(speaker.Step) >= lease {
+			if silence := time.Since(since); absent && silence >= lease && mon.progress.SinceLast(task.Step) >= lease {
 				mon.replaceSilent(ctx, id, silence)
 			}
 		}
@@ -180,16 +181,16 @@ func (mon *Monitor) replaceSilent(ctx context.Context, taskID string, silence ti
 	}
 }
 
-// RecordAgentExit takes leave of a node whose agent has ended. The tasks of staying go on without it.
-func RecordAgentExit(ctx context.Context, t *leader.Term, node string, staying []string) error {
+// RecordAgentExit marks a node as stopped and its tasks as lost, except for the surviving ones.
+func RecordAgentExit(ctx context.Context, t *leader.Term, node string, surviving []string) error {
 	if err := MarkNodeLost(ctx, t, StoppedNode(node)); err != nil {
 		return err
 	}
-	living := make(map[string]bool)
-	for _, id := range staying {
-		living[id] = true
+	alive := make(map[string]bool)
+	for _, id := range surviving {
+		alive[id] = true
 	}
-	return MarkTasksLost(ctx, t, node, living, "exited with its node's agent")
+	return MarkTasksLost(ctx, t, node, alive, "exited with its node's agent")
 }
 
 // StoppedNode describes the loss of a node whose agent was stopped.
@@ -205,13 +206,13 @@ func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) er
 	return err
 }
 
-// MarkTasksLost records that no process of a node lives but these.
-func MarkTasksLost(ctx context.Context, t *leader.Term, node string, living map[string]bool, reason string) error {
+// MarkTasksLost marks all running tasks of a node as lost, except for those in alive.
+func MarkTasksLost(ctx context.Context, t *leader.Term, node string, alive map[string]bool, reason string) error {
 	var running []string
 	t.View(func(m *state.Machine) { running = m.Running(node) })
 	var gone []*weirv1.TaskStatus
 	for _, id := range running {
-		if !living[id] {
+		if !alive[id] {
 			gone = append(gone, &weirv1.TaskStatus{
 				TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: reason, WithNode: true},
 			})
@@ -220,8 +221,8 @@ func MarkTasksLost(ctx context.Context, t *leader.Term, node string, living map[
 	return RecordStatuses(ctx, t, gone...)
 }
 
-// RecordStatuses records statuses in their order, but for those that the state has: an agent that comes back repeats much. One that the state
-// machine refuses is as good as recorded: it is about a task that was replaced.
+// RecordStatuses commits task statuses in order. It skips those that the state already has, since a reconnecting agent
+// resends many. A status that the state machine rejects is not an error: it belongs to a task that was replaced.
 func RecordStatuses(ctx context.Context, t *leader.Term, statuses ...*weirv1.TaskStatus) error {
 	t.View(func(m *state.Machine) { statuses = slices.DeleteFunc(slices.Clone(statuses), m.Observed) })
 	entries := make([]*weirv1.Entry, len(statuses))
@@ -236,7 +237,7 @@ func RecordStatuses(ctx context.Context, t *leader.Term, statuses ...*weirv1.Tas
 		if result.Err != nil && !errors.Is(result.Err, state.ErrStale) {
 			t.Logger().Warn("task status rejected", "task", statuses[i].GetTaskId(), "error", result.Err)
 		}
-		if result.Err == nil && statuses[i].GetState() == weirv1.TaskState_TASK_STATE_ENDED { // a command, perhaps
+		if result.Err == nil && statuses[i].GetState() == weirv1.TaskState_TASK_STATE_ENDED { // It may be a cacheable command.
 			stepcache.Record(ctx, t, statuses[i].GetTaskId())
 		}
 	}

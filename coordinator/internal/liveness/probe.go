@@ -14,24 +14,27 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// A training that makes no versions waits for something: a long step, a store, or a process that is frozen or cut off. Nobody but the process
-// itself can tell which, so the leader asks all of them, and takes for late those that say nothing while others answer.
+// A training job that publishes no versions may be waiting for a long training step, for the blob store, or for a
+// frozen or partitioned process. To tell these apart, the leader probes all processes of the job, and marks as late
+// those that do not respond while others do (L5 to L7).
 
 const (
-	// stallAfter is how long a training may make no version before its processes are asked, at least. A question costs nothing else.
+	// stallAfter is the minimum time without a new version before a job is probed. It can be short, because probes are
+	// cheap.
 	stallAfter = 500 * time.Millisecond
-	// probeTimeout is how long a process may take for its answer, at least. It doubles with each of its lapses.
+	// probeTimeout is the minimum time that a process has to respond. It doubles each time the process was late, up to
+	// maxLapses times.
 	probeTimeout = 500 * time.Millisecond
 	maxLapses    = 4
-	// maxCostlyTimeout bounds how much longer a process may take without which the training goes back to a checkpoint.
+	// maxCostlyTimeout caps the longer timeout of a process whose loss would roll the job back to a checkpoint.
 	maxCostlyTimeout = 10 * time.Second
-	// replaceLateAfter is how long a process keeps its place that does not answer.
+	// replaceLateAfter is how long a late process keeps its slot.
 	replaceLateAfter = time.Minute
 )
 
-// probeLog is what a leader knows of the processes that it asks. Its methods take the time.
+// probeLog records probes and responses by task. It reads no clock and is not safe for concurrent use.
 type probeLog struct {
-	// probed is when a process was asked that has not answered since.
+	// probed holds the time of each task's oldest unanswered probe.
 	probed    map[string]time.Time
 	responded map[string]time.Time
 }
@@ -40,89 +43,90 @@ func newProbeLog() *probeLog {
 	return &probeLog{probed: make(map[string]time.Time), responded: make(map[string]time.Time)}
 }
 
-// recordProbe notes a question that leaves now. One that is still open counts from its own time.
+// recordProbe records that a probe was sent. It does not extend the deadline of an outstanding probe.
 func (r *probeLog) recordProbe(task string, now time.Time) {
 	if r.probed[task].IsZero() {
 		r.probed[task] = now
 	}
 }
 
-// recordResponse notes that a process has said something, whatever it is.
+// recordResponse records a response. Any message from the task counts as one.
 func (r *probeLog) recordResponse(task string, now time.Time) {
 	delete(r.probed, task)
 	r.responded[task] = now
 }
 
-// forget is called when the leader can ask a process no more.
+// forget drops a task whose stream has closed.
 func (r *probeLog) forget(task string) {
 	delete(r.probed, task)
 	delete(r.responded, task)
 }
 
-// extendDeadlines gives everybody the time back for which the leader itself stood still.
+// extendDeadlines extends all outstanding probes by the duration of a leader stall.
 func (r *probeLog) extendDeadlines(pause time.Duration) {
 	for task, at := range r.probed {
 		r.probed[task] = at.Add(pause)
 	}
 }
 
-// silent returns the processes of a training that do not answer, and for how long. usual is the time between two versions. It returns none if
-// nobody has answered: then it is the leader that is cut off, or a machine with all of them.
-func (r *probeLog) silent(w state.Watched, usual time.Duration, now time.Time) map[string]time.Duration {
-	late, others := make(map[string]time.Duration), false
+// unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
+// usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
+// machine that runs all of them is (L6).
+func (r *probeLog) unresponsive(w state.Watched, stepTime time.Duration, now time.Time) map[string]time.Duration {
+	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range w.Tasks {
-		asked, open := r.probed[task.ID]
+		probedAt, open := r.probed[task.ID]
 		if !open {
-			others = others || !r.responded[task.ID].IsZero()
+			othersResponded = othersResponded || !r.responded[task.ID].IsZero()
 			continue
 		}
-		if silence := now.Sub(asked); task.LateSince.IsZero() && silence >= timeoutFor(task, w, usual, now) {
+		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, w, stepTime, now) {
 			late[task.ID] = silence
 		}
 	}
-	if !others {
+	if !othersResponded {
 		return nil
 	}
 	return late
 }
 
-// timeoutFor returns how long a process may take for an answer: about as long as it would cost to go on without it.
-func timeoutFor(task state.WatchedTask, w state.Watched, usual time.Duration, now time.Time) time.Duration {
-	patience := max(probeTimeout<<min(task.Lapses, maxLapses), usual/2)
-	if !task.Spared { // It would end.
-		patience *= 2
+// timeoutFor returns the probe timeout of a process, which is roughly the cost of continuing without it.
+func timeoutFor(task state.WatchedTask, w state.Watched, stepTime time.Duration, now time.Time) time.Duration {
+	timeout := max(probeTimeout<<min(task.Lapses, maxLapses), stepTime/2)
+	if !task.Spared { // No other process can take over, so it would be replaced.
+		timeout *= 2
 	}
 	if task.Costly {
-		patience = max(patience, min(now.Sub(w.Saved)/4, maxCostlyTimeout))
+		timeout = max(timeout, min(now.Sub(w.Saved)/4, maxCostlyTimeout))
 	}
-	return patience
+	return timeout
 }
 
 // timeoutAfterDisconnect is timeoutFor for a process that has closed its stream together with its agent. If it lived it would be back at once, however
 // long its training steps are. So it gets more time only if its state would be lost.
-func timeoutAfterDisconnect(task state.WatchedTask, w state.Watched, usual time.Duration, now time.Time) time.Duration {
+func timeoutAfterDisconnect(task state.WatchedTask, w state.Watched, stepTime time.Duration, now time.Time) time.Duration {
 	if task.Costly {
-		return timeoutFor(task, w, usual, now)
+		return timeoutFor(task, w, stepTime, now)
 	}
 	return probeTimeout << min(task.Lapses, maxLapses)
 }
 
 const (
-	// probeTick is the time between two looks at the trainings that stand still.
+	// probeTick is how often jobs are checked for stalls.
 	probeTick = 100 * time.Millisecond
-	// listInterval is the time between two looks at which trainings there are.
+	// listInterval is how often the list of training jobs is refreshed.
 	listInterval = time.Second
-	// probeInterval is the time between two questions to a process.
+	// probeInterval is the time from a response to the next probe of the same process.
 	probeInterval = 500 * time.Millisecond
 )
 
-// Prober asks the processes of trainings whether they live.
+// Prober schedules liveness probes for the processes of training jobs, and records their responses.
 type Prober struct {
 	mu  sync.Mutex // guards the fields below
 	log *probeLog
-	// streams lead to the streams of those that can be asked, by task.
+	// streams holds, by task, the channel that triggers a probe on its stream.
 	streams map[string]chan struct{}
-	// suspected are trainings of which a process has accused another one, with the time until which all are asked.
+	// suspected holds the jobs with a reported link failure, and the time until which they are probed.
 	suspected map[string]time.Time
 }
 
@@ -133,31 +137,32 @@ func newProber() *Prober {
 	}
 }
 
-// Register notes a stream on which a task can be asked. The channel has a token when it shall be.
-func (r *Prober) Register(task string) (line chan struct{}, leave func()) {
+// Register adds a task's stream. The caller must send a probe whenever it receives from probes, and call unregister
+// when the stream ends.
+func (r *Prober) Register(task string) (probes chan struct{}, unregister func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	line = make(chan struct{}, 1)
-	r.streams[task] = line
+	probes = make(chan struct{}, 1)
+	r.streams[task] = probes
 	r.log.recordResponse(task, time.Now())
-	return line, func() {
+	return probes, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.streams[task] == line {
+		if r.streams[task] == probes {
 			delete(r.streams, task)
 			r.log.forget(task)
 		}
 	}
 }
 
-// RecordProbe notes that a question leaves.
+// RecordProbe records that a probe is being sent to a task.
 func (r *Prober) RecordProbe(task string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.recordProbe(task, time.Now())
 }
 
-// RecordResponse notes a report of a task.
+// RecordResponse records that a message from a task has arrived.
 func (r *Prober) RecordResponse(task string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +171,7 @@ func (r *Prober) RecordResponse(task string) {
 	}
 }
 
-// suspect lets all processes of a training be asked, though it may make versions.
+// suspect has a job probed for a short time, even if it is making progress.
 func (r *Prober) suspect(training string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,57 +184,59 @@ func (r *Prober) isSuspected(training string, now time.Time) bool {
 	return now.Before(r.suspected[training])
 }
 
-// extendDeadlines gives everybody the time back for which the leader itself stood still.
+// extendDeadlines extends all outstanding probes by the duration of a leader stall.
 func (r *Prober) extendDeadlines(pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.extendDeadlines(pause)
 }
 
-// expire forgets what is over.
+// expire drops old entries from suspected.
 func (r *Prober) expire(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	over := func(_ string, until time.Time) bool { return now.After(until.Add(replaceLateAfter)) }
-	maps.DeleteFunc(r.suspected, over)
+	expired := func(_ string, until time.Time) bool { return now.After(until.Add(replaceLateAfter)) }
+	maps.DeleteFunc(r.suspected, expired)
 }
 
 // isOverdue reports whether a process has left a probe unanswered for longer than a healthy one does.
 func (r *Prober) isOverdue(task string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	asked, open := r.log.probed[task]
-	return open && now.Sub(asked) >= probeTimeout
+	probedAt, open := r.log.probed[task]
+	return open && now.Sub(probedAt) >= probeTimeout
 }
 
-// probe asks the processes of a training, each once in a while, and returns those that do not answer and those that do again.
-func (r *Prober) probe(w state.Watched, usual time.Duration, now time.Time) (late map[string]time.Duration, back []string) {
+// probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
+// that have responded again.
+func (r *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	late = r.log.silent(w, usual, now)
+	late = r.log.unresponsive(w, stepTime, now)
 	for _, task := range w.Tasks {
-		heard := r.log.responded[task.ID]
-		if !task.LateSince.IsZero() && heard.After(task.LateSince) {
-			back = append(back, task.ID)
+		lastHeard := r.log.responded[task.ID]
+		if !task.LateSince.IsZero() && lastHeard.After(task.LateSince) {
+			recovered = append(recovered, task.ID)
 		}
-		if now.Sub(heard) < probeInterval {
+		if now.Sub(lastHeard) < probeInterval {
 			continue
 		}
 		select {
 		case r.streams[task.ID] <- struct{}{}:
-		default: // it is asked already, or cannot be
+		default: // A probe is already queued, or the task has no stream.
 		}
 	}
-	return late, back
+	return late, recovered
 }
 
-// probeJobs takes the work from processes of trainings that do not answer, and gives it back when they do, until ctx ends.
+// probeJobs reassigns the work of unresponsive training processes, and returns it when they recover. It runs until ctx
+// is canceled.
 func (mon *Monitor) probeJobs(ctx context.Context) {
 	ticker := time.NewTicker(probeTick)
 	defer ticker.Stop()
 	var trainings map[string]bool
 	var listed time.Time
-	assigned := make(map[string]assignedAt)
+	assigned := make(map[string]jobWatch)
 	for last := time.Now(); ; {
 		select {
 		case <-ctx.Done():
@@ -247,69 +254,71 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 			mon.prober.expire(now)
 			mon.suspicions.keepOnly(trainings)
 		}
-		known := make(map[string]assignedAt, len(trainings))
+		known := make(map[string]jobWatch, len(trainings))
 		for training, late := range trainings {
-			seen := assigned[training]
-			seen.late = seen.late || late
-			known[training] = mon.checkJob(ctx, training, seen, now)
+			job := assigned[training]
+			job.late = job.late || late
+			known[training] = mon.checkJob(ctx, training, job, now)
 		}
 		for training := range assigned {
 			if _, running := known[training]; !running {
-				mon.noteLink(training, "")
+				mon.setLinkReason(training, "")
 			}
 		}
 		assigned = known
 	}
 }
 
-// assignedAt is when the leader has first seen an assignment.
-type assignedAt struct {
+// jobWatch is the state that probeJobs keeps for a job. index identifies its assignment, and at is when the leader
+// first saw that.
+type jobWatch struct {
 	index uint64
 	at    time.Time
-	// late says that a process of it did not answer.
+	// late is set if a process of the job is unresponsive.
 	late bool
-	// async says that its versions tell nothing of most workers, so they are asked all the time.
+	// async is set if new versions do not prove that all workers are alive, so the job is probed continuously.
 	async bool
 }
 
-// checkJob asks the processes of a training if it stands still, and does what follows from their answers.
-func (mon *Monitor) checkJob(ctx context.Context, training string, seen assignedAt, now time.Time) assignedAt {
-	advanced, usual := mon.progress.Pace(training)
-	stands := now.Sub(wait.Later(advanced, seen.at)) >= max(stallAfter, usual+usual/2)
-	if !stands && !seen.late && !seen.async && seen.index != 0 && !mon.prober.isSuspected(training, now) {
-		mon.noteLink(training, "")
-		return seen
+// checkJob probes a job that is stalled or suspected, acts on the results, and returns the updated state.
+func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch, now time.Time) jobWatch {
+	advanced, stepTime := mon.progress.Pace(training)
+	stalled := now.Sub(wait.Later(advanced, job.at)) >= max(stallAfter, stepTime+stepTime/2)
+	if !stalled && !job.late && !job.async && job.index != 0 && !mon.prober.isSuspected(training, now) {
+		mon.setLinkReason(training, "")
+		return job
 	}
 	var w state.Watched
-	var goesOn bool
-	mon.term.View(func(m *state.Machine) { w, goesOn = m.Watch(training) })
-	if !goesOn {
-		return seen
+	var running bool
+	mon.term.View(func(m *state.Machine) { w, running = m.Watch(training) })
+	if !running {
+		return job
 	}
-	if w.Assigned != seen.index { // Its processes begin anew, and that takes a moment.
-		seen.index, seen.at = w.Assigned, now
+	if w.Assigned != job.index { // A new assignment restarts the stall timer, since the processes need time to resume.
+		job.index, job.at = w.Assigned, now
 	}
-	seen.late, seen.async = false, w.Async
-	late, back := mon.prober.probe(w, usual, now)
+	job.late, job.async = false, w.Async
+	late, recovered := mon.prober.probe(w, stepTime, now)
 	if mon.routeAround(ctx, w, now) {
-		seen.late = true
-		return seen
+		job.late = true
+		return job
 	}
-	// A new assignment gives all a moment, but not those that left with their node: each would wait for the moment of the one before.
-	idle := stands || now.Sub(advanced) >= stallAfter
+	// That grace period does not apply to processes that left with their node. Otherwise each would have to wait for
+	// the grace period that the previous one caused.
+	idle := stalled || now.Sub(advanced) >= stallAfter
 	working := make(map[weirv1.Role]int)
 	for _, task := range w.Tasks {
 		if task.LateSince.IsZero() {
 			working[task.Role]++
 		}
 	}
-	setAside := func(task state.WatchedTask, how *weirv1.Exit) {
-		seen.late = true
+	setAside := func(task state.WatchedTask, exit *weirv1.Exit) {
+		job.late = true
 		if task.Spared && working[task.Role] == 1 {
-			return // Those who would do its work have just been set aside. The next look knows that.
+			return // Its substitutes were just set aside. The next check sees the updated state.
 		}
 		working[task.Role]--
-		mon.setAside(ctx, task, how)
+		mon.setAside(ctx, task, exit)
 	}
 	for _, task := range w.Tasks {
 		silence, silent := late[task.ID]
@@ -318,50 +327,51 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, seen assigned
 		}
 		switch absent, away := mon.sessions.absentSince(task.ID, wait.Later(task.Joined, mon.heartbeats.listeningSince())); {
 		case !task.LateSince.IsZero():
-			seen.late = true
-			if _, speaks := mon.heartbeats.aliveSince(task.Node); speaks && now.Sub(task.LateSince) >= replaceLateAfter {
+			job.late = true
+			if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive && now.Sub(task.LateSince) >= replaceLateAfter {
 				mon.replaceLate(ctx, training, task, now)
 			}
 		case silent:
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
 		case away:
 			gone, withNode := now.Sub(absent), mon.leftWithNode(task, w, absent)
-			if gone >= control.SearchTime && (stands || w.Async) || withNode && gone >= timeoutAfterDisconnect(task, w, usual, now) {
+			if gone >= control.SearchTime && (stalled || w.Async) || withNode && gone >= timeoutAfterDisconnect(task, w, stepTime, now) {
 				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", gone.Round(100*time.Millisecond)), WithNode: withNode})
 			}
 		}
 	}
-	for _, task := range w.Awaited { // They have nothing to lose, and the lease of their node is long.
+	for _, task := range w.Awaited { // These have no state to lose, so do not wait for the node's lease.
 		if mon.heartbeats.disconnectedFor(task.Node) >= probeTimeout && !mon.sessions.isConnected(task.ID) {
 			mon.setAside(ctx, task, &weirv1.Exit{Message: "was lost: its node's agent disconnected", WithNode: true})
 		}
 	}
-	for _, task := range back {
+	for _, task := range recovered {
 		if _, penalized := mon.suspicions.penalized(training, task, now); !penalized {
 			mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task})
 		}
 	}
-	return seen
+	return job
 }
 
-// leftWithNode reports whether a process and its agent have both closed their streams, while others of the training have kept theirs. Then it does not
-// look for a leader: its machine or its agent has died. A leader that has just begun to listen cannot tell.
+// leftWithNode reports whether a process and its agent have both closed their streams while other processes of the job
+// are still connected. That indicates a dead machine or agent rather than a search for the leader. It returns false
+// just after the leader started listening, when the two cannot be distinguished.
 func (mon *Monitor) leftWithNode(task state.WatchedTask, w state.Watched, left time.Time) bool {
-	if _, speaks := mon.heartbeats.aliveSince(task.Node); speaks || left.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
+	if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive || left.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
 		return false
 	}
 	return slices.ContainsFunc(w.Tasks, func(other state.WatchedTask) bool { return mon.sessions.isConnected(other.ID) })
 }
 
-// setAside lets others do the work of a process. Where that is not possible, another process takes its place.
-func (mon *Monitor) setAside(ctx context.Context, task state.WatchedTask, how *weirv1.Exit) {
+// setAside marks a process as late, so that others take over its work. If none can, it has the process replaced.
+func (mon *Monitor) setAside(ctx context.Context, task state.WatchedTask, exit *weirv1.Exit) {
 	mon.heartbeats.suspect(task.Node)
 	if task.Spared {
-		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: how.Message, LastCopy: task.Costly && mon.term.Has(state.RuleLinks)})
+		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.Costly && mon.term.Has(state.RuleLinks)})
 		return
 	}
-	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", how.Message)
-	if err := RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: how}); err != nil {
+	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", exit.Message)
+	if err := RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit}); err != nil {
 		mon.term.Logger().Info("task not replaced yet", "task", task.ID, "error", err)
 	}
 }

@@ -10,36 +10,36 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestWhoIsLate(t *testing.T) {
+func TestUnresponsiveTasks(t *testing.T) {
 	start := time.Unix(1000, 0)
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	for _, c := range []struct {
-		name   string
-		tasks  []state.WatchedTask
-		saved  time.Time
-		usual  time.Duration
-		asked  []string // at the start
-		heard  []string // 10 ms later
-		excuse time.Duration
-		at     int  // in ms
-		ends   bool // nobody could do their work meanwhile
-		want   string
+		name         string
+		tasks        []state.WatchedTask
+		saved        time.Time
+		stepTime     time.Duration
+		probed       []string // at the start
+		responded    []string // 10 ms later
+		leaderStall  time.Duration
+		at           int  // in ms
+		noSubstitute bool // no other process can take over their work
+		want         string
 	}{
-		{name: "who says nothing while others answer", asked: []string{"w0", "w1", "ps0"}, heard: []string{"w1", "ps0"}, at: 500, want: "w0"},
-		{name: "not before its time is over", asked: []string{"w0", "w1", "ps0"}, heard: []string{"w1", "ps0"}, at: 499},
-		{name: "who would have to end gets twice the time", ends: true, asked: []string{"w0", "w1", "ps0"}, heard: []string{"w1", "ps0"}, at: 999},
-		{name: "and ends then", ends: true, asked: []string{"w0", "w1", "ps0"}, heard: []string{"w1", "ps0"}, at: 1000, want: "w0"},
-		{name: "nobody if none answers: the leader is cut off", asked: []string{"w0", "w1", "ps0"}, at: 60000},
-		{name: "who was not asked is not late", asked: []string{"w1"}, heard: []string{"w1"}, at: 5000},
-		{name: "the leader stood still itself", asked: []string{"w0", "w1"}, heard: []string{"w1"}, excuse: 5 * time.Second, at: 5300},
-		{name: "its lapses earn it more time", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, asked: []string{"w0", "w1"}, heard: []string{"w1"}, at: 1999},
-		{name: "but not for ever", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, asked: []string{"w0", "w1"}, heard: []string{"w1"}, at: 2000, want: "w0"},
-		{name: "steps of 20 s are not repeated for a pause of 5 s", usual: 20 * time.Second, asked: []string{"w0", "w1"}, heard: []string{"w1"}, at: 5000},
+		{name: "unresponsive while others respond", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 500, want: "w0"},
+		{name: "not before the timeout", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 499},
+		{name: "no substitute doubles the timeout", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 999},
+		{name: "the doubled timeout expires", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 1000, want: "w0"},
+		{name: "no responses means that the leader is partitioned", probed: []string{"w0", "w1", "ps0"}, at: 60000},
+		{name: "an unprobed process is not late", probed: []string{"w1"}, responded: []string{"w1"}, at: 5000},
+		{name: "the leader itself stalled", probed: []string{"w0", "w1"}, responded: []string{"w1"}, leaderStall: 5 * time.Second, at: 5300},
+		{name: "earlier lapses extend the timeout", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 1999},
+		{name: "the extended timeout expires", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 2000, want: "w0"},
+		{name: "long training steps extend the timeout", stepTime: 20 * time.Second, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
 		{
-			name: "who would take a minute of work with it", tasks: []state.WatchedTask{{ID: "ps0", Costly: true}, {ID: "w0"}, {ID: "w1"}},
-			saved: start.Add(-20 * time.Second), asked: []string{"ps0", "w0", "w1"}, heard: []string{"w1"}, at: 5000, want: "w0",
+			name: "the last copy of a partition gets longer", tasks: []state.WatchedTask{{ID: "ps0", Costly: true}, {ID: "w0"}, {ID: "w1"}},
+			saved: start.Add(-20 * time.Second), probed: []string{"ps0", "w0", "w1"}, responded: []string{"w1"}, at: 5000, want: "w0",
 		},
-		{name: "who is late already", tasks: []state.WatchedTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, asked: []string{"w0", "w1"}, heard: []string{"w1"}, at: 5000},
+		{name: "already late", tasks: []state.WatchedTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newProbeLog()
@@ -48,19 +48,19 @@ func TestWhoIsLate(t *testing.T) {
 				w.Tasks = []state.WatchedTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
 			}
 			for i := range w.Tasks {
-				w.Tasks[i].Spared = !c.ends
+				w.Tasks[i].Spared = !c.noSubstitute
 			}
-			for _, id := range c.asked {
+			for _, id := range c.probed {
 				r.recordProbe(id, start)
-				r.recordProbe(id, at(5)) // asking again gives no more time
+				r.recordProbe(id, at(5)) // A second probe does not extend the deadline.
 			}
-			for _, id := range c.heard {
+			for _, id := range c.responded {
 				r.recordResponse(id, at(10))
 			}
-			r.extendDeadlines(c.excuse)
-			got := strings.Join(slices.Sorted(maps.Keys(r.silent(w, c.usual, at(c.at)))), " ")
+			r.extendDeadlines(c.leaderStall)
+			got := strings.Join(slices.Sorted(maps.Keys(r.unresponsive(w, c.stepTime, at(c.at)))), " ")
 			if got != c.want {
-				t.Errorf("late are %q, want %q", got, c.want)
+				t.Errorf("got late tasks %q, want %q", got, c.want)
 			}
 		})
 	}

@@ -9,76 +9,78 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// Sessions knows which tasks are in touch with this leader.
+// Sessions tracks which tasks are connected to this leader.
 type Sessions struct {
 	mu sync.Mutex // guards the fields below
-	// streams counts the open ones by task; a task that joins again may have two for a moment.
+	// streams counts the open streams of each task. A reconnecting task may briefly have two.
 	streams map[string]int
-	// left is when the last stream of a task ended.
-	left map[string]time.Time
+	// disconnected holds the time at which each task's last stream ended.
+	disconnected map[string]time.Time
 }
 
 func newSessions() *Sessions {
-	return &Sessions{streams: make(map[string]int), left: make(map[string]time.Time)}
+	return &Sessions{streams: make(map[string]int), disconnected: make(map[string]time.Time)}
 }
 
 // Open records that a task has opened a stream.
-func (p *Sessions) Open(taskID string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.streams[taskID]++
-	delete(p.left, taskID)
+func (s *Sessions) Open(taskID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.streams[taskID]++
+	delete(s.disconnected, taskID)
 }
 
 // Close records that a stream of a task has ended.
-func (p *Sessions) Close(taskID string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.streams[taskID]--; p.streams[taskID] == 0 {
-		delete(p.streams, taskID)
-		p.left[taskID] = time.Now()
+func (s *Sessions) Close(taskID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.streams[taskID]--; s.streams[taskID] == 0 {
+		delete(s.streams, taskID)
+		s.disconnected[taskID] = time.Now()
 	}
 }
 
-// absentSince returns when a task was last in touch, and false if it is now. One that this leader never heard of counts from
-// the start given.
-func (p *Sessions) absentSince(taskID string, started time.Time) (time.Time, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.streams[taskID] > 0 {
+// absentSince returns when a task disconnected, and false if it is connected. For a task that never connected to this
+// leader, it returns started.
+func (s *Sessions) absentSince(taskID string, started time.Time) (time.Time, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.streams[taskID] > 0 {
 		return time.Time{}, false
 	}
-	if left, ok := p.left[taskID]; ok {
+	if left, ok := s.disconnected[taskID]; ok {
 		return left, true
 	}
 	return started, true
 }
 
-// isConnected reports whether a task speaks to this leader.
-func (p *Sessions) isConnected(taskID string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.streams[taskID] > 0
+// isConnected reports whether a task has an open stream.
+func (s *Sessions) isConnected(taskID string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.streams[taskID] > 0
 }
 
-// isUnreachable reports whether a task has left this leader and stays away, as one does that hangs or was cut off. Most come back at once.
-func (p *Sessions) isUnreachable(taskID string) bool {
-	left, absent := p.absentSince(taskID, time.Now())
+// isUnreachable reports whether a task has been disconnected for longer than ShortSilence, which suggests a hang or a
+// partition. Most tasks reconnect immediately.
+func (s *Sessions) isUnreachable(taskID string) bool {
+	left, absent := s.absentSince(taskID, time.Now())
 	return absent && time.Since(left) > ShortSilence
 }
 
-// MarkUnreachable takes replicas that are mute out of those that answer, though the state has them until they are replaced.
-func (p *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
+// MarkUnreachable clears the ready version of each unreachable replica in deployment. The state lists such replicas as
+// ready until they are replaced.
+func (s *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
 	for i, task := range deployment.Tasks {
-		if p.isUnreachable(task.Id) {
+		if s.isUnreachable(task.Id) {
 			deployment.ReadyVersions[i] = 0
 		}
 	}
 }
 
-// keepOnly forgets all other tasks.
-func (p *Sessions) keepOnly(tasks map[string]state.Speaker) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	maps.DeleteFunc(p.left, func(id string, _ time.Time) bool { _, kept := tasks[id]; return !kept })
+// keepOnly drops the disconnect times of all other tasks.
+func (s *Sessions) keepOnly(tasks map[string]state.Speaker) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.disconnected, func(id string, _ time.Time) bool { _, kept := tasks[id]; return !kept })
 }

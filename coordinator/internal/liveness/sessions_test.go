@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestReplicaThatStaysAwayDoesNotCountAsReady(t *testing.T) {
+func TestUnreachableReplicaIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSessions()
 		ready := func() []uint64 {
@@ -21,15 +21,15 @@ func TestReplicaThatStaysAwayDoesNotCountAsReady(t *testing.T) {
 		p.Open("b")
 		p.Close("a")
 		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
-			t.Errorf("at once after a broken connection: %v", got)
+			t.Errorf("right after a disconnect: %v", got)
 		}
 		<-time.After(ShortSilence + time.Second)
 		if got := ready(); !slices.Equal(got, []uint64{0, 1, 1}) {
-			t.Errorf("after a silence: %v", got)
+			t.Errorf("after ShortSilence: %v", got)
 		}
 		p.Open("a")
 		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
-			t.Errorf("back again: %v", got)
+			t.Errorf("after reconnecting: %v", got)
 		}
 	})
 }

@@ -46,7 +46,7 @@ const (
 // Timeline identifies one history of a cluster, as CLUSTER-INCARNATION-RANDOM.
 type Timeline string
 
-// NewTimeline returns a timeline that no one else has. An empty cluster ID gets a new one.
+// NewTimeline returns a unique timeline. If cluster is empty, it generates a cluster ID.
 func NewTimeline(cluster string, incarnation uint32) Timeline {
 	return Timeline(fmt.Sprintf("%s-%d-%s", cmp.Or(cluster, randomID()), incarnation, randomID()))
 }
@@ -176,13 +176,14 @@ func parseReservation(key string) (Reservation, bool) {
 	return Reservation{Timeline(parts[0]), runs, versions}, runsErr == nil && versionsErr == nil
 }
 
-// Listing is what a store holds below raft/, for all clusters. Pruning keeps it near a thousand objects per timeline.
+// Listing is the content of a store below raft/, for all clusters. Pruning keeps it near a thousand objects per
+// timeline.
 type Listing struct {
 	objects      []object // by key, so those of one kind and stream are in log order
 	reservations []Reservation
 }
 
-// List reads the names of all objects. Those it does not understand are ignored, and so are never deleted.
+// List lists the archive. Unrecognized objects are ignored, and are therefore never deleted.
 func List(ctx context.Context, store blob.Store) (*Listing, error) {
 	listed, err := store.List(ctx, root)
 	if err != nil {
@@ -219,7 +220,7 @@ func (l *Listing) Reserved(except Timeline) (runs, versions uint64) {
 	return runs, versions
 }
 
-// Incarnation returns the highest one that has used the store.
+// Incarnation returns the highest incarnation that has used the store.
 func (l *Listing) Incarnation() (highest uint32) {
 	for _, r := range l.reservations {
 		highest = max(highest, r.Timeline.Incarnation())
@@ -302,7 +303,7 @@ func (l *Listing) superseded(own Stream, now time.Time) []string {
 		switch timeline := o.stream.Timeline; {
 		case o.stream == own:
 			obsolete = o.last < oldest || o.kind == kindSegment && o.last == oldest
-		case timeline == own.Timeline: // An earlier secret. What a later one encrypts has higher indexes.
+		case timeline == own.Timeline: // A stream of an earlier secret. That of a later secret has higher indexes.
 			obsolete = o.last <= newest
 		default:
 			obsolete = timeline.precedes(own.Timeline) && now.Sub(lastWrites[timeline]) > retention

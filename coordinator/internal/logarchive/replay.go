@@ -64,14 +64,14 @@ type Replayed struct {
 	Index, Term uint64
 	// Time is when the state was current.
 	Time time.Time
-	// Problems describes damaged objects, and what they cost.
+	// Problems describes damaged objects and lost entries.
 	Problems []string
 }
 
 // Replay loads the newest intact snapshot of a stream into m and applies the entries after it, up to the first gap.
 // A failing store is an error, so that a restore does not mistake it for the end of the log.
 func Replay(ctx context.Context, store blob.Store, l *Listing, stream Stream, key *Key, m *state.Machine) (r Replayed, err error) {
-	var end uint64 // of everything that is listed
+	var end uint64 // highest listed index
 	for _, snapshot := range slices.Backward(l.of(stream, kindSnapshot)) {
 		end = max(end, snapshot.last)
 		if err = r.load(ctx, store, snapshot, key, m); !errors.Is(err, errDamaged) {
@@ -105,17 +105,17 @@ func (r *Replayed) load(ctx context.Context, store blob.Store, snapshot object, 
 	if err != nil {
 		return err
 	}
-	var about manifest
-	if err := json.Unmarshal(encoded, &about); err != nil {
+	var meta manifest
+	if err := json.Unmarshal(encoded, &meta); err != nil {
 		return fmt.Errorf("%s: %w", snapshot.Key, err)
 	}
 	get := func(n int) ([]byte, error) {
 		return key.get(ctx, store, snapshot.stream.partKey(snapshot.last, snapshot.id, n))
 	}
-	if err := m.Restore(&partReader{get: get, parts: about.Parts}); err != nil {
+	if err := m.Restore(&partReader{get: get, parts: meta.Parts}); err != nil {
 		return err
 	}
-	r.Index, r.Term, r.Time = snapshot.last, about.Term, about.Time
+	r.Index, r.Term, r.Time = snapshot.last, meta.Term, meta.Time
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (r *Replayed) apply(ctx context.Context, store blob.Store, segment object, 
 		}
 		entry := new(weirv1.Entry)
 		if proto.Unmarshal(data, entry) != nil {
-			entry = nil // refused, as on the coordinators
+			entry = nil // Apply rejects it, as it did on the coordinators.
 		}
 		if at := entry.GetTime().AsTime(); at.After(r.Time) {
 			r.Time = at

@@ -46,7 +46,7 @@ type Head struct {
 
 func (h Head) stream() Stream { return Stream{Timeline(h.Archive.GetTimeline()), h.Key.name} }
 
-// Source is the leader. Its methods are called from several goroutines.
+// Source gives a Shipper access to the leader's log and state. It must be safe for concurrent use.
 type Source interface {
 	// Head returns the applied state, and a channel that is closed when that changes.
 	Head() (Head, <-chan struct{}, error)
@@ -54,7 +54,7 @@ type Source interface {
 	Command(index uint64) ([]byte, error)
 	// Freeze returns the state for a snapshot.
 	Freeze() (Head, io.WriterTo, error)
-	// Reserve commits the entry.
+	// Reserve commits a reservation of run and version numbers.
 	Reserve(context.Context, *weirv1.ReserveNumbers) error
 }
 
@@ -65,11 +65,11 @@ type Shipper struct {
 	source Source
 	logger *slog.Logger
 
-	wake      chan struct{} // holds a token when Flush is waiting
+	wake      chan struct{} // signaled when Flush is waiting
 	attempted chan struct{} // closed after the first attempt to reserve numbers
 	attempt   sync.Once
 
-	// These belong to Run.
+	// These fields are owned by Run.
 	stream      Stream
 	extent      extent
 	listed      time.Time // zero if the store must be listed again
@@ -109,19 +109,19 @@ func (s *Shipper) Run(ctx context.Context) {
 			continue
 		}
 		s.markBehind()
-		began := time.Now()
+		start := time.Now()
 		if err == nil {
 			err = s.ship(ctx, head)
 		}
 		if ctx.Err() != nil {
 			break
 		}
-		if s.record(head, began, err); err != nil {
+		if s.record(head, start, err); err != nil {
 			s.listed = time.Time{}
 			s.attempt.Do(func() { close(s.attempted) })
 		}
 		if now, _, _ := s.source.Head(); err != nil || s.extent.index >= head.Index && now.Index > s.extent.index {
-			s.pause(ctx) // An error of Head comes back in the next round.
+			s.pause(ctx) // An error from Head is handled in the next iteration.
 		}
 	}
 	s.drain(context.WithoutCancel(ctx))
@@ -158,7 +158,7 @@ func (s *Shipper) drain(ctx context.Context) {
 	}
 }
 
-// ship takes one step towards head.
+// ship writes the next segment toward head, or a snapshot if the entries are not available.
 func (s *Shipper) ship(ctx context.Context, head Head) (err error) {
 	if head.Archive == nil {
 		if err := s.source.Reserve(ctx, &weirv1.ReserveNumbers{Timeline: string(NewTimeline("", head.Incarnation))}); err != nil {
@@ -194,7 +194,7 @@ func (s *Shipper) ship(ctx context.Context, head Head) (err error) {
 	return nil
 }
 
-// reconcile learns from the store where to continue and reserves numbers. It returns the head after that.
+// reconcile lists the store to find where to continue, and reserves numbers. It returns the updated head.
 func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -206,7 +206,7 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 	if err != nil {
 		return Head{}, err
 	}
-	s.noteRival(listing.rival(head.stream().Timeline))
+	s.recordRival(listing.rival(head.stream().Timeline))
 	if err := s.reserve(ctx, head, listing); err != nil {
 		return Head{}, err
 	}
@@ -236,7 +236,7 @@ func (s *Shipper) reserve(ctx context.Context, head Head, listing *Listing) erro
 		return r.Write(ctx, s.store)
 	}
 	floor, _ := listing.Reserved(r.Timeline)
-	if head.LastRun == 0 && floor == 0 { // A new cluster may have the store of one that made no reservations.
+	if head.LastRun == 0 && floor == 0 { // A new cluster may reuse the store of one that made no reservations.
 		if err := TrainedRuns(ctx, s.store, func(number uint64) { floor = max(floor, number) }); err != nil {
 			return err
 		}
@@ -252,7 +252,7 @@ func (s *Shipper) reserve(ctx context.Context, head Head, listing *Listing) erro
 	}
 	for _, old := range listing.reservations {
 		if old.Timeline == r.Timeline && old != r && old.Runs <= r.Runs && old.Versions <= r.Versions {
-			_ = s.store.Delete(ctx, old.key()) // It is harmless, and the next reservation tries again.
+			_ = s.store.Delete(ctx, old.key()) // A leftover is harmless, and the next reservation retries.
 		}
 	}
 	return nil
@@ -286,8 +286,8 @@ func (s *Shipper) snapshot(ctx context.Context) (Head, error) {
 	return head, writeSnapshot(ctx, s.store, head, content)
 }
 
-// inBackground runs the work that follows or takes a snapshot, unless the last such work is still running. Segments
-// do not wait for it.
+// inBackground runs snapshot or pruning work in a goroutine, so that it does not delay segments. It drops the work if
+// the previous goroutine is still running.
 func (s *Shipper) inBackground(work func()) {
 	select {
 	case s.background <- struct{}{}:

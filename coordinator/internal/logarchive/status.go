@@ -14,7 +14,7 @@ type Status struct {
 	Problem string
 }
 
-// Status may be called from any goroutine.
+// Status returns the current health of the archive. It is safe for concurrent use.
 func (s *Shipper) Status() (status Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *Shipper) markBehind() {
 }
 
 // record publishes the outcome of an attempt that began with head.
-func (s *Shipper) record(head Head, began time.Time, err error) {
+func (s *Shipper) record(head Head, start time.Time, err error) {
 	now, _, _ := s.source.Head() // After an error its index is 0, and the next attempt reports it.
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,11 +93,11 @@ func (s *Shipper) record(head Head, began time.Time, err error) {
 	if s.shipped == now.Index {
 		s.behindSince = time.Time{}
 	} else if s.shipped >= head.Index {
-		s.behindSince = began
+		s.behindSince = start
 	}
 }
 
-func (s *Shipper) noteRival(rival Timeline, written time.Time) {
+func (s *Shipper) recordRival(rival Timeline, written time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if rival != s.rival && time.Since(written) < retention {

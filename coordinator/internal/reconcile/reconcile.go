@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Evidence is what a store knows beyond a state.
+// Evidence is what the blob store records about the time after a restored state.
 type Evidence struct {
 	// Problems describes evidence that could not be read, or needs an operator.
 	Problems []string
@@ -100,7 +100,7 @@ func (e *Evidence) addRecord(r *weirv1.AuditRecord, stateTime time.Time) {
 	}
 }
 
-// RestoreAction is that of the audit record which a restore leaves.
+// RestoreAction is the action of the audit record that a restore writes.
 const RestoreAction = "Restore"
 
 func (e *Evidence) addRun(number uint64, workflow string) {
@@ -109,7 +109,7 @@ func (e *Evidence) addRun(number uint64, workflow string) {
 	}
 }
 
-// LostRuns lists the runs that the store knows and the state does not, in order. Removed runs are not lost.
+// LostRuns lists, in order, the runs that are in the store but not in the state. It omits runs that a user removed.
 func (e *Evidence) LostRuns() (lost []string) {
 	for _, number := range slices.Sorted(maps.Keys(e.runs)) {
 		if e.removed[number] {
@@ -140,8 +140,8 @@ func (e *Evidence) Floors(m *state.Machine, listing *logarchive.Listing) (run, v
 	for number := range e.runs {
 		seenRun = max(seenRun, number)
 	}
-	// Numbers that no reservation covers come from a release that made none. Its last ones left no trace, and each
-	// lost run may have exported a model, so a whole block is skipped beyond those.
+	// Numbers above all reservations come from a release that made none. The last numbers that it assigned may have
+	// left no trace, and each lost run may have exported a model, so skip a whole block beyond them.
 	if run == 0 || seenRun > run || seenVersion > version {
 		return max(run, seenRun+state.RunBlock), max(version, seenVersion+(seenRun-e.lastRun)+state.VersionBlock)
 	}

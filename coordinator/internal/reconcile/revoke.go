@@ -19,8 +19,8 @@ func IsRevocation(action string) bool {
 	return slices.Contains([]string{"RemoveToken", "RemovePerson", "ChangeTeam", "RemoveNode", "RemoveSecret", "RequireTLS"}, action)
 }
 
-// Revoke applies the revocations that m lacks and describes them. The audit log overlaps the state, so what was
-// created after a record is left alone.
+// Revoke applies the revocations that m lacks and describes them. The audit log overlaps the state, so a record does
+// not affect anything that was created after it.
 func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 	r := &revoker{m: m}
 	lastChange := make(map[[2]string]*weirv1.AuditRecord) // by team and member
@@ -35,22 +35,22 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 		_, name, _ := strings.Cut(record.Subject, " ")
 		switch record.Action {
 		case "RemoveToken":
-			r.token(name)
+			r.revokeToken(name)
 		case "RemovePerson":
-			r.user(name)
+			r.removeUser(name)
 		case "RemoveNode":
-			r.node(name)
+			r.removeNode(name)
 		case "RemoveSecret":
-			r.secret(cmp.Or(record.Team, rbac.DefaultTeam), name)
+			r.removeSecret(cmp.Or(record.Team, rbac.DefaultTeam), name)
 		case "RequireTLS":
 			if !m.OnlyTLS() {
 				r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}, "unencrypted calls")
 			}
 		case "ChangeTeam":
 			if change := parseTeamChange(record.Subject); change.Member == "" {
-				r.team(change)
+				r.removeTeam(change)
 			} else if lastChange[[2]string{change.Team, change.Member}] == record {
-				r.role(change)
+				r.lowerRole(change)
 			}
 		}
 	}
@@ -93,44 +93,45 @@ func (r *revoker) change(change *weirv1.AccessChange, description string) bool {
 	return r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}}, description)
 }
 
-func (r *revoker) later(created *timestamppb.Timestamp) bool { return created.AsTime().After(r.at) }
+func (r *revoker) isNewer(created *timestamppb.Timestamp) bool { return created.AsTime().After(r.at) }
 
-func (r *revoker) token(id string) {
+func (r *revoker) revokeToken(id string) {
 	if token := r.m.Token(id, time.Time{}); token != nil {
 		description := fmt.Sprintf("token %s of %s", id, token.Person)
 		r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: id}}, description)
 	}
 }
 
-// tokensOf is the fallback for a user whom the state protects as its last admin, because the successor is lost.
-func (r *revoker) tokensOf(user string) {
+// revokeTokensOf revokes all tokens of a user. It is the fallback when the state refuses to remove its last admin,
+// because the entry that added another admin was lost.
+func (r *revoker) revokeTokensOf(user string) {
 	for _, token := range r.m.Tokens(time.Time{}) {
 		if token.Person == user {
-			r.token(token.Id)
+			r.revokeToken(token.Id)
 		}
 	}
 }
 
 func (r *revoker) userIsNewer(name string) bool {
-	return slices.ContainsFunc(r.m.Access().GetPeople(), func(p *weirv1.Person) bool { return p.Name == name && r.later(p.CreatedAt) })
+	return slices.ContainsFunc(r.m.Access().GetPeople(), func(p *weirv1.Person) bool { return p.Name == name && r.isNewer(p.CreatedAt) })
 }
 
-func (r *revoker) user(name string) {
+func (r *revoker) removeUser(name string) {
 	removal := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: name}}
 	if !r.userIsNewer(name) && !r.change(removal, "user "+name) {
-		r.tokensOf(name)
+		r.revokeTokensOf(name)
 	}
 }
 
-func (r *revoker) team(change *weirv1.ChangeTeamRequest) {
-	newer := func(t *weirv1.Team) bool { return t.Name == change.Team && r.later(t.CreatedAt) }
+func (r *revoker) removeTeam(change *weirv1.ChangeTeamRequest) {
+	newer := func(t *weirv1.Team) bool { return t.Name == change.Team && r.isNewer(t.CreatedAt) }
 	if change.Removed && !slices.ContainsFunc(r.m.Access().GetTeams(), newer) {
 		r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, "team "+change.Team)
 	}
 }
 
-// role lowers or removes a member's role. It never raises one.
-func (r *revoker) role(change *weirv1.ChangeTeamRequest) {
+// lowerRole lowers or removes a member's role. It never raises one.
+func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
 	var held weirv1.Right
 	for _, team := range r.m.Teams() {
 		if team.Name == change.Team {
@@ -142,13 +143,13 @@ func (r *revoker) role(change *weirv1.ChangeTeamRequest) {
 	}
 	description := fmt.Sprintf("role %s of %s in team %s", rbac.Right(held), change.Member, change.Team)
 	if !r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, description) {
-		r.tokensOf(change.Member)
+		r.revokeTokensOf(change.Member)
 	}
 }
 
-// node also bars a node that joined and was removed in the lost period from rejoining.
-func (r *revoker) node(name string) {
-	if r.later(r.m.Member(state.RoleNode, name).GetJoinedAt()) {
+// removeNode removes a node. It also bars a node that joined and was removed in the lost period from rejoining.
+func (r *revoker) removeNode(name string) {
+	if r.isNewer(r.m.Member(state.RoleNode, name).GetJoinedAt()) {
 		return
 	}
 	entry := func(change *weirv1.NodeChange) *weirv1.Entry {
@@ -159,8 +160,8 @@ func (r *revoker) node(name string) {
 	}
 }
 
-func (r *revoker) secret(team, name string) {
-	if secret := r.m.Secret(team, name); secret != nil && !r.later(secret.ChangedAt) {
+func (r *revoker) removeSecret(team, name string) {
+	if secret := r.m.Secret(team, name); secret != nil && !r.isNewer(secret.ChangedAt) {
 		removal := &weirv1.SecretsChange{Removed: []*weirv1.Secret{{Team: team, Name: name}}}
 		r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: removal}}, "secret "+team+"/"+name)
 	}

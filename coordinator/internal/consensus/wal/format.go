@@ -15,28 +15,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A file has entries one behind the other, and the last one zeros behind them. Numbers are little-endian.
+// A segment file is a sequence of frames, one per entry. The last segment may end in preallocated zeros. Integers are
+// little-endian.
 //
 //	offset  bytes
-//	0       4      n, the number of bytes behind the checksum
-//	4       4      CRC-32C of these
+//	0       4      n, the number of bytes after the checksum
+//	4       4      CRC-32C of those bytes
 //	8       8      index
-//	16      8      index of the last entry that the disk had when this one was written
+//	16      8      index of the last durable entry when this one was written
 //	24      8      term
-//	32      8      time at which the leader had it, in nanoseconds since 1970; 0 if that is not known
-//	40      1      type, as raft numbers them
-//	41      4      e, the number of bytes of raft's extensions
+//	32      8      raft.Log.AppendedAt in Unix nanoseconds; 0 if unknown
+//	40      1      raft.LogType
+//	41      4      e, the length of the extensions
 //	45      e      extensions
-//	45+e    n−37−e content
+//	45+e    n-37-e data
 const (
 	checkedOffset = 8
 	fixedBytes    = 45
 )
 
-// suffix ends the names of files. They begin with the index of the first entry, so that their order is that of the entries.
+// suffix is the extension of segment files. A name starts with the zero-padded index of the first entry, so names sort
+// in log order.
 const suffix = ".log"
 
-func nameOf(index uint64) string { return fmt.Sprintf("%020d%s", index, suffix) }
+func segmentName(index uint64) string { return fmt.Sprintf("%020d%s", index, suffix) }
 
 // segmentNames returns the paths of the segments in a directory, oldest first.
 func segmentNames(directory string) ([]string, error) {
@@ -52,15 +54,15 @@ func segmentNames(directory string) ([]string, error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frame is an entry as a file has it.
+// frame is a decoded entry and its metadata.
 type frame struct {
 	entry raft.Log
-	// durable is the index of the last entry that the disk had when this one was written.
+	// durable is the index of the last entry that had been synced when this one was written.
 	durable uint64
 	bytes   int
 }
 
-// encode appends an entry to content.
+// encode appends the frame of an entry to content.
 func encode(content []byte, entry *raft.Log, durable uint64) ([]byte, error) {
 	begin := len(content)
 	checked := fixedBytes - checkedOffset + len(entry.Extensions) + len(entry.Data)
@@ -84,9 +86,10 @@ func encode(content []byte, entry *raft.Log, durable uint64) ([]byte, error) {
 	return content, nil
 }
 
-// decode reads the entry with which content begins, and keeps parts of it. It returns false if there is none that is whole.
+// decode parses the frame at the start of content. It returns false if the frame is truncated or corrupt. The result
+// aliases content.
 func decode(content []byte) (frame, bool) {
-	size, ok := length(content)
+	size, ok := frameSize(content)
 	if !ok {
 		return frame{}, false
 	}
@@ -114,8 +117,9 @@ func decode(content []byte) (frame, bool) {
 	return f, true
 }
 
-// length returns how many bytes the first entry of content has, as it says itself, and false if they are not there.
-func length(content []byte) (int, bool) {
+// frameSize returns the declared size of the frame at the start of content, and false if that size is invalid or
+// exceeds content.
+func frameSize(content []byte) (int, bool) {
 	if len(content) < fixedBytes {
 		return 0, false
 	}
@@ -123,7 +127,8 @@ func length(content []byte) (int, bool) {
 	return int(size), size >= fixedBytes && size <= int64(len(content))
 }
 
-// openSegment reads a file. The last one may end with a write that was cut off, which goes. It returns nil for a file without entries.
+// openSegment opens and validates a segment. In the last segment it truncates a torn write; any other damage is
+// ErrDamaged. It returns nil for a segment without entries.
 func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
 	base, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), suffix), 10, 64)
 	if err != nil || base == 0 {
@@ -158,7 +163,8 @@ func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
 	return &segment{file: f, name: name, base: base, ends: ends}, nil
 }
 
-// scan returns the ends of the entries with which content begins; the first one has the index given.
+// scan returns the end offsets of the valid, consecutive frames at the start of content. The first must have the given
+// index.
 func scan(content []byte, index uint64) (ends []int64) {
 	for at := 0; ; index++ {
 		f, ok := decode(content[at:])
@@ -170,13 +176,14 @@ func scan(content []byte, index uint64) (ends []int64) {
 	}
 }
 
-// wasDurable reports whether the entry with which rest should begin was on the disk once: then a later write says so. Nothing is known of
-// where that lies.
+// wasDurable distinguishes corruption from a torn write. It reports whether the unreadable entry at the start of rest
+// had been synced, which is the case if a later frame records it as durable. Frame boundaries are lost, so it tries
+// every offset.
 func wasDurable(rest []byte, index uint64) bool {
-	most := index + uint64(len(rest)/fixedBytes)
+	maxIndex := index + uint64(len(rest)/fixedBytes)
 	for at := 0; at+fixedBytes <= len(rest); at++ {
-		if later := binary.LittleEndian.Uint64(rest[at+checkedOffset:]); later <= index || later > most {
-			continue // which saves the sum
+		if later := binary.LittleEndian.Uint64(rest[at+checkedOffset:]); later <= index || later > maxIndex {
+			continue // Skip the checksum for an implausible index.
 		}
 		if f, ok := decode(rest[at:]); ok && f.durable >= index {
 			return true

@@ -1,10 +1,11 @@
-// Package wal is Raft's write-ahead log: append-only files, with one write and one sync per batch of entries.
-// Start with Open.
+// Package wal is Raft's write-ahead log: append-only files, with one write and one sync per batch of entries. Start
+// with Open.
 //
-// What Log has accepted is there after any crash. What it has refused, because the disk was full, is not there, and the next entries can be
-// stored as soon as there is room. What was being written when the process died may be there: raft takes that as it is.
+// An append that succeeded survives any crash. An append that failed, for example on a full disk, adds nothing, and
+// appends can resume as soon as there is space. An append that was interrupted by a crash may survive in part, which
+// Raft tolerates.
 //
-// One goroutine changes a log at a time, any number may read.
+// Writes are serialized, and reads may run concurrently with them.
 package wal
 
 import (
@@ -21,16 +22,16 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
-// reservedBytes is how much room a file gets at once.
+// reservedBytes is how much space is preallocated at a time.
 const reservedBytes = 1 << 20
 
-// fileBytes is the size from which on a file takes no more entries.
+// fileBytes is the size at which the log starts a new segment.
 const fileBytes = 16 << 20
 
-// ErrDamaged marks a log that lacks what the disk once had.
+// ErrDamaged indicates that entries that were once durable are corrupt or missing.
 var ErrDamaged = errors.New("the Raft log is damaged")
 
-// file is what the log needs of an os.File.
+// file is the interface to a segment file. Tests use it to inject faults.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
@@ -52,28 +53,30 @@ type Log struct {
 	writing sync.Mutex // held during every change; guards mark
 	mark    *mark
 	mu      sync.RWMutex // guards the fields below
-	// segments are the files, oldest first, each of which begins with the entry behind the last one of the file before.
+	// segments are ordered oldest first, with no index gaps between them.
 	segments []*segment
-	// first is the index of the oldest entry, 0 if there is none. The first file may have older ones.
+	// first is the index of the oldest entry, or 0 if the log is empty. The first segment may still contain older,
+	// deleted entries.
 	first uint64
-	// unclean is set after a failed write: nobody knows what the last file has behind its end. Only writers use it.
-	unclean bool
+	// dirty is set when the last segment may have garbage after its last entry, as after a failed write. It is guarded
+	// by writing.
+	dirty bool
 }
 
-// segment is one file. Its name says the index of its first entry.
+// segment is one log file, named after base, the index of its first entry.
 type segment struct {
 	file
 	name string
 	base uint64
-	// ends has the offset behind each entry.
+	// ends holds the end offset of each entry.
 	ends []int64
-	// reserved is how long the file is, at least. Zeros follow the last entry.
+	// reserved is the preallocated size of the file. The bytes after the last entry are zero.
 	reserved int64
 }
 
 func (s *segment) last() uint64 { return s.base + uint64(len(s.ends)) - 1 }
 
-// end returns where the next entry begins.
+// end returns the offset for the next entry.
 func (s *segment) end() int64 { return s.offset(s.last() + 1) }
 
 func (s *segment) offset(index uint64) int64 {
@@ -83,7 +86,7 @@ func (s *segment) offset(index uint64) int64 {
 	return s.ends[index-s.base-1]
 }
 
-// Open opens the log in a directory, which it makes if there is none. The caller sees to it that no one else has it open.
+// Open opens the log in directory, creating it if necessary. The caller must ensure exclusive access.
 func Open(directory string) (*Log, error) {
 	return open(directory, fileBytes, func(name string, flag int) (file, error) {
 		f, err := os.OpenFile(name, flag, 0o600)
@@ -105,7 +108,7 @@ func open(directory string, fileBytes int64, openFile opener) (*Log, error) {
 	}
 	for i, name := range names {
 		s, err := l.openSegment(name, i == len(names)-1)
-		if err == nil && s == nil { // it was made, but never written
+		if err == nil && s == nil { // created but never written
 			err = os.Remove(name)
 		} else if err == nil {
 			if len(l.segments) > 0 && s.base != l.last()+1 {
@@ -143,7 +146,7 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.last(), nil
 }
 
-// IsMonotonic tells raft that the log has no gaps.
+// IsMonotonic implements raft.MonotonicLogStore. The log has no index gaps.
 func (l *Log) IsMonotonic() bool { return true }
 
 // GetLog reads an entry.
@@ -173,7 +176,8 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 // StoreLog appends an entry.
 func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries, all or none. Entries that do not follow the last one come after a snapshot, which has all that is here: it goes.
+// StoreLogs appends entries atomically. A gap before the first entry means that Raft has installed a snapshot, which
+// covers the existing entries, so those are deleted.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -202,7 +206,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		}
 		ends[i] = s.end() + int64(len(content))
 	}
-	l.unclean = true
+	l.dirty = true
 	if end := s.end() + int64(len(content)); end > s.reserved {
 		s.reserved = end + reservedBytes
 		s.Reserve(s.reserved)
@@ -213,7 +217,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if err := s.Sync(); err != nil {
 		return fmt.Errorf("write entry %d: %w", entries[0].Index, err)
 	}
-	l.unclean = false
+	l.dirty = false
 	l.mark.raise(entries[len(entries)-1].Index)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -224,9 +228,10 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// tail returns the file for the entry with this index. It has nothing behind its end.
+// tail returns the segment to which the entry with this index is appended, and creates one if necessary. The segment
+// has no garbage after its last entry.
 func (l *Log) tail(index uint64) (*segment, error) {
-	if err := l.clean(); err != nil {
+	if err := l.repairTail(); err != nil {
 		return nil, err
 	}
 	if len(l.segments) > 0 {
@@ -234,16 +239,16 @@ func (l *Log) tail(index uint64) (*segment, error) {
 		if s.last()+1 == index && s.end() < l.fileBytes {
 			return s, nil
 		}
-		if err := s.cut(); err != nil {
+		if err := s.trim(); err != nil {
 			return nil, err
 		}
-		if len(s.ends) == 0 { // made for another entry
+		if len(s.ends) == 0 { // created for a different index by a failed append
 			if err := l.remove(len(l.segments) - 1); err != nil {
 				return nil, err
 			}
 		}
 	}
-	name := filepath.Join(l.directory, nameOf(index))
+	name := filepath.Join(l.directory, segmentName(index))
 	f, err := l.openFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL) // never overwrite a segment
 	if err != nil {
 		return nil, err
@@ -258,20 +263,20 @@ func (l *Log) tail(index uint64) (*segment, error) {
 	return s, nil
 }
 
-// clean cuts off what a failed write may have left.
-func (l *Log) clean() error {
-	if !l.unclean || len(l.segments) == 0 {
+// repairTail truncates any garbage after the last entry.
+func (l *Log) repairTail() error {
+	if !l.dirty || len(l.segments) == 0 {
 		return nil
 	}
-	if err := l.segments[len(l.segments)-1].cut(); err != nil {
+	if err := l.segments[len(l.segments)-1].trim(); err != nil {
 		return err
 	}
-	l.unclean = false
+	l.dirty = false
 	return nil
 }
 
-// cut lets a file end with its last entry.
-func (s *segment) cut() error {
+// trim truncates the file after its last entry and syncs it.
+func (s *segment) trim() error {
 	s.reserved = 0
 	if err := errors.Join(s.Truncate(s.end()), s.Sync()); err != nil {
 		return fmt.Errorf("truncate %s: %w", s.name, err)
@@ -279,7 +284,8 @@ func (s *segment) cut() error {
 	return nil
 }
 
-// DeleteRange deletes the oldest entries or the newest ones. After an error some of them may be gone; then it can be called again.
+// DeleteRange deletes a prefix or a suffix of the log. After an error, part of the range may be deleted, and the call
+// can be retried.
 func (l *Log) DeleteRange(first, last uint64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -290,7 +296,7 @@ func (l *Log) deleteRange(first, last uint64) error {
 	if l.first == 0 || last < l.first || first > l.last() || first > last {
 		return nil
 	}
-	if last >= l.last() { // A snapshot has everything before l.first.
+	if last >= l.last() { // A snapshot covers everything before l.first.
 		if err := l.mark.lower(max(first, l.first) - 1); err != nil {
 			return err
 		}
@@ -304,7 +310,7 @@ func (l *Log) deleteRange(first, last uint64) error {
 	return fmt.Errorf("cannot delete entries %d to %d from the middle of the log", first, last)
 }
 
-// deleteOldest deletes all entries up to last. The file that has the next one stays whole.
+// deleteOldest deletes the entries up to last. It removes only whole segments from the disk.
 func (l *Log) deleteOldest(last uint64) error {
 	for len(l.segments) > 0 && l.segments[0].last() <= last {
 		if err := l.remove(0); err != nil {
@@ -320,7 +326,7 @@ func (l *Log) deleteOldest(last uint64) error {
 	return nil
 }
 
-// deleteNewest deletes all entries from first on.
+// deleteNewest deletes the entries from first onward.
 func (l *Log) deleteNewest(first uint64) error {
 	for l.segments[len(l.segments)-1].base >= first {
 		if err := l.remove(len(l.segments) - 1); err != nil {
@@ -331,11 +337,11 @@ func (l *Log) deleteNewest(first uint64) error {
 	l.mu.Lock()
 	s.ends = s.ends[:min(first-s.base, uint64(len(s.ends)))]
 	l.mu.Unlock()
-	l.unclean = true
-	return l.clean()
+	l.dirty = true
+	return l.repairTail()
 }
 
-// remove deletes a file.
+// remove deletes segment i.
 func (l *Log) remove(i int) error {
 	s := l.segments[i]
 	if err := os.Remove(s.name); err != nil && !errors.Is(err, os.ErrNotExist) {

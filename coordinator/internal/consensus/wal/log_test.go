@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// disk makes files that have no room left after some operations.
-type disk struct{ left int } // negative: there is always room
+// disk creates files that fail with ENOSPC after a number of operations.
+type disk struct{ left int } // operations left; negative for unlimited
 
 func (d *disk) use() error {
 	if d.left == 0 {
@@ -38,7 +38,7 @@ type fullFile struct {
 	disk *disk
 }
 
-// WriteAt writes a part of what it has no room for, as disks do.
+// WriteAt simulates a partial write when the disk is full.
 func (f fullFile) WriteAt(p []byte, offset int64) (int, error) {
 	if err := f.disk.use(); err != nil {
 		n, _ := f.File.WriteAt(p[:len(p)*2/3], offset)
@@ -47,7 +47,7 @@ func (f fullFile) WriteAt(p []byte, offset int64) (int, error) {
 	return f.File.WriteAt(p, offset)
 }
 
-// Sync may fail after everything was written. No machine fails here, so it has nothing to do.
+// Sync may fail even though the write succeeded. It does not sync, because the tests simulate no power failure here.
 func (f fullFile) Sync() error { return f.disk.use() }
 
 func contents(t *testing.T, log raft.LogStore) (entries []string) {
@@ -67,8 +67,8 @@ func contents(t *testing.T, log raft.LogStore) (entries []string) {
 	return entries
 }
 
-// A log has what it accepted, and nothing of what it refused, however often the disk is full and the process dies.
-func TestLogKeepsWhatItAccepted(t *testing.T) {
+// The log contains exactly the appends that succeeded, across any sequence of full disks and crashes.
+func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 	const fileBytes = 8 << 10
 	refused := 0
 	for seed := range uint64(15) {
@@ -81,7 +81,7 @@ func TestLogKeepsWhatItAccepted(t *testing.T) {
 		}
 		want := raft.NewInmemStore()
 		for step := range uint64(300) {
-			first, _ := want.FirstIndex() // in memory
+			first, _ := want.FirstIndex() // An in-memory store cannot fail.
 			last, _ := want.LastIndex()
 			var change func(store raft.LogStore) error
 			d.left = -1
@@ -92,7 +92,7 @@ func TestLogKeepsWhatItAccepted(t *testing.T) {
 			case kind == 1 && last > first:
 				cut := last - r.Uint64N(last-first)
 				change = func(store raft.LogStore) error { return store.DeleteRange(cut, last) }
-			case kind == 2: // the process dies
+			case kind == 2: // crash
 				old := log
 				if log, err = open(directory, fileBytes, d.create); err != nil {
 					t.Fatalf("seed %d, step %d: %v", seed, step, err)
@@ -100,7 +100,8 @@ func TestLogKeepsWhatItAccepted(t *testing.T) {
 				if err := old.Close(); err != nil {
 					t.Fatal(err)
 				}
-				// Raft takes older and newer entries for its own. The old ones are part of a snapshot, the new ones nobody has counted on.
+				// Extra entries at either end are harmless: a snapshot covers the older ones, and the newer ones were
+				// never acknowledged.
 				begin, end := log.first, log.last()
 				if begin > first && first != 0 || end < last {
 					t.Fatalf("seed %d, step %d: the log has %d to %d of %d to %d", seed, step, begin, end, first, last)
@@ -157,8 +158,8 @@ func TestLogKeepsWhatItAccepted(t *testing.T) {
 	}
 }
 
-// A write that was cut off goes; what the disk once had and has no more is told.
-func TestDamageIsNoCrash(t *testing.T) {
+// A torn final write is truncated, but corruption of a durable entry is reported.
+func TestCorruptionIsDistinguishedFromTornWrite(t *testing.T) {
 	write := func(t *testing.T) (directory, name string, log *Log) {
 		directory = t.TempDir()
 		log, err := Open(directory)
@@ -171,17 +172,17 @@ func TestDamageIsNoCrash(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		return directory, filepath.Join(directory, nameOf(1)), log
+		return directory, filepath.Join(directory, segmentName(1)), log
 	}
 	const size = fixedBytes + 50
 	for _, test := range []struct {
-		at   int64 // where a byte is wrong
+		at   int64 // offset of the corrupted byte
 		want uint64
 	}{
 		{0, 0},
 		{size - 1, 0},
 		{3*size + 60, 0},
-		{4*size + 60, 4}, // of the last write, of which the second entry is whole
+		{4*size + 60, 4}, // in the last write, whose second entry is intact
 		{5*size + 60, 5},
 	} {
 		directory, name, log := write(t)
@@ -199,7 +200,7 @@ func TestDamageIsNoCrash(t *testing.T) {
 		log, err = Open(directory)
 		if test.want == 0 {
 			if !errors.Is(err, ErrDamaged) {
-				t.Errorf("byte %d is wrong: %v", test.at, err)
+				t.Errorf("byte %d corrupted: got %v, want ErrDamaged", test.at, err)
 			}
 			continue
 		}
@@ -207,7 +208,7 @@ func TestDamageIsNoCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		if last, err := log.LastIndex(); last != test.want || err != nil {
-			t.Errorf("byte %d is wrong: the log ends with entry %d, want %d", test.at, last, test.want)
+			t.Errorf("byte %d corrupted: the last entry is %d, want %d", test.at, last, test.want)
 		}
 		if err := log.Close(); err != nil {
 			t.Fatal(err)
@@ -230,7 +231,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := encode(nil, &read.entry, read.durable)
 		if err != nil || string(again) != string(content[:read.bytes]) {
-			t.Errorf("%q becomes %q, %v", content, again, err)
+			t.Errorf("%q re-encodes as %q, %v", content, again, err)
 		}
 	})
 }

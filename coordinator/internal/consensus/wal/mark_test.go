@@ -29,7 +29,7 @@ func threeSegments(t *testing.T) string {
 
 func TestVerifyDetectsLostEntries(t *testing.T) {
 	remove := func(index uint64) func(string) error {
-		return func(directory string) error { return os.Remove(filepath.Join(directory, nameOf(index))) }
+		return func(directory string) error { return os.Remove(filepath.Join(directory, segmentName(index))) }
 	}
 	for name, test := range map[string]struct {
 		damage   func(directory string) error
@@ -38,7 +38,7 @@ func TestVerifyDetectsLostEntries(t *testing.T) {
 	}{
 		"intact":                      {damage: func(string) error { return nil }},
 		"last segment is gone":        {damage: remove(3), want: ErrDamaged},
-		"last segment is cut":         {damage: func(d string) error { return os.Truncate(filepath.Join(d, nameOf(3)), 9) }, want: ErrDamaged},
+		"last segment is cut":         {damage: func(d string) error { return os.Truncate(filepath.Join(d, segmentName(3)), 9) }, want: ErrDamaged},
 		"first segment is gone":       {damage: remove(1), want: ErrDamaged},
 		"directory is gone":           {damage: os.RemoveAll, snapshot: 2, want: ErrDamaged},
 		"snapshot covers the first":   {damage: remove(1), snapshot: 1},
@@ -71,7 +71,7 @@ func TestSegmentIsNeverOverwritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	name := filepath.Join(directory, nameOf(1))
+	name := filepath.Join(directory, segmentName(1))
 	if err := os.WriteFile(name, []byte("unseen"), 0o600); err != nil {
 		t.Fatal(err)
 	}

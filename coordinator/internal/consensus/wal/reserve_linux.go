@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// osFile is a file whose room can be reserved, so that a write changes nothing but content: then the system has to wait for the file alone, and
-// not for what others do to the file system.
+// osFile is a file that supports preallocation. A write to preallocated space does not grow the file, so its sync need
+// not wait for unrelated activity in the file system.
 type osFile struct{ *os.File }
 
-// Reserve makes a file so long, if there is room. Its new part reads as zeros.
-func (f osFile) Reserve(size int64) { _ = unix.Fallocate(int(f.Fd()), 0, 0, size) } // a write finds out
+// Reserve extends the file with zeros to size. It ignores errors, which a later write reports.
+func (f osFile) Reserve(size int64) { _ = unix.Fallocate(int(f.Fd()), 0, 0, size) }
 
-// Sync returns when the disk has the content.
+// Sync flushes the file's data with fdatasync.
 func (f osFile) Sync() error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {

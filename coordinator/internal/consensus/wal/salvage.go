@@ -137,5 +137,5 @@ func writeSegment(directory string, entries []*raft.Log) error {
 			return err
 		}
 	}
-	return atomicfile.Replace(filepath.Join(directory, nameOf(entries[0].Index)), content)
+	return atomicfile.Replace(filepath.Join(directory, segmentName(entries[0].Index)), content)
 }

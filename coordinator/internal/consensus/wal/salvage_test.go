@@ -19,7 +19,7 @@ func (l lifetime) write(t *testing.T, directory string) {
 	for index := l.first; index <= l.last; index++ {
 		content, _ = encode(content, &raft.Log{Index: index, Term: l.term}, index-1) // fails only for huge entries
 	}
-	file, err := os.OpenFile(filepath.Join(directory, nameOf(l.first)), os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(filepath.Join(directory, segmentName(l.first)), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,13 +17,15 @@ import (
 )
 
 const (
-	// examineTimeout is how long a machine may take to look at itself.
+	// examineTimeout bounds one diagnostic request to a machine.
 	examineTimeout = 12 * time.Second
-	// maxProbeTargets is how many others each node tries to reach: those that follow it by name. All pairs of a large cluster would take long.
+	// maxProbeTargets limits how many nodes each node probes: the next ones in name order. Probing all pairs would be
+	// too slow in a large cluster.
 	maxProbeTargets = 16
 )
 
-// ExamineCluster lets every machine look at itself, and then at the ways to others.
+// ExamineCluster runs diagnostics on every machine, then checks the connectivity between them, and streams the
+// findings.
 func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.Control_ExamineClusterServer) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
@@ -34,34 +36,34 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		return err
 	}
 	found := make(chan []*weirv1.Examined)
-	tell := func(findings ...*weirv1.Examined) {
+	report := func(findings ...*weirv1.Examined) {
 		select {
 		case found <- findings:
 		case <-ctx.Done():
 		}
 	}
-	var looking sync.WaitGroup
+	var examining sync.WaitGroup
 	for _, member := range coordinators {
-		looking.Go(func() { tell(c.examineCoordinator(ctx, member)...) })
+		examining.Go(func() { report(c.examineCoordinator(ctx, member)...) })
 	}
-	houses := make([]probeTarget, len(nodes))
+	targets := make([]probeTarget, len(nodes))
 	for i, node := range nodes {
-		looking.Go(func() {
+		examining.Go(func() {
 			var findings []*weirv1.Examined
-			houses[i], findings = c.examineNode(ctx, node)
-			tell(findings...)
+			targets[i], findings = c.examineNode(ctx, node)
+			report(findings...)
 		})
 	}
-	go func() { // ends with ctx at the latest
+	go func() { // exits at the latest when ctx is canceled
 		defer close(found)
-		looking.Wait()
-		houses = slices.DeleteFunc(houses, func(target probeTarget) bool { return target.address == "" })
-		var knocking sync.WaitGroup
-		for i := range houses {
-			knocking.Go(func() { tell(c.checkConnectivity(ctx, houses, i)) })
+		examining.Wait()
+		targets = slices.DeleteFunc(targets, func(target probeTarget) bool { return target.address == "" })
+		var probing sync.WaitGroup
+		for i := range targets {
+			probing.Go(func() { report(c.checkConnectivity(ctx, targets, i)) })
 		}
-		knocking.Go(func() { tell(c.checkLeaderConnectivity(ctx, houses)) })
-		knocking.Wait()
+		probing.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
+		probing.Wait()
 	}()
 	for findings := range found {
 		if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {
@@ -71,10 +73,10 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	return context.Cause(ctx)
 }
 
-// probeTarget is a node with an open door.
+// probeTarget is a node's probe server. It responds with nonce, which proves that the right machine was reached.
 type probeTarget struct {
 	node, address string
-	number        uint64
+	nonce         uint64
 }
 
 func withSubject(kind, name string, findings ...*weirv1.Examined) []*weirv1.Examined {
@@ -84,42 +86,42 @@ func withSubject(kind, name string, findings ...*weirv1.Examined) []*weirv1.Exam
 	return findings
 }
 
-// Examine looks at the machine of this coordinator.
-func (h MachineHandler) Examine(ctx context.Context, question *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
-	asked := time.Now()
+// Examine runs diagnostics on this coordinator's machine.
+func (h MachineHandler) Examine(ctx context.Context, request *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
+	arrived := time.Now()
 	machine := enroll.Machine{Store: h.Blobs.Store, Folders: []string{h.Config.Directory}}
-	answer := &weirv1.ExaminationAnswer{Findings: machine.Look(ctx, question.GetClock().AsTime(), asked)}
+	result := &weirv1.ExaminationAnswer{Findings: machine.Look(ctx, request.GetClock().AsTime(), arrived)}
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: h.Config.Version}
-	answer.Findings = append(answer.Findings, release)
-	return answer, nil
+	result.Findings = append(result.Findings, release)
+	return result, nil
 }
 
 func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinator) []*weirv1.Examined {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	question := &weirv1.Examination{Clock: timestamppb.Now()}
+	request := &weirv1.Examination{Clock: timestamppb.Now()}
 	if member.Id == c.Config().ID {
-		answer, _ := MachineHandler{Config: c.Config(), Blobs: c.Blobs()}.Examine(ctx, question) // it has no errors
-		return withSubject("coordinator", member.Id, answer.GetFindings()...)
+		result, _ := MachineHandler{Config: c.Config(), Blobs: c.Blobs()}.Examine(ctx, request) // never fails
+		return withSubject("coordinator", member.Id, result.GetFindings()...)
 	}
 	client, err := c.node.NewClient(member.Address)
 	if err != nil {
 		return withSubject("coordinator", member.Id, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: err.Error()})
 	}
 	defer client.Close()
-	answer, err := client.Examine(ctx, member.Address, question)
+	result, err := client.Examine(ctx, member.Address, request)
 	if err != nil {
 		return withSubject("coordinator", member.Id, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", member.Address, err)})
 	}
-	for _, f := range answer.Findings {
+	for _, f := range result.Findings {
 		if f.Check == "release" && f.Text != c.Config().Version {
 			f.State, f.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", f.Text, c.Config().Version)
 		}
 	}
-	return withSubject("coordinator", member.Id, answer.Findings...)
+	return withSubject("coordinator", member.Id, result.Findings...)
 }
 
-// examineNode returns no house if the node cannot be asked.
+// examineNode runs diagnostics on a node. The target is zero if the node does not respond.
 func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget, []*weirv1.Examined) {
 	if !node.Connected {
 		text := "unreachable since " + node.GetAwaySince().AsTime().Format(time.DateTime) + " UTC; start its agent, or remove it with 'weir node rm " + node.Name + "'"
@@ -133,8 +135,8 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget,
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	answer := c.diagnostics.Examine(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.Now()})
-	if answer == nil {
+	result := c.diagnostics.Examine(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.Now()})
+	if result == nil {
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: "timed out"})
 	}
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: node.Version + ", kernels " + node.CpuClass}
@@ -143,57 +145,57 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget,
 	} else if node.Numerics != c.Config().Numerics {
 		release.State, release.Text = enroll.Warning, fmt.Sprintf("has numerics class %s, but new runs require %s; training jobs are not scheduled on this node", node.Numerics, c.Config().Numerics)
 	}
-	return probeTarget{node.Name, answer.Door, answer.DoorNumber}, withSubject("node", node.Name, append(answer.Findings, release)...)
+	return probeTarget{node.Name, result.Door, result.DoorNumber}, withSubject("node", node.Name, append(result.Findings, release)...)
 }
 
-// checkConnectivity lets a node connect to the doors of those that follow it.
-func (c *call) checkConnectivity(ctx context.Context, houses []probeTarget, from int) *weirv1.Examined {
+// checkConnectivity has the node targets[from] probe the nodes that follow it.
+func (c *call) checkConnectivity(ctx context.Context, targets []probeTarget, from int) *weirv1.Examined {
 	var others []probeTarget
-	for i := 1; i < len(houses) && i <= maxProbeTargets; i++ {
-		others = append(others, houses[(from+i)%len(houses)])
+	for i := 1; i < len(targets) && i <= maxProbeTargets; i++ {
+		others = append(others, targets[(from+i)%len(targets)])
 	}
-	name := houses[from].node
+	name := targets[from].node
 	if len(others) == 0 {
 		return withSubject("node", name, &weirv1.Examined{Check: "ports", State: enroll.Unknown, Text: "no other nodes to test"})[0]
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	answer := c.diagnostics.Examine(ctx, name, &weirv1.Examination{Knock: addressesOfTargets(others)})
-	if len(answer.GetKnocks()) != len(others) {
+	result := c.diagnostics.Examine(ctx, name, &weirv1.Examination{Knock: addressesOfTargets(others)})
+	if len(result.GetKnocks()) != len(others) {
 		return withSubject("node", name, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "the connectivity check timed out"})[0]
 	}
-	return withSubject("node", name, connectivityFinding(others, answer.Knocks))[0]
+	return withSubject("node", name, connectivityFinding(others, result.Knocks))[0]
 }
 
-func (c *call) checkLeaderConnectivity(ctx context.Context, houses []probeTarget) *weirv1.Examined {
-	if len(houses) == 0 {
+func (c *call) checkLeaderConnectivity(ctx context.Context, targets []probeTarget) *weirv1.Examined {
+	if len(targets) == 0 {
 		return withSubject("coordinator", c.Config().ID, &weirv1.Examined{Check: "ports", State: enroll.Unknown, Text: "no nodes to test"})[0]
 	}
-	return withSubject("coordinator", c.Config().ID, connectivityFinding(houses, enroll.KnockAll(ctx, c.Config().Dial, addressesOfTargets(houses))))[0]
+	return withSubject("coordinator", c.Config().ID, connectivityFinding(targets, enroll.KnockAll(ctx, c.Config().Dial, addressesOfTargets(targets))))[0]
 }
 
-func addressesOfTargets(houses []probeTarget) []string {
-	doors := make([]string, len(houses))
-	for i, h := range houses {
-		doors[i] = h.address
+func addressesOfTargets(targets []probeTarget) []string {
+	addresses := make([]string, len(targets))
+	for i, h := range targets {
+		addresses[i] = h.address
 	}
-	return doors
+	return addresses
 }
 
-// connectivityFinding says which of some nodes were not reached.
-func connectivityFinding(to []probeTarget, knocks []*weirv1.Knock) *weirv1.Examined {
-	var closed []string
+// connectivityFinding summarizes probe results and names the unreachable nodes.
+func connectivityFinding(to []probeTarget, results []*weirv1.Knock) *weirv1.Examined {
+	var unreachable []string
 	for i, h := range to {
 		host, port, _ := net.SplitHostPort(h.address)
 		switch {
-		case knocks[i].GetProblem() != "":
-			closed = append(closed, fmt.Sprintf("node %s at %s, port %s (%s)", h.node, host, port, knocks[i].Problem))
-		case knocks[i].GetNumber() != h.number:
-			closed = append(closed, fmt.Sprintf("node %s at %s (a different machine responded)", h.node, host))
+		case results[i].GetProblem() != "":
+			unreachable = append(unreachable, fmt.Sprintf("node %s at %s, port %s (%s)", h.node, host, port, results[i].Problem))
+		case results[i].GetNumber() != h.nonce:
+			unreachable = append(unreachable, fmt.Sprintf("node %s at %s (a different machine responded)", h.node, host))
 		}
 	}
-	if len(closed) > 0 {
-		return &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "cannot reach " + strings.Join(closed, ", ") + "; open the task ports of these machines to all nodes and coordinators"}
+	if len(unreachable) > 0 {
+		return &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "cannot reach " + strings.Join(unreachable, ", ") + "; open the task ports of these machines to all nodes and coordinators"}
 	}
 	if len(to) == 1 {
 		return &weirv1.Examined{Check: "ports", State: enroll.OK, Text: "can reach the task ports of node " + to[0].node}

@@ -31,7 +31,7 @@ import (
 
 const maxDrainReasonBytes = 1000
 
-// DrainNode lets a machine go out of service.
+// DrainNode moves work off a node and stops placing tasks on it.
 func (h Handler) DrainNode(ctx context.Context, request *weirv1.DrainNodeRequest) (*weirv1.DrainNodeResponse, error) {
 	change := &weirv1.NodeChange{Node: request.GetNode(), Drained: true, Reason: request.GetReason(), User: auth.CallOf(ctx).User}
 	if len(change.Reason) > maxDrainReasonBytes {
@@ -47,14 +47,14 @@ func (h Handler) DrainNode(ctx context.Context, request *weirv1.DrainNodeRequest
 	return &weirv1.DrainNodeResponse{Node: node}, err
 }
 
-// UndrainNode takes it into service again.
+// UndrainNode returns a drained node to service.
 func (h Handler) UndrainNode(ctx context.Context, request *weirv1.UndrainNodeRequest) (*weirv1.UndrainNodeResponse, error) {
 	node, err := h.newCall(ctx).changeNode(ctx, "", &weirv1.NodeChange{Node: request.GetNode()})
 	return &weirv1.UndrainNodeResponse{Node: node}, err
 }
 
-// RemoveNode forgets a machine. One that is connected must have nothing left, or is expelled by force: its certificate is worth nothing from
-// then on, and what it had goes on elsewhere.
+// RemoveNode removes a node from the cluster. A connected node must be drained and idle unless Force is set. Its
+// certificate is revoked, and its tasks are replaced on other nodes.
 func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeRequest) (*weirv1.RemoveNodeResponse, error) {
 	c, name := h.newCall(ctx), request.GetNode()
 	node := c.findNode(name)
@@ -63,22 +63,22 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 			return nil, err
 		}
 	}
-	for began := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval)) {
+	for start := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval)) {
 		_, err := c.changeNode(ctx, request.GetRequestId(), &weirv1.NodeChange{Node: name, Removed: true})
 		if errors.Is(err, state.ErrNotFound) && node != nil {
-			err = nil // the expulsion has ended its record already
+			err = nil // Expelling the node already removed it.
 		}
-		// What it had gets successors first.
-		if !errors.Is(err, state.ErrInvalid) || !request.GetForce() || time.Since(began) > removeTime || ctx.Err() != nil {
+		// A forced removal retries until the node's tasks have been replaced.
+		if !errors.Is(err, state.ErrInvalid) || !request.GetForce() || time.Since(start) > removeTimeout || ctx.Err() != nil {
 			return &weirv1.RemoveNodeResponse{}, err
 		}
 	}
 }
 
-// removeTime is how long the removal of a node waits until nothing refers to it.
-const removeTime = 3 * time.Second
+// removeTimeout is how long a forced removal waits for the last reference to a node to go away.
+const removeTimeout = 3 * time.Second
 
-// expel ends the connection of a node for good, with all that runs there.
+// expel revokes a node's membership, closes its stream and marks its tasks as lost.
 func (c *call) expel(ctx context.Context, node *weirv1.Node, name string, force bool) error {
 	if !force && (node.GetTasks() > 0 || node.GetDrainedAt() == nil) {
 		return status.Errorf(codes.FailedPrecondition, "node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
@@ -95,7 +95,7 @@ func (c *call) expel(ctx context.Context, node *weirv1.Node, name string, force 
 	return liveness.RecordAgentExit(ctx, c.Term, name, nil)
 }
 
-// findNode returns a node as the state has it, or nil.
+// findNode returns the named node, or nil.
 func (c *call) findNode(name string) (found *weirv1.Node) {
 	c.View(func(m *state.Machine) {
 		for _, node := range m.Nodes() {
@@ -107,7 +107,7 @@ func (c *call) findNode(name string) (found *weirv1.Node) {
 	return found
 }
 
-// LabelNode gives one labels, or takes them away.
+// LabelNode sets or removes labels of a node.
 func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest) (*weirv1.LabelNodeResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RulePlacing); err != nil {
@@ -117,7 +117,7 @@ func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest
 		return nil, status.Error(codes.InvalidArgument, "no labels specified; use NAME=VALUE to set a label, or NAME- to remove one")
 	}
 	for name, value := range request.Labels {
-		if err := workflow.CheckLabel(name, cmp.Or(value, "none")); err != nil { // an empty value takes the label away
+		if err := workflow.CheckLabel(name, cmp.Or(value, "none")); err != nil { // An empty value removes the label.
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 	}
@@ -125,10 +125,10 @@ func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest
 	return &weirv1.LabelNodeResponse{Node: node}, err
 }
 
-// changeNode returns the node as it is then, nil if it was removed.
+// changeNode commits a change and returns the updated node, or nil if it was removed.
 func (c *call) changeNode(ctx context.Context, requestID string, change *weirv1.NodeChange) (node *weirv1.Node, err error) {
 	rule := state.RuleDrain
-	if change.Expelled { // Earlier rules would take it for the end of a drain.
+	if change.Expelled { // Earlier formats would interpret the entry as an undrain.
 		rule = state.RuleAccess
 	}
 	if err := c.RequireRule(ctx, rule); err != nil {
@@ -158,26 +158,26 @@ type MachineHandler struct {
 	Blobs   *blob.Watched
 }
 
-// How long a token lets machines in, unless somebody says otherwise. That for coordinators counts once, since it gives away the secret.
+// Default lifetimes of join tokens. A coordinator token is also single-use, because it reveals the cluster secret.
 const (
-	nodeTokenTime        = 24 * time.Hour
-	coordinatorTokenTime = time.Hour
+	nodeTokenTTL        = 24 * time.Hour
+	coordinatorTokenTTL = time.Hour
 )
 
-// CreateJoinToken makes a token with which machines join.
+// CreateJoinToken creates a token with which nodes or a coordinator join the cluster.
 func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoinTokenRequest) (*weirv1.CreateJoinTokenResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	kept := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), state.RoleNode), CreatedBy: auth.CallOf(ctx).User}
-	ttl := nodeTokenTime
-	switch kept.Role {
+	stored := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), state.RoleNode), CreatedBy: auth.CallOf(ctx).User}
+	ttl := nodeTokenTTL
+	switch stored.Role {
 	case state.RoleNode:
 	case state.RoleCoordinator:
-		ttl, kept.Uses = coordinatorTokenTime, 1
+		ttl, stored.Uses = coordinatorTokenTTL, 1
 	default:
-		return nil, status.Errorf(codes.InvalidArgument, "invalid join role %q; use 'node' or 'coordinator'", kept.Role)
+		return nil, status.Errorf(codes.InvalidArgument, "invalid join role %q; use 'node' or 'coordinator'", stored.Role)
 	}
 	if request.Ttl != nil {
 		ttl = request.Ttl.AsDuration()
@@ -190,14 +190,14 @@ func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoin
 		return nil, err
 	}
 	token := pki.NewToken(authority.Digest())
-	kept.Id, kept.Hash, kept.ExpiresAt = token.ID, token.Hash(), timestamppb.New(time.Now().Add(ttl))
-	if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: kept}}); err != nil {
+	stored.Id, stored.Hash, stored.ExpiresAt = token.ID, token.Hash(), timestamppb.New(time.Now().Add(ttl))
+	if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: stored}}); err != nil {
 		return nil, err
 	}
-	return &weirv1.CreateJoinTokenResponse{Token: token.String(), Coordinators: c.coordinatorsFrom(c.Config().Address), ExpiresAt: kept.ExpiresAt}, nil
+	return &weirv1.CreateJoinTokenResponse{Token: token.String(), Coordinators: c.coordinatorsFrom(c.Config().Address), ExpiresAt: stored.ExpiresAt}, nil
 }
 
-// coordinatorsFrom returns the addresses of all coordinators, and this one first.
+// coordinatorsFrom returns the addresses of all coordinators, starting with first.
 func (c *call) coordinatorsFrom(first string) []string {
 	var addresses []string
 	c.ViewAll(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
@@ -205,7 +205,7 @@ func (c *call) coordinatorsFrom(first string) []string {
 	return append([]string{first}, addresses...)
 }
 
-// Enter lets a machine in that has a token, and greets a node that has joined.
+// Enter enrolls a machine that presents a join token, or renews the certificate of an enrolled node.
 func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
 	c, caller := h.Control.newCall(ctx), auth.CallOf(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
@@ -258,15 +258,16 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	if err != nil {
 		return nil, err
 	}
-	who := pki.Identity{Role: pki.Node, Name: machine.Name}
-	if response.Certificates, err = authority.Issue(key, who, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
+	identity := pki.Identity{Role: pki.Node, Name: machine.Name}
+	if response.Certificates, err = authority.Issue(key, identity, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
 		return nil, err
 	}
 	earlier, err := keyring.AuthoritiesOf(c.Keyring().Known())
 	if err != nil {
 		return nil, err
 	}
-	// People with a token from before the last change of the secret ask gateways, too.
+	// Cross-sign, because user tokens from before a secret rotation pin an earlier authority and must still trust the
+	// node's gateway.
 	if response.Certificates, err = authority.Vouch(response.Certificates, earlier); err != nil {
 		return nil, err
 	}
@@ -277,7 +278,8 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	return response, nil
 }
 
-// enterCoordinator gives the secret of the cluster away. A certificate is not needed then: whoever has the secret makes his own.
+// enterCoordinator enrolls a coordinator. It returns the cluster secret instead of a certificate, since a coordinator
+// issues its own.
 func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterRequest, machine *weirv1.JoinedMachine) (*weirv1.EnterResponse, error) {
 	if request.GetFormat() < c.Format() {
 		return nil, status.Error(codes.FailedPrecondition, "this machine's release of Weir is too old for the cluster; install the release that the coordinators run")
@@ -296,7 +298,7 @@ func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterReques
 	return response, nil
 }
 
-// member returns what the state has of a node with a certificate, or nil.
+// member returns the enrollment record of a node, or nil.
 func (c *call) member(node string) (known *weirv1.JoinedMachine) {
 	c.View(func(m *state.Machine) { known = m.Member(state.RoleNode, node) })
 	return known
@@ -322,7 +324,7 @@ func tokenCommand(role string) string {
 	return "'weir node token'"
 }
 
-// maxNodeName is more than names of hosts may have.
+// maxNodeName is the maximum length of a DNS name.
 const maxNodeName = 253
 
 func nodeNameProblem(name string) string {
@@ -332,7 +334,8 @@ func nodeNameProblem(name string) string {
 	return ""
 }
 
-// reachableHost returns the host at which others reach a machine that enters, or says why there is none. The leader tries it, and one other node.
+// reachableHost returns the first of a joining machine's hosts that the leader can reach, and has one other node
+// confirm it. problem describes a failure of either check.
 func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) (host, problem string) {
 	if len(request.GetHosts()) == 0 {
 		return "", "this machine did not report an address"
@@ -341,70 +344,71 @@ func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) 
 		return request.Hosts[0], ""
 	}
 	failures := make([]string, len(request.Hosts)) // by host; "" for one that works
-	var trying sync.WaitGroup
+	var probing sync.WaitGroup
 	for i, host := range request.Hosts {
-		trying.Go(func() {
-			doors := addressesAt(host, request.GetDoors())
-			failures[i] = firstUnreachable(doors, enroll.KnockAll(ctx, c.Config().Dial, doors), request.GetNumber())
+		probing.Go(func() {
+			addresses := addressesAt(host, request.GetDoors())
+			failures[i] = firstUnreachable(addresses, enroll.KnockAll(ctx, c.Config().Dial, addresses), request.GetNumber())
 		})
 	}
-	trying.Wait()
+	probing.Wait()
 	i := slices.Index(failures, "")
 	if i < 0 {
-		return "", c.advice(fmt.Sprintf("coordinator %s cannot reach this machine %s", c.Config().ID, failures[0]), request)
+		return "", c.withFirewallHint(fmt.Sprintf("coordinator %s cannot reach this machine %s", c.Config().ID, failures[0]), request)
 	}
 	host = request.Hosts[i]
 	other := c.neighbor(request.GetName())
 	if other == "" || net.ParseIP(host).IsLoopback() {
 		return host, ""
 	}
-	asking, cancel := context.WithTimeout(ctx, neighborTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, neighborTimeout)
 	defer cancel()
-	doors := addressesAt(host, request.GetDoors())
-	answer := c.diagnostics.Examine(asking, other, &weirv1.Examination{Knock: doors})
-	if len(answer.GetKnocks()) != len(doors) {
-		return host, "" // it has no time, which is not the fault of the one that enters
+	addresses := addressesAt(host, request.GetDoors())
+	result := c.diagnostics.Examine(probeCtx, other, &weirv1.Examination{Knock: addresses})
+	if len(result.GetKnocks()) != len(addresses) {
+		return host, "" // The other node did not respond, which is not the joining machine's fault.
 	}
-	if failure := firstUnreachable(doors, answer.Knocks, request.GetNumber()); failure != "" {
-		return host, c.advice(fmt.Sprintf("coordinator %s can reach this machine, but node %s cannot reach it %s", c.Config().ID, other, failure), request)
+	if failure := firstUnreachable(addresses, result.Knocks, request.GetNumber()); failure != "" {
+		return host, c.withFirewallHint(fmt.Sprintf("coordinator %s can reach this machine, but node %s cannot reach it %s", c.Config().ID, other, failure), request)
 	}
 	return host, ""
 }
 
-// neighborTimeout is how long another node may take to try the doors of one that enters.
+// neighborTimeout bounds another node's probe of a joining machine.
 const neighborTimeout = 1800 * time.Millisecond
 
 func addressesAt(host string, ports []uint32) []string {
-	doors := make([]string, len(ports))
+	addresses := make([]string, len(ports))
 	for i, port := range ports {
-		doors[i] = net.JoinHostPort(host, fmt.Sprint(port))
+		addresses[i] = net.JoinHostPort(host, fmt.Sprint(port))
 	}
-	return doors
+	return addresses
 }
 
-// firstUnreachable names the first door where the number was not read, and why; "" if there is none.
-func firstUnreachable(doors []string, knocks []*weirv1.Knock, number uint64) string {
-	for i, knock := range knocks {
+// firstUnreachable describes the first probe that failed or returned the wrong nonce. It returns "" if all succeeded.
+func firstUnreachable(addresses []string, results []*weirv1.Knock, nonce uint64) string {
+	for i, knock := range results {
 		if knock.GetProblem() != "" {
-			return fmt.Sprintf("at %s: %s", doors[i], knock.Problem)
-		} else if knock.GetNumber() != number {
-			return fmt.Sprintf("at %s: a different machine responded", doors[i])
+			return fmt.Sprintf("at %s: %s", addresses[i], knock.Problem)
+		} else if knock.GetNumber() != nonce {
+			return fmt.Sprintf("at %s: a different machine responded", addresses[i])
 		}
 	}
 	return ""
 }
 
-func (c *call) advice(what string, request *weirv1.EnterRequest) string {
-	return fmt.Sprintf("%s; allow the rest of the cluster to connect to ports %s on this machine, or set a reachable address with --host", what, request.GetPorts())
+func (c *call) withFirewallHint(problem string, request *weirv1.EnterRequest) string {
+	return fmt.Sprintf("%s; allow the rest of the cluster to connect to ports %s on this machine, or set a reachable address with --host", problem, request.GetPorts())
 }
 
-// neighbor returns a node that can try the ways to a machine: one that is not on the machine of this coordinator, if there is any.
+// neighbor selects a node to probe a joining machine, preferably one on a different host than this coordinator. It
+// returns "" if there is none.
 func (c *call) neighbor(except string) (name string) {
 	here, _, _ := net.SplitHostPort(c.Config().Address)
-	able := c.diagnostics.Nodes()
+	capable := c.diagnostics.Nodes()
 	c.View(func(m *state.Machine) {
 		for _, node := range m.Nodes() {
-			if node.Name != except && slices.Contains(able, node.Name) && (name == "" || node.Host != here) {
+			if node.Name != except && slices.Contains(capable, node.Name) && (name == "" || node.Host != here) {
 				name = node.Name
 			}
 		}

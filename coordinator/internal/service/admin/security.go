@@ -20,7 +20,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// RequireTLS ends calls in clear from other machines. Whoever talks so now is cut off; agents keep their tasks.
+// RequireTLS makes the cluster reject plaintext calls from other machines. Agents without TLS are disconnected, but
+// keep their tasks.
 func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSRequest) (*weirv1.RequireTLSResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
@@ -37,39 +38,41 @@ func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSReque
 	if _, err := c.Execute(ctx, entry); err != nil {
 		return nil, err
 	}
-	c.ReconnectStreams() // Agents and tasks come back as they have to from now on, and gateways hear of it.
+	c.ReconnectStreams() // Agents and tasks reconnect under the new policy, and gateways receive it.
 	return &weirv1.RequireTLSResponse{}, nil
 }
 
-// RotateSecret begins to replace the secret of the cluster, unless that goes on already, and says what it waits for.
+// RotateSecret starts a rotation of the cluster secret unless one is in progress, and reports what it is waiting for.
+// With Finish set, it retires the old secret.
 func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretRequest) (*weirv1.RotateSecretResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
 		return nil, err
 	}
-	now := secrets.CurrentRotation(c.Term)
-	over := now != nil && now.Step == state.ForgetSecret
-	if now == nil || over && !request.GetFinish() && time.Since(now.BeganAt.AsTime()) > minRotationInterval {
-		next, err := secrets.NextSecret(c.Term, now)
+	rotation := secrets.CurrentRotation(c.Term)
+	finished := rotation != nil && rotation.Step == state.ForgetSecret
+	if rotation == nil || finished && !request.GetFinish() && time.Since(rotation.BeganAt.AsTime()) > minRotationInterval {
+		next, err := secrets.NextSecret(c.Term, rotation)
 		if err == nil {
 			err = secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), next)
 		}
 		if err != nil {
 			return nil, err
 		}
-	} else if request.GetFinish() && now.Step == state.ShowSecret {
-		if waits := append(c.rotator.LaggingCoordinators(ctx, now), c.rotator.ResealBlockers()...); len(waits) > 0 {
-			return nil, status.Error(codes.FailedPrecondition, strings.Join(waits, "; "))
+	} else if request.GetFinish() && rotation.Step == state.ShowSecret {
+		if blockers := append(c.rotator.LaggingCoordinators(ctx, rotation), c.rotator.ResealBlockers()...); len(blockers) > 0 {
+			return nil, status.Error(codes.FailedPrecondition, strings.Join(blockers, "; "))
 		}
-		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: now.From, To: now.To, Step: state.ForgetSecret}); err != nil {
+		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: state.ForgetSecret}); err != nil {
 			return nil, err
 		}
 	}
-	now = secrets.CurrentRotation(c.Term)
-	return &weirv1.RotateSecretResponse{Authority: now.GetTo(), Step: now.GetStep(), Waiting: c.rotator.Blockers(ctx, now)}, nil
+	rotation = secrets.CurrentRotation(c.Term)
+	return &weirv1.RotateSecretResponse{Authority: rotation.GetTo(), Step: rotation.GetStep(), Waiting: c.rotator.Blockers(ctx, rotation)}, nil
 }
 
-// minRotationInterval is the least time between two changes: whoever asks again wants to know what became of the last one.
+// minRotationInterval is the minimum time between rotations. An earlier request is treated as a status query for the
+// last one.
 const minRotationInterval = time.Hour
 
 func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest) (*weirv1.SetSecretResponse, error) {
@@ -120,9 +123,10 @@ func (h Handler) RemoveSecret(ctx context.Context, request *weirv1.RemoveSecretR
 	})
 }
 
-// Secrets are sealed by the leader before they reach the log, and opened when an agent needs them for a task. No answer has a value.
+// The leader encrypts secrets before they reach the log, and decrypts them only for the agent that runs a task. No API
+// response contains a value.
 
-// maxSecretBytes bounds a value: it becomes a variable of a process.
+// maxSecretBytes limits the size of a secret, which becomes an environment variable.
 const maxSecretBytes = 64 << 10
 
 func (h Handler) GetBucketAccess(ctx context.Context, _ *weirv1.GetBucketAccessRequest) (*weirv1.GetBucketAccessResponse, error) {

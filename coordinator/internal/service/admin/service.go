@@ -76,7 +76,7 @@ func New(
 	}
 }
 
-// call is the service as one caller sees it.
+// call combines the Service with one caller's view of the term.
 type call struct {
 	*leader.Term
 	*Service
@@ -86,14 +86,15 @@ func (h Handler) newCall(ctx context.Context) *call {
 	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
 }
 
-// clusterViewKey tells answers apart: by their limit, and by the teams of whoever gets them.
+// clusterViewKey identifies the ShowCluster requests that can share a response: same limit and same visible teams.
 type clusterViewKey struct {
 	limit int
 	all   bool
 	teams string
 }
 
-// ShowCluster tells what the cluster does, and whether anything is amiss. All browsers ask at the same moment: when something has changed.
+// ShowCluster returns an overview of the cluster's activity and health. Concurrent requests are coalesced, because all
+// consoles refetch it after the same change.
 func (h Handler) ShowCluster(ctx context.Context, request *weirv1.ShowClusterRequest) (*weirv1.ShowClusterResponse, error) {
 	limit := cmp.Or(int(min(request.GetLimit(), 10*scheduler.DefaultLimit)), scheduler.DefaultLimit)
 	c := h.newCall(ctx)
@@ -128,13 +129,13 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		node.AwaySince = liveness.AwaySince(node, c.liveness.Heartbeats().Silence(node.Name), now)
 	}
 	slices.SortStableFunc(nodes, func(a, b *weirv1.Node) int {
-		works := func(n *weirv1.Node) int {
+		rank := func(n *weirv1.Node) int {
 			if health.Describe(n, now) != "" {
 				return 0
 			}
 			return 1
 		}
-		return cmp.Or(cmp.Compare(works(a), works(b)), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
 	})
 	response.TotalNodes = uint32(len(nodes))
 	c.View(func(m *state.Machine) {
@@ -149,20 +150,21 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 	return response, nil
 }
 
-// addExpectedStarts says when there will probably be room for what waits. last has the index of the last gang of each in the plan.
+// addExpectedStarts sets the estimated start time of queued work. last maps each item to the index of its last gang in
+// the plan.
 func (c *call) addExpectedStarts(queue []*weirv1.WaitingWork, plan *schedule.Plan, last map[string]int, now time.Time) {
 	if len(last) == 0 {
 		return
 	}
 	expected := plan.Expect(min(slices.Max(slices.Collect(maps.Values(last)))+1, scheduler.MaxExpected), c.scheduler.ProbableEnd(now))
 	for _, w := range queue {
-		if i, waits := last[w.Name]; waits && i < len(expected) && !expected[i].IsZero() {
+		if i, queued := last[w.Name]; queued && i < len(expected) && !expected[i].IsZero() {
 			w.Expected = timestamppb.New(expected[i])
 		}
 	}
 }
 
-// storeStatus says how the leader finds the blob store.
+// storeStatus returns the health of the blob store as seen by the leader.
 func (c *call) storeStatus() *weirv1.StoreStatus {
 	s := &weirv1.StoreStatus{Address: c.Config().Storage, Problem: c.Blobs().Obstacle()}
 	archive := c.LogArchiveStatus()
@@ -174,35 +176,35 @@ func (c *call) storeStatus() *weirv1.StoreStatus {
 	return s
 }
 
-// coalescer is an answer that takes a while to make, and that many ask for at the same time. Whoever had to wait takes one that was begun after
-// the question, so no answer is older than its question.
+// coalescer shares an expensive result among concurrent requests. Unlike singleflight, it reuses only a computation
+// that started after the request arrived, so results are never stale.
 type coalescer[K comparable, T any] struct {
-	mu     wait.Mutex // guards the fields below
-	begun  time.Time
-	key    K
-	answer T
+	mu      wait.Mutex // guards the fields below
+	started time.Time
+	key     K
+	result  T
 }
 
 func newCoalescer[K comparable, T any]() *coalescer[K, T] {
 	return &coalescer[K, T]{mu: make(wait.Mutex, 1)}
 }
 
-// get returns the answer to a question. Nobody may change it.
-func (s *coalescer[K, T]) get(ctx context.Context, key K, makeAnswer func(now time.Time) (T, error)) (answer T, err error) {
-	asked := time.Now()
-	leave, err := s.mu.Lock(ctx)
+// get returns the result for key, and calls compute unless it can reuse one. Callers must not modify the result.
+func (s *coalescer[K, T]) get(ctx context.Context, key K, compute func(now time.Time) (T, error)) (result T, err error) {
+	arrived := time.Now()
+	unlock, err := s.mu.Lock(ctx)
 	if err != nil {
-		return answer, err
+		return result, err
 	}
-	defer leave()
-	if s.key == key && s.begun.After(asked) {
-		return s.answer, nil
+	defer unlock()
+	if s.key == key && s.started.After(arrived) {
+		return s.result, nil
 	}
-	begun := time.Now()
-	if answer, err = makeAnswer(begun); err == nil {
-		s.begun, s.key, s.answer = begun, key, answer
+	started := time.Now()
+	if result, err = compute(started); err == nil {
+		s.started, s.key, s.result = started, key, result
 	}
-	return answer, err
+	return result, err
 }
 
 func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*weirv1.GetClusterResponse, error) {
@@ -211,9 +213,9 @@ func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*
 	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
 		return nil, err
 	}
-	silent := c.leadership.Unreachable()
+	unreachable := c.leadership.Unreachable()
 	for _, member := range members {
-		member.Leader, member.Silent = member.Id == c.Config().ID, silent[member.Id]
+		member.Leader, member.Silent = member.Id == c.Config().ID, unreachable[member.Id]
 	}
 	return &weirv1.GetClusterResponse{
 		Coordinators: members,
@@ -221,8 +223,8 @@ func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*
 	}, nil
 }
 
-// JoinCluster takes a coordinator one step further: to receive the log, to count for the majority once it has read it, or to
-// be known at its new address.
+// JoinCluster advances a coordinator's membership by one step: it adds a non-voter, promotes one that has caught up, or
+// updates an address.
 func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterRequest) (*weirv1.JoinClusterResponse, error) {
 	c := h.newCall(ctx)
 	next := request.GetCoordinator()
@@ -247,23 +249,24 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 	case known == nil && !request.GetNewcomer():
 		return nil, status.Errorf(codes.FailedPrecondition, "coordinator %s was removed from this cluster", next.GetId())
 	case request.GetNewcomer() && known.GetVoter():
-		// A coordinator that has forgotten how it voted must not vote again.
+		// A coordinator that has lost its stored vote could vote twice in one term.
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"coordinator %s already exists; if it has lost its data directory, remove it first with 'weir coordinator remove %s'", next.GetId(), next.GetId())
 	}
 	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
 	next.Voter = known.GetVoter() || caughtUp
 	next.Leader, next.Silent = false, false
-	answer := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers()}
+	response := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers()}
 	if proto.Equal(known, next) {
-		return answer, nil
+		return response, nil
 	}
 	entry := &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: []*weirv1.Coordinator{next}}}}
 	_, err = c.Execute(ctx, entry)
-	return answer, err
+	return response, err
 }
 
-// RemoveCoordinator answers when the member counts for nothing any more. If it leads, the next leader answers.
+// RemoveCoordinator removes a member and returns once it has left Raft's configuration. If the member is the leader,
+// the call is redirected to the next leader.
 func (h Handler) RemoveCoordinator(
 	ctx context.Context, request *weirv1.RemoveCoordinatorRequest,
 ) (*weirv1.RemoveCoordinatorResponse, error) {
@@ -272,7 +275,7 @@ func (h Handler) RemoveCoordinator(
 	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
 		return nil, err
 	}
-	if problem := majorityWithout(members, c.leadership.Unreachable(), request.GetId()); problem != "" {
+	if problem := quorumProblem(members, c.leadership.Unreachable(), request.GetId()); problem != "" {
 		return nil, status.Error(codes.FailedPrecondition, problem)
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: request.GetId()}}
@@ -285,22 +288,22 @@ func (h Handler) RemoveCoordinator(
 	return &weirv1.RemoveCoordinatorResponse{}, context.Cause(ctx)
 }
 
-// majorityWithout says why a member cannot be spared, or "": those that stay must be able to decide without it.
-func majorityWithout(members []*weirv1.Coordinator, silent map[string]bool, id string) (problem string) {
-	voters, answering, mute := 0, 0, ""
+// quorumProblem explains why the remaining voters would lack a quorum without id, or returns "" if they would not.
+func quorumProblem(members []*weirv1.Coordinator, unreachable map[string]bool, id string) (problem string) {
+	voters, reachable, unreachableID := 0, 0, ""
 	for _, member := range members {
 		if !member.Voter || member.Id == id {
 			continue
 		}
 		voters++
-		if silent[member.Id] {
-			mute = member.Id
+		if unreachable[member.Id] {
+			unreachableID = member.Id
 		} else {
-			answering++
+			reachable++
 		}
 	}
-	if silent[id] || voters == 0 || answering > voters/2 {
-		return "" // the state machine knows the rest
+	if unreachable[id] || voters == 0 || reachable > voters/2 {
+		return "" // The state machine checks the remaining cases.
 	}
-	return "removing " + id + " would lose quorum, because " + mute + " is not responding; remove " + mute + " first"
+	return "removing " + id + " would lose quorum, because " + unreachableID + " is not responding; remove " + unreachableID + " first"
 }

@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-func TestManyWhoAskAtOnceShareAnAnswer(t *testing.T) {
+func TestCoalescerSharesFreshResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, made := newCoalescer[int, time.Time](), 0
-		ask := func(key int) time.Time {
-			answer, err := s.get(t.Context(), key, func(now time.Time) (time.Time, error) {
-				made++
+		s, computed := newCoalescer[int, time.Time](), 0
+		get := func(key int) time.Time {
+			result, err := s.get(t.Context(), key, func(now time.Time) (time.Time, error) {
+				computed++
 				time.Sleep(time.Second)
 				return now, nil
 			})
 			if err != nil {
 				t.Error(err)
 			}
-			return answer
+			return result
 		}
-		var asking sync.WaitGroup
+		var wg sync.WaitGroup
 		for range 50 {
-			asking.Go(func() {
-				if asked := time.Now(); ask(1).Before(asked) {
-					t.Error("an answer is older than its question")
+			wg.Go(func() {
+				if arrived := time.Now(); get(1).Before(arrived) {
+					t.Error("a result was computed before its request")
 				}
 			})
 		}
-		if asking.Wait(); made != 2 {
-			t.Errorf("50 callers at once cost %d answers, want 2", made)
+		if wg.Wait(); computed != 2 {
+			t.Errorf("50 concurrent callers caused %d computations, want 2", computed)
 		}
-		if asked := time.Now(); !ask(1).Equal(asked) || !ask(2).Equal(asked.Add(time.Second)) {
-			t.Error("somebody who asks later, or something else, gets an old answer")
+		if arrived := time.Now(); !get(1).Equal(arrived) || !get(2).Equal(arrived.Add(time.Second)) {
+			t.Error("a later request, or one for another key, got a stale result")
 		}
 	})
 }

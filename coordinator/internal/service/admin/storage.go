@@ -18,14 +18,14 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// partBytes is how much of a backup is sent at once.
+// partBytes is the size of the chunks in which a backup is streamed.
 const partBytes = 1 << 20
 
-// BackUp sends the state as it is now, while entries are applied to it.
+// BackUp streams a consistent snapshot of the state, without blocking new entries.
 func (h Handler) BackUp(request *weirv1.BackUpRequest, stream weirv1.Control_BackUpServer) error {
 	ctx := stream.Context()
 	c := h.newCall(ctx)
-	if err := c.Read(ctx, func(*state.Machine) {}); err != nil { // It still leads, so this is the newest state.
+	if err := c.Read(ctx, func(*state.Machine) {}); err != nil { // Confirm leadership, so that the snapshot is not stale.
 		return err
 	}
 	frozen, err := c.store.Freeze()
@@ -53,7 +53,7 @@ func (h Handler) BackUp(request *weirv1.BackUpRequest, stream weirv1.Control_Bac
 	return context.Cause(ctx)
 }
 
-// partWriter sends what is written as parts of a backup.
+// partWriter sends each write as one message of a backup stream.
 type partWriter struct{ stream weirv1.Control_BackUpServer }
 
 func (w partWriter) Write(p []byte) (int, error) {

@@ -23,37 +23,37 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// tokenLife is how long a token is good if nobody says it.
-const tokenLife = 90 * 24 * time.Hour
+// defaultTokenTTL is the default lifetime of a user token.
+const defaultTokenTTL = 90 * 24 * time.Hour
 
 func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*weirv1.GetCallerResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	response := &weirv1.GetCallerResponse{
-		User: who.User, Team: who.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(who.Caller.Everywhere), Token: who.Token,
+		User: identity.User, Team: identity.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(identity.Caller.Everywhere), Token: identity.Token,
 	}
-	for _, team := range who.Caller.Teams() {
-		response.Rights[team] = weirv1.Right(who.Caller.Rights[team])
+	for _, team := range identity.Caller.Teams() {
+		response.Rights[team] = weirv1.Right(identity.Caller.Rights[team])
 	}
-	h.newCall(ctx).View(func(m *state.Machine) { response.ExpiresAt = m.Token(who.Token, time.Now()).GetExpiresAt() })
+	h.newCall(ctx).View(func(m *state.Machine) { response.ExpiresAt = m.Token(identity.Token, time.Now()).GetExpiresAt() })
 	return response, nil
 }
 
-// boundsOf returns those of a token; one that does not exist, such as the secret of the cluster, has none.
+// boundsOf returns the role and team limits of a token. A nil token, as for the cluster secret, has none.
 func boundsOf(token *weirv1.PersonToken) rbac.Token {
 	return rbac.Token{AtMost: rbac.Right(token.GetAtMost()), Team: token.GetTeam()}
 }
 
 func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	person := cmp.Or(request.GetPerson(), who.Caller.Name)
-	if person == "" {
+	user := cmp.Or(request.GetPerson(), identity.Caller.Name)
+	if user == "" {
 		return nil, status.Error(codes.InvalidArgument, "no user specified for the token; specify --user NAME")
 	}
-	lifetime := tokenLife
+	lifetime := defaultTokenTTL
 	if request.GetLifetime() != nil {
 		lifetime = request.Lifetime.AsDuration()
 	}
@@ -62,18 +62,21 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	}
 	var known bool
 	var held rbac.Token
-	c.View(func(m *state.Machine) { known, held = m.KnowsPerson(person), boundsOf(m.Token(who.Token, time.Now())) })
+	c.View(func(m *state.Machine) {
+		known, held = m.KnowsPerson(user), boundsOf(m.Token(identity.Token, time.Now()))
+	})
 	wanted := rbac.Token{AtMost: rbac.Right(request.GetRight()), Team: request.GetTeam()}
-	bounds, err := who.Caller.Make(person, wanted, held)
+	bounds, err := identity.Caller.Make(user, wanted, held)
 	if err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
 	grant := &weirv1.TokenGrant{}
 	if !known {
-		// Somebody new has these rights for good, and a token without bounds, unless it comes from the admin of a team.
-		grant.Person = &weirv1.Person{Name: person}
-		grant.Team, grant.Right = cmp.Or(bounds.Team, who.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
-		if bounds = (rbac.Token{}); !who.Caller.Governs(rbac.Admin) {
+		// For a new user, the role and team become a permanent membership. The token itself is unrestricted, unless a
+		// team admin creates it.
+		grant.Person = &weirv1.Person{Name: user}
+		grant.Team, grant.Right = cmp.Or(bounds.Team, identity.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
+		if bounds = (rbac.Token{}); !identity.Caller.Governs(rbac.Admin) {
 			bounds.Team = grant.Team
 		}
 	}
@@ -82,7 +85,7 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	}
 	secret := pki.NewToken(c.certs.Pins()[0])
 	grant.Token = &weirv1.PersonToken{
-		Id: secret.ID, Hash: secret.Hash(), Person: person, Note: request.GetNote(), AtMost: weirv1.Right(bounds.AtMost), Team: bounds.Team, CreatedBy: who.User,
+		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(bounds.AtMost), Team: bounds.Team, CreatedBy: identity.User,
 	}
 	if lifetime > 0 {
 		grant.Token.ExpiresAt = timestamppb.New(time.Now().Add(lifetime))
@@ -95,11 +98,11 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 }
 
 func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensRequest) (*weirv1.ListTokensResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	response := new(weirv1.ListTokensResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Tokens(time.Now()) })
 	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
-		return request.GetPerson() != "" && token.Person != request.GetPerson() || !who.Caller.MayEnd(token.Person, boundsOf(token))
+		return request.GetPerson() != "" && token.Person != request.GetPerson() || !identity.Caller.MayEnd(token.Person, boundsOf(token))
 	})
 	slices.SortStableFunc(response.Tokens, func(a, b *weirv1.PersonToken) int { return b.CreatedAt.AsTime().Compare(a.CreatedAt.AsTime()) })
 	return response, err
@@ -107,35 +110,35 @@ func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensReque
 
 func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenRequest) (*weirv1.RemoveTokenResponse, error) {
 	c := h.newCall(ctx)
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	var mine bool
+	var allowed bool
 	c.View(func(m *state.Machine) {
 		token := m.Token(request.GetId(), time.Now())
-		mine = token != nil && who.Caller.MayEnd(token.Person, boundsOf(token))
+		allowed = token != nil && identity.Caller.MayEnd(token.Person, boundsOf(token))
 	})
-	if !mine {
+	if !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
 	}
 	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}})
 }
 
 func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*weirv1.ListTeamsResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	response := new(weirv1.ListTeamsResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
 		for _, team := range m.Teams() {
-			if who.Caller.Governs(rbac.Viewer) || team.Name != rbac.Cluster && who.Caller.Sees(team.Name) {
+			if identity.Caller.Governs(rbac.Viewer) || team.Name != rbac.Cluster && identity.Caller.Sees(team.Name) {
 				response.Teams = append(response.Teams, team)
 			}
 		}
-		if who.Caller.Governs(rbac.Admin) {
+		if identity.Caller.Governs(rbac.Admin) {
 			response.People = m.People()
 		}
 	})
-	// First what holds everywhere.
+	// List the cluster-wide scope first.
 	if i := slices.IndexFunc(response.Teams, func(t *weirv1.Team) bool { return t.Name == rbac.Cluster }); i > 0 {
 		everywhere := response.Teams[i]
 		response.Teams = slices.Insert(slices.Delete(response.Teams, i, i+1), 0, everywhere)
@@ -144,18 +147,18 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 }
 
 func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamRequest) (*weirv1.ChangeTeamResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	// Teams themselves, and rights that hold everywhere, are the cluster's.
-	lacks := who.Caller.Lacks(rbac.Admin, request.GetTeam())
+	// Only cluster admins may change teams themselves or cluster-wide roles.
+	denied := identity.Caller.Lacks(rbac.Admin, request.GetTeam())
 	if request.GetMember() == "" || request.GetTeam() == rbac.Cluster {
-		lacks = who.Caller.LacksOverCluster(rbac.Admin)
+		denied = identity.Caller.LacksOverCluster(rbac.Admin)
 	}
-	if lacks != nil {
-		return nil, status.Error(codes.PermissionDenied, lacks.Error())
+	if denied != nil {
+		return nil, status.Error(codes.PermissionDenied, denied.Error())
 	}
 	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: request}})
 	if err != nil {
@@ -192,51 +195,53 @@ func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (su
 	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(before, name) }), nil
 }
 
-// ReadAudit tells who did what, to admins of the cluster all of it and to those of a team what concerns that.
+// ReadAudit returns audit records. Cluster admins see all of them, and team admins those of their teams.
 func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Sees: func(record *weirv1.AuditRecord) bool {
-		return who.Caller.Governs(rbac.Admin) || record.Team != "" && who.Caller.May(rbac.Admin, record.Team)
+		return identity.Caller.Governs(rbac.Admin) || record.Team != "" && identity.Caller.May(rbac.Admin, record.Team)
 	}})
 }
 
 const (
-	// loginTime is how long a code opens the console: long enough for whoever starts a cluster and reads on first.
-	loginTime = time.Hour
-	// maxLogins bounds the codes that wait. The oldest goes first.
+	// loginTTL is the lifetime of a console login code. It is long because a user may start a cluster and open the
+	// console much later.
+	loginTTL = time.Hour
+	// maxLogins limits the number of pending codes. The oldest is evicted first.
 	maxLogins = 1000
 )
 
-// logins are codes that let browsers in. Only the leader has them, so each is good for one browser in the whole cluster.
+// logins holds the pending console login codes. They exist only on the leader, which makes each single-use across the
+// cluster.
 type logins struct {
 	mu    sync.Mutex // guards the fields below
 	codes map[string]login
-	order []string // codes by age
+	order []string // codes, oldest first
 }
 
 type login struct {
 	user  string
-	token string // of whoever has made the code; empty for the secret of the cluster
+	token string // id of the creator's token; empty for the cluster secret
 	until time.Time
 }
 
 func newLogins() *logins { return &logins{codes: make(map[string]login)} }
 
-// add makes a code for a user.
+// add creates a login code for a user.
 func (l *logins) add(user, token string, now time.Time) (code string, until time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	code, until = rand.Text(), now.Add(loginTime)
+	code, until = rand.Text(), now.Add(loginTTL)
 	l.codes[code] = login{user, token, until}
 	l.order = append(l.order, code)
-	for len(l.order) > maxLogins || now.After(l.codes[l.order[0]].until) { // also codes that were used
+	for len(l.order) > maxLogins || now.After(l.codes[l.order[0]].until) { // A used code has a zero expiry, so it is evicted too.
 		delete(l.codes, l.order[0])
 		l.order = l.order[1:]
 	}
 	return code, until
 }
 
-// use takes a code out.
+// use redeems a code, which invalidates it.
 func (l *logins) use(code string, now time.Time) (found login, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,17 +268,18 @@ func (h Handler) UseLogin(ctx context.Context, request *weirv1.UseLoginRequest) 
 }
 
 const (
-	// terminalTime is how long a terminal waits for a browser to let it in.
-	terminalTime = 10 * time.Minute
-	// signInTime is how long a token of somebody who signs in is good.
-	signInTime = 12 * time.Hour
+	// terminalTTL is how long a terminal login waits for confirmation in a browser.
+	terminalTTL = 10 * time.Minute
+	// signInTTL is the lifetime of a token from an interactive sign-in.
+	signInTTL = 12 * time.Hour
 )
 
-// terminals wait for a token: a command shows a code, and whoever is signed in with a browser confirms it. Only the leader has them.
+// terminals holds pending terminal logins, as in the OAuth device flow: the CLI displays a code, a signed-in user
+// confirms it in a browser, and the CLI polls for its token. They exist only on the leader.
 type terminals struct {
 	mu     sync.Mutex // guards the fields below
 	byCode map[string]*terminal
-	order  []string // codes by age
+	order  []string // codes, oldest first
 }
 
 type terminal struct {
@@ -283,7 +289,7 @@ type terminal struct {
 
 func newTerminals() *terminals { return &terminals{byCode: make(map[string]*terminal)} }
 
-// newTerminalCode returns eight letters that nobody mistakes for others, and that make no words.
+// newTerminalCode returns a code of eight consonants, which are hard to confuse and form no words.
 func newTerminalCode() string {
 	const letters = "BCDFGHJKLMNPQRSTVWXZ"
 	code := make([]byte, 0, 9)
@@ -304,40 +310,40 @@ func newTerminalCode() string {
 func (l *terminals) open(host string, now time.Time) (code string, opened terminal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	opened = terminal{host: host, key: rand.Text(), until: now.Add(terminalTime)}
+	opened = terminal{host: host, key: rand.Text(), until: now.Add(terminalTTL)}
 	for code == "" || l.byCode[code] != nil {
 		code = newTerminalCode()
 	}
 	l.byCode[code] = &opened
 	l.order = append(l.order, code)
-	for len(l.order) > maxLogins || !now.Before(l.at(l.order[0]).until) {
+	for len(l.order) > maxLogins || !now.Before(l.lookup(l.order[0]).until) {
 		delete(l.byCode, l.order[0])
 		l.order = l.order[1:]
 	}
 	return code, opened
 }
 
-// at returns a terminal that waits, or one whose time has long been over. The caller holds mu.
-func (l *terminals) at(code string) *terminal {
+// lookup returns the login with a code, or an expired zero value if there is none. The caller holds mu.
+func (l *terminals) lookup(code string) *terminal {
 	if found := l.byCode[code]; found != nil {
 		return found
 	}
 	return new(terminal)
 }
 
-// find returns where the terminal with a code is.
+// find returns the host of an unconfirmed login.
 func (l *terminals) find(code string, now time.Time) (host string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	found := l.at(code)
+	found := l.lookup(code)
 	return found.host, now.Before(found.until) && found.token == ""
 }
 
-// admit gives a terminal its token.
+// admit confirms a login by storing its token. It returns false if the login has expired or is already confirmed.
 func (l *terminals) admit(code, token string, now time.Time) (ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	found := l.at(code)
+	found := l.lookup(code)
 	if !now.Before(found.until) || found.token != "" {
 		return false
 	}
@@ -345,8 +351,9 @@ func (l *terminals) admit(code, token string, now time.Time) (ok bool) {
 	return true
 }
 
-// take returns the token of the terminal with a key, once, or "" if it has none yet.
-func (l *terminals) take(key string, now time.Time) (token string, waits bool) {
+// poll returns the token of the login with this key, at most once, or "" if it is not confirmed yet. ok is false if the
+// login is unknown or expired.
+func (l *terminals) poll(key string, now time.Time) (token string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for code, found := range l.byCode {
@@ -373,48 +380,49 @@ const noTerminal = "no pending login has this code; codes expire after ten minut
 
 func (h Handler) AdmitTerminal(ctx context.Context, request *weirv1.AdmitTerminalRequest) (*weirv1.AdmitTerminalResponse, error) {
 	c := h.newCall(ctx)
-	who := auth.CallOf(ctx)
+	identity := auth.CallOf(ctx)
 	host, ok := c.terminals.find(request.GetCode(), time.Now())
 	if !ok {
 		return nil, status.Error(codes.NotFound, noTerminal)
 	}
-	if who.Caller.Name == "" {
+	if identity.Caller.Name == "" {
 		return nil, status.Error(codes.FailedPrecondition, "this browser logged in with the cluster secret, which does not identify a user; create a user token with 'weir token create --user NAME'")
 	}
 	if request.GetAsk() {
 		return &weirv1.AdmitTerminalResponse{Host: host}, nil
 	}
-	made, err := h.CreateToken(ctx, &weirv1.CreateTokenRequest{Lifetime: durationpb.New(signInTime), Note: "weir login on " + host})
+	created, err := h.CreateToken(ctx, &weirv1.CreateTokenRequest{Lifetime: durationpb.New(signInTTL), Note: "weir login on " + host})
 	if err != nil {
 		return nil, err
 	}
-	if !c.terminals.admit(request.GetCode(), made.Token, time.Now()) {
+	if !c.terminals.admit(request.GetCode(), created.Token, time.Now()) {
 		return nil, status.Error(codes.NotFound, noTerminal)
 	}
 	return &weirv1.AdmitTerminalResponse{Host: host}, nil
 }
 
 func (h Handler) TakeTerminal(ctx context.Context, request *weirv1.TakeTerminalRequest) (*weirv1.TakeTerminalResponse, error) {
-	token, waits := h.newCall(ctx).terminals.take(request.GetKey(), time.Now())
-	if !waits {
+	token, ok := h.newCall(ctx).terminals.poll(request.GetKey(), time.Now())
+	if !ok {
 		return nil, status.Error(codes.NotFound, "the login timed out or the leader changed; log in again")
 	}
 	return &weirv1.TakeTerminalResponse{Token: token}, nil
 }
 
-// SignIn gives a token to somebody whom the provider of identities knows. No secret belongs to it: a coordinator writes the cookie of the browser.
+// SignIn creates a token for a user whom the identity provider has authenticated. The token has no secret: a
+// coordinator refers to it in a signed browser cookie.
 func (h Handler) SignIn(ctx context.Context, request *weirv1.SignInRequest) (*weirv1.SignInResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	person := request.GetPerson()
-	c.View(func(m *state.Machine) { person.Claims = m.KnownClaims(request.GetClaims()) })
-	until := timestamppb.New(time.Now().Add(signInTime))
+	user := request.GetPerson()
+	c.View(func(m *state.Machine) { user.Claims = m.KnownClaims(request.GetClaims()) })
+	until := timestamppb.New(time.Now().Add(signInTTL))
 	token := &weirv1.PersonToken{
-		Id: strings.ToLower(rand.Text()[:8]), Person: person.GetName(), Note: "signed in with a browser", ExpiresAt: until, CreatedBy: person.GetName(),
+		Id: strings.ToLower(rand.Text()[:8]), Person: user.GetName(), Note: "signed in with a browser", ExpiresAt: until, CreatedBy: user.GetName(),
 	}
-	grant := &weirv1.TokenGrant{Token: token, Person: person}
+	grant := &weirv1.TokenGrant{Token: token, Person: user}
 	if err := auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: grant}}); err != nil {
 		return nil, err
 	}
