@@ -119,7 +119,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 		c.least, c.open, c.head = c.least[:0], nil, nil
 	}
 	for _, s := range q.shapes {
-		s.refusedFrom, s.crowdedFrom, s.stuck, s.obstacleAt = -1, indefinitely, s.stuck[:0], -1
+		s.refusedFrom, s.displaceFailsFrom, s.stuck, s.obstacleAt = -1, indefinitely, s.stuck[:0], -1
 		for _, g := range s.groups {
 			s.class.lowerLeast(g.each)
 		}

@@ -170,7 +170,7 @@ func (p *pass) evict(c claim, nodes []int32, victims *lazySort, prefer preferenc
 
 func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
 	for i, n := range h.nodes {
-		if needs, seated := w.needs[n]; seated && !v.avail[n].Minus(h.Held[i].Resources).Hold(needs) {
+		if needs, used := w.needs[n]; used && !v.avail[n].Minus(h.Held[i].Resources).Hold(needs) {
 			return true
 		}
 	}
@@ -181,15 +181,15 @@ func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
 // frees enough resources.
 func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 	s, borrows := e.shape, borrowTime(e)
-	if p.evictable.immediate == 0 || borrows >= s.crowdedFrom || e.WholeNodes {
+	if p.evictable.immediate == 0 || borrows >= s.displaceFailsFrom || e.WholeNodes {
 		return false
 	}
-	reclaimable := func(t nodeAlloc) bool { return t.Tenure == UntilNeeded || t.Tenure == Leaving }
+	isReclaimable := func(t nodeAlloc) bool { return t.Tenure == UntilNeeded || t.Tenure == Leaving }
 	bindings, _ := p.fit(s, s.class.nodes, func(n int32) Resources {
 		avail := p.availableOn(n, borrows)
 		if p.reservations[n] != nil && p.reservations[n].lends(p.now, borrows) {
 			for _, t := range p.held[n] {
-				if reclaimable(t) {
+				if isReclaimable(t) {
 					avail = avail.Plus(t.resources)
 				}
 			}
@@ -197,7 +197,7 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 		return avail
 	}, p.preferenceOf(e))
 	if bindings == nil {
-		s.crowdedFrom = borrows
+		s.displaceFailsFrom = borrows
 		return false
 	}
 	w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION, &Reservation{For: e.Gang, Imminent: true}

@@ -44,7 +44,7 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
+			s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Holder)}
 			for line := range strings.Lines(string(want)) {
 				if !strings.HasPrefix(line, "\t") {
 					s.out.WriteString(line)
@@ -72,7 +72,7 @@ type harness struct {
 	nodes    []schedule.Node
 	settings *weirv1.QueueSettings
 	gangs    map[string]schedule.Gang
-	holders  map[string]schedule.Holder
+	allocs   map[string]schedule.Holder
 	out      strings.Builder
 }
 
@@ -125,11 +125,11 @@ func (s *harness) exec(words []string) {
 	case "end":
 		for _, name := range rest {
 			s.queue.Put(name, nil, nil)
-			if g := s.gangs[name]; s.holders[name].Tenure == schedule.Leaving {
+			if g := s.gangs[name]; s.allocs[name].Tenure == schedule.Leaving {
 				g.Since = s.now
 				s.queue.Put(name, []schedule.Gang{g}, nil)
 			}
-			delete(s.holders, name)
+			delete(s.allocs, name)
 		}
 	case "silent":
 		s.queue.SetSilent(rest)
@@ -140,8 +140,8 @@ func (s *harness) exec(words []string) {
 		for _, w := range s.plan.Waiting {
 			next.Put(w.Key, []schedule.Gang{*w.Gang}, nil)
 		}
-		for _, name := range slices.Sorted(maps.Keys(s.holders)) {
-			next.Put(name, nil, []schedule.Holder{s.holders[name]})
+		for _, name := range slices.Sorted(maps.Keys(s.allocs)) {
+			next.Put(name, nil, []schedule.Holder{s.allocs[name]})
 		}
 		next.Recall(s.queue.Usage(), s.queue.Heads())
 		s.queue = next
@@ -238,12 +238,12 @@ func (s *harness) start(g *schedule.Gang, placements []*weirv1.Placement) {
 }
 
 func (s *harness) hold(h schedule.Holder) {
-	s.holders[h.Key] = h
+	s.allocs[h.Key] = h
 	s.queue.Put(h.Key, nil, []schedule.Holder{h})
 }
 
 func TestPastUsageIsRestored(t *testing.T) {
-	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), holders: make(map[string]schedule.Holder)}
+	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Holder)}
 	for _, line := range []string{"nodes a=4", "settings half_life {seconds: 3600}", "submit half red/ann 1x2", "pass", "after 1h", "pass"} {
 		s.exec(strings.Fields(line))
 	}

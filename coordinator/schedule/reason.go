@@ -189,8 +189,8 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 		}
 	}
 	slices.Sort(names)
-	if names = slices.Compact(names); len(names) > maxHolders {
-		names = append(names[:maxHolders], fmt.Sprintf("%d more", len(names)-maxHolders))
+	if names = slices.Compact(names); len(names) > maxNamedAllocs {
+		names = append(names[:maxNamedAllocs], fmt.Sprintf("%d more", len(names)-maxNamedAllocs))
 	}
 	return enumerate(names)
 }

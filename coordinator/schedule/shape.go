@@ -85,11 +85,11 @@ type shape struct {
 	layout uint64
 
 	// The fields below cache results within one pass, during which free capacity only shrinks.
-	refusedFrom time.Duration // gangs with at least this borrow time do not fit; negative if none has failed
-	crowdedFrom time.Duration // the same, even after displacing spare workers
-	stuck       []reach       // claims for which preemption failed
-	obstacle    *Reservation  // see pass.obstacle
-	obstacleAt  int           // len(Plan.Started) when obstacle was computed; negative if it was not
+	refusedFrom       time.Duration // gangs with at least this borrow time do not fit; negative if none has failed
+	displaceFailsFrom time.Duration // the same, even after displacing spare workers
+	stuck             []reach       // claims for which preemption failed
+	obstacle          *Reservation  // see pass.obstacle
+	obstacleAt        int           // len(Plan.Started) when obstacle was computed; negative if it was not
 }
 
 // group is a set of identical processes.

@@ -70,7 +70,7 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 			free = "no node has one"
 		}
 		format := func(n int64) string { return FormatDevices(kind, n) }
-		return fmt.Sprintf("needs %s, but %s", format(count), free) + f.describeHolders(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+		return fmt.Sprintf("needs %s, but %s", format(count), free) + f.describeAllocs(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
 	}
 	var largest Resources // the most that one process could get
 	for _, n := range nodes {
@@ -84,12 +84,12 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 	switch {
 	case need.MemoryBytes > largest.MemoryBytes:
 		return fmt.Sprintf("needs %s of memory, but no eligible node has more than %s free", formatBytes(need.MemoryBytes), formatBytes(largest.MemoryBytes)) +
-			f.describeHolders(nodes, viewer, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
+			f.describeAllocs(nodes, viewer, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
 	case need.CPUMillis > largest.CPUMillis:
 		return fmt.Sprintf("needs %s, but no eligible node has more than %s free", formatCPU(need.CPUMillis), formatCPU(largest.CPUMillis)) +
-			f.describeHolders(nodes, viewer, cpuOf, formatCPU)
+			f.describeAllocs(nodes, viewer, cpuOf, formatCPU)
 	case gang.WholeNodes:
-		return "needs an exclusive node, with no tasks of other runs" + f.describeHolders(nodes, viewer, cpuOf, formatCPU)
+		return "needs an exclusive node, with no tasks of other runs" + f.describeAllocs(nodes, viewer, cpuOf, formatCPU)
 	case gang.PerNode > 0:
 		return fmt.Sprintf("needs %s on a node that has fewer than %d of these tasks", need, gang.PerNode)
 	}
@@ -97,9 +97,9 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 }
 
 const (
-	// maxHolders limits the allocations that a reason names. It names none if there are more than maxHolderNodes
+	// maxNamedAllocs limits the allocations that a reason names. It names none if there are more than maxNamingNodes
 	// eligible nodes, because on a large cluster no single allocation is the cause.
-	maxHolders, maxHolderNodes = 3, 100
+	maxNamedAllocs, maxNamingNodes = 3, 100
 
 	// OthersWork replaces the name of work that belongs to another team.
 	OthersWork = "another team's work"
@@ -113,10 +113,10 @@ func nameFor(team, name, owner string) string {
 	return name
 }
 
-// describeHolders returns a suffix for a reason that lists the largest users of a scarce resource, as team may see
+// describeAllocs returns a suffix for a reason that lists the largest users of a scarce resource, as team may see
 // them.
-func (f *cluster) describeHolders(nodes []int32, team string, scarce func(Resources) int64, format func(int64) string) string {
-	if len(nodes) > maxHolderNodes {
+func (f *cluster) describeAllocs(nodes []int32, team string, scarce func(Resources) int64, format func(int64) string) string {
+	if len(nodes) > maxNamingNodes {
 		return ""
 	}
 	held := make(map[string]int64)
@@ -132,7 +132,7 @@ func (f *cluster) describeHolders(nodes []int32, team string, scarce func(Resour
 	}
 	names := slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(a, b)) })
 	var parts []string
-	for _, name := range names[:min(len(names), maxHolders)] {
+	for _, name := range names[:min(len(names), maxNamedAllocs)] {
 		parts = append(parts, fmt.Sprintf("%s by %s", format(held[name]), name))
 	}
 	if more := len(names) - len(parts); more > 0 {
