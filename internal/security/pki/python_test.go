@@ -46,7 +46,7 @@ for address in sys.argv[2:]:
 	}
 	command := exec.Command(interpreter, "-c", script, token, address(issueCert(t, ours, pki.Coordinator, "c1", time.Now())),
 		address(crossSignedCert(t, ours, theirs)), address(issueCert(t, ours, "guest", "c1", time.Now())), address(issueCert(t, theirs, pki.Coordinator, "c1", time.Now())))
-	command.Env = []string{"PYTHONPATH=../../python", "PYTHONDONTWRITEBYTECODE=1"}
+	command.Env = []string{"PYTHONPATH=../../../python", "PYTHONDONTWRITEBYTECODE=1"}
 	output, err := command.CombinedOutput()
 	lines := strings.Split(strings.TrimSpace(string(output)), "\n")
 	if err != nil || len(lines) != 4 || lines[0] != "Bearer "+token || lines[1] != lines[0] ||
