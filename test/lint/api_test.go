@@ -152,7 +152,9 @@ func (a *api) addNamed(t *types.Named) string {
 	name := path + "." + object.Name()
 	if recorded := a.names[object]; recorded != "" {
 		name = recorded
-	} else if ours && (!object.Exported() || strings.Contains("/"+path, "/internal/")) {
+	} else if ours && !object.Exported() {
+		name = "unexported"
+	} else if ours && strings.Contains("/"+path, "/internal/") {
 		name = object.Name()
 	}
 	if ours && !a.visited[object] {

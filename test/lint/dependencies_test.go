@@ -24,7 +24,7 @@ func readProjectFile(t *testing.T, name string) string {
 	return string(content)
 }
 
-// documented returns the licence column of a section's tables, by each name in backticks in the first column.
+// documented returns the license column of a section's tables, by each name in backticks in the first column.
 func documented(t *testing.T, heading string) map[string]string {
 	t.Helper()
 	_, section, ok := strings.Cut(readProjectFile(t, dependenciesPage), "\n## "+heading+"\n")
@@ -32,15 +32,15 @@ func documented(t *testing.T, heading string) map[string]string {
 		t.Fatalf("%s has no section %q", dependenciesPage, heading)
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
-	licences, quoted := make(map[string]string), regexp.MustCompile("`([^`]+)`")
+	licenses, quoted := make(map[string]string), regexp.MustCompile("`([^`]+)`")
 	for line := range strings.Lines(section) {
 		if cells := strings.Split(line, "|"); cells[0] == "" && len(cells) > 4 {
 			for _, name := range quoted.FindAllStringSubmatch(cells[1], -1) {
-				licences[name[1]] = cells[3]
+				licenses[name[1]] = cells[3]
 			}
 		}
 	}
-	return licences
+	return licenses
 }
 
 // requirements returns whether each module of a go.mod file is a direct dependency, by the name that the page uses.
@@ -55,22 +55,22 @@ func requirements(t *testing.T, name string) map[string]bool {
 
 func shortName(path string) string { return strings.TrimPrefix(path, "github.com/") }
 
-// licenceOf identifies the main licence of a module.
-func licenceOf(t *testing.T, dir string) string {
+// licenseOf identifies the main license of a module.
+func licenseOf(t *testing.T, dir string) string {
 	t.Helper()
 	for _, name := range []string{"LICENSE", "LICENSE.txt", "LICENSE.md", "LICENCE", "COPYING"} {
 		content, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			continue
 		}
-		// A file with several licences starts with the module's own.
+		// A file with several licenses starts with the module's own.
 		first := regexp.MustCompile(`Mozilla Public License|Apache License|Permission is hereby granted|Redistribution and use`)
 		return map[string]string{
 			"Mozilla Public License": "MPL-2.0", "Apache License": "Apache-2.0", "Permission is hereby granted": "MIT",
-			"Redistribution and use": "BSD", "": "an unknown licence",
+			"Redistribution and use": "BSD", "": "an unknown license",
 		}[first.FindString(string(content))]
 	}
-	return "no licence file"
+	return "no license file"
 }
 
 // TestDependenciesAreDocumented compares docs/internals/dependencies.md with the binary's imports, go.mod and package.json.
@@ -82,7 +82,7 @@ func TestDependenciesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	linked := make(map[string]string) // the licence, by module
+	linked := make(map[string]string) // the license, by module
 	imported := make(map[string]bool) // by Weir's own packages
 	packages.Visit(roots, nil, func(p *packages.Package) {
 		for _, dep := range p.Imports {
@@ -91,7 +91,7 @@ func TestDependenciesAreDocumented(t *testing.T) {
 			}
 			name := shortName(dep.Module.Path)
 			if linked[name] == "" {
-				linked[name] = licenceOf(t, dep.Module.Dir)
+				linked[name] = licenseOf(t, dep.Module.Dir)
 			}
 			imported[name] = imported[name] || p.Module.Main
 		}
@@ -101,11 +101,11 @@ func TestDependenciesAreDocumented(t *testing.T) {
 	}
 
 	inBinary, inConsole, inTools := documented(t, "In the binary"), documented(t, "In the console"), documented(t, "For building and testing")
-	for name, licence := range linked {
-		if listed, ok := inBinary[name]; !ok && (imported[name] || licence == "MPL-2.0") {
-			t.Errorf("%s: %s (%s) is in the binary but not listed there", dependenciesPage, name, licence)
-		} else if ok && !strings.Contains(listed, licence) {
-			t.Errorf("%s: %s has %s, not%s", dependenciesPage, name, licence, listed)
+	for name, license := range linked {
+		if listed, ok := inBinary[name]; !ok && (imported[name] || license == "MPL-2.0") {
+			t.Errorf("%s: %s (%s) is in the binary but not listed there", dependenciesPage, name, license)
+		} else if ok && !strings.Contains(listed, license) {
+			t.Errorf("%s: %s has %s, not%s", dependenciesPage, name, license, listed)
 		}
 	}
 	for name := range inBinary {

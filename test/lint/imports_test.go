@@ -1,139 +1,107 @@
 package lint
 
 import (
+	"slices"
 	"strings"
 	"testing"
-
-	"golang.org/x/tools/go/packages"
 )
 
-// floors lists the packages from the top to the ground. A package imports only from lower floors, or from its own floor
-// where the floor is marked as one whose packages know each other. The first matching prefix counts.
-var floors = []struct {
-	name     string
-	packages []string
-	// mutual floors hold packages that may import each other.
-	mutual bool
-}{
-	{"command", []string{"cmd/", "test/", "bench", "web/openapi", "examples/experts"}, true},
-	{"shells", []string{"coordinator", "paramserver", "worker", "serve", "agent", "client", "sdk"}, false},
-	{"domain", []string{
-		"internal/explain/health", "internal/serve/sample",
-		"internal/security/rbac", "internal/security/vault", "coordinator/state", "coordinator/schedule", "internal/explain/timeline", "training",
-		"workflow", "drill", "model", "dataloader", "checkpoint", "earlier", "serve/traffic", "serve/feedback",
-		"internal/serve/auth", "serve/route", "internal/serve/discovery", "serve/measure",
-		"slurm",
-	}, true},
-	{"foundations", []string{"api/", "examples", "python", "web", "internal/blob", "internal/blob/cas", "internal/host/software", "internal/security/scope", "internal/control", "internal/test/memnet", "internal/fault/inject", "internal/telemetry", "internal/series", "internal/series/history", "internal/plugin", "internal/security/pki", "internal/security/enroll", "internal/transport", "internal/wording"}, true},
-	{"ground", []string{"internal/kernel", "internal/drift", "internal/kernel/random", "internal/edition", "internal/transport/shm", "internal/transport/wire", "internal/kernel/raw", "internal/sparse", "internal/apijson", "internal/datetime", "internal/formula", "internal/datetime/cron", "internal/test/allocs", "internal/host/portrange", "internal/host/uid", "internal/host/sandbox", "internal/security/redact", "internal/host/atomicfile", "internal/glob", "internal/shell", "internal/fault/planted", "internal/linkfail", "internal/fault", "test/lint"}, true},
+// An area is a group of packages with one responsibility. Its packages may import each other.
+type area struct {
+	name string
+	// packages are paths within the module. "a/..." includes subdirectories, and the longest match wins.
+	packages string
+	// imports are the other areas that it may import. They must come earlier in the list, which rules out cycles. Every
+	// area may import "base".
+	imports string
 }
 
-// crossings are the arrows between shells that the architecture allows, each with its reason.
-var crossings = map[[2]string]string{
-	{"worker", "paramserver"}: "workers push and pull through the server's own client",
-	{"worker", "serve"}:       "a model from elsewhere answers before it is exported, as it does when it is served",
-	{"coordinator", "serve"}:  "a model that MLflow's client registers answers before it is a version, as it does when it is served",
-	{"serve", "worker"}:       "a model that only its own program can compute is served by it",
-	{"coordinator", "client"}: "files that come over HTTP are stored as every client does it",
+// areas is the architecture, from the bottom up.
+var areas = []area{
+	// Libraries that do not depend on Weir's domain, the generated API and embedded files.
+	{"base", `api/... python web examples internal/apijson internal/datetime/... internal/drift internal/edition
+		internal/formula internal/glob internal/humanize internal/kernel/... internal/linkfail internal/runview
+		internal/shell internal/sparse internal/test/... internal/wording`, ""},
+	// Storage, the operating system, the network and security.
+	{"platform", `internal/blob/... internal/control internal/exitcode internal/fault/... internal/host/... internal/login
+		internal/plugin internal/security/... internal/series/... internal/telemetry internal/transport/...`, ""},
+
+	// The domain.
+	{"model", "model/... internal/model/onnxpb", "platform"},
+	{"data", "dataloader/...", "platform model"},
+	{"checkpoint", "checkpoint", "platform"},
+	{"training", "training/...", "platform model data"},
+	{"slurm", "internal/slurm/... slurm/batch", ""},
+	{"inference", `internal/serve/... serve/door serve/feedback serve/measure serve/protocol serve/queue serve/route
+		serve/traffic`, "platform model"},
+	{"workflow", "workflow/...", "model data training slurm inference"},
+	{"runtime", "internal/model/... internal/checkpoint/... internal/warmstart", "platform model data checkpoint training inference workflow"},
+	{"state", `coordinator/state coordinator/schedule/... coordinator/runs/... internal/explain/...
+		internal/slurm/format`, "platform model training slurm inference workflow"},
+
+	// Libraries for users' programs.
+	{"client", "client", "platform model data workflow"},
+	{"sdk", "sdk", "platform model data"},
+
+	// The processes. Only the coordinator's root package may import its API handlers.
+	{"paramserver", "paramserver", "platform model checkpoint training workflow runtime"},
+	{"worker", "worker/...", "platform model data checkpoint training workflow runtime paramserver"},
+	{"serve", "serve/...", "platform model data inference runtime"},
+	{"agent", "agent/...", "platform data slurm inference workflow runtime"},
+	{"consensus", `coordinator/internal/changefeed coordinator/internal/consensus/... coordinator/internal/fsm
+		coordinator/internal/keyring coordinator/internal/leader coordinator/internal/logarchive
+		coordinator/internal/metrics coordinator/internal/progress coordinator/internal/wait`, "platform model state"},
+	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform workflow state client"},
+	{"control", "coordinator/internal/... coordinator/backup coordinator/runlog", "platform model data checkpoint slurm inference workflow runtime state consensus http"},
+	{"service", "coordinator/internal/service/...", "platform model data training slurm inference workflow state consensus http control"},
+	{"coordinator", "coordinator", "platform state consensus http control service"},
+
+	{"cli", `cmd/... internal/bench internal/bootstrap internal/cli/... internal/devcluster
+		internal/drill/...`, "platform model data checkpoint training slurm inference workflow runtime state client paramserver worker serve agent http control coordinator"},
+	{"tools", "test/... training/sim web/notices web/openapi examples/experts", "platform training state sdk agent http"},
 }
 
-// pure packages decide and never act: what they reach of this module must not touch the world either.
-var pure = []string{
-	"workflow", "workflow/proposal", "drill",
-	"internal/security/rbac", "coordinator/state", "coordinator/schedule", "coordinator/schedule/trace", "coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard", "internal/explain/timeline", "internal/explain",
-	"training", "training/shard", "training/optim", "training/codec", "training/ledger",
-	"internal/explain/health",
-	"model",
-	"internal/serve/auth",
-	"internal/serve/sample",
-	"serve/measure",
-	"serve/protocol",
-	"serve/queue",
-	"serve/route",
-	"serve/traffic",
-	"slurm", "slurm/format",
-	"internal/linkfail",
-	"internal/drift", "coordinator/internal/driftsummary",
-	"internal/fault", "internal/kernel", "internal/kernel/random", "internal/apijson", "internal/datetime", "internal/formula", "internal/datetime/cron",
-}
-
-// worldly are the packages through which code touches the world.
-var worldly = []string{"net", "net/http", "os", "os/exec", "syscall", "log/slog", "log", "google.golang.org/grpc", "github.com/hashicorp/raft"}
-
-func floorOf(path string) int {
-	best, length := -1, -1
-	for i, floor := range floors {
-		for _, prefix := range floor.packages {
-			match := path == strings.TrimSuffix(prefix, "/") || strings.HasPrefix(path, strings.TrimSuffix(prefix, "/")+"/")
-			if match && len(prefix) > length {
-				best, length = i, len(prefix)
+// areaOf returns the index of the area that contains a package, or -1.
+func areaOf(path string) int {
+	index, longest := -1, 0
+	for i, a := range areas {
+		for pattern := range strings.FieldsSeq(a.packages) {
+			root, recursive := strings.CutSuffix(pattern, "/...")
+			if (path == root || recursive && strings.HasPrefix(path, root+"/")) && len(root) > longest {
+				index, longest = i, len(root)
 			}
 		}
 	}
-	return best
+	return index
 }
 
-func shellOf(path string) string {
-	name, _, _ := strings.Cut(path, "/")
-	return name
-}
-
-func TestImportsGoDownOnly(t *testing.T) {
+func TestImportsFollowTheArchitecture(t *testing.T) {
+	used := make(map[[2]string]bool)
 	for path, p := range load(t, 0, "...") {
-		from := floorOf(path)
+		from := areaOf(path)
 		if from < 0 {
-			t.Errorf("%s has no floor: add it to floors, or give it a home below a package that has one", path)
+			t.Errorf("%s belongs to no area; add it to the table", path)
 			continue
 		}
 		for imported := range p.Imports {
-			target, ok := strings.CutPrefix(imported, module)
-			if !ok {
+			target, ours := strings.CutPrefix(imported, module)
+			to := areaOf(target)
+			if !ours || to <= 0 || to == from {
 				continue
 			}
-			to := floorOf(target)
-			sameShell := shellOf(path) == shellOf(target)
-			_, crossing := crossings[[2]string{shellOf(path), shellOf(target)}]
-			if to > from || to == from && (floors[from].mutual || sameShell || crossing) {
-				continue
-			}
-			t.Errorf("%s (%s) imports %s (%s): imports go down only", path, floors[from].name, target, floors[max(to, 0)].name)
-		}
-	}
-}
-
-func TestPurePackagesDoNotTouchTheWorld(t *testing.T) {
-	ours := load(t, 0, "...")
-	for _, path := range pure {
-		p := ours[path]
-		if p == nil {
-			t.Errorf("pure package %s does not exist", path)
-			continue
-		}
-		for _, chain := range worldlyChains(ours, path, map[string]bool{}) {
-			t.Errorf("%s is pure but reaches the world: %s", path, chain)
-		}
-	}
-}
-
-// worldlyChains follows imports through this module. Generated code is passed over: messages and service stubs share a
-// package, and a message does nothing by itself.
-func worldlyChains(ours map[string]*packages.Package, path string, seen map[string]bool) []string {
-	if seen[path] || strings.HasPrefix(path, "api/") {
-		return nil
-	}
-	seen[path] = true
-	var chains []string
-	for imported := range ours[path].Imports {
-		for _, world := range worldly {
-			if imported == world {
-				chains = append(chains, path+" → "+imported)
-			}
-		}
-		if target, ok := strings.CutPrefix(imported, module); ok && ours[target] != nil {
-			for _, chain := range worldlyChains(ours, target, seen) {
-				chains = append(chains, path+" → "+chain)
+			used[[2]string{areas[from].name, areas[to].name}] = true
+			if to > from {
+				t.Errorf("%s imports %s, but area %s is above area %s", path, target, areas[to].name, areas[from].name)
+			} else if !slices.Contains(strings.Fields(areas[from].imports), areas[to].name) {
+				t.Errorf("%s imports %s, but area %s may not import area %s", path, target, areas[from].name, areas[to].name)
 			}
 		}
 	}
-	return chains
+	for _, a := range areas {
+		for name := range strings.FieldsSeq(a.imports) {
+			if !used[[2]string{a.name, name}] {
+				t.Errorf("area %s does not import area %s; remove the permission", a.name, name)
+			}
+		}
+	}
 }

@@ -2,6 +2,7 @@ package lint
 
 import (
 	"go/ast"
+	"go/parser"
 	"go/token"
 	"go/types"
 	"path/filepath"
@@ -12,10 +13,14 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// numeric packages make values that reach a parameter, a metric or a digest.
-var numeric = []string{"model", "model/onnx", "dataloader", "dataloader/synth", "training/shard", "training/optim", "training/codec", "internal/kernel", "internal/kernel/random", "internal/formula", "worker", "worker/internal/operator"}
+// numeric packages compute values that reach a parameter, a metric or a digest.
+var numeric = []string{
+	"model", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
+	"dataloader", "dataloader/synth", "dataloader/internal/tabular", "dataloader/internal/format/...",
+	"internal/formula", "internal/kernel", "internal/kernel/random",
+}
 
-// inexact functions differ between machines or versions of Go; internal/kernel has its own.
+// inexact functions differ between machines or versions of Go; internal/kernel has deterministic ones.
 var inexact = []string{
 	"Exp", "Exp2", "Expm1", "Log", "Log2", "Log10", "Log1p", "Pow", "Tanh", "Sinh", "Cosh", "Sin", "Cos", "Tan", "Sincos",
 	"Atan", "Atan2", "Asin", "Acos", "Cbrt", "Hypot", "Erf", "Erfc", "Gamma", "Lgamma",
@@ -25,21 +30,15 @@ var inexact = []string{
 // float64 results to float32, and replacing them would change the predictions of deployed models.
 var inexactPackages = []string{"model/onnx"}
 
-// exactFiles have products that feed sums without harm, each for its reason.
+// exactFiles are exempt from the rule, each for the given reason.
 var exactFiles = map[string]string{
 	"fma.go": "it multiplies float32 numbers in float64, which is exact, so that fusing changes nothing",
 }
 
-// TestNumericsAreExplicit finds products that feed a sum without a rounding of their own, which some compilers fuse and
-// others do not, and functions of package math whose last bits are nobody's promise.
+// TestNumericsAreExplicit finds products that are added without explicit rounding, which the compiler fuses on some
+// architectures, and calls of math functions whose last bits are not portable.
 func TestNumericsAreExplicit(t *testing.T) {
-	ours := load(t, packages.NeedSyntax|packages.NeedTypes|packages.NeedTypesInfo, slices.Clone(numeric)...)
-	for _, path := range numeric {
-		p := ours[path]
-		if p == nil {
-			t.Errorf("numeric package %s does not exist", path)
-			continue
-		}
+	for path, p := range load(t, packages.NeedSyntax|packages.NeedTypes|packages.NeedTypesInfo, numeric...) {
 		for _, file := range p.Syntax {
 			if exactFiles[filepath.Base(p.Fset.Position(file.Pos()).Filename)] != "" {
 				continue
@@ -112,3 +111,36 @@ func f(a, b, c float32, n int) float32 {
 		t.Errorf("found %d problems, want 3:\n%s", len(found), strings.Join(found, "\n"))
 	}
 }
+
+// problems returns the findings of numericProblem in the source of one file.
+func problems(t *testing.T, source string) []string {
+	t.Helper()
+	files := token.NewFileSet()
+	file, err := parser.ParseFile(files, "p.go", source, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
+	config := types.Config{Importer: importerFunc(func(path string) (*types.Package, error) {
+		list, err := packages.Load(&packages.Config{Mode: packages.NeedTypes}, path)
+		if err != nil {
+			return nil, err
+		}
+		return list[0].Types, nil
+	})}
+	if _, err := config.Check("p", files, []*ast.File{file}, info); err != nil {
+		t.Fatal(err)
+	}
+	var found []string
+	ast.Inspect(file, func(n ast.Node) bool {
+		if problem := numericProblem(info, n); problem != "" {
+			found = append(found, files.Position(n.Pos()).String()+": "+problem)
+		}
+		return true
+	})
+	return found
+}
+
+type importerFunc func(path string) (*types.Package, error)
+
+func (f importerFunc) Import(path string) (*types.Package, error) { return f(path) }

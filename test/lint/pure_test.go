@@ -1,0 +1,79 @@
+package lint
+
+import (
+	"go/ast"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+// pure packages make decisions and perform no I/O, so that they can be replayed and simulated. The rule extends to
+// everything that they import from this module.
+var pure = []string{
+	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
+	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
+	"coordinator/internal/driftsummary",
+	"training", "training/codec", "training/ledger", "training/optim", "training/server", "training/shard",
+	"training/worker",
+	"workflow", "workflow/proposal", "model",
+	"serve/measure", "serve/protocol", "serve/queue", "serve/route", "serve/traffic",
+	"internal/serve/auth", "internal/serve/sample",
+	"internal/datetime", "internal/datetime/cron", "internal/apijson", "internal/humanize", "internal/formula",
+	"internal/explain", "internal/explain/health", "internal/explain/timeline",
+	"internal/drift", "internal/drill", "internal/fault", "internal/linkfail", "internal/security/rbac",
+	"internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
+}
+
+var (
+	ioPackages = []string{
+		"net", "net/http", "os", "os/exec", "syscall", "log", "log/slog",
+		"google.golang.org/grpc", "github.com/hashicorp/raft",
+	}
+	clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTicker", "NewTimer"}
+)
+
+func TestPurePackagesPerformNoIO(t *testing.T) {
+	loaded := load(t, 0, "...")
+	for _, path := range pure {
+		for _, chain := range ioImports(loaded, path, map[string]bool{}) {
+			t.Errorf("%s is pure, but imports an I/O package: %s", path, chain)
+		}
+	}
+}
+
+// ioImports returns the import chains from path to ioPackages. It skips generated code, in which the messages share a
+// package with the gRPC stubs.
+func ioImports(loaded map[string]*packages.Package, path string, seen map[string]bool) (chains []string) {
+	if seen[path] || strings.HasPrefix(path, "api/") || loaded[path] == nil {
+		return nil
+	}
+	seen[path] = true
+	for imported := range loaded[path].Imports {
+		if slices.Contains(ioPackages, imported) {
+			chains = append(chains, path+" → "+imported)
+		} else if target, ours := strings.CutPrefix(imported, module); ours {
+			for _, chain := range ioImports(loaded, target, seen) {
+				chains = append(chains, path+" → "+chain)
+			}
+		}
+	}
+	return chains
+}
+
+func TestPurePackagesUseNoClock(t *testing.T) {
+	// Parts of a pure package that were split off are pure too.
+	for _, p := range load(t, packages.NeedSyntax, slices.Concat(pure, []string{"workflow/internal/..."})...) {
+		for _, file := range p.Syntax {
+			ast.Inspect(file, func(n ast.Node) bool {
+				if s, ok := n.(*ast.SelectorExpr); ok && slices.Contains(clockFunctions, s.Sel.Name) {
+					if x, ok := s.X.(*ast.Ident); ok && x.Name == "time" {
+						t.Errorf("%s: a pure package uses time.%s; take the time as an argument", p.Fset.Position(s.Pos()), s.Sel.Name)
+					}
+				}
+				return true
+			})
+		}
+	}
+}

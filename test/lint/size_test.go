@@ -1,0 +1,82 @@
+package lint
+
+import (
+	"bytes"
+	"go/ast"
+	"go/types"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+// Size limits, which apply to hand-written code outside tests.
+const (
+	maxFileLines    = 600
+	maxPackageLines = 7000 // without comments and blank lines
+	maxMethods      = 120
+	maxCommandLines = 1000 // of cmd/weir, which only calls internal/cli
+)
+
+// stateMachine is exempt from the package and method limits: every log entry can affect every part of the state.
+const stateMachine = "coordinator/state"
+
+func TestPackagesAreSmallAndDocumented(t *testing.T) {
+	for name, p := range load(t, packages.NeedSyntax, "...") {
+		if slices.Contains([]string{"util", "utils", "common", "helpers", "types"}, path.Base(name)) {
+			t.Errorf("%s: name the package after its responsibility", name)
+		}
+		documented, lines, methods := false, 0, make(map[string]int)
+		for _, file := range p.Syntax {
+			documented = documented || file.Doc != nil || strings.HasPrefix(name, "api/")
+			if ast.IsGenerated(file) {
+				continue
+			}
+			source := p.Fset.File(file.Pos())
+			if source.LineCount() > maxFileLines {
+				t.Errorf("%s has %d lines, the limit is %d", source.Name(), source.LineCount(), maxFileLines)
+			}
+			lines += countCodeLines(t, source.Name())
+			for _, declaration := range file.Decls {
+				if f, ok := declaration.(*ast.FuncDecl); ok && f.Recv != nil {
+					methods[strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*")]++
+				}
+			}
+		}
+		if !documented {
+			t.Errorf("%s has no package comment", name)
+		}
+		if name == stateMachine {
+			continue
+		}
+		limit := maxPackageLines
+		if strings.HasPrefix(name, "cmd/") {
+			limit = maxCommandLines
+		}
+		if lines > limit {
+			t.Errorf("%s has %d lines of code, the limit is %d", name, lines, limit)
+		}
+		for receiver, n := range methods {
+			if n > maxMethods {
+				t.Errorf("%s.%s has %d methods, the limit is %d", name, receiver, n, maxMethods)
+			}
+		}
+	}
+}
+
+func countCodeLines(t *testing.T, name string) (n int) {
+	t.Helper()
+	content, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range bytes.Lines(content) {
+		if line = bytes.TrimSpace(line); len(line) > 0 && !bytes.HasPrefix(line, []byte("//")) {
+			n++
+		}
+	}
+	return n
+}
