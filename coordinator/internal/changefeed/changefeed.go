@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	// minInterval is the least time between two bulletins, batchDelay that between a change and its bulletin: one act of a person is
-	// often several entries.
+	// minInterval is the minimum time between two updates. batchDelay is the delay between a change and its update,
+	// because one user action often produces several entries.
 	minInterval, batchDelay = 500 * time.Millisecond, 50 * time.Millisecond
-	// MaxRuns and maxProgressed bound what is in a bulletin.
+	// MaxRuns and maxProgressed limit the run summaries and progress reports in one update.
 	MaxRuns, maxProgressed = 32, 200
-	// maxBacklog is how far a watcher may stay behind. Beyond that it is told that it has missed something.
+	// maxBacklog is how many updates a subscriber may lag. Beyond that, it gets one update that invalidates everything.
 	maxBacklog = 16
 )
 
-// Feed tell all who watch a cluster what has changed. Each is written once, however many there are; without a watcher there is none.
+// Feed broadcasts cluster changes. Each update is built once for all subscribers, and not at all if there are none.
 type Feed struct {
 	mu          sync.Mutex // guards the fields below
 	subscribers int
 	next        pendingChanges
-	// progressed are the runs that have told how far they are, and were not in a bulletin since.
+	// progressed holds the runs whose reported progress has not been published yet.
 	progressed map[string]bool
-	// recent holds the last bulletins, and count says how many there were in all.
+	// recent holds the latest updates, and count is the total number published.
 	recent    []*weirv1.WatchChangesResponse
 	count     int
-	published chan struct{} // closed by the next bulletin
+	published chan struct{} // closed when the next update is published
 
-	wake chan struct{} // holds a token when there is something to tell
+	wake chan struct{} // signals pending changes
 }
 
-// pendingChanges collects what comes until the next bulletin: ids of runs, and names.
+// pendingChanges accumulates the run ids and resource names for the next update.
 type pendingChanges struct {
 	runs, nodes, deployments, models              map[string]bool
 	all, versions, schedules, queue, coordinators bool
@@ -60,28 +60,28 @@ func (c pendingChanges) empty() bool {
 	return len(c.runs)+len(c.nodes)+len(c.deployments)+len(c.models) == 0 && !c.all && !c.versions && !c.schedules && !c.queue && !c.coordinators
 }
 
-// update calls f to add to the next bulletin, if anybody watches.
-func (b *Feed) update(f func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.subscribers == 0 {
+// update calls f under the lock to record a change, unless there are no subscribers.
+func (f *Feed) update(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.subscribers == 0 {
 		return
 	}
-	f()
-	b.signal()
+	change()
+	f.signal()
 }
 
-func (b *Feed) signal() {
+func (f *Feed) signal() {
 	select {
-	case b.wake <- struct{}{}:
-	default: // it rings already
+	case f.wake <- struct{}{}:
+	default: // already signaled
 	}
 }
 
-// AddEntry notes what an entry has changed. Of the runs it takes those that did.
-func (b *Feed) AddEntry(entry *weirv1.Entry, changes state.Changes, didChange func(run string) bool) {
-	b.update(func() {
-		n := &b.next
+// AddEntry records the changes of a log entry. It includes only the runs for which didChange returns true.
+func (f *Feed) AddEntry(entry *weirv1.Entry, changes state.Changes, didChange func(run string) bool) {
+	f.update(func() {
+		n := &f.next
 		for id := range changes.Runs {
 			if didChange(id) {
 				n.runs[id] = true
@@ -103,99 +103,99 @@ func (b *Feed) AddEntry(entry *weirv1.Entry, changes state.Changes, didChange fu
 	})
 }
 
-// NoteProgress notes that a run has told how far it is.
-func (b *Feed) NoteProgress(run string) { b.update(func() { b.progressed[run] = true }) }
+// NoteProgress records that a run has reported progress.
+func (f *Feed) NoteProgress(run string) { f.update(func() { f.progressed[run] = true }) }
 
-// NoteRun notes a change of a run that the state does not know.
-func (b *Feed) NoteRun(id string) { b.update(func() { b.next.runs[id] = true }) }
+// NoteRun records a change to a run that is not part of the replicated state.
+func (f *Feed) NoteRun(id string) { f.update(func() { f.next.runs[id] = true }) }
 
-// NoteNode notes a change that the state does not know: one that is silent, or is heard again.
-func (b *Feed) NoteNode(name string) { b.update(func() { b.next.nodes[name] = true }) }
+// NoteNode records a change to a node that is not part of the replicated state, such as missed or resumed heartbeats.
+func (f *Feed) NoteNode(name string) { f.update(func() { f.next.nodes[name] = true }) }
 
-// NoteQueue notes that something waits for another reason.
-func (b *Feed) NoteQueue() { b.update(func() { b.next.queue = true }) }
+// NoteQueue records that a wait reason has changed.
+func (f *Feed) NoteQueue() { f.update(func() { f.next.queue = true }) }
 
-// NoteAll notes that anything may have changed.
-func (b *Feed) NoteAll() { b.update(func() { b.next.all = true }) }
+// NoteAll records that anything may have changed.
+func (f *Feed) NoteAll() { f.update(func() { f.next.all = true }) }
 
-// Source knows the runs that bulletins name.
+// Source provides the run data for updates.
 type Source interface {
-	// RunSummaries returns those of the runs that people want to see first.
+	// RunSummaries returns the summaries of the most relevant of the given runs.
 	RunSummaries(ids map[string]bool) []*weirv1.RunSummary
-	// RunProgress returns how far runs are.
+	// RunProgress returns the progress of the given runs.
 	RunProgress(ids []string) []*weirv1.RunProgress
 }
 
-// publish writes the next bulletin.
-func (b *Feed) publish(r Source) {
-	b.mu.Lock()
-	next := b.next
-	b.next = newPendingChanges()
+// publish builds the next update and wakes the subscribers.
+func (f *Feed) publish(r Source) {
+	f.mu.Lock()
+	next := f.next
+	f.next = newPendingChanges()
 	var progressed []string
-	for id := range b.progressed { // in random order: of very many, each has its turn
+	for id := range f.progressed { // Random order keeps any run from starving.
 		if len(progressed) == maxProgressed {
-			b.signal()
+			f.signal()
 			break
 		}
 		progressed = append(progressed, id)
-		delete(b.progressed, id)
+		delete(f.progressed, id)
 	}
-	b.mu.Unlock()
+	f.mu.Unlock()
 	if next.empty() && len(progressed) == 0 {
 		return
 	}
 	slices.Sort(progressed)
 	names := func(set map[string]bool) []string { return slices.Sorted(maps.Keys(set)) }
-	bulletin := &weirv1.WatchChangesResponse{
+	update := &weirv1.WatchChangesResponse{
 		All: next.all, Versions: next.versions, Schedules: next.schedules, Queue: next.queue, Coordinators: next.coordinators,
 		Runs: r.RunSummaries(next.runs), MoreRuns: len(next.runs) > MaxRuns, Progressed: r.RunProgress(progressed),
 		Nodes: names(next.nodes), Deployments: names(next.deployments), Models: names(next.models),
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.recent = append(b.recent, bulletin); len(b.recent) > maxBacklog {
-		b.recent = slices.Delete(b.recent, 0, 1)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.recent = append(f.recent, update); len(f.recent) > maxBacklog {
+		f.recent = slices.Delete(f.recent, 0, 1)
 	}
-	b.count++
-	close(b.published)
-	b.published = make(chan struct{})
+	f.count++
+	close(f.published)
+	f.published = make(chan struct{})
 }
 
-// Since returns the bulletins after the first n, and a channel that the next one closes.
-func (b *Feed) Since(n int) (news []*weirv1.WatchChangesResponse, count int, told <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.count-n > len(b.recent) {
-		return []*weirv1.WatchChangesResponse{{All: true}}, b.count, b.published
+// Since returns the updates after the first n, the total count, and a channel that is closed at the next update.
+func (f *Feed) Since(n int) (updates []*weirv1.WatchChangesResponse, count int, published <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.count-n > len(f.recent) {
+		return []*weirv1.WatchChangesResponse{{All: true}}, f.count, f.published
 	}
-	return slices.Clone(b.recent[len(b.recent)-(b.count-n):]), b.count, b.published
+	return slices.Clone(f.recent[len(f.recent)-(f.count-n):]), f.count, f.published
 }
 
-// Subscribe lets somebody watch. seen is what since wants first.
-func (b *Feed) Subscribe() (seen int, leave func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.subscribers++
-	return b.count, func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if b.subscribers--; b.subscribers == 0 {
-			b.recent, b.next = nil, newPendingChanges()
-			clear(b.progressed)
+// Subscribe adds a subscriber. Pass seen to the first call of Since.
+func (f *Feed) Subscribe() (seen int, unsubscribe func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.subscribers++
+	return f.count, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.subscribers--; f.subscribers == 0 {
+			f.recent, f.next = nil, newPendingChanges()
+			clear(f.progressed)
 		}
 	}
 }
 
-// Run issues bulletins until ctx ends.
-func (b *Feed) Run(ctx context.Context, r Source) {
+// Run publishes updates until ctx is canceled.
+func (f *Feed) Run(ctx context.Context, r Source) {
 	for last := time.Now(); ; last = time.Now() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-b.wake:
+		case <-f.wake:
 		}
 		wait.Until(ctx, nil, last.Add(minInterval))
 		wait.Until(ctx, nil, time.Now().Add(batchDelay))
-		b.publish(r)
+		f.publish(r)
 	}
 }

@@ -20,94 +20,94 @@ func runsChanged(ids ...string) state.Changes {
 	return changes
 }
 
-func each(string) bool { return true }
+func allRuns(string) bool { return true }
 
-// echo says of runs no more than their ids.
-type echo struct{}
+// stubSource returns summaries and progress that contain only run ids.
+type stubSource struct{}
 
-func (echo) RunSummaries(ids map[string]bool) (list []*weirv1.RunSummary) {
+func (stubSource) RunSummaries(ids map[string]bool) (list []*weirv1.RunSummary) {
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		list = append(list, &weirv1.RunSummary{Id: id})
 	}
 	return list
 }
 
-func (echo) RunProgress(ids []string) (list []*weirv1.RunProgress) {
+func (stubSource) RunProgress(ids []string) (list []*weirv1.RunProgress) {
 	for _, id := range ids {
 		list = append(list, &weirv1.RunProgress{Id: id})
 	}
 	return list
 }
 
-func TestABulletinGathersWhatComesTogether(t *testing.T) {
+func TestUpdatesAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := New()
-		b.AddEntry(nil, runsChanged("nobody watches"), each)
-		seen, leave := b.Subscribe()
-		defer leave()
-		go b.Run(t.Context(), echo{})
-		time.Sleep(time.Minute) // of the test's own clock
+		f := New()
+		f.AddEntry(nil, runsChanged("nobody watches"), allRuns)
+		seen, unsubscribe := f.Subscribe()
+		defer unsubscribe()
+		go f.Run(t.Context(), stubSource{})
+		time.Sleep(time.Minute) // fake clock
 
-		began := time.Now()
-		b.AddEntry(nil, runsChanged("a"), each)
-		b.AddEntry(&weirv1.Entry{Command: &weirv1.Entry_SetAlias{}}, runsChanged("b"), each)
-		b.NoteProgress("c")
-		_, _, told := b.Since(seen)
-		<-told
-		news, count, told := b.Since(seen)
-		if len(news) != 1 || len(news[0].Runs) != 2 || !news[0].Versions || len(news[0].Progressed) != 1 {
-			t.Fatalf("got %v", news)
+		start := time.Now()
+		f.AddEntry(nil, runsChanged("a"), allRuns)
+		f.AddEntry(&weirv1.Entry{Command: &weirv1.Entry_SetAlias{}}, runsChanged("b"), allRuns)
+		f.NoteProgress("c")
+		_, _, published := f.Since(seen)
+		<-published
+		updates, count, published := f.Since(seen)
+		if len(updates) != 1 || len(updates[0].Runs) != 2 || !updates[0].Versions || len(updates[0].Progressed) != 1 {
+			t.Fatalf("got %v", updates)
 		}
-		if waited := time.Since(began); waited > minInterval/2 {
-			t.Errorf("the first change after a quiet time was told after %v", waited)
+		if waited := time.Since(start); waited > minInterval/2 {
+			t.Errorf("the first change after an idle period was published after %v", waited)
 		}
-		b.AddEntry(nil, runsChanged("a"), each)
-		<-told
-		if waited := time.Since(began); waited < minInterval {
-			t.Errorf("the next bulletin came %v after the first change", waited)
+		f.AddEntry(nil, runsChanged("a"), allRuns)
+		<-published
+		if waited := time.Since(start); waited < minInterval {
+			t.Errorf("the second update came only %v after the first change", waited)
 		}
-		if news, _, _ := b.Since(count); len(news) != 1 || len(news[0].Runs) != 1 {
-			t.Errorf("got %v", news)
+		if updates, _, _ := f.Since(count); len(updates) != 1 || len(updates[0].Runs) != 1 {
+			t.Errorf("got %v", updates)
 		}
 	})
 }
 
-func TestWhoStaysBehindHearsThatSomethingWasMissed(t *testing.T) {
-	b := New()
-	seen, leave := b.Subscribe()
+func TestLaggingSubscriberGetsFullInvalidation(t *testing.T) {
+	f := New()
+	seen, unsubscribe := f.Subscribe()
 	for i := range maxBacklog {
-		b.AddEntry(nil, runsChanged(fmt.Sprint(i)), each)
-		b.publish(echo{})
+		f.AddEntry(nil, runsChanged(fmt.Sprint(i)), allRuns)
+		f.publish(stubSource{})
 	}
-	if news, _, _ := b.Since(seen); len(news) != maxBacklog || news[0].Runs[0].Id != "0" {
-		t.Errorf("got %v", news)
+	if updates, _, _ := f.Since(seen); len(updates) != maxBacklog || updates[0].Runs[0].Id != "0" {
+		t.Errorf("got %v", updates)
 	}
-	b.NoteProgress("a")
-	b.publish(echo{})
-	if news, count, _ := b.Since(seen); len(news) != 1 || !news[0].All || count != maxBacklog+1 {
-		t.Errorf("got %v", news)
+	f.NoteProgress("a")
+	f.publish(stubSource{})
+	if updates, count, _ := f.Since(seen); len(updates) != 1 || !updates[0].All || count != maxBacklog+1 {
+		t.Errorf("got %v", updates)
 	}
-	leave()
-	if len(b.recent) > 0 {
-		t.Error("bulletins are kept for nobody")
+	unsubscribe()
+	if len(f.recent) > 0 {
+		t.Error("updates are retained without subscribers")
 	}
 }
 
-func TestEachOfManyTrainingsHasItsTurn(t *testing.T) {
-	b := New()
-	_, leave := b.Subscribe()
-	defer leave()
+func TestProgressOfAllRunsIsEventuallyPublished(t *testing.T) {
+	f := New()
+	_, unsubscribe := f.Subscribe()
+	defer unsubscribe()
 	for i := range 2*maxProgressed + 1 {
-		b.NoteProgress(fmt.Sprint(i))
+		f.NoteProgress(fmt.Sprint(i))
 	}
-	told := make(map[string]bool)
+	published := make(map[string]bool)
 	for range 3 {
-		b.publish(echo{})
-		for _, run := range b.recent[len(b.recent)-1].Progressed {
-			told[run.Id] = true
+		f.publish(stubSource{})
+		for _, run := range f.recent[len(f.recent)-1].Progressed {
+			published[run.Id] = true
 		}
 	}
-	if len(told) != 2*maxProgressed+1 {
-		t.Errorf("%d of %d were told", len(told), 2*maxProgressed+1)
+	if len(published) != 2*maxProgressed+1 {
+		t.Errorf("%d of %d runs were published", len(published), 2*maxProgressed+1)
 	}
 }

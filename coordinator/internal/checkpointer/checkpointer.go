@@ -26,24 +26,24 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Committer collects what servers and workers report of a version, and commits it when it is whole. A new leader gets
-// the reports again, because nobody has had a receipt for them.
+// Committer collects the reports for each checkpoint and commits it once it is complete. Its state need not survive a
+// term: tasks resend unacknowledged reports to a new leader.
 type Committer struct {
 	term    *leader.Term
 	metrics *metrics.Metrics
-	wake    chan struct{} // holds a token when something was added
+	wake    chan struct{} // signals a new report
 
-	mu      sync.Mutex // guards pending and what it holds
-	pending map[checkpointName]*pendingCheckpoint
+	mu      sync.Mutex // guards pending and its values
+	pending map[checkpointID]*pendingCheckpoint
 }
 
 // New returns a committer without pending checkpoints.
 func New(t *leader.Term, m *metrics.Metrics) *Committer {
-	return &Committer{term: t, metrics: m, wake: make(chan struct{}, 1), pending: make(map[checkpointName]*pendingCheckpoint)}
+	return &Committer{term: t, metrics: m, wake: make(chan struct{}, 1), pending: make(map[checkpointID]*pendingCheckpoint)}
 }
 
-// checkpointName names the state of all partitions at one version.
-type checkpointName struct {
+// checkpointID identifies the state of all partitions at one training step.
+type checkpointID struct {
 	training string
 	lineage  uint32
 	version  uint64
@@ -52,11 +52,11 @@ type checkpointName struct {
 type pendingCheckpoint struct {
 	parts  map[uint32]checkpoint.Part
 	digest string
-	best   bool // by the validation data
-	// superseded are earlier reports of partitions with other chunks than those in parts. They have to hold the same state.
+	best   bool // best validation score so far
+	// superseded holds earlier reports whose chunks differ from those in parts. They must encode the same state.
 	superseded []checkpoint.Part
-	// contradiction is set when two reports of the same state differ.
-	contradiction string
+	// conflict describes a mismatch between two reports of the same state.
+	conflict string
 }
 
 // AddPart records the part of a checkpoint that a parameter server has written.
@@ -67,7 +67,7 @@ func (c *Committer) AddPart(report *weirv1.CheckpointPart) error {
 	}
 	c.add(report, func(p *pendingCheckpoint) {
 		if known, ok := p.parts[report.Partition]; ok && !known.Equal(part) {
-			if len(part.Marks) > 0 { // In the modes ssp and async a version has other bits where another copy has frozen it. None of its parts go together.
+			if len(part.Marks) > 0 { // In ssp and async mode, copies may capture different states for one version, so their parts cannot be mixed.
 				*p = pendingCheckpoint{parts: make(map[uint32]checkpoint.Part)}
 				return
 			}
@@ -82,150 +82,150 @@ func (c *Committer) AddPart(report *weirv1.CheckpointPart) error {
 func (c *Committer) AddDigest(report *weirv1.CheckpointDigest) {
 	c.add(report, func(p *pendingCheckpoint) {
 		if p.digest != "" && p.digest != report.ModelDigest {
-			p.contradiction = fmt.Sprintf("two workers computed different digests, %s and %s", p.digest, report.ModelDigest)
+			p.conflict = fmt.Sprintf("two workers computed different digests, %s and %s", p.digest, report.ModelDigest)
 		}
 		p.digest, p.best = report.ModelDigest, report.Best
 	})
 }
 
 func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
-	name := checkpointName{report.GetTraining(), report.GetLineage(), report.GetVersion()}
+	id := checkpointID{report.GetTraining(), report.GetLineage(), report.GetVersion()}
 	settled := false
-	c.term.View(func(m *state.Machine) { settled = m.CheckpointSettled(name.training, name.lineage, name.version) })
+	c.term.View(func(m *state.Machine) { settled = m.CheckpointSettled(id.training, id.lineage, id.version) })
 	if settled {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pending[name] == nil {
-		c.pending[name] = &pendingCheckpoint{parts: make(map[uint32]checkpoint.Part)}
+	if c.pending[id] == nil {
+		c.pending[id] = &pendingCheckpoint{parts: make(map[uint32]checkpoint.Part)}
 	}
-	f(c.pending[name])
+	f(c.pending[id])
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Run commits checkpoints until ctx ends.
+// Run commits checkpoints until ctx is canceled.
 func (c *Committer) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
-		again := time.Time{}
-		for _, name := range c.names() {
+		retryAt := time.Time{}
+		for _, id := range c.pendingIDs() {
 			var partitions uint32
 			var numerics string
 			settled := false
 			c.term.View(func(m *state.Machine) {
-				partitions, numerics = m.Training(name.training)
-				settled = m.CheckpointSettled(name.training, name.lineage, name.version)
+				partitions, numerics = m.Training(id.training)
+				settled = m.CheckpointSettled(id.training, id.lineage, id.version)
 			})
 			if settled {
-				c.forget(name)
+				c.remove(id)
 				continue
 			}
-			if err := c.advance(ctx, name, int(partitions), numerics); err != nil && ctx.Err() == nil {
-				c.term.Logger().Warn("checkpoint not committed yet", "training", name.training, "version", name.version, "error", err)
-				again = time.Now().Add(wait.RetryInterval)
+			if err := c.commitIfComplete(ctx, id, int(partitions), numerics); err != nil && ctx.Err() == nil {
+				c.term.Logger().Warn("checkpoint not committed yet", "training", id.training, "version", id.version, "error", err)
+				retryAt = time.Now().Add(wait.RetryInterval)
 			}
 		}
 		changed = c.wake
-		wait.Until(ctx, changed, again)
+		wait.Until(ctx, changed, retryAt)
 	}
 }
 
-// advance commits a checkpoint if it is whole.
-func (c *Committer) advance(ctx context.Context, name checkpointName, partitions int, numerics string) error {
-	if err := c.compareSuperseded(ctx, name); err != nil {
+// commitIfComplete commits a checkpoint if all its reports have arrived.
+func (c *Committer) commitIfComplete(ctx context.Context, id checkpointID, partitions int, numerics string) error {
+	if err := c.compareSuperseded(ctx, id); err != nil {
 		return err
 	}
-	manifest, contradiction := c.manifest(name, partitions, numerics)
-	if manifest == nil && contradiction == "" {
+	manifest, conflict := c.manifest(id, partitions, numerics)
+	if manifest == nil && conflict == "" {
 		return nil
 	}
-	return c.commit(ctx, name, manifest, contradiction)
+	return c.commit(ctx, id, manifest, conflict)
 }
 
-// compareSuperseded notes a contradiction if two reports of a partition hold different states.
-func (c *Committer) compareSuperseded(ctx context.Context, name checkpointName) error {
+// compareSuperseded records a conflict if two reports of a partition encode different states.
+func (c *Committer) compareSuperseded(ctx context.Context, id checkpointID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p := c.pending[name]; len(p.superseded) > 0; p.superseded = p.superseded[1:] {
-		rival := p.superseded[0]
-		part := p.parts[rival.Partition]
+	for p := c.pending[id]; len(p.superseded) > 0; p.superseded = p.superseded[1:] {
+		earlier := p.superseded[0]
+		part := p.parts[earlier.Partition]
 		c.mu.Unlock()
-		same, err := checkpoint.Same(ctx, c.term.Blobs(), name.training, rival, part)
+		same, err := checkpoint.Same(ctx, c.term.Blobs(), id.training, earlier, part)
 		c.mu.Lock()
-		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) { // Damage says nothing about a machine, and is noticed before use.
+		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) { // Corruption does not imply a faulty machine, and is detected before use.
 			return err
 		}
 		if err == nil && !same {
-			p.contradiction = fmt.Sprintf("two parameter servers hold different values for partition %d", rival.Partition)
+			p.conflict = fmt.Sprintf("two parameter servers hold different values for partition %d", earlier.Partition)
 		}
 	}
 	return nil
 }
 
-func (c *Committer) names() []checkpointName {
+func (c *Committer) pendingIDs() []checkpointID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Keys(c.pending))
 }
 
-func (c *Committer) forget(name checkpointName) {
+func (c *Committer) remove(id checkpointID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.pending, name)
+	delete(c.pending, id)
 }
 
-// manifest returns the table of contents of a checkpoint that is whole, else nil.
+// manifest returns the manifest of a checkpoint, or nil if it is incomplete or has a conflict.
 func (c *Committer) manifest(
-	name checkpointName, partitions int, numerics string,
-) (manifest *checkpoint.Manifest, contradiction string) {
+	id checkpointID, partitions int, numerics string,
+) (manifest *checkpoint.Manifest, conflict string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := c.pending[name]
-	if p.contradiction != "" {
-		return nil, p.contradiction
+	p := c.pending[id]
+	if p.conflict != "" {
+		return nil, p.conflict
 	}
 	if partitions == 0 || len(p.parts) != partitions || len(p.superseded) > 0 || p.digest == "" {
 		return nil, ""
 	}
 	return &checkpoint.Manifest{
-		Training: name.training, Lineage: name.lineage, Version: name.version,
+		Training: id.training, Lineage: id.lineage, Version: id.version,
 		ModelDigest: p.digest, Numerics: numerics, Created: time.Now().UTC(),
 		Parts: slices.Collect(maps.Values(p.parts)),
 	}, ""
 }
 
-// commit writes the manifest and makes it known; a contradiction stops the training instead.
+// commit writes the manifest and commits it to the state. On a conflict, it fails the training job instead.
 func (c *Committer) commit(
-	ctx context.Context, name checkpointName, manifest *checkpoint.Manifest, contradiction string,
+	ctx context.Context, id checkpointID, manifest *checkpoint.Manifest, conflict string,
 ) error {
 	var key string
-	if contradiction == "" {
+	if conflict == "" {
 		var err error
 		key, err = checkpoint.Commit(ctx, c.term.Blobs(), *manifest)
 		if errors.Is(err, checkpoint.ErrConflict) {
-			contradiction = err.Error()
+			conflict = err.Error()
 		} else if err != nil {
 			return err
 		}
-		c.term.Config().Faults.At(fault.ManifestWritten, name.version)
+		c.term.Config().Faults.At(fault.ManifestWritten, id.version)
 	}
-	knowsBest := c.term.Has(state.RuleBest)
+	tracksBest := c.term.Has(state.RuleBest)
 	c.mu.Lock()
-	best := knowsBest && c.pending[name].best
+	best := tracksBest && c.pending[id].best
 	c.mu.Unlock()
 	var entry weirv1.Entry
-	if contradiction != "" {
+	if conflict != "" {
 		entry.Command = &weirv1.Entry_TrainingFailure{TrainingFailure: &weirv1.TrainingFailure{
-			Training: name.training, Message: fmt.Sprintf("step %d: %s; a machine is computing incorrect results", name.version, contradiction),
+			Training: id.training, Message: fmt.Sprintf("step %d: %s; a machine is computing incorrect results", id.version, conflict),
 		}}
 	} else {
 		raw, stored := manifest.Sizes()
 		entry.Command = &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
-			Training: name.training, Lineage: name.lineage, Version: name.version, Manifest: key,
+			Training: id.training, Lineage: id.lineage, Version: id.version, Manifest: key,
 			ModelDigest: manifest.ModelDigest, RawBytes: uint64(raw), StoredBytes: uint64(stored),
 			Base: manifest.Base(), Best: best,
 		}}
@@ -234,17 +234,17 @@ func (c *Committer) commit(
 		return err
 	}
 	if committed := entry.GetCheckpoint(); committed != nil {
-		c.term.Config().Faults.At(fault.ManifestCommitted, name.version)
+		c.term.Config().Faults.At(fault.ManifestCommitted, id.version)
 		c.metrics.Checkpoints.Inc()
 		c.metrics.CheckpointBytes.WithLabelValues("raw").Add(float64(committed.RawBytes))
 		c.metrics.CheckpointBytes.WithLabelValues("stored").Add(float64(committed.StoredBytes))
 	}
-	c.forget(name)
+	c.remove(id)
 	return nil
 }
 
-// ReportDamage takes a checkpoint out of use that a server could not restore. What is whole in the store of this coordinator stays: then the
-// server's store is another one, or its disk could not be read for a moment, and the server ends with a message.
+// ReportDamage retires a checkpoint that a parameter server could not restore. A checkpoint that the coordinator finds
+// intact is kept: the server then uses a different store or had a transient read error, and exits with an error.
 func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.CheckpointDamage) error {
 	if !t.Has(state.RuleDamage) {
 		return nil
@@ -257,7 +257,7 @@ func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.Checkpoint
 	return err
 }
 
-// Report is what the reports for a checkpoint have in common.
+// Report identifies the checkpoint that a part or digest belongs to.
 type Report interface {
 	GetTraining() string
 	GetLineage() uint32

@@ -25,8 +25,8 @@ const (
 // notableUnknown is the share of unseen category values above which a column is reported.
 const notableUnknown = 0.05
 
-// restarts explains why an earlier alarm may be gone. The counts are in the memory of a serving process.
-const restarts = "Drift statistics and alerts are reset when a serving process restarts or the version moves to another process."
+// resetNote explains why an earlier alert may be gone: the counts live in the memory of a serving process.
+const resetNote = "Drift statistics and alerts are reset when a serving process restarts or the version moves to another process."
 
 // Of summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since is when
 // the count of its records began, or zero if that is unknown. imported is set for a model that Weir has not trained.
@@ -35,7 +35,7 @@ func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summar
 	case imported:
 		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data."
 	case v == nil || v.Records == 0 && v.MeasuredInputs == 0:
-		return NotMeasured, "Drift is not measured: no serving process has reported any records. " + restarts
+		return NotMeasured, "Drift is not measured: no serving process has reported any records. " + resetNote
 	}
 	findings, window := findings(v), ""
 	if !since.IsZero() {
@@ -50,7 +50,7 @@ func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summar
 		return NotMeasured, text + " Models that were trained with an earlier release have no baseline."
 	case v.DriftRecords < drift.MinRecords:
 		return TooFew, fmt.Sprintf("Too few records to measure drift: version %d has %d recent records%s. At least %d must reach the same serving process. %s",
-			v.Version, v.DriftRecords, window, drift.MinRecords, restarts)
+			v.Version, v.DriftRecords, window, drift.MinRecords, resetNote)
 	}
 	status = Drift
 	if len(findings) == 0 {

@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestOnlyMeasuredInputsAreAllClear(t *testing.T) {
+func TestStatusAndSummary(t *testing.T) {
 	type figures = weirv1.RecordFigures
 	drifted := func(psi float64) []*weirv1.InputDrift {
 		return []*weirv1.InputDrift{{Name: "age", Psi: psi, Detail: "missing"}}

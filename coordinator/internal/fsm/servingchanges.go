@@ -8,18 +8,18 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// ServingChanges collects what entries change of those who answer, for the one who makes routes of it.
+// ServingChanges accumulates the state changes that affect serving, from which package routing updates its table.
 type ServingChanges struct {
 	mu *sync.Mutex // guards the fields below
 	// All is set if everything may have changed.
 	All                        bool
-	Access                     bool // other people may ask than before
+	Access                     bool // access rules changed
 	Deployments, Models, Pools map[string]bool
-	// Exits says how processes have ended, by task id.
+	// Exits holds the exit status of serving processes, by task id.
 	Exits map[string]*weirv1.Exit
 }
 
-// FollowServing returns what collects from now on; it begins with everything. Who followed before hears no more.
+// FollowServing returns a new accumulator with All set. Any previous one stops receiving changes.
 func (s *Store) FollowServing() *ServingChanges {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -28,50 +28,50 @@ func (s *Store) FollowServing() *ServingChanges {
 	return s.serving
 }
 
-// invalidate begins anew with everything.
-func (n *ServingChanges) invalidate() {
-	if n == nil {
+// invalidate discards the accumulated changes and sets All.
+func (c *ServingChanges) invalidate() {
+	if c == nil {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.reset()
-	n.All = true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reset()
+	c.All = true
 }
 
-func (n *ServingChanges) reset() {
-	n.All, n.Access, n.Exits = false, false, make(map[string]*weirv1.Exit)
-	n.Deployments, n.Models, n.Pools = make(map[string]bool), make(map[string]bool), make(map[string]bool)
+func (c *ServingChanges) reset() {
+	c.All, c.Access, c.Exits = false, false, make(map[string]*weirv1.Exit)
+	c.Deployments, c.Models, c.Pools = make(map[string]bool), make(map[string]bool), make(map[string]bool)
 }
 
 // Add records the changes and events of one entry. It does nothing on a nil receiver.
-func (n *ServingChanges) Add(changes state.Changes, news []state.News) {
-	if n == nil {
+func (c *ServingChanges) Add(changes state.Changes, events []state.News) {
+	if c == nil {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.All {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.All {
 		return
 	}
-	n.Access = n.Access || changes.Access
-	maps.Copy(n.Deployments, changes.Deployments)
-	maps.Copy(n.Pools, changes.Pools)
-	for _, one := range news {
-		if one.Event.GetExit() != nil && state.OfDeployment(one.Event.TaskId) {
-			n.Exits[one.Event.TaskId] = one.Event.Exit
+	c.Access = c.Access || changes.Access
+	maps.Copy(c.Deployments, changes.Deployments)
+	maps.Copy(c.Pools, changes.Pools)
+	for _, event := range events {
+		if event.Event.GetExit() != nil && state.OfDeployment(event.Event.TaskId) {
+			c.Exits[event.Event.TaskId] = event.Event.Exit
 		}
 	}
 	for _, name := range changes.Models {
-		n.Models[name] = true
+		c.Models[name] = true
 	}
 }
 
-// Take returns what has come since the last call.
-func (n *ServingChanges) Take() ServingChanges {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	taken := ServingChanges{All: n.All, Access: n.Access, Deployments: n.Deployments, Models: n.Models, Pools: n.Pools, Exits: n.Exits}
-	n.reset()
+// Take returns and clears the changes since the last call.
+func (c *ServingChanges) Take() ServingChanges {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	taken := ServingChanges{All: c.All, Access: c.Access, Deployments: c.Deployments, Models: c.Models, Pools: c.Pools, Exits: c.Exits}
+	c.reset()
 	return taken
 }

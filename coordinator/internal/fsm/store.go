@@ -20,44 +20,44 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Store lets raft change the state machine and others read it.
+// Store guards the state machine, which Raft writes and all other goroutines read.
 type Store struct {
-	mu      sync.RWMutex // guards machine and newer
+	mu      sync.RWMutex // guards machine and errNewer
 	machine *state.Machine
-	// errNewer is set when a newer release has written what comes next. Nothing is applied or saved after that.
+	// errNewer is set on reading an entry or snapshot of a newer release. Nothing is applied or saved after that.
 	errNewer error
 
-	watching sync.Mutex // guards watched; taken after mu
-	// watched has a channel for each topic that somebody waits for; it is closed when that may have changed.
+	watchMu sync.Mutex // guards watched; acquired after mu
+	// watched has a channel for each topic with waiters, which is closed when the topic may have changed.
 	watched map[Topic]chan struct{}
 
-	serving *ServingChanges // guarded by mu; nil if nobody follows
+	serving *ServingChanges // guarded by mu; nil until FollowServing is called
 
 	queueFeed *state.Feed // guarded by mu; nil unless this coordinator leads
 
 	feed *changefeed.Feed
 
-	faults *fault.Plan // nil for none
+	faults *fault.Plan // may be nil
 
-	stopped      chan struct{} // closed when newer is set
-	formatRaised chan struct{} // holds a token when the format in force has been raised
+	stopped      chan struct{} // closed when errNewer is set
+	formatRaised chan struct{} // signals that the state format was raised
 }
 
-// Topic is a part of the state for whose changes somebody waits. So a thousand runs with a watcher each cost no more than a thousand looks
-// into a map, and an entry wakes only whom it concerns.
+// Topic is a part of the state that can be watched. An entry wakes only the watchers of the topics that it affects, at
+// the cost of one map lookup each, so thousands of watchers are cheap.
 type Topic struct{ kind, name string }
 
 var (
 	TopicAll         = Topic{kind: "anything"}
-	TopicCapacity    = Topic{kind: "room"} // processes that wait, and what nodes have free
+	TopicCapacity    = Topic{kind: "room"} // waiting tasks and free node capacity
 	TopicMembers     = Topic{kind: "members"}
 	TopicDeployments = Topic{kind: "deployments"}
-	TopicServing     = Topic{kind: "serving"} // what FollowServing tells of
+	TopicServing     = Topic{kind: "serving"} // the changes in ServingChanges
 	TopicSchedules   = Topic{kind: "schedules"}
 	TopicChildren    = Topic{kind: "children"}
 	TopicTimeouts    = Topic{kind: "times"}
-	TopicDeploySteps = Topic{kind: "questions"} // of deploy steps
-	TopicAccess      = Topic{kind: "access"}    // who may come in
+	TopicDeploySteps = Topic{kind: "questions"} // deploy steps that wait for the leader
+	TopicAccess      = Topic{kind: "access"}    // users, tokens and trust
 )
 
 // RunTopic returns the topic of one run.
@@ -66,7 +66,7 @@ func RunTopic(id string) Topic { return Topic{"run", id} }
 // NodeTopic returns the topic of the tasks that should run on a node.
 func NodeTopic(name string) Topic { return Topic{"node", name} }
 
-// TaskTopic is that of the run, the deployment or the pool to which a task belongs.
+// TaskTopic returns the topic of the run, deployment or pool that a task belongs to.
 func TaskTopic(id string) Topic {
 	run, rest, _ := strings.Cut(id, "/")
 	if state.OfDeployment(id) {
@@ -84,31 +84,31 @@ func New(feed *changefeed.Feed, faults *fault.Plan) *Store {
 	}
 }
 
-// View calls f with the state, which f must neither change nor keep.
+// View calls f with the state under the read lock. f must not modify or retain it.
 func (s *Store) View(f func(m *state.Machine)) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	f(s.machine)
 }
 
-// Watch is view for those who wait: the channel is closed when the topic may have changed since.
-func (s *Store) Watch(about Topic, f func(m *state.Machine)) (changed <-chan struct{}) {
+// Watch is like View, and also returns a channel that is closed when the topic may have changed since f ran.
+func (s *Store) Watch(topic Topic, f func(m *state.Machine)) (changed <-chan struct{}) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	f(s.machine)
-	s.watching.Lock()
-	defer s.watching.Unlock()
-	if s.watched[about] == nil {
-		s.watched[about] = make(chan struct{})
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
+	if s.watched[topic] == nil {
+		s.watched[topic] = make(chan struct{})
 	}
-	return s.watched[about]
+	return s.watched[topic]
 }
 
-// notify wakes those whom the last entry concerns. The caller holds mu.
-func (s *Store) notify(entry *weirv1.Entry, news []state.News) {
+// notify wakes the watchers that the last entry affects. The caller holds mu.
+func (s *Store) notify(entry *weirv1.Entry, events []state.News) {
 	changes := s.machine.Changes()
-	s.watching.Lock()
-	defer s.watching.Unlock()
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
 	s.wake(TopicAll)
 	didChange := func(run string) bool {
 		revision := s.machine.Revision(run)
@@ -128,28 +128,28 @@ func (s *Store) notify(entry *weirv1.Entry, news []state.News) {
 	for name := range changes.Pools {
 		s.wake(Topic{"pool", name})
 	}
-	s.serving.Add(changes, news)
+	s.serving.Add(changes, events)
 	s.queueFeed.Note(changes)
 	s.feed.AddEntry(entry, changes, didChange)
 	_, added := entry.GetCommand().(*weirv1.Entry_Coordinators)
 	_, removed := entry.GetCommand().(*weirv1.Entry_RemoveCoordinator)
-	for about, changed := range map[Topic]bool{
+	for topic, changed := range map[Topic]bool{
 		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Room,
 		TopicServing:  changes.Access || len(changes.Deployments)+len(changes.Pools)+len(changes.Models) > 0,
 		TopicChildren: changes.Children, TopicTimeouts: changes.Times, TopicDeploySteps: changes.Questions || len(changes.Models) > 0, TopicMembers: added || removed,
 		TopicAccess: changes.Access,
 	} {
 		if changed {
-			s.wake(about)
+			s.wake(topic)
 		}
 	}
 }
 
-// wake wakes those who wait for a topic. The caller holds watching.
-func (s *Store) wake(about Topic) {
-	if changed := s.watched[about]; changed != nil {
+// wake wakes the watchers of a topic. The caller holds watchMu.
+func (s *Store) wake(topic Topic) {
+	if changed := s.watched[topic]; changed != nil {
 		close(changed)
-		delete(s.watched, about)
+		delete(s.watched, topic)
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *Store) wake(about Topic) {
 func (s *Store) Apply(log *raft.Log) any {
 	entry := new(weirv1.Entry)
 	if err := proto.Unmarshal(log.Data, entry); err != nil {
-		entry = nil // refused by the machine, which counts it all the same
+		entry = nil // The machine rejects it, but still advances its index.
 	}
 	s.faults.At(fault.EntryCommitted, log.Index)
 	defer s.faults.At(fault.EntryApplied, log.Index)
@@ -173,24 +173,24 @@ func (s *Store) Apply(log *raft.Log) any {
 	return result
 }
 
-// checkFormat draws the conclusions from a change of format, or from one that this program does not know. The caller holds mu.
+// checkFormat signals a raised state format, and stops the store on an unknown one. The caller holds mu.
 func (s *Store) checkFormat(before uint32, err error) {
 	if errors.Is(err, state.ErrNewer) && s.errNewer == nil {
 		s.errNewer = err
 		close(s.stopped)
 	}
 	if s.machine.Format() > before {
-		s.watching.Lock()
+		s.watchMu.Lock()
 		s.wake(TopicServing)
-		s.watching.Unlock()
+		s.watchMu.Unlock()
 		select {
 		case s.formatRaised <- struct{}{}:
-		default: // told already
+		default: // already signaled
 		}
 	}
 }
 
-// Snapshot implements raft.FSM. Entries are applied while it is written.
+// Snapshot implements raft.FSM. Entries can be applied while the snapshot is written.
 func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,26 +209,26 @@ func (s *Store) Freeze() (frozen *state.Frozen, err error) {
 
 // Restore implements raft.FSM.
 func (s *Store) Restore(r io.ReadCloser) error {
-	defer r.Close() // was only read
+	defer r.Close() // read only
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.machine.Format()
 	if s.machine.Index() == 0 {
-		before = state.Format // nothing older lies on the disk
+		before = state.Format // At startup there is no older format on disk to replace.
 	}
 	err := s.machine.Restore(r)
 	s.serving.invalidate()
 	s.feed.NoteAll()
 	s.checkFormat(before, err)
-	s.watching.Lock()
-	defer s.watching.Unlock()
-	for about := range s.watched {
-		s.wake(about)
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
+	for topic := range s.watched {
+		s.wake(topic)
 	}
 	return err
 }
 
-// Snapshot is a state that is being written.
+// Snapshot implements raft.FSMSnapshot for a frozen state.
 type Snapshot struct {
 	*state.Frozen
 	faults *fault.Plan
@@ -245,14 +245,14 @@ func (s Snapshot) Persist(sink raft.SnapshotSink) error {
 
 func (Snapshot) Release() {}
 
-// NewerError returns why this program cannot read on, or nil.
+// NewerError returns the error that stopped the store at data of a newer release, or nil.
 func (s *Store) NewerError() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.errNewer
 }
 
-// FollowQueue returns a feed that hears of every entry until stop is called. Its reader holds the lock of view.
+// FollowQueue returns a feed that records every entry until stop is called. Read it only inside View or Watch.
 func (s *Store) FollowQueue() (feed *state.Feed, stop func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,26 +264,26 @@ func (s *Store) FollowQueue() (feed *state.Feed, stop func()) {
 	}
 }
 
-// Wake wakes those who wait for a topic, although nothing has changed.
-func (s *Store) Wake(about Topic) {
-	s.watching.Lock()
-	defer s.watching.Unlock()
-	s.wake(about)
+// Wake wakes the watchers of a topic without a state change.
+func (s *Store) Wake(topic Topic) {
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
+	s.wake(topic)
 }
 
-// Format returns the format in force.
+// Format returns the current state format.
 func (s *Store) Format() (format uint32) {
 	s.View(func(m *state.Machine) { format = m.Format() })
 	return format
 }
 
-// Has reports whether a rule is in force. Ask before you propose what came with it: older coordinators would not understand.
+// Has reports whether a rule is in effect. Check it before proposing an entry that older coordinators cannot apply.
 func (s *Store) Has(rule state.Rule) (has bool) {
 	s.View(func(m *state.Machine) { has = m.Has(rule) })
 	return has
 }
 
-// Coordinators returns who the state says the coordinators are.
+// Coordinators returns the cluster members according to the state.
 func (s *Store) Coordinators() (members []*weirv1.Coordinator) {
 	s.View(func(m *state.Machine) { members = m.Coordinators() })
 	return members

@@ -16,8 +16,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// Coordinators have snapshots of different age, so they read different tails of one log. This one was written by the first release.
-func TestEveryTailOfTheLogGivesTheSameState(t *testing.T) {
+// Coordinators hold snapshots of different ages, so they replay different suffixes of one log. The log in this test was
+// written by the first release.
+func TestReplayFromAnySnapshotYieldsSameState(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log.db")
 	copyFile(t, "../../../test/cluster/testdata/format-1/coordinator/log.db", name)
 	bolt, err := raftboltdb.NewBoltStore(name)
@@ -42,13 +43,13 @@ func TestEveryTailOfTheLogGivesTheSameState(t *testing.T) {
 	if len(entries) < 10 {
 		t.Fatalf("the log has only %d entries", len(entries))
 	}
-	whole := New(changefeed.New(), nil)
+	full := New(changefeed.New(), nil)
 	var snapshots [][]byte
 	for _, entry := range entries {
-		snapshots = append(snapshots, encoded(t, whole))
-		whole.Apply(entry)
+		snapshots = append(snapshots, encoded(t, full))
+		full.Apply(entry)
 	}
-	want := encoded(t, whole)
+	want := encoded(t, full)
 	for cut, content := range snapshots {
 		s := New(changefeed.New(), nil)
 		if err := s.Restore(io.NopCloser(bytes.NewReader(content))); err != nil {
@@ -58,7 +59,7 @@ func TestEveryTailOfTheLogGivesTheSameState(t *testing.T) {
 			s.Apply(entry)
 		}
 		if !bytes.Equal(encoded(t, s), want) {
-			t.Errorf("cut before entry %d, the log gives another state", entries[cut].Index)
+			t.Errorf("restoring a snapshot taken before entry %d yields a different state", entries[cut].Index)
 		}
 	}
 }
@@ -116,7 +117,7 @@ func TestWatchersWakeForTheirRun(t *testing.T) {
 	select {
 	case <-b:
 	default:
-		t.Error("the watcher of B sleeps on")
+		t.Error("the watcher of B did not wake up")
 	}
 	select {
 	case <-a:

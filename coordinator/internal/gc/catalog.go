@@ -22,7 +22,7 @@ const releasedFor = 30 * 24 * time.Hour
 // catalog is what the cluster retained when a pass began.
 type catalog struct {
 	runs     map[string]run // by id
-	numbered map[uint64]run
+	byNumber map[uint64]run
 	// lastRun is the highest run number that has been assigned.
 	lastRun uint64
 	// firstRun is when the oldest known run was submitted. Older keys may be those of an earlier cluster that is yet to
@@ -31,7 +31,7 @@ type catalog struct {
 	// These map to teams: models by directory, and deployments by name.
 	models, deployments map[string]string
 	pools               map[string]bool
-	// encoded is the whole state, for finding references wherever they are.
+	// encoded is the serialized state, which is searched for references in any field.
 	encoded []byte
 	// incomplete is why a part of the archive could not be read.
 	incomplete error
@@ -61,7 +61,7 @@ func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 // readCatalog also adds the references of everything retained to g.
 func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g *graph, now time.Time) (*catalog, error) {
 	c := &catalog{
-		runs: make(map[string]run), numbered: make(map[uint64]run), lastRun: s.LastRunNumber, firstRun: now,
+		runs: make(map[string]run), byNumber: make(map[uint64]run), lastRun: s.LastRunNumber, firstRun: now,
 		models: make(map[string]string), deployments: make(map[string]string), pools: make(map[string]bool),
 		sizes: newRunSizes(),
 	}
@@ -72,7 +72,7 @@ func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g
 	for _, id := range s.Archive.GetSpared() {
 		spared[id] = true
 	}
-	// The newest mention of a run is the one that counts.
+	// The newest record of a run wins.
 	c.incomplete = cluster.ScanArchive(ctx, s.Archive, func(batch *weirv1.RunBatch) error {
 		for _, removed := range batch.Removed {
 			c.add(removed.Id, removed.Number, "", purged)
@@ -106,7 +106,7 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 		return err
 	}
 	g.addText(c.encoded, label{strength: live})
-	// The rest attributes to teams what is protected by now.
+	// Everything is now protected. The rest only attributes objects to teams.
 	own := func(message proto.Message, team string) {
 		err = cmp.Or(err, g.addMessage(message, label{teamName(team), live}))
 	}
@@ -162,11 +162,11 @@ func (c *catalog) add(id string, number uint64, team string, status runStatus) (
 	}
 	r := run{number: number, team: unique.Make(team), status: status}
 	c.runs[id] = r
-	if c.numbered[number].status == unknown {
-		c.numbered[number] = r
+	if c.byNumber[number].status == unknown {
+		c.byNumber[number] = r
 	}
 	return true
 }
 
-// mentions reports whether any field of the state contains a text.
+// mentions reports whether any field of the state contains a string.
 func (c *catalog) mentions(text string) bool { return bytes.Contains(c.encoded, []byte(text)) }

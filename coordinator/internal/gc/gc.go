@@ -29,18 +29,18 @@ import (
 )
 
 const (
-	// MinAge is how long every key is kept after its last write. Touching may leave a time up to a day behind.
+	// MinAge is how long every key is kept after its last write. A touched key's timestamp may lag by up to a day.
 	MinAge = 3 * 24 * time.Hour
-	// pruneEvery is the interval between automatic passes that delete.
-	pruneEvery = 6 * time.Hour
-	// measureEvery is the shortest interval between measurements while a quota is set. A slow store is measured less
+	// pruneInterval is the interval between automatic passes that delete.
+	pruneInterval = 6 * time.Hour
+	// measureInterval is the shortest interval between measurements while a quota is set. A slow store is measured less
 	// often, so that measuring takes at most a tenth of the time.
-	measureEvery = time.Minute
+	measureInterval = time.Minute
 	// unclaimedFor is how long a result waits for the retry of a call that timed out.
 	unclaimedFor = 10 * time.Second
 )
 
-// Cluster is what a pass needs to know of the cluster, for all teams.
+// Cluster provides the cluster-wide state that a pass needs.
 type Cluster interface {
 	// State returns a copy of the replicated state that is no older than the call.
 	State(ctx context.Context) (*weirv1.ClusterState, error)
@@ -65,14 +65,14 @@ const (
 	numModes
 )
 
-// Collector makes one pass at a time. Passes outlive the calls that ask for them, because clients give up on a call
-// after a few seconds and repeat it, and a large store takes longer than that.
+// Collector runs one pass at a time. Passes outlive the calls that request them, because clients time out and retry
+// after a few seconds, and a large store takes longer than that.
 type Collector struct {
 	store   blob.Store
 	cluster Cluster
 	keep    time.Duration
 	logger  *slog.Logger
-	wake    chan struct{} // holds a token when a job is waiting
+	wake    chan struct{} // signals a pending job
 	graph   *graph        // of the last pass; only Run uses it
 	sources Sources
 
@@ -81,13 +81,13 @@ type Collector struct {
 	latest *Report
 }
 
-// job is a pass that has been asked for.
+// job is a requested pass.
 type job struct {
 	done   chan struct{}
 	report *Report
 	err    error
 	ended  time.Time // zero until done is closed
-	// unclaimed is set while the last caller to leave did so without the result.
+	// unclaimed is set if the last caller returned without the result.
 	unclaimed bool
 }
 
@@ -97,9 +97,9 @@ func New(store blob.Store, cluster Cluster, keep time.Duration, logger *slog.Log
 	return &Collector{store: store, cluster: cluster, keep: keep, logger: logger, wake: make(chan struct{}, 1)}
 }
 
-// Run makes the requested and the periodic passes until ctx ends.
+// Run executes the requested and periodic passes until ctx is canceled.
 func (c *Collector) Run(ctx context.Context) {
-	prune, measure := time.NewTicker(pruneEvery), time.NewTimer(0)
+	prune, measure := time.NewTicker(pruneInterval), time.NewTimer(0)
 	defer prune.Stop()
 	defer measure.Stop()
 	for {
@@ -109,7 +109,7 @@ func (c *Collector) Run(ctx context.Context) {
 		case <-prune.C:
 			c.request(Prune)
 		case <-measure.C:
-			measure.Reset(measureEvery)
+			measure.Reset(measureInterval)
 			if last := c.Latest(); len(c.cluster.Quotas()) > 0 && (last == nil || time.Since(last.Started) >= 10*last.Took) {
 				c.request(Measure)
 			}
@@ -132,7 +132,7 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	report, err := c.pass(ctx, mode)
 	switch {
 	case ctx.Err() != nil:
-		return // The callers' contexts end with the same term.
+		return // The term is over, which also cancels the callers' contexts.
 	case err != nil:
 		c.logger.Warn("scan of the blob store failed", "error", err)
 	case report.Incomplete != nil:
@@ -148,7 +148,7 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	close(j.done)
 }
 
-// request returns the job that is under way, or starts one.
+// request returns the job in progress, or starts one.
 func (c *Collector) request(mode Mode) *job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,8 +178,8 @@ var ErrUnavailable = errors.New("does not respond")
 // probeTimeout is shorter than the five seconds after which a client repeats a call.
 const probeTimeout = 3 * time.Second
 
-// Do returns the report of a pass, which the caller must not change. It joins a pass that is under way. It probes the
-// store while it waits, and returns ErrUnavailable long before the pass itself would give up.
+// Do returns the report of a pass, which the caller must not modify. It joins a pass in progress. It probes the store
+// while it waits, and returns ErrUnavailable long before the pass would time out.
 func (c *Collector) Do(ctx context.Context, mode Mode) (*Report, error) {
 	if err := Probe(ctx, c.store); err != nil {
 		return nil, err

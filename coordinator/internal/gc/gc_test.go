@@ -26,8 +26,8 @@ const (
 	keep = 30 * day
 )
 
-// world is a cluster whose state and archive a test writes by hand.
-type world struct {
+// fakeCluster implements Cluster with a state and an archive that the test sets directly.
+type fakeCluster struct {
 	t     testing.TB
 	store blob.Store
 	*Collector
@@ -37,26 +37,26 @@ type world struct {
 	lost, notDurable error
 }
 
-// newWorld returns a cluster with one run in its state, number 1.
-func newWorld(t testing.TB, url string) *world {
+// newFakeCluster returns a cluster with one run in its state, number 1.
+func newFakeCluster(t testing.TB, url string) *fakeCluster {
 	store, err := blob.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	w := &world{t: t, store: store, state: &weirv1.ClusterState{LastRunNumber: 100, Archive: new(weirv1.RunArchive)}}
+	w := &fakeCluster{t: t, store: store, state: &weirv1.ClusterState{LastRunNumber: 100, Archive: new(weirv1.RunArchive)}}
 	w.state.Runs = append(w.state.Runs, runOf(1, ""))
 	w.Collector = New(store, w, keep, slog.New(slog.DiscardHandler))
 	return w
 }
 
-func (w *world) State(context.Context) (*weirv1.ClusterState, error) {
+func (w *fakeCluster) State(context.Context) (*weirv1.ClusterState, error) {
 	return proto.CloneOf(w.state), nil
 }
-func (w *world) AwaitDurable(context.Context) error { return w.notDurable }
-func (w *world) Quotas() map[string]uint64          { return w.state.Store.GetQuotas() }
+func (w *fakeCluster) AwaitDurable(context.Context) error { return w.notDurable }
+func (w *fakeCluster) Quotas() map[string]uint64          { return w.state.Store.GetQuotas() }
 
-func (w *world) ScanArchive(_ context.Context, _ *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
+func (w *fakeCluster) ScanArchive(_ context.Context, _ *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
 	for _, batch := range slices.Backward(w.batches) {
 		if err := visit(batch); err != nil {
 			return err
@@ -74,11 +74,11 @@ func runOf(number uint64, team string, digests ...string) *weirv1.Run {
 	}
 }
 
-func (w *world) archive(run *weirv1.Run) {
+func (w *fakeCluster) archive(run *weirv1.Run) {
 	w.batches = append(w.batches, &weirv1.RunBatch{Records: []*weirv1.RunRecord{{Run: run}}})
 }
 
-func (w *world) remove(run *weirv1.Run) {
+func (w *fakeCluster) remove(run *weirv1.Run) {
 	tombstone, err := Tombstone(w.t.Context(), w.store, run)
 	if err != nil {
 		w.t.Fatal(err)
@@ -87,20 +87,20 @@ func (w *world) remove(run *weirv1.Run) {
 	w.batches = append(w.batches, &weirv1.RunBatch{Removed: []*weirv1.RemovedRun{tombstone}})
 }
 
-func (w *world) write(key, content string) {
+func (w *fakeCluster) write(key, content string) {
 	if err := w.store.PutUnsynced(w.t.Context(), key, []byte(content)); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 // put stores incompressible content.
-func (w *world) put(seed byte, size int, needs ...string) string {
+func (w *fakeCluster) put(seed byte, size int, needs ...string) string {
 	content := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{seed}).Read(content)
 	return w.putContent(content, needs...)
 }
 
-func (w *world) putContent(content []byte, needs ...string) string {
+func (w *fakeCluster) putContent(content []byte, needs ...string) string {
 	ref, err := cas.In(w.store).Put(w.t.Context(), content, needs...)
 	if err != nil {
 		w.t.Fatal(err)
@@ -108,7 +108,7 @@ func (w *world) putContent(content []byte, needs ...string) string {
 	return ref.Digest
 }
 
-func (w *world) run(mode Mode) *Report {
+func (w *fakeCluster) run(mode Mode) *Report {
 	w.t.Helper()
 	report, err := w.pass(w.t.Context(), mode)
 	if err != nil {
@@ -117,13 +117,13 @@ func (w *world) run(mode Mode) *Report {
 	return report
 }
 
-func (w *world) has(key string) bool {
+func (w *fakeCluster) has(key string) bool {
 	_, err := blob.Stat(w.t.Context(), w.store, key)
 	return err == nil
 }
 
-// want checks that objects are whole, or gone.
-func (w *world) want(kept bool, digests map[string]string) {
+// checkKept checks that objects are intact if kept is set, and deleted otherwise.
+func (w *fakeCluster) checkKept(kept bool, digests map[string]string) {
 	w.t.Helper()
 	for name, digest := range digests {
 		if err := cas.In(w.store).Verify(w.t.Context(), digest); kept && err != nil {
@@ -136,7 +136,7 @@ func (w *world) want(kept bool, digests map[string]string) {
 
 func TestEveryPrefixHasARule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		earlierCluster := "points/" + runID(50) + "/train/1"
 		w.write(earlierCluster, "x")
 		time.Sleep(time.Hour)
@@ -197,7 +197,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 func TestObjectsStayWhileReferenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const small, large, chunked = 100, smallBytes + 1, cas.ChunkBytes + 100
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		kept := map[string]string{
 			"state": w.put(1, chunked), "archived run": w.put(2, large), "record of an expired run": w.put(3, small),
 			"spared run": w.put(4, large), "artifact": w.put(5, large), "needed by a value": w.put(6, small),
@@ -206,7 +206,7 @@ func TestObjectsStayWhileReferenced(t *testing.T) {
 		}
 		deleted := map[string]string{
 			"small": w.put(20, small), "large": w.put(21, large), "chunked": w.put(22, chunked), "file of an expired run": w.put(23, large),
-			// If the list stayed, a client would take the file for stored and not upload it again.
+			// If the list survived, a client would consider the file stored and not upload it again.
 			"chunked file of an expired run": w.put(24, chunked),
 		}
 		value := w.putContent([]byte(`{"network":"`+kept["named in a value"]+`"}`), kept["needed by a value"])
@@ -231,14 +231,14 @@ func TestObjectsStayWhileReferenced(t *testing.T) {
 		if report := w.run(Prune); report.GarbageObjects != 9 || found != 9 { // A chunked file is a list and two chunks.
 			t.Errorf("found %d and deleted %d objects, want 9", found, report.GarbageObjects)
 		}
-		w.want(true, kept)
-		w.want(false, deleted)
+		w.checkKept(true, kept)
+		w.checkKept(false, deleted)
 	})
 }
 
-func TestFilesOfARemovedRunGoSooner(t *testing.T) {
+func TestFilesOfRemovedRunAreDeletedSooner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		own, logged, upload := w.put(1, cas.ChunkBytes+1), w.put(2, 10), w.put(3, 10)
 		run := runOf(2, "", own)
 		run.Logged = new(weirv1.Logged)
@@ -259,11 +259,11 @@ func TestFilesOfARemovedRunGoSooner(t *testing.T) {
 	})
 }
 
-// Whatever references what, exactly the unreachable objects are deleted.
+// For any reference graph, exactly the unreachable objects are deleted.
 func TestRandomGraphs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(40) {
-			random, w := rand.New(rand.NewPCG(seed, 1)), newWorld(t, "mem://")
+			random, w := rand.New(rand.NewPCG(seed, 1)), newFakeCluster(t, "mem://")
 			var digests []string
 			needs, reachable := make(map[string][]string), make(map[string]bool)
 			for i := range 1 + random.IntN(15) {
@@ -293,21 +293,21 @@ func TestRandomGraphs(t *testing.T) {
 	})
 }
 
-// hooked calls a function before each Stat and Get. It hides the methods Walk and Stat of its store.
-type hooked struct {
+// hookedStore calls a hook before each Stat and Get. It hides the Walk and Stat methods of the wrapped store.
+type hookedStore struct {
 	blob.Store
 	stat func(key string)
 	get  func(ctx context.Context, key string) error
 }
 
-func (h hooked) Stat(ctx context.Context, key string) (blob.Object, error) {
+func (h hookedStore) Stat(ctx context.Context, key string) (blob.Object, error) {
 	if h.stat != nil {
 		h.stat(key)
 	}
 	return blob.Stat(ctx, h.Store, key)
 }
 
-func (h hooked) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+func (h hookedStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
 	if h.get != nil {
 		if err := h.get(ctx, key); err != nil {
 			return nil, err
@@ -318,44 +318,44 @@ func (h hooked) Get(ctx context.Context, key string, limit int64) ([]byte, error
 
 func TestUploadDuringAPassIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		files := map[string]string{"chunked": w.put(1, cas.ChunkBytes+1), "small": w.put(2, 10)}
 		time.Sleep(keep + day)
-		w.Collector.store = hooked{Store: w.store, stat: func(key string) {
+		w.Collector.store = hookedStore{Store: w.store, stat: func(key string) {
 			if key == cas.Prefix+files["chunked"] || key == cas.Prefix+files["small"] {
-				_, _ = w.store.Touch(t.Context(), key) // A client asks for it just after it was listed.
+				_, _ = w.store.Touch(t.Context(), key) // A client touches the object just after it was listed.
 			}
 		}}
 		w.run(Prune)
-		w.want(true, files)
+		w.checkKept(true, files)
 	})
 }
 
-func TestNothingIsDeletedInDoubt(t *testing.T) {
+func TestNothingIsDeletedWhenUnsafe(t *testing.T) {
 	failure := errors.New("injected")
-	for name, disturb := range map[string]func(w *world){
-		"a batch of the archive is lost": func(w *world) { w.lost = failure },
-		"the log is not in the store":    func(w *world) { w.notDurable = failure },
-		"files are kept forever":         func(w *world) { w.keep = -1 },
-		"a referenced object is unreadable": func(w *world) {
+	for name, disturb := range map[string]func(w *fakeCluster){
+		"a batch of the archive is lost": func(w *fakeCluster) { w.lost = failure },
+		"the log is not in the store":    func(w *fakeCluster) { w.notDurable = failure },
+		"files are kept forever":         func(w *fakeCluster) { w.keep = -1 },
+		"a referenced object is unreadable": func(w *fakeCluster) {
 			w.state.Runs[0] = runOf(1, "", w.put(2, 10))
-			w.Collector.store = hooked{Store: w.store, get: func(context.Context, string) error { return failure }}
+			w.Collector.store = hookedStore{Store: w.store, get: func(context.Context, string) error { return failure }}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, "mem://")
+				w := newFakeCluster(t, "mem://")
 				digest := w.put(1, smallBytes+1)
 				time.Sleep(keep + day)
 				disturb(w)
 				_, _ = w.pass(t.Context(), Prune)
-				w.want(true, map[string]string{"garbage": digest})
+				w.checkKept(true, map[string]string{"garbage": digest})
 			})
 		})
 	}
 }
 
-func (w *world) start(t *testing.T) {
+func (w *fakeCluster) start(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(ctx) })
@@ -365,7 +365,7 @@ func (w *world) start(t *testing.T) {
 
 func TestQuotaCountsWhatATeamRetains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		shared := w.put(1, 1000)
 		stored, _ := blob.Stat(t.Context(), w.store, cas.Prefix+shared)
 		first := runOf(2, "a", shared)
@@ -393,17 +393,17 @@ func TestQuotaCountsWhatATeamRetains(t *testing.T) {
 
 func TestSlowPassOutlivesItsCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		for i := range 12 {
 			w.put(byte(i), 10)
 		}
-		w.Collector.store = hooked{Store: w.store, get: func(context.Context, string) error { time.Sleep(time.Second); return nil }}
+		w.Collector.store = hookedStore{Store: w.store, get: func(context.Context, string) error { time.Sleep(time.Second); return nil }}
 		w.start(t)
 		for range 5 {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			report, err := w.Do(ctx, DryRun)
 			if cancel(); err == nil && report.Shares[0].Objects == 12 {
-				time.Sleep(time.Second) // A probe may be under way.
+				time.Sleep(time.Second) // A probe may be in flight.
 				return
 			}
 		}
@@ -413,8 +413,8 @@ func TestSlowPassOutlivesItsCalls(t *testing.T) {
 
 func TestUnresponsiveStoreIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
-		w.Collector.store = hooked{Store: w.store, get: func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }}
+		w := newFakeCluster(t, "mem://")
+		w.Collector.store = hookedStore{Store: w.store, get: func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }}
 		w.start(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// strength is what a reference means for the object that it names.
+// strength is how a reference affects the retention of its object.
 type strength uint8
 
 const (
@@ -30,7 +30,7 @@ type label struct {
 	strength strength
 }
 
-// id is the first half of a digest, which is as unique and halves the memory.
+// id is the first half of a digest, which is unique enough and halves the memory.
 type id [16]byte
 
 func idOf(digest string) (i id, ok bool) {
@@ -41,7 +41,7 @@ func idOf(digest string) (i id, ok bool) {
 	return i, err == nil
 }
 
-// shape is what reading an object has shown.
+// shape is the kind of an object, known once it has been read.
 type shape uint8
 
 const (
@@ -61,13 +61,13 @@ type node struct {
 
 // graph holds the references among objects.
 //
-// Roots are found by searching for digests, so many of them name no object. They are therefore only labelled when they
+// Roots are found by searching for digests, so many of them name no object. They are therefore only labeled when they
 // are added, and expanded when a walk finds that they exist.
 type graph struct {
 	objects cas.Store
 	nodes   map[id]node
 	links   map[id][]string
-	// previous is the graph of the last pass, which saves reading objects again.
+	// previous is the graph of the last pass, which serves as a cache of the objects read.
 	previous *graph
 	mode     Mode
 
@@ -130,7 +130,7 @@ func (g *graph) lookUp(digest string) (labels []label, all strength, _ shape) {
 	return g.sets[n.labels], all, n.shape
 }
 
-// expand passes the labels of an object on to everything that it references.
+// expand propagates the labels of an object to everything that it references.
 func (g *graph) expand(ctx context.Context, digest string) error {
 	for stack := []string{digest}; len(stack) > 0; {
 		digest, stack = stack[len(stack)-1], stack[:len(stack)-1]
@@ -142,7 +142,7 @@ func (g *graph) expand(ctx context.Context, digest string) error {
 		for _, link := range links {
 			added := false
 			for _, l := range labels {
-				if l.strength != expired || shape != list { // A list stands for a large file, however small it is itself.
+				if l.strength != expired || shape != list { // A chunk list counts as a large file, whatever its own size.
 					added = g.addLabel(link, l) || added
 				}
 			}
@@ -162,7 +162,7 @@ func (g *graph) read(ctx context.Context, digest string) ([]string, error) {
 	}
 	found, links, chunks := unread, []string(nil), 0
 	if g.previous != nil {
-		// Content never changes, but a wrong header can be replaced. So only a measurement trusts the links it has seen.
+		// Content is immutable, but a wrong header can be rewritten, so only a measurement trusts cached links.
 		if before := g.previous.nodes[i].shape; before == leaf || g.mode == Measure && before != chunk {
 			found, links = before, g.previous.links[i]
 		}

@@ -65,7 +65,7 @@ func (p *pass) walkObjects(ctx context.Context, visit func(digest string, o blob
 	})
 }
 
-// cutoffOf returns the time since which an object must not have been written to be garbage.
+// cutoffOf returns the time before which an object must have been last written to be garbage.
 func (p *pass) cutoffOf(digest string) time.Time {
 	if _, all, _ := p.graph.lookUp(digest); all == released {
 		return p.removedCutoff
@@ -87,8 +87,9 @@ func (p *pass) keep(ctx context.Context, digest string) error {
 	return p.graph.expand(ctx, digest)
 }
 
-// markRecent protects what recently written objects reference: a run that uses them may be about to be submitted. Small
-// objects come first, because the lists among them tell which large ones are chunks and need not be read.
+// markRecent protects the objects that recently written ones reference: a run that uses them may be about to be
+// submitted. Small objects come first, because the lists among them identify the large ones that are chunks and need
+// not be read.
 func (p *pass) markRecent(ctx context.Context) error {
 	for _, large := range []bool{false, true} {
 		if err := p.walkObjects(ctx, func(digest string, o blob.Object) error {

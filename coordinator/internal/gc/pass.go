@@ -18,7 +18,7 @@ type pass struct {
 	// Unreferenced data is garbage if it was last written before cutoff, or before removedCutoff if it belonged to a
 	// removed run.
 	cutoff, removedCutoff time.Time
-	// unneeded reports whether nothing needs the checkpoints of a retained run. It is nil in a measurement.
+	// unneeded reports whether the checkpoints of a retained run can be deleted. It is nil in a measurement.
 	unneeded func(run string) bool
 }
 

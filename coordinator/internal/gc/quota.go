@@ -9,13 +9,14 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// remeasureWithin bounds how long a submission waits for a measurement.
-const remeasureWithin = 2 * time.Second
+// remeasureTimeout bounds how long a submission waits for a measurement.
+const remeasureTimeout = 2 * time.Second
 
-// CheckQuota returns an error that explains the way out if a team has used up its quota.
+// CheckQuota returns an error with remedies if a team has used up its quota.
 //
-// It goes by the last measurement. Before it refuses, it measures again if that is quick, so that removing a run takes
-// effect at once. Usage that has not been measured yet, as after a change of leader in a large store, counts as zero.
+// It uses the last measurement. Before it rejects, it measures again if that is fast, so that removing a run takes
+// effect immediately. Usage that has not been measured yet, as after a leader change with a large store, counts as
+// zero.
 func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 	team = teamName(team)
 	limit := c.cluster.Quotas()[team]
@@ -23,8 +24,8 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 		return nil
 	}
 	last := c.Latest()
-	if last == nil || last.Teams[team].bytes() >= limit && last.Took < remeasureWithin {
-		timeout := time.NewTimer(remeasureWithin)
+	if last == nil || last.Teams[team].bytes() >= limit && last.Took < remeasureTimeout {
+		timeout := time.NewTimer(remeasureTimeout)
 		defer timeout.Stop()
 		select {
 		case <-c.request(Measure).done:
@@ -44,7 +45,7 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 		}
 		largest = " (" + strings.Join(runs, ", ") + ")"
 	}
-	if since := time.Since(last.Started); since > measureEvery {
+	if since := time.Since(last.Started); since > measureInterval {
 		age = fmt.Sprintf(", measured %s ago", humanize.Duration(since))
 	}
 	return fmt.Errorf("team %s: store quota exceeded, %s used of %s%s; free space with 'weir run rm'%s, 'weir model rm' or "+

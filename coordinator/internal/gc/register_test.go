@@ -12,7 +12,7 @@ import (
 // The pass has read the state before the new version is added, so only the age of the description protects it.
 func TestModelThatIsRegisteredAgainIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		file := cas.File{Name: "weights", Bytes: 10, Digest: w.put(1, 10)}
 		register := func(name string) string {
 			description := &foreign.Description{Runtime: foreign.Kept, Files: map[string]cas.File{"weights": file}}

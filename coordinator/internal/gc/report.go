@@ -26,7 +26,7 @@ type Report struct {
 	// Shares has the largest first. Beyond maxListed owners, the smaller ones are summed by kind, without an owner.
 	Shares []*weirv1.StoreShare
 	Teams  map[string]*Usage
-	// Garbage lists up to maxListed things that were deleted, or would be. The totals cover all of them.
+	// Garbage lists up to maxListed keys and directories that were deleted, or would be. The totals cover all of them.
 	Garbage                      []*weirv1.StoredObject
 	GarbageObjects, GarbageBytes uint64
 	// Incomplete is why some references could not be read. Nothing then counts as garbage, and Teams may be too low.
@@ -47,7 +47,7 @@ type RunSize struct{ Number, Bytes uint64 }
 // tally builds a Report.
 type tally struct {
 	Report
-	// share is the one that the walk is in. Finished ones are in Report.Shares, or in rest by kind.
+	// share is the share that the walk is adding to. Finished ones are in Report.Shares, or summed by kind in rest.
 	share *weirv1.StoreShare
 	rest  map[string]*weirv1.StoreShare
 	runs  map[uint64]runCharge
@@ -93,7 +93,7 @@ func (t *tally) truncateShares() {
 	listed := min(len(t.Shares), maxListed)
 	for _, share := range t.Shares[listed:] {
 		kind := share.Kind
-		if t.rest[kind] == nil && len(t.rest) >= maxListed { // Another program keeps its files here.
+		if t.rest[kind] == nil && len(t.rest) >= maxListed { // The store is shared with another program.
 			kind = "other"
 		}
 		if t.rest[kind] == nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// DeletedSince describes what a state that was current at stateTime still has, although its files have been deleted.
+// DeletedSince lists the runs and versions in a restored state whose files were deleted after stateTime.
 func DeletedSince(ctx context.Context, store blob.Store, m *state.Machine, stateTime time.Time) (problems []string, err error) {
 	var numbers []uint64
 	if err := blob.Walk(ctx, store, removedPrefix, func(o blob.Object) error {

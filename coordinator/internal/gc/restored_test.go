@@ -15,7 +15,7 @@ import (
 
 func TestOldBackupReportsWhatWasDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		purge := func(number uint64) {
 			if err := Purge(t.Context(), w.store, &weirv1.RemovedRun{Id: runID(number), Number: number}); err != nil {
 				t.Fatal(err)

@@ -21,9 +21,9 @@ type unit struct {
 	// team is charged for the unit; empty for none. run is the number of its run, if it has one.
 	team string
 	run  uint64
-	// The unit is garbage if all of its keys were last written between after and before. The zero before keeps it.
+	// The unit is garbage if all of its keys were last written between after and before. A zero before keeps it.
 	after, before time.Time
-	// unless keeps the unit if the state contains this text. The search is slow, so it comes last.
+	// unless keeps the unit if the state contains this string. The search is slow, so it comes last.
 	unless string
 
 	objects, bytes uint64
@@ -55,7 +55,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return unit{name: dir(2), team: mlflowTeams[parts[1]]}
 	case kind == "trainings" && depth > 2:
 		if number, err := strconv.ParseUint(parts[1], 10, 64); err == nil && number <= p.catalog.lastRun {
-			return p.unitOfRun(dir(2), p.catalog.numbered[number], dir(2))
+			return p.unitOfRun(dir(2), p.catalog.byNumber[number], dir(2))
 		}
 	case kind == "models" && depth > 3: // Unregistered if its version was removed or its export failed.
 		prefix := strings.TrimSuffix(dir(3), "/")

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRunSizeIncludesReferencedObjects(t *testing.T) {
-	w := newWorld(t, "mem://")
+	w := newFakeCluster(t, "mem://")
 	size := func(digest string) uint64 {
 		o, err := blob.Stat(t.Context(), w.store, cas.Prefix+digest)
 		if err != nil {

@@ -27,7 +27,7 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 	var peaks []uint64
 	for _, keys := range []int{n, 10 * n} {
 		dir := t.TempDir()
-		w := newWorld(t, (&url.URL{Scheme: "file", Path: dir}).String())
+		w := newFakeCluster(t, (&url.URL{Scheme: "file", Path: dir}).String())
 		old := time.Now().Add(-2 * keep)
 		w.state.Runs[0].SubmittedAt = timestamppb.New(old.Add(-day))
 		for i := range keys / 2 {
@@ -65,7 +65,7 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 // measure logs how long f takes and the peak of the live heap meanwhile, which it returns.
 func measure(t *testing.T, keys int, name string, f func()) (peak uint64) {
 	runtime.GC()
-	done, began := make(chan struct{}), time.Now()
+	done, start := make(chan struct{}), time.Now()
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
@@ -81,6 +81,6 @@ func measure(t *testing.T, keys int, name string, f func()) (peak uint64) {
 	})
 	func() { defer close(done); f() }()
 	sampling.Wait()
-	t.Logf("%d keys, %s: %s, live heap %s", keys, name, time.Since(began).Round(10*time.Millisecond), humanize.Bytes(peak))
+	t.Logf("%d keys, %s: %s, live heap %s", keys, name, time.Since(start).Round(10*time.Millisecond), humanize.Bytes(peak))
 	return peak
 }

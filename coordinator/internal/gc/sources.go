@@ -20,13 +20,13 @@ import (
 const (
 	// maxSources bounds the cache of Sources, which is emptied when it is full.
 	maxSources = 100_000
-	// parallelSources bounds the descriptions that are read at once.
+	// parallelSources limits concurrent reads of model descriptions.
 	parallelSources = 8
 )
 
 // Sources finds the checkpoints from which model versions were exported, which warm starts read. Only a model's
-// description has that: the run that exported it may have reused the training step of another, or found equal files
-// in place. The zero value is ready for concurrent use.
+// description records the checkpoint: the exporting run may have reused another run's training step, or found identical
+// files already stored. The zero value is ready for concurrent use.
 type Sources struct {
 	mu        sync.Mutex // guards manifests
 	manifests map[sourceKey]string
@@ -64,16 +64,16 @@ func (s *Sources) ByRun(ctx context.Context, store blob.Store, versions []*weirv
 	return byRun, nil
 }
 
-var checkpointFolder = regexp.MustCompile(`checkpoints/([A-Za-z0-9]+)/`)
+var checkpointDirPattern = regexp.MustCompile(`checkpoints/([A-Za-z0-9]+)/`)
 
-// CheckpointOwners returns the ids of the runs whose checkpoints a stored value names. It skips a large value: the large
-// members of a model are objects of their own.
+// CheckpointOwners returns the ids of the runs whose checkpoints a stored value references. It skips large values,
+// because the large fields of a model are stored as separate objects.
 func CheckpointOwners(ctx context.Context, store blob.Store, digest string) (ids []string, err error) {
 	content, err := cas.In(store).Get(ctx, digest, smallBytes)
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
 		return nil, nil
 	}
-	for _, match := range checkpointFolder.FindAllSubmatch(content, -1) {
+	for _, match := range checkpointDirPattern.FindAllSubmatch(content, -1) {
 		ids = append(ids, string(match[1]))
 	}
 	return ids, err

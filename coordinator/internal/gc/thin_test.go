@@ -10,9 +10,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestCheckpointOfAnExpiredRunGoesWithItsLastModel(t *testing.T) {
+func TestCheckpointOfExpiredRunIsDeletedWithItsLastModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "mem://")
+		w := newFakeCluster(t, "mem://")
 		manifest := func(run uint64) string { return "checkpoints/" + runID(run) + "/train/000000000009-0.json" }
 		const exported, spared, recent = 2, 3, 4
 		for run := range uint64(3) {

@@ -14,24 +14,24 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// Certificates are the certificates of this coordinator. It makes them itself, since it has the authority.
+// Certificates issues this coordinator's TLS certificates from the cluster's certificate authority.
 type Certificates struct {
 	id   string
 	ring *Ring
-	// Keys are for calls in the coordinator's own name, and AnonymousKeys for those that it passes on: they know the cluster, and say
-	// nothing of who calls.
+	// Keys authenticate the coordinator's own calls. AnonymousKeys are for forwarded calls: they verify the server but
+	// present no client certificate.
 	Keys, AnonymousKeys *pki.Keyring
-	public              *publicCertificate // nil for none
+	public              *publicCertificate // may be nil
 
 	mu     sync.Mutex                  // guards the fields below
-	hosts  []string                    // names and addresses at which it is reached
+	hosts  []string                    // DNS names and IP addresses of this coordinator
 	issued map[pki.Digest]*certificate // by authority
 }
 
 type certificate struct {
 	*tls.Certificate
 	at    time.Time
-	hosts int // how many of papers.hosts it names
+	hosts int // length of Certificates.hosts when it was issued
 }
 
 // NewCertificates issues the first certificate of the coordinator with this id. certFile and keyFile name an optional
@@ -50,7 +50,7 @@ func NewCertificates(id, certFile, keyFile string, ring *Ring, hosts []string) (
 	return p, p.Renew()
 }
 
-// AuthoritiesOf returns those that follow from secrets.
+// AuthoritiesOf derives a certificate authority from each secret.
 func AuthoritiesOf(secrets []string) ([]*pki.Authority, error) {
 	authorities := make([]*pki.Authority, len(secrets))
 	for i, secret := range secrets {
@@ -62,7 +62,8 @@ func AuthoritiesOf(secrets []string) ([]*pki.Authority, error) {
 	return authorities, nil
 }
 
-// issue returns a certificate of an authority that is valid for a while, and for a host if it is not empty.
+// issue returns a certificate signed by authority that also covers host, if not empty. It reuses the cached one until
+// that is due for renewal.
 func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certificate, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,29 +72,30 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 	}
 	now, last := time.Now(), p.issued[authority.Digest()]
 	if last == nil || last.hosts < len(p.hosts) || now.Sub(last.at) > pki.RenewAfter {
-		own, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
+		cert, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
 		if err != nil {
 			return nil, err
 		}
-		// 'weir api --certificate' prints all authorities, so files go on to serve while the secret changes, and after it.
+		// Cross-signing keeps the CA files from 'weir api --certificate' valid during and after a rotation.
 		others, err := AuthoritiesOf(p.ring.Known())
 		if err != nil {
 			return nil, err
 		}
-		if own.Certificate, err = authority.Vouch(own.Certificate, others); err != nil {
+		if cert.Certificate, err = authority.Vouch(cert.Certificate, others); err != nil {
 			return nil, err
 		}
-		last = &certificate{own, now, len(p.hosts)}
+		last = &certificate{cert, now, len(p.hosts)}
 		p.issued[authority.Digest()] = last
 	}
 	return last.Certificate, nil
 }
 
-// GetCertificate answers a client that asks who this is: with the public certificate where its name was called, else with one of the cluster that
-// names the address at which the client has arrived. Clients of Weir get one of the authority that they trust, if there is any.
+// GetCertificate implements tls.Config.GetCertificate. It returns the public certificate if that matches the server
+// name, and otherwise a cluster certificate that covers the local address of the connection. Weir clients get one from
+// an authority that they trust, if there is any.
 func (p *Certificates) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	trusted, ours := pki.Expected(hello)
-	if !ours && p.public != nil {
+	trusted, isWeirClient := pki.Expected(hello)
+	if !isWeirClient && p.public != nil {
 		if certificate := p.public.forHost(hello.ServerName); certificate != nil {
 			return certificate, nil
 		}
@@ -110,9 +112,9 @@ func (p *Certificates) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certific
 	return p.issue(authorities[max(chosen, 0)], host)
 }
 
-// Pins returns whose certificates count.
+// Pins returns the digests of the accepted authorities.
 func (p *Certificates) Pins() pki.Pins {
-	authorities, _ := AuthoritiesOf(p.ring.Accepted()) // Renew has made them before
+	authorities, _ := AuthoritiesOf(p.ring.Accepted()) // Renew has already derived them without error.
 	var pins pki.Pins
 	for _, a := range authorities {
 		pins = append(pins, a.Digest())
@@ -120,29 +122,29 @@ func (p *Certificates) Pins() pki.Pins {
 	return pins
 }
 
-// Invalidate lets all certificates be made anew.
+// Invalidate clears the cache, so that all certificates are reissued.
 func (p *Certificates) Invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	clear(p.issued)
 }
 
-// Renew lets the coordinator's own calls show a valid certificate of the current authority.
+// Renew updates Keys and AnonymousKeys with the accepted authorities and a valid certificate of the current one.
 func (p *Certificates) Renew() error {
 	authorities, err := AuthoritiesOf(p.ring.Accepted())
 	if err != nil {
 		return err
 	}
-	own, err := p.issue(authorities[0], "")
+	cert, err := p.issue(authorities[0], "")
 	if err != nil {
 		return err
 	}
-	p.Keys.Set(p.Pins(), own)
+	p.Keys.Set(p.Pins(), cert)
 	p.AnonymousKeys.Set(p.Pins(), nil)
 	return nil
 }
 
-// Run does so in time until ctx ends.
+// Run calls Renew daily until ctx is canceled.
 func (p *Certificates) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := p.Renew(); err != nil {
@@ -153,7 +155,7 @@ func (p *Certificates) Run(ctx context.Context) error {
 	return nil
 }
 
-// publicCertificate is one that others than the cluster have given, for a name that browsers know. Whoever renews it replaces its files.
+// publicCertificate is an externally issued certificate for browsers. It is reloaded when its files are replaced.
 type publicCertificate struct {
 	files [2]string // certificate and key
 
@@ -170,7 +172,8 @@ func openPublic(certificate, key string) (*publicCertificate, error) {
 	return p, nil
 }
 
-// load reads the files if they have changed. A certificate whose key is not there yet leaves the last one in place.
+// load rereads the files if they have changed. On an error, such as a key that has not been replaced yet, it returns
+// the previous certificate.
 func (p *publicCertificate) load() (*tls.Certificate, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,9 +196,9 @@ func (p *publicCertificate) load() (*tls.Certificate, error) {
 	return p.loaded, nil
 }
 
-// forHost returns the certificate if it is good for a name, else nil.
+// forHost returns the certificate if it is valid for host, and nil otherwise.
 func (p *publicCertificate) forHost(host string) *tls.Certificate {
-	certificate, _ := p.load() // after an error it is the last one
+	certificate, _ := p.load() // On an error, load returns the previous certificate.
 	if host == "" || certificate.Leaf.VerifyHostname(host) != nil {
 		return nil
 	}

@@ -29,35 +29,38 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 )
 
-// A cluster changes its secret in steps, see weirv1.SecretRotation: nobody shows what follows from the new one before all know it, and nobody
-// refuses what follows from the old one before all show the new one. So a coordinator that is a step behind or ahead is always understood.
+// The cluster secret is rotated in phases (see weirv1.SecretRotation). No process presents credentials derived from the
+// new secret until all accept it, and none rejects the old secret until all present the new one. A coordinator that is
+// one phase ahead or behind therefore always interoperates.
 
-// Ring has the secrets of the cluster.
+// Ring holds the current cluster secret and, after a rotation, the previous one.
 type Ring struct {
-	path string // of the file that remembers a change; empty for none
+	path string // file that persists rotation; empty for none
 
 	mu       sync.RWMutex // guards the fields below
 	rotation rotationState
-	changed  chan struct{} // closed when kept has changed
+	changed  chan struct{} // closed when rotation changes
 }
 
-// rotationState is the last change of the secret. Coordinators may be started with the old one for ever: the new one lies beside their log.
+// rotationState describes the latest rotation. It is stored beside the Raft log, so a coordinator can still be started
+// with an old secret.
 type rotationState struct {
 	// Earlier are the authorities of all secrets before New.
 	Earlier []pki.Digest `json:"earlier"`
 	Old     string       `json:"old"`
 	New     string       `json:"new"`
 	Step    uint32       `json:"step"`
-	// LastRun is the number of the last run whose gang has a key that follows from Old.
+	// LastRun is the number of the last run whose gang keys derive from Old.
 	LastRun uint64 `json:"last_run"`
 }
 
-// New returns those of a cluster that has never changed its secret.
+// New returns the ring of a cluster that has never rotated its secret.
 func New(secret string) *Ring {
 	return &Ring{changed: make(chan struct{}), rotation: rotationState{New: secret, Step: state.ForgetSecret}}
 }
 
-// Open returns the secrets of a coordinator that was started with one of them.
+// Open returns the ring of a coordinator that was started with secret. It loads the rotation stored in directory if
+// secret is the current or an earlier secret of that rotation.
 func Open(directory, secret string) (*Ring, error) {
 	r := New(secret)
 	if directory == "" {
@@ -84,7 +87,7 @@ func Open(directory, secret string) (*Ring, error) {
 	return r, nil
 }
 
-// Accepted returns the secrets that count, first the one from which all new keys follow.
+// Accepted returns the valid secrets. New keys derive from the first.
 func (r *Ring) Accepted() []string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -100,8 +103,8 @@ func (r *Ring) Accepted() []string {
 // Current returns the secret from which new keys are derived.
 func (r *Ring) Current() string { return r.Accepted()[0] }
 
-// Known returns all secrets that this coordinator has, first the current one. What follows from others than those of counting opens nothing,
-// but shows people with an old token that they have found the right cluster.
+// Known returns all secrets that this coordinator has, the current one first. A secret that is not in Accepted grants
+// no access, but lets a client with an old token verify that it has reached the right cluster.
 func (r *Ring) Known() []string {
 	secrets := r.Accepted()
 	r.mu.RLock()
@@ -112,22 +115,22 @@ func (r *Ring) Known() []string {
 	return secrets
 }
 
-// HasApplied reports whether the ring has followed a change as far as the state says.
-func (r *Ring) HasApplied(now *weirv1.SecretRotation) bool {
+// HasApplied reports whether the ring has reached the given phase of a rotation.
+func (r *Ring) HasApplied(rotation *weirv1.SecretRotation) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	newest, err := pki.NewAuthority(r.rotation.New)
-	return now == nil || err == nil && string(newest.Digest()) == now.To && r.rotation.Step >= now.Step
+	return rotation == nil || err == nil && string(newest.Digest()) == rotation.To && r.rotation.Step >= rotation.Step
 }
 
-// IsRotating reports whether nodes have to get new certificates.
+// IsRotating reports whether a rotation is in the phase in which nodes get new certificates.
 func (r *Ring) IsRotating() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.rotation.Step == state.ShowSecret
 }
 
-// SecretOfRun returns the secret from which the keys of a run's gangs follow: they never change.
+// SecretOfRun returns the secret from which a run's gang keys derive. It is fixed for the life of the run.
 func (r *Ring) SecretOfRun(number uint64) string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -144,25 +147,25 @@ func (r *Ring) Changed() <-chan struct{} {
 	return r.changed
 }
 
-// Apply does what the state says of a change, and reports whether that was anything new. One goroutine calls it.
-func (r *Ring) Apply(now *weirv1.SecretRotation) (news bool, err error) {
+// Apply advances the ring to the rotation in the state, and reports whether it changed. Calls must not be concurrent.
+func (r *Ring) Apply(rotation *weirv1.SecretRotation) (changed bool, err error) {
 	r.mu.RLock()
 	last := r.rotation
 	r.mu.RUnlock()
 	next := last
 	newest, err := pki.NewAuthority(last.New)
-	if err != nil || now == nil {
+	if err != nil || rotation == nil {
 		return false, err
 	}
 	switch {
-	case slices.Contains(last.Earlier, pki.Digest(now.To)):
-		return false, nil // The log is read again, and has come to a change before the last.
-	case string(newest.Digest()) == now.To:
-		if now.Step <= last.Step {
+	case slices.Contains(last.Earlier, pki.Digest(rotation.To)):
+		return false, nil // Log replay has reached an earlier rotation.
+	case string(newest.Digest()) == rotation.To:
+		if rotation.Step <= last.Step {
 			return false, nil
 		}
-	case string(newest.Digest()) == now.From && len(now.Sealed) > 0:
-		secret, err := vault.New(newest).Open("", now.To, now.Sealed)
+	case string(newest.Digest()) == rotation.From && len(rotation.Sealed) > 0:
+		secret, err := vault.New(newest).Open("", rotation.To, rotation.Sealed)
 		if err != nil {
 			return false, fmt.Errorf("coordinator: new cluster secret: %w", err)
 		}
@@ -171,8 +174,8 @@ func (r *Ring) Apply(now *weirv1.SecretRotation) (news bool, err error) {
 	default:
 		return false, errors.New("coordinator: the cluster secret has been rotated; start this coordinator with the new secret, or re-add it to the cluster")
 	}
-	next.Step, next.LastRun = now.Step, now.LastRunNumber
-	if err := r.save(next); err != nil { // before anything follows from it
+	next.Step, next.LastRun = rotation.Step, rotation.LastRunNumber
+	if err := r.save(next); err != nil { // Persist the secret before anything is derived from it.
 		return false, err
 	}
 	r.mu.Lock()
@@ -197,7 +200,7 @@ func (r *Ring) save(next rotationState) error {
 	return nil
 }
 
-// Vault returns what seals the secrets of this cluster, and opens what was sealed before its own was changed.
+// Vault returns a vault that encrypts with the current secret and decrypts with any known one.
 func (r *Ring) Vault() (*vault.Vault, error) {
 	var authorities []*pki.Authority
 	for _, secret := range r.Known() {
@@ -210,9 +213,8 @@ func (r *Ring) Vault() (*vault.Vault, error) {
 	return vault.New(authorities...), nil
 }
 
-// Gateways and serving processes answer without the coordinators, so they are told beforehand who may ask them: see package door.
-
-// ServingSecrets are those by which gateways, serving processes and coordinators know each other; the first one is in use.
+// ServingSecrets returns the secrets with which gateways, serving processes and coordinators authenticate each other,
+// the current one first. They are distributed in advance, because serving must work without the coordinators.
 func (r *Ring) ServingSecrets() (secrets []string) {
 	for _, secret := range r.Accepted() {
 		secrets = append(secrets, Derive(secret, "serving"))
@@ -223,10 +225,10 @@ func (r *Ring) ServingSecrets() (secrets []string) {
 // NodeToken returns the token of agents in the cluster with this secret.
 func NodeToken(secret string) string { return Derive(secret, "node") }
 
-// TaskToken opens TaskService for one task. It names the task, so that it is of no use to another.
+// TaskToken returns the token that authenticates one task to TaskService. It is bound to the task id.
 func TaskToken(secret, taskID string) string { return taskID + "." + Derive(secret, "task:"+taskID) }
 
-// GangSecret opens the data plane of a training to its tasks. It is the same after every change of the gang.
+// GangSecret returns the key for the data plane of a training job. It stays the same when the gang's members change.
 func GangSecret(secret, training string) []byte { return MAC(secret, "gang:"+training) }
 
 // Derive is MAC in hexadecimal.
@@ -239,8 +241,8 @@ func MAC(secret, purpose string) []byte {
 	return h.Sum(nil)
 }
 
-// BrowserToken lets a browser call as whoever has the token with this id, until then. Only coordinators can make one, and it is of no use when the
-// token has gone. So nobody has to keep a secret in a cookie that opens more than the console.
+// BrowserToken returns a session token that acts as the user token with this id until the given time. Only coordinators
+// can sign one, and revoking the user token invalidates it. The cookie thus never holds the user token itself.
 func BrowserToken(secret, id string, until time.Time) string {
 	text := browserPrefix + id + "." + strconv.FormatInt(until.Unix(), 10)
 	return text + "." + Derive(secret, text)
@@ -256,15 +258,15 @@ func ParseBrowserToken(secret, text string, now time.Time) (id string, ok bool) 
 	return id, err == nil && now.Before(time.Unix(until, 0)) && hmac.Equal([]byte(text), []byte(BrowserToken(secret, id, time.Unix(until, 0))))
 }
 
-// JobTokenPrefix begins the token of a job.
+// JobTokenPrefix is the prefix of every JobToken.
 const JobTokenPrefix = "job:"
 
 // ErrNoJobsKey means that no job has needed the key yet, or that the key was lost.
 var ErrNoJobsKey = errors.New("the cluster has no encryption key for jobs")
 
-// StepKey opens the nodes of a job to srun. All processes of one start share it.
+// StepKey returns the key with which srun authenticates to the nodes of a job. All tasks of one launch share it.
 func StepKey(key, taskID string) []byte {
-	id, _ := state.ParseTaskID(taskID) // The state has made it.
+	id, _ := state.ParseTaskID(taskID) // The id comes from the state, so it is valid.
 	return MAC(key, fmt.Sprintf("steps:%s/%s/%d/%d", id.Run, id.Step, id.Attempt, id.Incarnation))
 }
 
@@ -276,7 +278,7 @@ func JobToken(key, taskID string) string {
 	return JobTokenPrefix + taskID + "." + Derive(key, JobTokenPrefix+taskID)
 }
 
-// JobsKey returns the secret from which the keys of jobs follow.
+// JobsKey returns the secret from which the keys of batch jobs derive.
 func (r *Ring) JobsKey(view func(func(*state.Machine))) (string, error) {
 	var secret *weirv1.Secret
 	view(func(m *state.Machine) { secret = m.Secret(rbac.Cluster, state.JobsKey) })

@@ -10,10 +10,10 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 )
 
-func TestACoordinatorRemembersTheNextSecret(t *testing.T) {
-	folder := t.TempDir()
+func TestRotationSurvivesRestart(t *testing.T) {
+	dir := t.TempDir()
 	open := func() *Ring {
-		r, err := Open(folder, "first")
+		r, err := Open(dir, "first")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,30 +34,30 @@ func TestACoordinatorRemembersTheNextSecret(t *testing.T) {
 		return &weirv1.SecretRotation{From: digest(from), To: digest(to), Step: step, Sealed: vault.New(before).Seal("", digest(to), []byte(to))}
 	}
 	for _, step := range []struct {
-		now      *weirv1.SecretRotation
-		counting []string
+		rotation *weirv1.SecretRotation
+		accepted []string
 	}{
 		{nil, []string{"first"}},
 		{change("first", "second", state.LearnSecret), []string{"first", "second"}},
 		{change("first", "second", state.ShowSecret), []string{"second", "first"}},
-		{change("first", "second", state.LearnSecret), []string{"second", "first"}}, // read again after a start
+		{change("first", "second", state.LearnSecret), []string{"second", "first"}}, // replayed after a restart
 		{change("first", "second", state.ForgetSecret), []string{"second"}},
 		{change("second", "third", state.LearnSecret), []string{"second", "third"}},
 		{change("first", "second", state.ForgetSecret), []string{"second", "third"}},
 		{change("second", "third", state.ForgetSecret), []string{"third"}},
 	} {
-		r := open() // after each step the coordinator is started again, always with its first secret
-		if _, err := r.Apply(step.now); err != nil {
+		r := open() // Each step restarts the coordinator with its original secret.
+		if _, err := r.Apply(step.rotation); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.Accepted(); !slices.Equal(got, step.counting) {
-			t.Errorf("after %v %v count, want %v", step.now, got, step.counting)
+		if got := r.Accepted(); !slices.Equal(got, step.accepted) {
+			t.Errorf("after %v: accepted %v, want %v", step.rotation, got, step.accepted)
 		}
 	}
 	if _, err := open().Apply(change("other", "another", state.LearnSecret)); err == nil {
-		t.Error("it follows a change of another secret")
+		t.Error("applied a rotation from an unknown secret")
 	}
-	if r, err := Open(folder, "given anew"); err != nil || r.Current() != "given anew" {
-		t.Errorf("a coordinator that is given another secret has %v, %v", r, err)
+	if r, err := Open(dir, "given anew"); err != nil || r.Current() != "given anew" {
+		t.Errorf("Open with an unrelated secret = %v, %v", r, err)
 	}
 }

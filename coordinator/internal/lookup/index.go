@@ -12,18 +12,20 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// PageBytes bounds the summaries in a message, and as much again the runs: together they are well below what a connection takes.
+// PageBytes limits the summaries in a response, and separately the full runs. Their sum is well below the message
+// limit.
 const PageBytes = 6 << 20
 
 const (
-	// syncBatch is how many runs of the state are taken into the index at once, and syncTimeout how long a call does so.
+	// syncBatch is how many runs are indexed per read of the state, and syncTimeout bounds one SyncIndex call.
 	syncBatch   = 500
 	syncTimeout = 5 * time.Second
 )
 
-// SyncIndex brings the index up to the state. behind says for people what is missing.
-func (v View) SyncIndex(ctx context.Context) (behind string, err error) {
-	v = v.finder.For(v.term.Unscoped()) // The index has the runs of all teams, whoever asks.
+// SyncIndex brings the run index up to date with the state. If it cannot, warning tells the user which runs are
+// missing.
+func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
+	v = v.finder.For(v.term.Unscoped()) // The index covers all teams.
 	var head runs.Head
 	if err := v.term.Read(ctx, func(m *state.Machine) { head = ArchiveHead(m) }); err != nil {
 		return "", err
@@ -32,21 +34,21 @@ func (v View) SyncIndex(ctx context.Context) (behind string, err error) {
 	if err != nil {
 		return "", err
 	}
-	// The newest runs come first. Each look at the state is short, since nothing is decided meanwhile.
-	unseen := v.finder.takeUnindexed()
-	defer func() { v.finder.restoreUnindexed(unseen) }()
-	for began := time.Now(); ; {
+	// Index the newest runs first, in small batches, because reading the state blocks applying entries.
+	unindexed := v.finder.takeUnindexed()
+	defer func() { v.finder.restoreUnindexed(unindexed) }()
+	for start := time.Now(); ; {
 		changed := 0
-		var looked []*weirv1.Run
+		var indexed []*weirv1.Run
 		err := v.term.Archive().Reflect(ctx, func(seen map[string]uint64) (live runs.Live) {
 			v.term.View(func(m *state.Machine) {
-				live.Changed, live.Revisions, live.Gone = m.ChangedRuns(seen, unseen, syncBatch)
+				live.Changed, live.Revisions, live.Gone = m.ChangedRuns(seen, unindexed, syncBatch)
 				live.Head = ArchiveHead(m)
 			})
 			if err := v.AddLatestMetrics(ctx, live.Changed...); err != nil {
 				v.term.Logger().Warn("cannot read the latest metrics for run lists", "error", err)
 			}
-			looked = live.Changed
+			indexed = live.Changed
 			changed, head = len(live.Changed), live.Head
 			return live
 		})
@@ -56,21 +58,21 @@ func (v View) SyncIndex(ctx context.Context) (behind string, err error) {
 		if err != nil {
 			return "", err
 		}
-		for _, run := range looked {
-			delete(unseen, run.Id)
+		for _, run := range indexed {
+			delete(unindexed, run.Id)
 		}
 		if changed < syncBatch {
-			clear(unseen) // Others have left the state, and their records have all.
+			clear(unindexed) // The rest have been archived, with all their values.
 			break
 		}
-		if time.Since(began) > syncTimeout {
+		if time.Since(start) > syncTimeout {
 			return "some active runs are missing because there are too many to index in time; try again", nil
 		}
 	}
 	if older != "" {
 		return older, nil
 	}
-	return v.syncArchived(ctx, head) // what has left the state before the last look
+	return v.syncArchived(ctx, head) // Pick up the runs that were archived in the meantime.
 }
 
 // ArchiveHead returns the last batch of runs that has moved to the archive.
@@ -79,8 +81,8 @@ func ArchiveHead(m *state.Machine) (head runs.Head) {
 	return head
 }
 
-// syncArchived brings the index up to a batch. behind says for people that it could not.
-func (v View) syncArchived(ctx context.Context, head runs.Head) (behind string, err error) {
+// syncArchived brings the index up to an archive batch. If it cannot, it returns a warning for the user.
+func (v View) syncArchived(ctx context.Context, head runs.Head) (warning string, err error) {
 	if err := v.AwaitIndex(ctx, head); ctx.Err() != nil {
 		return "", context.Cause(ctx)
 	} else if err != nil {
@@ -89,44 +91,44 @@ func (v View) syncArchived(ctx context.Context, head runs.Head) (behind string, 
 	return "", nil
 }
 
-// Expand returns runs without specs and events.
+// Expand returns the runs of the summaries, without their specs and events.
 func (v View) Expand(ctx context.Context, summaries []*weirv1.RunSummary) ([]*weirv1.Run, error) {
-	whole := make([]*weirv1.Run, len(summaries))
-	var left []string
+	full := make([]*weirv1.Run, len(summaries))
+	var archived []string
 	v.term.View(func(m *state.Machine) {
 		for i, summary := range summaries {
 			if run, err := m.FindRun(summary.Id); err == nil {
-				whole[i] = run
+				full[i] = run
 			} else {
-				left = append(left, summary.Id)
+				archived = append(archived, summary.Id)
 			}
 		}
 	})
-	records, err := v.term.Archive().Records(ctx, left)
+	records, err := v.term.Archive().Records(ctx, archived)
 	if err != nil {
 		return nil, err
 	}
 	for i, summary := range summaries {
-		if whole[i] == nil {
-			whole[i] = records[summary.Id].GetRun()
+		if full[i] == nil {
+			full[i] = records[summary.Id].GetRun()
 		}
-		run := whole[i]
-		if run == nil { // it came back in between
+		run := full[i]
+		if run == nil { // It was restored to the state concurrently.
 			run = &weirv1.Run{Id: summary.Id, Number: summary.Number, Workflow: summary.Workflow, State: summary.State}
-			whole[i] = run
+			full[i] = run
 		}
 		run.Spec, run.Events = "", nil
 	}
-	return whole, nil
+	return full, nil
 }
 
-// CountFitting returns how many of the first runs fit into a message: at least one, if there is any.
-func CountFitting(whole []*weirv1.Run) int {
+// CountFitting returns how many leading runs fit into PageBytes, but at least one unless there are none.
+func CountFitting(full []*weirv1.Run) int {
 	size := 0
-	for i, run := range whole {
+	for i, run := range full {
 		if size += proto.Size(run); size > PageBytes {
 			return max(i, 1)
 		}
 	}
-	return len(whole)
+	return len(full)
 }

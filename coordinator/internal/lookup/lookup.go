@@ -37,18 +37,19 @@ import (
 
 // Finder holds what all lookups of a term share. It is safe for concurrent use.
 type Finder struct {
-	obstacles *progress.Obstacles
-	shelf     *series.Shelf
-	histories *history.Shelf
+	blocked     *progress.Obstacles
+	stepMetrics *series.Shelf
+	histories   *history.Shelf
 
 	mu sync.Mutex // guards the fields below
-	// unsettled are the runs with logged values that the state lacks, unindexed those with values that the index lacks.
+	// unsettled holds the runs whose latest logged values are missing from the state, and unindexed those whose values
+	// are missing from the index.
 	unsettled, unindexed map[string]bool
 }
 
 // NewFinder returns the finder for a term. shelf caches the metrics of steps, and histories those that programs log.
-func NewFinder(t *leader.Term, obstacles *progress.Obstacles, shelf *series.Shelf, histories *history.Shelf) *Finder {
-	f := &Finder{obstacles: obstacles, shelf: shelf, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
+func NewFinder(t *leader.Term, blocked *progress.Obstacles, stepMetrics *series.Shelf, histories *history.Shelf) *Finder {
+	f := &Finder{blocked: blocked, stepMetrics: stepMetrics, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
 	t.View(func(m *state.Machine) { // An earlier leader may have received values that it did not commit.
 		for _, id := range m.LoggedRuns() {
 			f.NoteLogged(id)
@@ -66,23 +67,21 @@ type View struct {
 // For returns the view of t.
 func (f *Finder) For(t *leader.Term) View { return View{t, f} }
 
-// Runs are in the state while they go on and for a while after, and in the archive for ever. Whoever wants one asks here.
-
-// Find returns the run that a person names, with the reasons for which its steps wait: by id, by a beginning of it that no other has, by
-// number, or as "last", which is the last one that this person has submitted.
+// Find returns a run with the wait reasons of its steps. name is an id, a unique id prefix, a run number, or "last" for
+// the caller's most recent run.
 func (v View) Find(ctx context.Context, name string) (*weirv1.Run, error) {
 	if err := v.term.Read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, err
 	}
-	id, err := v.locate(ctx, name, auth.CallOf(ctx).User)
+	id, err := v.resolve(ctx, name, auth.CallOf(ctx).User)
 	if err != nil {
 		return nil, err
 	}
 	return v.Load(ctx, id)
 }
 
-// FindAll returns several runs that a person names, and reads together what has left the state. In place of one that is not there it has
-// nil, and an error in errs.
+// FindAll is Find for several names, with one read of the archive. If a name fails, its run is nil and its error is in
+// errs.
 func (v View) FindAll(ctx context.Context, names []string) (found []*weirv1.Run, errs []error, err error) {
 	if err := v.term.Read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, nil, err
@@ -90,29 +89,29 @@ func (v View) FindAll(ctx context.Context, names []string) (found []*weirv1.Run,
 	errs = make([]error, len(names))
 	ids := make([]string, len(names))
 	for i, name := range names {
-		ids[i], errs[i] = v.locate(ctx, name, auth.CallOf(ctx).User)
+		ids[i], errs[i] = v.resolve(ctx, name, auth.CallOf(ctx).User)
 	}
 	found, err = v.LoadAll(ctx, ids, errs)
 	return found, errs, err
 }
 
-// LoadAll is Load for several, and reads together what has left the state. Where there is none it has nil, and says why in errs. It
-// passes over ids that are empty.
+// LoadAll is Load for several ids, with one read of the archive. If an id fails, its run is nil and its error is stored
+// in errs. Empty ids are skipped.
 func (v View) LoadAll(ctx context.Context, ids []string, errs []error) ([]*weirv1.Run, error) {
 	found := make([]*weirv1.Run, len(ids))
-	var left []string
+	var archived []string
 	for i, id := range ids {
 		if id == "" {
 			continue
 		}
 		if found[i], _, errs[i] = v.Live(id); errors.Is(errs[i], state.ErrNotFound) {
-			left = append(left, id)
+			archived = append(archived, id)
 		}
 	}
-	if err := v.AddLatestMetrics(ctx, found...); err != nil || len(left) == 0 {
+	if err := v.AddLatestMetrics(ctx, found...); err != nil || len(archived) == 0 {
 		return found, err
 	}
-	records, err := v.term.Archive().Records(ctx, left)
+	records, err := v.term.Archive().Records(ctx, archived)
 	if err != nil {
 		return nil, err
 	}
@@ -120,14 +119,15 @@ func (v View) LoadAll(ctx context.Context, ids []string, errs []error) ([]*weirv
 		if found[i] != nil || id == "" {
 			continue
 		}
-		if found[i], errs[i] = records[id].GetRun(), nil; found[i] == nil { // It has left or come back in between.
+		if found[i], errs[i] = records[id].GetRun(), nil; found[i] == nil { // It was archived or restored concurrently.
 			found[i], errs[i] = v.Load(ctx, id)
 		}
 	}
 	return found, nil
 }
 
-// Reload returns a run by its id, for those who have just committed an entry, which proves that the state is no older than the call.
+// Reload is Load with the term's context. It is for callers that have just committed an entry, which makes the read
+// linearizable.
 func (v View) Reload(id string) (run *weirv1.Run, err error) { return v.Load(v.term.Context(), id) }
 
 // Load returns a run by its id, from the state or the archive. It does not verify leadership.
@@ -147,11 +147,11 @@ func (v View) Load(ctx context.Context, id string) (*weirv1.Run, error) {
 		if _, now, _ := v.Live(id); !errors.Is(err, state.ErrNotFound) || now == head {
 			return nil, err
 		}
-		// It has left or come back in between.
+		// The run was archived or restored concurrently; retry.
 	}
 }
 
-// Live returns a run of the state, and the last batch of those that have left.
+// Live returns a run from the state, and the head of the archive.
 func (v View) Live(id string) (run *weirv1.Run, head runs.Head, err error) {
 	v.term.View(func(m *state.Machine) {
 		head.Number, head.Digest = m.Archive()
@@ -160,18 +160,18 @@ func (v View) Live(id string) (run *weirv1.Run, head runs.Head, err error) {
 	return run, head, err
 }
 
-// WithReasons is FindRun with the reasons for which steps do not get on. They are no part of the state: this leader knows them.
+// WithReasons returns m.FindRun(id) with the reasons why its steps are blocked, which only the leader knows.
 func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 	run, err := m.FindRun(id)
 	if err == nil {
-		obstacles := v.finder.obstacles.Current()
-		obstacles.Store = v.term.Blobs().Obstacle()
-		m.Explain(run, obstacles)
+		blocked := v.finder.blocked.Current()
+		blocked.Store = v.term.Blobs().Obstacle()
+		m.Explain(run, blocked)
 	}
 	return run, err
 }
 
-// Record returns all that is kept of a run that has left the state.
+// Record returns the record of an archived run.
 func (v View) Record(ctx context.Context, head runs.Head, id string) (*weirv1.RunRecord, error) {
 	if err := v.AwaitIndex(ctx, head); err != nil {
 		return nil, err
@@ -186,20 +186,20 @@ func (v View) Record(ctx context.Context, head runs.Head, id string) (*weirv1.Ru
 // indexTimeout is how long a call waits for an index that is behind.
 const indexTimeout = 10 * time.Second
 
-// AwaitIndex waits until the index has all batches up to one.
+// AwaitIndex waits until the index has all batches up to head.
 func (v View) AwaitIndex(ctx context.Context, head runs.Head) error {
-	waiting, cancel := context.WithTimeout(ctx, indexTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, indexTimeout)
 	defer cancel()
-	err := v.term.Archive().Follow(waiting, head)
-	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+	err := v.term.Archive().Follow(waitCtx, head)
+	if err != nil && waitCtx.Err() != nil && ctx.Err() == nil {
 		return status.Error(codes.FailedPrecondition, "the index of finished runs is being rebuilt; try again in a minute")
 	}
 	return err
 }
 
-// locate returns the id of the run that a name means.
-func (v View) locate(ctx context.Context, name, user string) (string, error) {
-	name = mlflow.ReadID(name) // which people copy from what its client prints
+// resolve returns the id of the run that name refers to. See Find.
+func (v View) resolve(ctx context.Context, name, user string) (string, error) {
+	name = mlflow.ReadID(name) // Users copy ids from the output of the MLflow client.
 	var live []string
 	var newest uint64
 	var head runs.Head
@@ -207,7 +207,7 @@ func (v View) locate(ctx context.Context, name, user string) (string, error) {
 		live, newest = m.Named(name, user)
 		head.Number, head.Digest = m.Archive()
 	})
-	if newest > 0 && name != "last" { // by its id or number, and not by a beginning that others may have
+	if newest > 0 && name != "last" { // An exact id or number; a prefix could also match archived runs.
 		return live[0], nil
 	}
 	if err := v.AwaitIndex(ctx, head); err != nil {
@@ -263,22 +263,22 @@ func isNumber(name string) bool {
 	return name != "" && strings.Trim(name, "0123456789") == ""
 }
 
-// Change commits an entry that changes a run, wherever the run is now: one that has left the state comes back with it. To let a run go
-// on, its relatives are there as well.
+// Change commits an entry that changes a run. If the run is archived, the entry restores it to the state. A retry also
+// restores its ancestors and its failed or canceled children.
 func (v View) Change(ctx context.Context, id string, entry *weirv1.Entry) (state.Result, error) {
 	return v.ChangeAll(ctx, []string{id}, entry, entry.GetRetry() != nil)
 }
 
-// ChangeAll is Change for several.
+// ChangeAll is Change for several runs. If relatives is set, it restores related runs as for a retry.
 func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, relatives bool) (state.Result, error) {
-	leave, err := v.term.LockRuns(ctx)
+	unlock, err := v.term.LockRuns(ctx)
 	if err != nil {
 		return state.Result{}, err
 	}
-	defer leave()
+	defer unlock()
 	const tries = 3
-	for try := 1; ; try++ {
-		r := returning{view: v, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
+	for attempt := 1; ; attempt++ {
+		r := unarchiver{view: v, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
 		for _, id := range ids {
 			if err := r.visit(id, true, true); err != nil {
 				return state.Result{}, err
@@ -287,18 +287,18 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 		entry.Returning = r.runs
 		result, err := v.term.Execute(ctx, entry)
 		moved := errors.Is(err, state.ErrStale) && len(r.runs) > 0 || errors.Is(err, state.ErrNotFound)
-		if !moved || try == tries {
+		if !moved || attempt == tries {
 			return result, err
 		}
-		// Runs have left or come back since they were looked up.
+		// Runs were archived or restored since the lookup; retry.
 	}
 }
 
-// returningBytes bounds the runs that come back with one entry. Children beyond it begin anew.
-const returningBytes = 4 << 20
+// maxUnarchiveBytes limits the runs that one entry restores. Child runs beyond it restart from scratch.
+const maxUnarchiveBytes = 4 << 20
 
-// returning collects the records of the runs that an entry needs and the state lacks.
-type returning struct {
+// unarchiver collects the archived records that an entry must restore to the state.
+type unarchiver struct {
 	view      View
 	ctx       context.Context
 	relatives bool
@@ -307,8 +307,8 @@ type returning struct {
 	bytes     int
 }
 
-// visit adds a run, the runs that it is a part of, and those of its steps that did not succeed.
-func (r *returning) visit(id string, up, down bool) error {
+// visit adds a run. With r.relatives, up also adds its ancestors, and down its failed or canceled descendants.
+func (r *unarchiver) visit(id string, up, down bool) error {
 	if r.seen[id] {
 		return nil
 	}
@@ -336,7 +336,7 @@ func (r *returning) visit(id string, up, down bool) error {
 	for _, step := range run.Steps {
 		for _, child := range step.GetChildren().GetList() {
 			failed := child.State == weirv1.RunState_RUN_STATE_FAILED || child.State == weirv1.RunState_RUN_STATE_CANCELLED
-			if !down || !failed || child.RunId == "" || r.bytes > returningBytes {
+			if !down || !failed || child.RunId == "" || r.bytes > maxUnarchiveBytes {
 				continue
 			}
 			if err := r.visit(child.RunId, false, true); err != nil {
@@ -347,7 +347,7 @@ func (r *returning) visit(id string, up, down bool) error {
 	return nil
 }
 
-// Root returns the run from which another one comes: the one that a person or a schedule has submitted.
+// Root returns the top-level ancestor of a run, which a user or a schedule submitted.
 func (v View) Root(run *weirv1.Run) (*weirv1.Run, error) {
 	for run.Parent != "" {
 		parent, _, _ := strings.Cut(run.Parent, "/")
@@ -359,7 +359,7 @@ func (v View) Root(run *weirv1.Run) (*weirv1.Run, error) {
 	return run, nil
 }
 
-// ByRequestID returns the run that a request has made long ago, or nil. Newer requests are known to the state.
+// ByRequestID returns the archived run that a request created, or nil. The state deduplicates more recent requests.
 func (v View) ByRequestID(ctx context.Context, requestID string) (*weirv1.Run, error) {
 	if requestID == "" {
 		return nil, nil
@@ -385,7 +385,7 @@ func NewRunID() (string, error) {
 // TeamOf returns the team of a run by its ID or number, or "" if there is no such run.
 func (v View) TeamOf(ctx context.Context, name string) (string, error) {
 	all := v.finder.For(v.term.Unscoped())
-	id, err := all.locate(ctx, name, "")
+	id, err := all.resolve(ctx, name, "")
 	var run *weirv1.Run
 	if err == nil {
 		run, err = all.Load(ctx, id)
@@ -399,7 +399,7 @@ func (v View) TeamOf(ctx context.Context, name string) (string, error) {
 	return rbac.DefaultTeam, nil
 }
 
-// LoadBare is Load without the last values.
+// LoadBare is Load without the latest logged metrics.
 func (v View) LoadBare(ctx context.Context, id string) (*weirv1.Run, error) {
 	run, head, err := v.Live(id)
 	if errors.Is(err, state.ErrNotFound) {
@@ -409,7 +409,8 @@ func (v View) LoadBare(ctx context.Context, id string) (*weirv1.Run, error) {
 	return run, err
 }
 
-// VisitNumber calls f with the run of a number, wherever it is, and reports whether there is one. f must neither change nor keep it.
+// VisitNumber calls f with the live or archived run with this number, and reports whether it exists. f must not modify
+// or retain the run.
 func (v View) VisitNumber(ctx context.Context, number uint64, f func(*state.Machine, *weirv1.Run)) (found bool, err error) {
 	var head runs.Head
 	v.term.View(func(m *state.Machine) {
@@ -434,33 +435,33 @@ func (v View) VisitNumber(ctx context.Context, number uint64, f func(*state.Mach
 	return true, v.Visit(ctx, []string{id}, f)
 }
 
-// Visit calls f with those of some runs that exist, wherever they are. f must neither change nor keep them.
+// Visit calls f with each of the given runs that exists, live or archived. f must not modify or retain the run.
 func (v View) Visit(ctx context.Context, ids []string, f func(*state.Machine, *weirv1.Run)) error {
-	for some := range slices.Chunk(ids, VisitBatch) {
-		var left []string
+	for batch := range slices.Chunk(ids, VisitBatch) {
+		var archived []string
 		var head runs.Head
 		v.term.View(func(m *state.Machine) {
-			for _, id := range some {
+			for _, id := range batch {
 				if run := m.Identified(id); run != nil {
 					f(m, run)
 				} else {
-					left = append(left, id)
+					archived = append(archived, id)
 				}
 			}
 			head = ArchiveHead(m)
 		})
-		if len(left) == 0 || head.Number == 0 {
+		if len(archived) == 0 || head.Number == 0 {
 			continue
 		}
 		if err := v.AwaitIndex(ctx, head); err != nil {
 			return err
 		}
-		records, err := v.term.Archive().Records(ctx, left)
+		records, err := v.term.Archive().Records(ctx, archived)
 		if err != nil {
 			return err
 		}
 		v.term.View(func(m *state.Machine) {
-			for _, id := range left {
+			for _, id := range archived {
 				if run := records[id].GetRun(); run != nil {
 					f(m, run)
 				}
@@ -470,5 +471,5 @@ func (v View) Visit(ctx context.Context, ids []string, f func(*state.Machine, *w
 	return nil
 }
 
-// VisitBatch is how many runs a page of jobs has at most. No entry is applied while they are read.
+// VisitBatch is the maximum number of runs read under one lock of the state, and the maximum size of a page of jobs.
 const VisitBatch = 2000

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/series/history"
 )
 
-// AddLatestMetrics puts the last values over runs of which the state may lack some.
+// AddLatestMetrics overlays on runs the logged values that have not been committed to the state yet.
 func (v View) AddLatestMetrics(ctx context.Context, found ...*weirv1.Run) error {
 	for _, run := range found {
 		if run.GetLogged() == nil {
@@ -51,24 +51,25 @@ func (v View) LatestMetrics(ctx context.Context, run string) (map[string]*weirv1
 	})
 }
 
-// MetricSource is a step that has told something, and its run.
+// MetricSource is a step that has reported metrics, and its run.
 type MetricSource struct {
 	Run  *weirv1.Run
 	Step string
 }
 
-// LoggedStep stands for the step of what programs log to a run.
+// LoggedStep is the pseudo-step that holds the metrics logged through the MLflow API.
 const LoggedStep = "logged"
 
-// ReadSeries calls f with what a step has told. f must neither change nor keep it.
+// ReadSeries calls f with the metrics of a step. f must not modify or retain them.
 func (v View) ReadSeries(ctx context.Context, from MetricSource, f func(*series.Series) error) error {
 	if from.Step == LoggedStep && from.Run.GetLogged() != nil {
 		return v.finder.histories.ReadSeries(ctx, from.Run.GetId(), f)
 	}
-	return v.finder.shelf.Read(ctx, from.Run.GetId(), from.Step, f)
+	return v.finder.stepMetrics.Read(ctx, from.Run.GetId(), from.Step, f)
 }
 
-// MetricSources returns those of a run by the names of its steps. A step that took its outputs from another run has that one's points.
+// MetricSources returns the sources of a run's metrics by step name. A step that was served from the step cache has the
+// metrics of the original run.
 func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]MetricSource, error) {
 	own, err := series.Steps(ctx, v.term.Blobs(), run.Id)
 	if err != nil {
@@ -88,35 +89,35 @@ func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]Me
 		}
 		earlier, err := v.Find(ctx, number)
 		if status.Code(err) == codes.NotFound || errors.Is(err, state.ErrNotFound) {
-			continue // It was forgotten, and its points with it.
+			continue // The original run was deleted with its metrics.
 		} else if err != nil {
 			return nil, err
 		}
-		told, err := series.Steps(ctx, v.term.Blobs(), earlier.Id)
+		steps, err := series.Steps(ctx, v.term.Blobs(), earlier.Id)
 		if err != nil {
 			return nil, err
 		}
-		if slices.Contains(told, name) {
+		if slices.Contains(steps, name) {
 			found[step.Name] = MetricSource{earlier, name}
 		}
 	}
 	return found, nil
 }
 
-// takeUnindexed returns the runs that the index has to look at again, and takes them for seen.
+// takeUnindexed returns and clears the set of runs that must be reindexed.
 func (f *Finder) takeUnindexed() map[string]bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	unseen := f.unindexed
+	unindexed := f.unindexed
 	f.unindexed = make(map[string]bool)
-	return unseen
+	return unindexed
 }
 
-// restoreUnindexed gives back runs at which the index could not look.
-func (f *Finder) restoreUnindexed(unseen map[string]bool) {
+// restoreUnindexed puts back the runs that could not be reindexed.
+func (f *Finder) restoreUnindexed(unindexed map[string]bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.Copy(f.unindexed, unseen)
+	maps.Copy(f.unindexed, unindexed)
 }
 
 // NoteLogged records that a run has new logged values, which neither the state nor the index has.

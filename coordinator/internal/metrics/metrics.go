@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// Metrics are the series that a coordinator counts as things happen. Only the leader commits, so sums over all
-// coordinators count everything once.
+// Metrics holds a coordinator's event-driven metrics. Only the leader commits, so a sum over all coordinators counts
+// each event once.
 type Metrics struct {
 	ApplySeconds    prometheus.Histogram
 	requestSeconds  *prometheus.HistogramVec
@@ -70,7 +70,7 @@ func New(registry prometheus.Registerer) *Metrics {
 		}),
 	}
 	m.SetWaitingGangs(nil)
-	// A series that begins with its first event would hide this one from "increase".
+	// Initialize the series to zero, or Prometheus's increase() would miss their first event.
 	for _, s := range []weirv1.RunState{
 		weirv1.RunState_RUN_STATE_SUCCEEDED, weirv1.RunState_RUN_STATE_FAILED, weirv1.RunState_RUN_STATE_CANCELLED,
 	} {
@@ -86,9 +86,9 @@ func New(registry prometheus.Registerer) *Metrics {
 	return m
 }
 
-// CountEvents takes in what a committed entry gave rise to.
-func (m *Metrics) CountEvents(news []state.News) {
-	for _, n := range news {
+// CountEvents counts the events of a committed entry.
+func (m *Metrics) CountEvents(events []state.News) {
+	for _, n := range events {
 		if n.Ended != 0 {
 			m.runsEnded.WithLabelValues(Label(n.Ended.String(), "RUN_STATE_")).Inc()
 		}
@@ -104,7 +104,7 @@ func (m *Metrics) CountEvents(news []state.News) {
 	}
 }
 
-// SetWaitingGangs takes in all gangs that wait.
+// SetWaitingGangs updates the queue gauges from the complete list of waiting gangs.
 func (m *Metrics) SetWaitingGangs(waiting []schedule.Waiting) {
 	counts := make([]int, len(weirv1.WaitCause_name))
 	for i := range waiting {
@@ -115,17 +115,17 @@ func (m *Metrics) SetWaitingGangs(waiting []schedule.Waiting) {
 	}
 }
 
-// ObserveRequest notes a call that was let in.
-func (m *Metrics) ObserveRequest(method string, began time.Time, err error) {
-	m.requestSeconds.WithLabelValues(path.Base(method), status.Code(err).String()).Observe(time.Since(began).Seconds())
+// ObserveRequest records the latency of an admitted API call.
+func (m *Metrics) ObserveRequest(method string, start time.Time, err error) {
+	m.requestSeconds.WithLabelValues(path.Base(method), status.Code(err).String()).Observe(time.Since(start).Seconds())
 }
 
-// The ways in which a process can be lost.
+// Values of the reason label of lost tasks.
 const (
 	reasonMemory   = "out_of_memory"
 	reasonKilled   = "killed"
 	reasonFailed   = "failed"
-	reasonVanished = "vanished" // with its node, or without a word
+	reasonVanished = "vanished" // lost with its node, or no exit status
 )
 
 func lossReason(exit *weirv1.Exit) string {
@@ -140,7 +140,7 @@ func lossReason(exit *weirv1.Exit) string {
 	return reasonVanished
 }
 
-// Label turns the name of a protobuf constant into the value of a label.
+// Label converts the name of a protobuf enum value to a label value.
 func Label(constant, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(constant, prefix))
 }

@@ -63,49 +63,50 @@ func (r *Registry) For(t *leader.Term) View { return View{t, r} }
 // IsKnownOwner reports whether team is known to own the content, without reading the blob store.
 func (r *Registry) IsKnownOwner(digest, team string) bool { return r.owners.has(digest, team) }
 
-// Content is stored once, whoever brings it, under a digest that stands in records and in what people send each other. So whoever knows a
-// digest may be anybody. A team may name content that it has brought, or that its steps have made:
+// Content is deduplicated across teams, and digests appear in records and messages, so knowing a digest proves nothing.
+// A team may reference only content that it uploaded or that its steps produced. An empty marker records ownership:
 //
-//	holders/DIGEST/TEAM    empty
+//	holders/DIGEST/TEAM
 //
-// Whoever has all chunks of larger content has that, too. What nobody holds is from before there were teams, and belongs to the first one.
+// A team that owns all chunks of a large object owns the object. Content without a marker predates teams and belongs to
+// the default team.
 
 const (
 	ownersPrefix = teamscope.OwnersPrefix
-	// inChunks stands in the place of a team for content that is held by its chunks.
+	// inChunks replaces the team in the marker of an object whose ownership follows from its chunks.
 	inChunks = teamscope.OwnedByChunks
-	// maxCachedOwners is how many are remembered, and maxOwnerLookups how many are looked up at the same time.
+	// maxCachedOwners limits the size of ownerCache, and maxOwnerLookups the concurrent reads of markers.
 	maxCachedOwners, maxOwnerLookups = 100_000, 16
 )
 
-// ownerCache remembers who holds what: that never ends. The zero value knows nothing.
+// ownerCache caches ownership, which is never revoked. The zero value is empty.
 type ownerCache struct {
 	mu    sync.Mutex // guards known
 	known map[[2]string]bool
 }
 
-func (h *ownerCache) has(digest, team string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.known[[2]string{digest, team}]
+func (c *ownerCache) has(digest, team string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.known[[2]string{digest, team}]
 }
 
-func (h *ownerCache) add(digest, team string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.known == nil || len(h.known) >= maxCachedOwners {
-		h.known = make(map[[2]string]bool)
+func (c *ownerCache) add(digest, team string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known == nil || len(c.known) >= maxCachedOwners {
+		c.known = make(map[[2]string]bool)
 	}
-	h.known[[2]string{digest, team}] = true
+	c.known[[2]string{digest, team}] = true
 }
 
-// HasSeveralTeams reports whether content has to be kept apart at all.
+// HasSeveralTeams reports whether any team besides the default exists, so that content must be isolated.
 func HasSeveralTeams(t *leader.Term) (several bool) {
 	t.View(func(m *state.Machine) { several = len(m.Access().GetTeams()) > 0 })
 	return several
 }
 
-// recordOwner notes that a team has content.
+// recordOwner records that a team owns an object.
 func (v View) recordOwner(ctx context.Context, digest, team string) error {
 	if v.registry.owners.has(digest, team) {
 		return nil
@@ -117,26 +118,26 @@ func (v View) recordOwner(ctx context.Context, digest, team string) error {
 	return err
 }
 
-// owns reports whether one of the teams that t shows has content.
+// owns reports whether any team of the view owns an object.
 func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	teams := v.term.Teams()
 	if teams == nil || slices.ContainsFunc(teams, func(team string) bool { return v.registry.owners.has(digest, team) }) {
 		return true, nil
 	}
-	holders, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
+	markers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
 	if err != nil {
 		return false, err
 	}
-	for _, holder := range holders {
-		if team := path.Base(holder.Key); teams.Has(team) {
+	for _, marker := range markers {
+		if team := path.Base(marker.Key); teams.Has(team) {
 			v.registry.owners.add(digest, team)
 			return true, nil
 		}
 	}
-	if len(holders) == 0 {
+	if len(markers) == 0 {
 		return teams.Has(rbac.DefaultTeam), nil
 	}
-	if !slices.ContainsFunc(holders, func(holder blob.Object) bool { return path.Base(holder.Key) == inChunks }) {
+	if !slices.ContainsFunc(markers, func(marker blob.Object) bool { return path.Base(marker.Key) == inChunks }) {
 		return false, nil
 	}
 	chunks, _, err := cas.In(v.term.Blobs()).Needs(ctx, digest)
@@ -146,38 +147,39 @@ func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	if err != nil || len(chunks) == 0 {
 		return false, err
 	}
-	strange, err := v.Unowned(ctx, chunks)
-	return len(strange) == 0, err
+	unowned, err := v.Unowned(ctx, chunks)
+	return len(unowned) == 0, err
 }
 
-// Unowned returns those digests whose content none of the teams has that t shows, in order.
+// Unowned returns the digests that no team of the view owns, in their original order.
 func (v View) Unowned(ctx context.Context, digests []string) ([]string, error) {
 	known := make([]bool, len(digests))
-	looking, within := errgroup.WithContext(ctx)
-	looking.SetLimit(maxOwnerLookups)
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxOwnerLookups)
 	for i, digest := range digests {
-		looking.Go(func() (err error) {
-			known[i], err = v.owns(within, digest)
+		group.Go(func() (err error) {
+			known[i], err = v.owns(groupCtx, digest)
 			return err
 		})
 	}
-	err := looking.Wait()
-	var strange []string
+	err := group.Wait()
+	var unowned []string
 	for i, digest := range digests {
 		if !known[i] {
-			strange = append(strange, digest)
+			unowned = append(unowned, digest)
 		}
 	}
-	return strange, err
+	return unowned, err
 }
 
-// CheckRequest refuses a request that names content of other teams, in the words for what is not stored.
+// CheckRequest rejects a request that references another team's content. The error is the same as for missing content,
+// so it does not reveal that the content exists.
 func (v View) CheckRequest(ctx context.Context, request any) error {
 	message, ok := request.(proto.Message)
 	switch request.(type) {
-	case *weirv1.StoreObjectsRequest, *weirv1.FindObjectsRequest: // They look at it themselves.
+	case *weirv1.StoreObjectsRequest, *weirv1.FindObjectsRequest: // Their handlers check ownership.
 		return nil
-	case *weirv1.SubmitJobRequest: // A job is text and refers to nothing. Its variables may be keys that look like digests, and stay secret.
+	case *weirv1.SubmitJobRequest: // A job references no objects, and its variables may be secret keys that look like digests.
 		return nil
 	}
 	if !ok || v.term.Teams() == nil || !HasSeveralTeams(v.term) {
@@ -190,7 +192,7 @@ func (v View) CheckRequest(ctx context.Context, request any) error {
 	return v.checkMentions(ctx, text, 0)
 }
 
-// maxDepth bounds how values refer to values.
+// maxDepth limits the nesting of references between stored values.
 const maxDepth = 4
 
 // StoredValuePattern finds references to stored values, in JSON and in specs.
@@ -215,21 +217,21 @@ func unescapeASCII(text []byte) []byte {
 	return plain
 }
 
-// checkMentions looks at every digest in a text, and into stored values: what they refer to is named as well.
+// checkMentions checks the ownership of every digest in text, and recursively in the stored values that it references.
 func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
 	objects := cas.In(v.term.Blobs())
 	text = unescapeASCII(text)
 	mentioned := cas.Mentions(text)
-	strange, err := v.Unowned(ctx, mentioned)
+	unowned, err := v.Unowned(ctx, mentioned)
 	if err != nil {
 		return err
 	}
-	missing, err := objects.Missing(ctx, strange)
+	missing, err := objects.Missing(ctx, unowned)
 	if err != nil {
 		return err
 	}
-	for _, digest := range strange {
-		if !slices.Contains(missing, digest) { // Else it is another number, or a mistake that is told by whoever reads it.
+	for _, digest := range unowned {
+		if !slices.Contains(missing, digest) { // A missing one is not a digest at all, or is reported when it is read.
 			return status.Errorf(codes.InvalidArgument, "digest %s not found; upload the file first", digest)
 		}
 	}
@@ -238,7 +240,7 @@ func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
 			return status.Error(codes.InvalidArgument, "references between stored values are nested too deeply")
 		}
 		content, err := objects.Get(ctx, string(value[1]), control.MaxMessageBytes)
-		if err == nil { // Else whoever wants it says what is wrong.
+		if err == nil { // A read error is reported when the value is used.
 			err = v.checkMentions(ctx, content, depth+1)
 		} else if ctx.Err() == nil {
 			err = nil
@@ -263,7 +265,7 @@ func (v View) RecordOutputs(ctx context.Context, taskID string, outputs map[stri
 	var owner state.Owner
 	v.term.View(func(m *state.Machine) { owner = m.Owner(state.Thing{Kind: state.KindRun, Name: id.Run}, nil) })
 	for _, value := range outputs {
-		digests, _ := cas.References(value) // What cannot be read refers to nothing.
+		digests, _ := cas.References(value) // An unparsable value references nothing.
 		for _, digest := range digests {
 			if err := v.recordOwner(ctx, digest, owner.Team); err != nil && ctx.Err() == nil {
 				v.term.Logger().Warn("cannot record the team of an output; its users cannot refer to it by digest", "task", taskID, "error", err)
@@ -272,20 +274,20 @@ func (v View) RecordOutputs(ctx context.Context, taskID string, outputs map[stri
 	}
 }
 
-// maxConcurrentStores is how many objects of one request are written at the same time.
+// maxConcurrentStores limits the concurrent writes of one request.
 const maxConcurrentStores = 8
 
 // Store writes uploaded content without recording an owner. See StoreOwned.
 func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
 	objects := cas.In(v.term.Blobs())
-	group, storing := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentStores)
 	for _, content := range request.GetContents() {
 		if len(content) > cas.ChunkBytes {
 			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks", len(content), cas.ChunkBytes)
 		}
 		group.Go(func() error {
-			_, err := objects.Put(storing, content)
+			_, err := objects.Put(groupCtx, content)
 			return err
 		})
 	}
@@ -293,37 +295,37 @@ func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) er
 		return fmt.Errorf("store uploaded content: %w", err)
 	}
 	for _, joined := range request.GetJoined() {
-		whole := cas.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
-		if err := objects.Join(ctx, whole, joined.GetChunks()); err != nil {
+		ref := cas.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
+		if err := objects.Join(ctx, ref, joined.GetChunks()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// StoreOwned stores what somebody brings, and notes that their team has it.
+// StoreOwned writes uploaded content and records the caller's team as an owner.
 func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
 	own, team := v.registry.For(v.term.ForTeam(v.term.Team())), cmp.Or(v.term.Team(), rbac.DefaultTeam)
-	var brought, joined []string
+	var uploaded, joined []string
 	for _, content := range request.GetContents() {
-		brought = append(brought, cas.Digest(content))
+		uploaded = append(uploaded, cas.Digest(content))
 	}
 	for _, large := range request.GetJoined() {
-		if strange, err := own.Unowned(ctx, large.GetChunks()); err != nil {
+		if unowned, err := own.Unowned(ctx, large.GetChunks()); err != nil {
 			return err
-		} else if len(strange) > 0 {
-			return status.Errorf(codes.InvalidArgument, "digest %s not found; upload all chunks first", strange[0])
+		} else if len(unowned) > 0 {
+			return status.Errorf(codes.InvalidArgument, "digest %s not found; upload all chunks first", unowned[0])
 		}
 		joined = append(joined, large.GetContent().GetDigest())
 	}
-	all := slices.Concat(brought, joined)
+	all := slices.Concat(uploaded, joined)
 	missing, err := cas.In(v.term.Blobs()).Missing(ctx, all)
 	if err != nil {
 		return err
 	}
-	for _, digest := range all { // What is older than teams stays with the first one.
-		holders, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
-		if err == nil && len(holders) == 0 && !slices.Contains(missing, digest) {
+	for _, digest := range all { // Content that predates teams must stay owned by the default team.
+		markers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
+		if err == nil && len(markers) == 0 && !slices.Contains(missing, digest) {
 			err = errors.Join(v.recordOwner(ctx, digest, teamscope.Unowned), v.recordOwner(ctx, digest, rbac.DefaultTeam))
 		}
 		if err != nil {
@@ -333,12 +335,12 @@ func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsReques
 	if err := v.Store(ctx, request); err != nil {
 		return err
 	}
-	for _, digest := range brought {
+	for _, digest := range uploaded {
 		if err := v.recordOwner(ctx, digest, team); err != nil {
 			return err
 		}
 	}
-	for _, digest := range joined { // Whose it is follows from its chunks: nobody has read whether they make it.
+	for _, digest := range joined { // The digest was not verified against the chunks, so ownership follows the chunks.
 		if err := v.recordOwner(ctx, digest, inChunks); err != nil {
 			return err
 		}
@@ -355,7 +357,7 @@ func StoreOfRun(t *leader.Term, run *weirv1.Run) *teamscope.Store {
 	return store
 }
 
-// CompleteRuns is object.Store.CompleteRuns within the scope of each run.
+// CompleteRuns is cas.Store.ResolveRuns, limited to the scope of each run.
 func CompleteRuns(ctx context.Context, t *leader.Term, runs []*weirv1.Run, limit int) error {
 	several := false
 	t.ViewAll(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
@@ -377,7 +379,7 @@ func CompleteRuns(ctx context.Context, t *leader.Term, runs []*weirv1.Run, limit
 	return nil
 }
 
-// AccessOfRun returns which files and buckets the leader reads for a run: no more than its steps could.
+// AccessOfRun returns the files and buckets that the leader may read for a run: no more than its steps could.
 func AccessOfRun(t *leader.Term, run *weirv1.Run) source.Access {
 	var limits *weirv1.TaskScope
 	t.ViewAll(func(m *state.Machine) { limits = m.Scope(run) })
@@ -428,7 +430,8 @@ func AddBuckets(t *leader.Term, limits *weirv1.TaskScope) {
 // ownerBackfillInterval is how long a checkpoint that a worker of an earlier release wrote can stay without an owner.
 const ownerBackfillInterval = 10 * time.Minute
 
-// Run records the teams of runs whose workers did not, until ctx ends. It waits for a second team.
+// Run backfills the owners of checkpoints that older workers wrote, until ctx is canceled. It idles while there is only
+// one team.
 func (r *Registry) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var upgraded, several bool

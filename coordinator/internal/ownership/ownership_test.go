@@ -13,20 +13,20 @@ import (
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
 )
 
-// rights is a cluster that takes encrypted calls only, and gives people rights.
-type rights struct {
+// accessFixture is the state of a TLS-only cluster, with helpers that change its access rules.
+type accessFixture struct {
 	*state.Machine
 	t   *testing.T
 	now time.Time
 }
 
-func newRights(t *testing.T) rights {
-	r := rights{state.New(), t, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+func newAccessFixture(t *testing.T) accessFixture {
+	r := accessFixture{state.New(), t, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}})
 	return r
 }
 
-func (r rights) apply(entry *weirv1.Entry) {
+func (r accessFixture) apply(entry *weirv1.Entry) {
 	r.t.Helper()
 	entry.Format, entry.Time = state.Format, timestamppb.New(r.now)
 	if err := r.Apply(r.Index()+1, entry).Err; err != nil {
@@ -34,7 +34,7 @@ func (r rights) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r rights) team(name, member string, right rbac.Right) {
+func (r accessFixture) team(name, member string, right rbac.Right) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
@@ -45,7 +45,7 @@ func bucketEntry(request *weirv1.ChangeBucketAccessRequest) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}}}
 }
 
-func TestBucketModeDependsOnTheFoundingUntilAnAdminChooses(t *testing.T) {
+func TestDefaultBucketModeDependsOnInitialFormat(t *testing.T) {
 	const (
 		restricted = weirv1.BucketMode_BUCKET_MODE_RESTRICTED
 		open       = weirv1.BucketMode_BUCKET_MODE_OPEN
@@ -64,7 +64,7 @@ func TestBucketModeDependsOnTheFoundingUntilAnAdminChooses(t *testing.T) {
 		"development":            {founded: state.Format, development: true, want: weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT},
 		"restricted development": {development: true, chosen: restricted, want: restricted},
 	} {
-		r := newRights(t)
+		r := newAccessFixture(t)
 		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{FoundedFormat: c.founded}}})
 		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Mode: c.chosen}))
 		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://data"}}})) // keeps the mode
@@ -76,7 +76,7 @@ func TestBucketModeDependsOnTheFoundingUntilAnAdminChooses(t *testing.T) {
 }
 
 func TestBucketGrantsBelongToTheirTeam(t *testing.T) {
-	r := newRights(t)
+	r := newAccessFixture(t)
 	r.team("vision", "", rbac.None)
 	r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://all"}, {Url: "s3://scans", Team: "vision"}}}))
 	count := func(team string) int { return len(r.For(rbac.Teams{team}).BucketAccess().GetGrants()) }

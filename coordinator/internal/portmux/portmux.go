@@ -19,35 +19,36 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// Mux lets gRPC and HTTP share a port, by TLS and in clear: whoever connects speaks first, and gRPC begins with the preface of HTTP/2.
+// Mux routes connections to gRPC or HTTP, with or without TLS. In all cases the client sends first, and gRPC is
+// recognized by the HTTP/2 preface.
 type Mux struct {
 	net.Listener
 	tlsConfig  *tls.Config
-	pins       func() pki.Pins // whose certificates say who calls
+	pins       func() pki.Pins // authorities trusted for client certificates
 	GRPC, HTTP *protocolListener
-	opening    sync.WaitGroup // connections whose first bytes have not come
+	sniffing   sync.WaitGroup // connections whose protocol is not known yet
 }
 
-// http2Preface begins every connection of HTTP/2 (RFC 9113, section 3.4). No request of HTTP/1 begins so.
+// http2Preface starts every HTTP/2 connection (RFC 9113, section 3.4) and no HTTP/1 request.
 const http2Preface = "PRI "
 
-// helloTimeout is how long a connection may stay silent at first.
+// helloTimeout bounds the wait for the first bytes of a connection, including the TLS handshake.
 const helloTimeout = 20 * time.Second
 
 // New returns a Mux that accepts from listener once Run is called.
 func New(listener net.Listener, certs *keyring.Certificates) *Mux {
-	// Browsers take the first protocol, clients of gRPC know the second one alone.
+	// In this ALPN order, browsers negotiate HTTP/1.1, and gRPC clients, which offer only h2, get HTTP/2.
 	secure := pki.Server(certs.GetCertificate, []string{"http/1.1", "h2"})
 	return &Mux{Listener: listener, tlsConfig: secure, pins: certs.Pins, GRPC: newProtocolListener(listener), HTTP: newProtocolListener(listener)}
 }
 
-// Run takes connections until the listener is closed.
-func (d *Mux) Run() error {
-	defer d.opening.Wait()
-	defer d.HTTP.close()
-	defer d.GRPC.close()
+// Run accepts connections until the listener is closed.
+func (m *Mux) Run() error {
+	defer m.sniffing.Wait()
+	defer m.HTTP.close()
+	defer m.GRPC.close()
 	for {
-		conn, err := d.Accept()
+		conn, err := m.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
 				return nil
@@ -58,45 +59,45 @@ func (d *Mux) Run() error {
 			}
 			return err
 		}
-		d.opening.Go(func() { d.dispatch(conn) })
+		m.sniffing.Go(func() { m.dispatch(conn) })
 	}
 }
 
-// dispatch waits for the first bytes of a connection and passes it on.
-func (d *Mux) dispatch(conn net.Conn) {
+// dispatch detects the protocol of a connection and delivers it to the matching listener.
+func (m *Mux) dispatch(conn net.Conn) {
 	err := conn.SetDeadline(time.Now().Add(helloTimeout))
 	stop := make(chan struct{})
 	defer close(stop)
 	go func() {
 		select {
-		case <-d.GRPC.closed:
-			_ = conn.SetReadDeadline(time.Now()) // ends the wait below
+		case <-m.GRPC.closed:
+			_ = conn.SetReadDeadline(time.Now()) // Unblock sniff.
 		case <-stop:
 		}
 	}()
-	accepted, listener, openErr := d.sniff(conn)
+	accepted, listener, openErr := m.sniff(conn)
 	if err = errors.Join(err, openErr, conn.SetDeadline(time.Time{})); err != nil {
-		_ = conn.Close() // it came to see whether somebody listens, is silent, or does not trust us
+		_ = conn.Close() // a port probe, a timeout or a failed handshake
 		return
 	}
 	listener.deliver(accepted)
 }
 
-// sniff finds out what a connection speaks.
-func (d *Mux) sniff(conn net.Conn) (*muxConn, *protocolListener, error) {
-	how := ConnInfo{Local: pki.ThisMachine(conn)}
+// sniff terminates TLS if the client uses it, and selects the listener for the connection's protocol.
+func (m *Mux) sniff(conn net.Conn) (*muxConn, *protocolListener, error) {
+	info := ConnInfo{Local: pki.ThisMachine(conn)}
 	peeked := pki.NewPeeked(conn)
 	first, err := peeked.Peek(1)
 	if err != nil {
 		return nil, nil, err
 	}
 	if first[0] == pki.StartsTLS {
-		secured := tls.Server(peeked, d.tlsConfig)
+		secured := tls.Server(peeked, m.tlsConfig)
 		if err := secured.Handshake(); err != nil {
 			return nil, nil, err
 		}
-		how.Secure = true
-		how.Peer, _ = d.pins().Identify(secured.ConnectionState(), time.Now()) // whoever has no certificate of ours needs a token
+		info.Secure = true
+		info.Peer, _ = m.pins().Identify(secured.ConnectionState(), time.Now()) // A client without a cluster certificate needs a token.
 		peeked = pki.NewPeeked(secured)
 	}
 	preface, err := peeked.Peek(len(http2Preface))
@@ -104,9 +105,9 @@ func (d *Mux) sniff(conn net.Conn) (*muxConn, *protocolListener, error) {
 		return nil, nil, err
 	}
 	if string(preface) == http2Preface {
-		return &muxConn{peeked, how}, d.GRPC, nil
+		return &muxConn{peeked, info}, m.GRPC, nil
 	}
-	return &muxConn{peeked, how}, d.HTTP, nil
+	return &muxConn{peeked, info}, m.HTTP, nil
 }
 
 // protocolListener is the listener of one protocol.
@@ -121,47 +122,47 @@ func newProtocolListener(listener net.Listener) *protocolListener {
 	return &protocolListener{listener: listener, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-func (e *protocolListener) deliver(conn net.Conn) {
+func (l *protocolListener) deliver(conn net.Conn) {
 	select {
-	case e.conns <- conn:
-	case <-e.closed:
-		_ = conn.Close() // nobody used it
+	case l.conns <- conn:
+	case <-l.closed:
+		_ = conn.Close() // never used
 	}
 }
 
-func (e *protocolListener) close() { e.once.Do(func() { close(e.closed) }) }
+func (l *protocolListener) close() { l.once.Do(func() { close(l.closed) }) }
 
 // Accept implements net.Listener.
-func (e *protocolListener) Accept() (net.Conn, error) {
+func (l *protocolListener) Accept() (net.Conn, error) {
 	select {
-	case conn := <-e.conns:
+	case conn := <-l.conns:
 		return conn, nil
-	case <-e.closed:
+	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-// Close implements net.Listener. It closes the port: the protocols come and go together.
-func (e *protocolListener) Close() error {
-	e.close()
-	return e.listener.Close()
+// Close implements net.Listener. It closes the shared port, and thus both protocols.
+func (l *protocolListener) Close() error {
+	l.close()
+	return l.listener.Close()
 }
 
 // Addr implements net.Listener.
-func (e *protocolListener) Addr() net.Addr { return e.listener.Addr() }
+func (l *protocolListener) Addr() net.Addr { return l.listener.Addr() }
 
-// ConnInfo is how somebody has come to the port for people and agents.
+// ConnInfo describes how a peer connected to the API port.
 type ConnInfo struct {
-	// Local is set for callers on this machine, and secure for connections by TLS.
+	// Local is set for a peer on this machine, and Secure for a TLS connection.
 	Local, Secure bool
-	// Peer is the holder of the certificate that was shown; empty without one of this cluster.
+	// Peer is the identity in the client certificate, or zero if that is not a cluster certificate.
 	Peer pki.Identity
 }
 
 // AuthType implements credentials.AuthInfo.
 func (ConnInfo) AuthType() string { return "weir" }
 
-// muxConn is a connection with its arrival.
+// muxConn is a connection with its ConnInfo.
 type muxConn struct {
 	net.Conn
 	ConnInfo
@@ -169,7 +170,8 @@ type muxConn struct {
 
 type connInfoKey struct{}
 
-// FromContext returns how a call has come, be it by gRPC or by HTTP. The zero value is that of a stranger in clear.
+// FromContext returns the ConnInfo of a gRPC or HTTP request. The zero value describes an unauthenticated remote peer
+// without TLS.
 func FromContext(ctx context.Context) ConnInfo {
 	if a, ok := ctx.Value(connInfoKey{}).(ConnInfo); ok {
 		return a
@@ -182,7 +184,7 @@ func FromContext(ctx context.Context) ConnInfo {
 	return ConnInfo{}
 }
 
-// Credentials lets gRPC know how its connections have come. The doorway has seen to their safety.
+// Credentials passes each connection's ConnInfo to gRPC. It performs no handshake, since Mux has terminated TLS.
 type Credentials struct {
 	credentials.TransportCredentials
 }

@@ -1,5 +1,5 @@
 // Package progress holds what the leader knows about running work beyond the replicated state: how far each training job
-// is (Tracker), and why tasks and gangs are blocked (Obstacles).
+// is (Tracker), and why tasks and gangs are blocked (BlockedReasons).
 //
 // The data is in memory only, and a new leader learns it again from the tasks. Both types are safe for concurrent use.
 package progress
@@ -19,31 +19,32 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// maxProgressRuns is how many runs are remembered; the one that was heard of first goes first.
+// maxProgressRuns limits the tracked runs, which are evicted in FIFO order.
 const maxProgressRuns = 1000
 
-// Tracker keeps the last thing that trainings told of themselves, in memory only.
+// Tracker holds the latest progress report of each training job.
 type Tracker struct {
 	mu      sync.Mutex                         // guards the fields below
 	byRun   map[string]map[string]stepProgress // then by step
-	order   []string                           // keys of byRun by age
-	watched map[string]chan struct{}           // by run; closed when something was told of it
+	order   []string                           // keys of byRun, oldest first
+	watched map[string]chan struct{}           // by run; closed when the run changes
 
-	onChange func(run string) // hears of all runs
+	onChange func(run string) // called for every change of a run
 }
 
 type stepProgress struct {
 	report  *weirv1.Progress
 	attempt uint32 // of the step
-	// uncertainty is how many versions were made between the last two reports, and may have been made since.
+	// uncertainty is the number of training steps between the last two reports, an estimate of how many may have
+	// completed since.
 	uncertainty uint64
 	// advanced is when the version last changed.
 	advanced time.Time
-	// interval is the time between two reports of new versions.
+	// interval is a moving average of the time between reports of new versions.
 	interval time.Duration
 }
 
-// advance notes a new version. One that was late changes little of what is usual.
+// advance records a new version. The sample is capped, so one stall barely moves the average.
 func (s *stepProgress) advance(now time.Time) {
 	if took := now.Sub(s.advanced); s.interval == 0 && !s.advanced.IsZero() {
 		s.interval = took
@@ -58,11 +59,11 @@ func NewTracker(onChange func(run string)) *Tracker {
 	return &Tracker{onChange: onChange, byRun: make(map[string]map[string]stepProgress), watched: make(map[string]chan struct{})}
 }
 
-// Record remembers a report, and returns the training that it is about and whether that has made a new version.
+// Record stores a report. It returns the id of the training job, and whether its version changed.
 func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training string, advanced bool) {
 	id, err := state.ParseTaskID(taskID)
 	if err != nil {
-		return "", false // the token was made for this id, so there is none
+		return "", false // unreachable: the task's token was issued for this id
 	}
 	report.Step = id.Step
 	p.mu.Lock()
@@ -88,7 +89,7 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 	return id.Run + "/" + id.Step, advanced
 }
 
-// Reached returns how far the training of a task is, or nil if this try of it has not told.
+// Reached returns the progress of a task's training job, or nil if the current attempt has not reported any.
 func (p *Tracker) Reached(taskID string) *weirv1.Reached {
 	id, err := state.ParseTaskID(taskID)
 	if err != nil {
@@ -103,7 +104,7 @@ func (p *Tracker) Reached(taskID string) *weirv1.Reached {
 	return &weirv1.Reached{Training: id.Run + "/" + id.Step, Version: last.report.Version, Doubt: last.uncertainty}
 }
 
-// SinceLast returns how long ago a training made a version; very long if this leader has not heard of any.
+// SinceLast returns the time since a training job last advanced. It is very large if this leader has had no report.
 func (p *Tracker) SinceLast(training string) time.Duration {
 	runID, step, _ := strings.Cut(training, "/")
 	p.mu.Lock()
@@ -111,7 +112,7 @@ func (p *Tracker) SinceLast(training string) time.Duration {
 	return time.Since(p.byRun[runID][step].advanced)
 }
 
-// Pace returns when a training made its last version, as far as this leader has heard, and the usual time between two.
+// Pace returns when a training job last advanced, as seen by this leader, and the average time between advances.
 func (p *Tracker) Pace(training string) (advanced time.Time, usual time.Duration) {
 	runID, step, _ := strings.Cut(training, "/")
 	p.mu.Lock()
@@ -120,14 +121,14 @@ func (p *Tracker) Pace(training string) (advanced time.Time, usual time.Duration
 	return last.advanced, last.interval
 }
 
-// notify wakes those who show a run.
+// notify wakes the watchers of a run.
 func (p *Tracker) notify(runID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.wake(runID)
 }
 
-// notifyAll wakes those who show any run.
+// notifyAll wakes the watchers of all runs.
 func (p *Tracker) notifyAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,14 +146,14 @@ func (p *Tracker) wake(runID string) {
 	}
 }
 
-// Reports returns copies of what is known of a run, by step name.
+// Reports returns copies of the latest reports of a run, sorted by step name.
 func (p *Tracker) Reports(runID string) []*weirv1.Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.clone(runID)
 }
 
-// clone is reports for a caller that holds mu.
+// clone is Reports for a caller that holds mu.
 func (p *Tracker) clone(runID string) (steps []*weirv1.Progress) {
 	for _, step := range p.byRun[runID] {
 		steps = append(steps, proto.CloneOf(step.report))
@@ -161,13 +162,13 @@ func (p *Tracker) clone(runID string) (steps []*weirv1.Progress) {
 	return steps
 }
 
-// Watch returns what reports does, and a channel that is closed when the run has told something else.
+// Watch is like Reports, and also returns a channel that is closed when the run changes.
 func (p *Tracker) Watch(runID string) (steps []*weirv1.Progress, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	steps = p.clone(runID)
 	if p.watched[runID] == nil {
-		if len(p.watched) > maxProgressRuns { // most have no watcher any more
+		if len(p.watched) > maxProgressRuns { // Most channels are abandoned; live watchers register again.
 			for id := range p.watched {
 				p.wake(id)
 			}
@@ -177,8 +178,8 @@ func (p *Tracker) Watch(runID string) (steps []*weirv1.Progress, changed <-chan 
 	return steps, p.watched[runID]
 }
 
-// Obstacles records why work is blocked: gangs without capacity, as of the scheduler's last pass, and tasks that have
-// reported what they wait for. state.Machine.Explain turns them into reasons.
+// BlockedReasons records why work is blocked: gangs without capacity, as of the scheduler's last pass, and tasks that
+// have reported what they wait for. state.Machine.Explain adds the reasons to a run.
 type Obstacles struct {
 	progress *Tracker
 	feed     *changefeed.Feed
@@ -188,7 +189,7 @@ type Obstacles struct {
 	tasks map[string]string // by task id
 }
 
-// NewObstacles returns an empty set that reports changes to the watchers of progress and to feed.
+// NewBlockedReasons returns an empty set that reports changes to the watchers of progress and to feed.
 func NewObstacles(progress *Tracker, feed *changefeed.Feed) *Obstacles {
 	return &Obstacles{progress: progress, feed: feed, queue: func(string) string { return "" }, tasks: make(map[string]string)}
 }
@@ -200,14 +201,14 @@ func (o *Obstacles) SetQueue(reason func(work string) string) {
 	o.queue = reason
 }
 
-// Current returns a copy of the obstacles.
+// Current returns a copy of the reasons.
 func (o *Obstacles) Current() state.Obstacles {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return state.Obstacles{Room: o.queue, Tasks: maps.Clone(o.tasks)}
 }
 
-// SetTask takes what a task says of its obstacle; empty means that there is none any more.
+// SetTask records why a task is blocked. An empty reason clears it.
 func (o *Obstacles) SetTask(taskID, reason string) {
 	o.mu.Lock()
 	before := o.tasks[taskID]
@@ -222,7 +223,8 @@ func (o *Obstacles) SetTask(taskID, reason string) {
 	}
 }
 
-// Notify wakes those who show the run of a gang or task. Any run may wait for a deployment.
+// Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run
+// may be waiting for it.
 func (o *Obstacles) Notify(name string) {
 	o.feed.NoteQueue()
 	if state.OfDeployment(name) {

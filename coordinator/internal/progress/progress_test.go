@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestLeaderTellsHowFarATrainingIs(t *testing.T) {
+func TestReachedReportsCurrentAttempt(t *testing.T) {
 	p := NewTracker(func(string) {})
 	for _, version := range []uint64{100, 140} {
 		p.Record("A/train/2/worker/0/1", &weirv1.Progress{Version: version})
@@ -19,7 +19,7 @@ func TestLeaderTellsHowFarATrainingIs(t *testing.T) {
 	}
 	for _, id := range []string{"A/train/3/ps/1/1", "A/split/2/worker/0/1", "B/train/2/worker/0/1", "x"} {
 		if got := p.Reached(id); got != nil {
-			t.Errorf("of %s it tells %v", id, got)
+			t.Errorf("Reached(%s) = %v, want nil", id, got)
 		}
 	}
 }

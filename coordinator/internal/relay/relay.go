@@ -21,9 +21,9 @@ import (
 // FileLocator asks nodes which files they have.
 type FileLocator struct {
 	mu    sync.Mutex // guards the fields below
-	last  uint64     // number of the newest question
+	last  uint64     // id of the latest request
 	nodes map[string]chan *weirv1.FilesSought
-	// waiting has who waits for the answers to a question, by its number.
+	// waiting holds the response channel of each pending request, by id.
 	waiting map[uint64]chan<- []uint32
 }
 
@@ -32,63 +32,63 @@ func NewFileLocator() *FileLocator {
 	return &FileLocator{nodes: make(map[string]chan *weirv1.FilesSought), waiting: make(map[uint64]chan<- []uint32)}
 }
 
-// Register returns the questions for a node whose agent answers them, until leave is called.
-func (l *FileLocator) Register(node string) (questions <-chan *weirv1.FilesSought, leave func()) {
-	// One that comes while another waits to be sent is not asked, see ask.
-	asked := make(chan *weirv1.FilesSought, 1)
+// Register returns the channel of requests for a node's agent. It is valid until unregister is called.
+func (l *FileLocator) Register(node string) (requests <-chan *weirv1.FilesSought, unregister func()) {
+	// A request that finds the buffer full is not sent; see Locate.
+	ch := make(chan *weirv1.FilesSought, 1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.nodes[node] = asked
-	return asked, func() {
+	l.nodes[node] = ch
+	return ch, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.nodes[node] == asked { // it may have come back on another stream
+		if l.nodes[node] == ch { // The agent may have reconnected on another stream.
 			delete(l.nodes, node)
 		}
 	}
 }
 
-// locateTimeout is how long a node may take to look. It opens no file.
+// locateTimeout bounds a node's check, which opens no file.
 const locateTimeout = 5 * time.Second
 
-// Locate returns the indices of the files that some node lacks, ascending. A node that does not answer in time lacks all. Agents of the
-// first release cannot be asked, and use paths as they are.
+// Locate returns the ascending indexes of the files that at least one node lacks. A node that does not respond in time
+// counts as lacking all. Agents of the first release do not register, and use paths unchanged.
 func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]uint32, error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	l.mu.Lock()
-	answers := make(chan []uint32, len(l.nodes))
+	responses := make(chan []uint32, len(l.nodes))
 	l.last++
-	question := &weirv1.FilesSought{Number: l.last, Files: files}
-	asked, missed := 0, 0
+	request := &weirv1.FilesSought{Number: l.last, Files: files}
+	sent, missed := 0, 0
 	for _, node := range l.nodes {
-		asked++
+		sent++
 		select {
-		case node <- question:
+		case node <- request:
 		default:
 			missed++
 		}
 	}
-	l.waiting[question.Number] = answers
+	l.waiting[request.Number] = responses
 	l.mu.Unlock()
 	defer func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		delete(l.waiting, question.Number)
+		delete(l.waiting, request.Number)
 	}()
 
 	all := make([]uint32, len(files))
 	for i := range all {
 		all[i] = uint32(i)
 	}
-	if asked == 0 || missed > 0 {
+	if sent == 0 || missed > 0 {
 		return all, nil
 	}
 	absent := make(map[uint32]bool)
-	for range asked {
+	for range sent {
 		select {
-		case some := <-answers:
-			for _, i := range some {
+		case indexes := <-responses:
+			for _, i := range indexes {
 				absent[i] = true
 			}
 		case <-ctx.Done():
@@ -98,22 +98,22 @@ func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]
 	return slices.Sorted(maps.Keys(absent)), nil
 }
 
-// Deliver hands on an answer, if somebody still waits for it.
+// Deliver passes a response to its request, if that is still pending.
 func (l *FileLocator) Deliver(seen *weirv1.FilesSeen) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
 	case l.waiting[seen.GetNumber()] <- seen.GetAbsent():
-	default: // Each node has room for one answer.
+	default: // The buffer has one slot per node, so this one is late or a duplicate.
 	}
 }
 
-// Diagnostics asks agents to look at their machines, and at the ways to others.
+// Diagnostics asks agents to check their machines and their connectivity to other nodes.
 type Diagnostics struct {
 	mu    sync.Mutex // guards the fields below
-	last  uint64     // number of the newest question
+	last  uint64     // id of the latest request
 	nodes map[string]chan *weirv1.Examination
-	// waiting has who waits for an answer, by the number of the question.
+	// waiting holds the response channel of each pending request, by id.
 	waiting map[uint64]chan<- *weirv1.ExaminationAnswer
 }
 
@@ -122,87 +122,87 @@ func NewDiagnostics() *Diagnostics {
 	return &Diagnostics{nodes: make(map[string]chan *weirv1.Examination), waiting: make(map[uint64]chan<- *weirv1.ExaminationAnswer)}
 }
 
-// Register returns the questions for a node whose agent answers them, until leave is called.
-func (e *Diagnostics) Register(node string) (questions <-chan *weirv1.Examination, leave func()) {
-	asked := make(chan *weirv1.Examination)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.nodes[node] = asked
-	return asked, func() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if e.nodes[node] == asked { // it may have come back on another stream
-			delete(e.nodes, node)
+// Register returns the channel of requests for a node's agent. It is valid until unregister is called.
+func (d *Diagnostics) Register(node string) (requests <-chan *weirv1.Examination, unregister func()) {
+	ch := make(chan *weirv1.Examination)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.nodes[node] = ch
+	return ch, func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.nodes[node] == ch { // The agent may have reconnected on another stream.
+			delete(d.nodes, node)
 		}
 	}
 }
 
-// Nodes returns the nodes that can be asked.
-func (e *Diagnostics) Nodes() []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.Sorted(maps.Keys(e.nodes))
+// Nodes returns the sorted names of the registered nodes.
+func (d *Diagnostics) Nodes() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Sorted(maps.Keys(d.nodes))
 }
 
-// Examine returns what a node answers, or nil if it does not before ctx ends.
-func (e *Diagnostics) Examine(ctx context.Context, node string, question *weirv1.Examination) *weirv1.ExaminationAnswer {
-	answer := make(chan *weirv1.ExaminationAnswer, 1)
-	e.mu.Lock()
-	e.last++
-	question.Number = e.last
-	e.waiting[question.Number] = answer
-	asked := e.nodes[node]
-	e.mu.Unlock()
+// Examine sends a request to a node and returns its response, or nil if ctx is canceled first.
+func (d *Diagnostics) Examine(ctx context.Context, node string, request *weirv1.Examination) *weirv1.ExaminationAnswer {
+	response := make(chan *weirv1.ExaminationAnswer, 1)
+	d.mu.Lock()
+	d.last++
+	request.Number = d.last
+	d.waiting[request.Number] = response
+	ch := d.nodes[node]
+	d.mu.Unlock()
 	defer func() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		delete(e.waiting, question.Number)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.waiting, request.Number)
 	}()
 	select {
-	case asked <- question: // for ever if it is nil
+	case ch <- request: // blocks if the node is not registered
 	case <-ctx.Done():
 		return nil
 	}
 	select {
-	case found := <-answer:
+	case found := <-response:
 		return found
 	case <-ctx.Done():
 		return nil
 	}
 }
 
-// Deliver hands on an answer, if somebody still waits for it.
-func (e *Diagnostics) Deliver(answer *weirv1.ExaminationAnswer) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+// Deliver passes a response to its request, if that is still pending.
+func (d *Diagnostics) Deliver(response *weirv1.ExaminationAnswer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	select {
-	case e.waiting[answer.GetNumber()] <- answer:
-	default: // There is room for one.
+	case d.waiting[response.GetNumber()] <- response:
+	default: // late or duplicate
 	}
 }
 
-// FaultInjector passes planned faults on to the processes that speak to this leader, or will do so.
+// FaultInjector delivers injected faults to tasks, and buffers them for tasks that have not connected yet.
 type FaultInjector struct {
 	mu    sync.Mutex // guards the fields below
 	tasks map[string]chan string
-	// pending has the faults of processes that have not joined yet.
+	// pending holds the faults of tasks that have not connected yet.
 	pending map[string][]string
 }
 
-// Register returns the faults that are planned for a task from now on, until leave is called.
-func (m *FaultInjector) Register(taskID string) (planned <-chan string, leave func()) {
+// Register returns the channel of faults for a task. It is valid until unregister is called.
+func (m *FaultInjector) Register(taskID string) (planned <-chan string, unregister func()) {
 	faults := make(chan string, maxPlannedFaults)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, awaited := range m.pending[taskID] {
-		faults <- awaited
+	for _, f := range m.pending[taskID] {
+		faults <- f
 	}
 	delete(m.pending, taskID)
 	m.tasks[taskID] = faults
 	return faults, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.tasks[taskID] == faults { // it may have come back on another stream
+		if m.tasks[taskID] == faults { // The task may have reconnected on another stream.
 			delete(m.tasks, taskID)
 		}
 	}
@@ -212,7 +212,7 @@ func (m *FaultInjector) Register(taskID string) (planned <-chan string, leave fu
 func (m *FaultInjector) Inject(taskID, planned string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if faults, speaks := m.tasks[taskID]; speaks {
+	if faults, connected := m.tasks[taskID]; connected {
 		select {
 		case faults <- planned:
 			return nil
@@ -230,5 +230,5 @@ func NewFaultInjector() *FaultInjector {
 	return &FaultInjector{tasks: make(map[string]chan string), pending: make(map[string][]string)}
 }
 
-// maxPlannedFaults is how many faults wait until a process can be told of them, and how many processes are waited for.
+// maxPlannedFaults limits both the buffered faults per task and the number of tasks in FaultInjector.pending.
 const maxPlannedFaults = 64

@@ -33,33 +33,35 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Options says from what a cluster goes on, and with which coordinator. None of them may run.
+// Options selects the source of a restore and the coordinator to rebuild. No coordinator may be running.
 type Options struct {
-	// Directory is the folder of that coordinator.
+	// Directory is the coordinator's data directory.
 	Directory string
-	// ID is its name. It may be empty if the state knows one coordinator alone.
+	// ID is the coordinator's id. It may be empty if the state lists only one coordinator.
 	ID string
-	// Backup is laid into Directory, which must have no log. Nil takes what the folder has: the others are lost.
+	// Backup is restored into Directory, which must have no log. If it is nil, the log in Directory is used and the
+	// other coordinators are considered lost.
 	Backup *backup.Backup
 	// FromStore restores from the log archive in Blobs, into a Directory without a log. It is implied if there is no
 	// Backup and no log, but a Secret. Cluster selects among several archives that the secret decrypts.
 	FromStore       bool
 	Secret, Cluster string
-	// Blobs is the store of the cluster, to find what was saved later, and what is gone; nil leaves that out.
+	// Blobs is the cluster's blob store, which is checked for data written or deleted after the state. Nil skips the
+	// check.
 	Blobs  blob.Store
 	Logger *slog.Logger
 }
 
-// Result is what came of it.
+// Result describes the restored cluster.
 type Result struct {
-	// ID is that of the coordinator, and Before has those of all that there were.
+	// ID is the id of the restored coordinator, and Before lists all former coordinators.
 	ID     string
 	Before []string
-	// What the state has. Going are runs that go on.
+	// Counts of the objects in the state. ActiveRuns have not finished.
 	Runs, Going, Models, Deployments, Schedules int
-	// Missing names models whose files the store does not have.
+	// Missing lists the model versions whose files are not in the store.
 	Missing []string
-	// Secrets are kept for steps, by name.
+	// Secrets lists the stored secrets as TEAM/NAME.
 	Secrets []string
 
 	// FromStore is set if the state came from the log archive, ArchiveIsNewer if it did not but would have been newer.
@@ -68,7 +70,8 @@ type Result struct {
 	StateTime time.Time
 	// NextRun and NextVersion are the first numbers that the cluster will assign.
 	NextRun, NextVersion uint64
-	// What the store knows of the time after the state: runs, directories of exported models, and other API calls.
+	// Activity after StateTime that the store has evidence of: runs, directories of exported models, and other API
+	// calls.
 	LostRuns, Unregistered, LaterCalls []string
 	// Revoked lists the revocations that were applied again, Skipped the schedule firings that were dropped.
 	Revoked, Skipped []string
@@ -127,7 +130,7 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 	restored.FromStore, restored.Problems = r.FromStore, problems
 	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == ""}
 	if r.Blobs != nil {
-		if err := r.compare(ctx, machine, last.time, recovery, restored); err != nil {
+		if err := r.compareWithStore(ctx, machine, last.time, recovery, restored); err != nil {
 			return nil, fmt.Errorf("check the blob store: %w", err)
 		}
 		deleted, err := gc.DeletedSince(ctx, r.Blobs, machine, last.time)
@@ -142,13 +145,13 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 	return restored, writeSnapshot(machine, storage, max(last.term, 1), raft.Server{ID: raft.ServerID(self.Id), Address: raft.ServerAddress(self.RaftAddress)})
 }
 
-// logPosition is that of an entry in the log.
+// logPosition is the position of a log entry.
 type logPosition struct {
 	index, term uint64
 	time        time.Time // zero if unknown
 }
 
-// replay reads the state of a coordinator that does not run: its newest snapshot, and all entries behind it.
+// replay loads the state of a stopped coordinator: its newest readable snapshot and all later entries.
 func replay(machine *state.Machine, storage *consensus.Storage) (last logPosition, err error) {
 	snapshots, err := storage.Snapshots.List()
 	if err != nil {
@@ -183,7 +186,7 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 		}
 		entry := new(weirv1.Entry)
 		if proto.Unmarshal(log.Data, entry) != nil {
-			entry = nil // as store.Apply does
+			entry = nil // as in fsm.Store.Apply
 		} else {
 			last.time = entry.GetTime().AsTime()
 		}
@@ -194,7 +197,7 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 	return last, nil
 }
 
-// describe says who the coordinator is, and what the state has.
+// describe returns the coordinator to restore and a summary of the state.
 func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, error) {
 	restored := &Result{ID: r.ID, Models: len(m.Models("")), Deployments: len(m.Deployments("")), Schedules: len(m.Schedules(""))}
 	for _, member := range m.Coordinators() {
@@ -211,7 +214,7 @@ func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, erro
 		if r.Backup == nil && !r.FromStore {
 			return nil, nil, fmt.Errorf("coordinator %s not found; the cluster's coordinators were %s", restored.ID, strings.Join(restored.Before, ", "))
 		}
-		self = &weirv1.Coordinator{Id: restored.ID, Address: "127.0.0.1:7070", RaftAddress: "127.0.0.1:7073"} // It corrects them when it starts.
+		self = &weirv1.Coordinator{Id: restored.ID, Address: "127.0.0.1:7070", RaftAddress: "127.0.0.1:7073"} // The coordinator corrects the addresses at startup.
 	}
 	for _, id := range m.RunIDs() {
 		restored.Runs++
@@ -220,28 +223,28 @@ func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, erro
 		}
 	}
 	for _, secret := range m.Secrets("") {
-		if secret.Name != state.JobsKey { // The next job makes another one.
+		if secret.Name != state.JobsKey { // The next job creates a new one.
 			restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
 		}
 	}
 	return self, restored, nil
 }
 
-// compare finds what was saved after the state, and what has gone since.
-func (r *Options) compare(ctx context.Context, m *state.Machine, stateTime time.Time, recovery *weirv1.Recovery, restored *Result) error {
+// compareWithStore finds the checkpoints and models that were written or deleted after the state.
+func (r *Options) compareWithStore(ctx context.Context, m *state.Machine, stateTime time.Time, recovery *weirv1.Recovery, restored *Result) error {
 	for _, id := range m.RunIDs() {
 		run, err := m.FindRun(id)
 		if err != nil || workflow.RunEnded(run.State) {
 			continue
 		}
-		there := make(map[string]bool)
+		exists := make(map[string]bool)
 		manifests, err := checkpoint.List(ctx, r.Blobs, "checkpoints/"+id+"/")
 		if err != nil {
 			r.Logger.Warn("some checkpoints cannot be read", "run", run.Number, "error", err)
 		}
 		for _, found := range manifests {
 			raw, stored := found.Sizes()
-			there[found.Key()] = true
+			exists[found.Key()] = true
 			recovery.Checkpoints = append(recovery.Checkpoints, &weirv1.Checkpoint{
 				Training: found.Training, Lineage: found.Lineage, Version: found.Version, Manifest: found.Key(), ModelDigest: found.ModelDigest,
 				RawBytes: uint64(raw), StoredBytes: uint64(stored), Base: found.Base(),
@@ -253,12 +256,12 @@ func (r *Options) compare(ctx context.Context, m *state.Machine, stateTime time.
 				return err
 			}
 			for _, c := range found {
-				there[c.Manifest] = true
+				exists[c.Manifest] = true
 			}
 			recovery.Checkpoints = append(recovery.Checkpoints, found...)
 		}
 		for _, known := range m.Checkpoints(id) {
-			if !there[known.Manifest] {
+			if !exists[known.Manifest] {
 				recovery.Gone = append(recovery.Gone, known.Manifest)
 			}
 		}
@@ -267,14 +270,14 @@ func (r *Options) compare(ctx context.Context, m *state.Machine, stateTime time.
 	if err != nil {
 		return err
 	}
-	folders := make(map[string]bool, len(objects))
+	dirs := make(map[string]bool, len(objects))
 	for _, o := range objects {
-		folders[path.Dir(o.Key)] = true
+		dirs[path.Dir(o.Key)] = true
 	}
 	registered := make(map[string]bool)
 	for _, version := range m.Models("") {
 		registered[version.Prefix] = true
-		if !folders[version.Prefix] && !slices.ContainsFunc(objects, func(o blob.Object) bool { return strings.HasPrefix(o.Key, version.Prefix+"/") }) {
+		if !dirs[version.Prefix] && !slices.ContainsFunc(objects, func(o blob.Object) bool { return strings.HasPrefix(o.Key, version.Prefix+"/") }) {
 			restored.Missing = append(restored.Missing, fmt.Sprintf("%s@%d", version.Model, version.Version))
 		}
 	}
@@ -287,13 +290,13 @@ func (r *Options) compare(ctx context.Context, m *state.Machine, stateTime time.
 	return nil
 }
 
-// writeSnapshot makes the state the only thing that the coordinator has.
+// writeSnapshot replaces the coordinator's log with a snapshot of m in which it is the only member.
 func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, self raft.Server) error {
 	frozen, err := m.Freeze()
 	if err != nil {
 		return err
 	}
-	_, transport := raft.NewInmemTransport(self.Address) // which the snapshot asks how to write an address
+	_, transport := raft.NewInmemTransport(self.Address) // The snapshot store needs it to encode addresses.
 	defer transport.Close()                              // has no connections
 	sink, err := storage.Snapshots.Create(1, m.Index(), term, raft.Configuration{Servers: []raft.Server{self}}, 1, transport)
 	if err != nil {
@@ -303,7 +306,7 @@ func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, se
 		return err
 	}
 	if before, err := storage.Stable.GetUint64([]byte("CurrentTerm")); err != nil || before < term {
-		if err := storage.Stable.SetUint64([]byte("CurrentTerm"), term); err != nil { // No entry is older than the state.
+		if err := storage.Stable.SetUint64([]byte("CurrentTerm"), term); err != nil { // New entries must not have an older term than the snapshot.
 			return err
 		}
 	}
@@ -321,7 +324,7 @@ func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, se
 	if last == 0 {
 		return nil
 	}
-	return storage.Logs.DeleteRange(first, last) // which names coordinators that are gone
+	return storage.Logs.DeleteRange(first, last) // The log lists coordinators that no longer exist.
 }
 
 // indexGap is how many log indexes a restore skips for each incarnation. Indexes identify rollouts and deployment
@@ -330,7 +333,7 @@ const indexGap = 10_000_000_000
 
 // fromArchive loads the newest state that the log archive has.
 func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, m *state.Machine) (logPosition, []string, error) {
-	ring, err := keyring.Open(r.Directory, r.Secret) // A data directory that has lost only its log knows later secrets.
+	ring, err := keyring.Open(r.Directory, r.Secret) // A data directory that lost only its log may hold newer secrets.
 	if err != nil {
 		return logPosition{}, nil, err
 	}
@@ -348,8 +351,8 @@ func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, 
 	return logPosition{}, nil, err
 }
 
-// startTimeline applies the recovery to a state that ends at last, with numbers that were never assigned, then the
-// revocations that the store knows. It completes the report.
+// startTimeline applies the Recovery entry to a state that ends at last, continuing with numbers that were never
+// assigned. It then reapplies the revocations found in the store, and completes restored.
 func (r *Options) startTimeline(
 	ctx context.Context, m *state.Machine, last logPosition, listing *logarchive.Listing, recovery *weirv1.Recovery, restored *Result,
 ) error {

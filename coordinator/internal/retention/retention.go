@@ -52,7 +52,7 @@ func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, memory *RunMem
 	return mgr
 }
 
-// Run archives runs, deletes files and collects garbage until ctx ends.
+// Run archives runs, deletes files and collects garbage until ctx is canceled.
 func (mgr *Manager) Run(ctx context.Context) {
 	if mgr.term.Blobs().Store == nil { // in some tests
 		mgr.sweep(ctx)
@@ -120,8 +120,8 @@ func (c collectedCluster) Quotas() (quotas map[string]uint64) {
 	return quotas
 }
 
-// CheckQuota refuses new work of a team that has used up its quota. A repeated request that has taken effect is
-// not new. Work that is under way, child runs included, is never checked.
+// CheckQuota rejects new work of a team that has used up its quota. It admits the retry of a request that has already
+// taken effect. Running work, including its child runs, is never checked.
 func (mgr *Manager) CheckQuota(ctx context.Context, team, requestID string) error {
 	repeated := false
 	mgr.term.View(func(m *state.Machine) { repeated = m.HasReceipt(requestID) })
@@ -134,9 +134,9 @@ func (mgr *Manager) CheckQuota(ctx context.Context, team, requestID string) erro
 	return nil
 }
 
-// archiveRuns takes ended runs out of the state, as soon as their records are stored, until ctx ends.
+// archiveRuns moves finished runs from the state to the archive until ctx is canceled.
 func (mgr *Manager) archiveRuns(ctx context.Context) {
-	told := false
+	warned := false
 	for ctx.Err() == nil {
 		var records []*weirv1.RunRecord
 		var head runs.Head
@@ -149,19 +149,19 @@ func (mgr *Manager) archiveRuns(ctx context.Context) {
 		if len(records) > 0 {
 			err := mgr.archive(ctx, head, records)
 			if err == nil {
-				told = false
+				warned = false
 				continue
 			}
-			if ctx.Err() == nil && !told { // a store may fail for long
+			if ctx.Err() == nil && !warned { // Log once per outage.
 				mgr.term.Logger().Warn("cannot archive finished runs; keeping them in the replicated state", "runs", len(records), "error", err)
-				told = true
+				warned = true
 			}
 		}
 		wait.Until(ctx, nil, time.Now().Add(ArchiveInterval))
 	}
 }
 
-// archive stores records, and then takes their runs out of the state.
+// archive stores records, and then removes their runs from the state.
 func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weirv1.RunRecord) error {
 	head, err := mgr.term.Archive().Write(ctx, head, records)
 	if err != nil {
@@ -175,9 +175,7 @@ func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weir
 	return err
 }
 
-// Package runs keeps ended runs. Here the leader takes them out of the state, and every coordinator follows.
-
-// ArchiveInterval is the time between two looks for runs that have ended.
+// ArchiveInterval is how often the leader checks for finished runs.
 const ArchiveInterval = time.Second
 
 // ModelsBySource returns the model versions of a run's team by the id of the run that holds their checkpoint. Those of
@@ -188,14 +186,14 @@ func (mgr *Manager) ModelsBySource(ctx context.Context, t *leader.Term, run *wei
 	return mgr.sources.ByRun(ctx, mgr.term.Blobs(), versions)
 }
 
-// SweepInterval is the pause between two sweeps. It is also the time that a reader has to finish with a checkpoint which is
-// dropped: a sweep goes by what was kept when the pause began.
+// SweepInterval is the time between sweeps. It is also the grace period for readers of a dropped checkpoint, because a
+// sweep uses the list of kept checkpoints from the start of the interval.
 const SweepInterval = time.Minute
 
-// sweep deletes the files of checkpoints that the state has dropped, and all files of runs that it has forgotten, until ctx
-// ends. A leader that was replaced may go on for a moment without harm: see checkpoint.Sweep.
+// sweep deletes the files of dropped checkpoints and of evicted, removed and expired runs, until ctx is canceled. A
+// deposed leader can safely keep sweeping for a moment; see checkpoint.Sweep.
 func (mgr *Manager) sweep(ctx context.Context) {
-	swept := make(map[string][]string) // what was kept of each training when it was swept last
+	swept := make(map[string][]string) // the manifests that each training job's last sweep kept
 	for {
 		kept, ofCommands := make(map[string][]string), make(map[string][]*weirv1.Checkpoint)
 		mgr.term.View(func(m *state.Machine) {
@@ -235,7 +233,7 @@ func (mgr *Manager) sweep(ctx context.Context) {
 	}
 }
 
-// forgottenRuns returns the runs of which nothing is known any more. With an archive there are none.
+// forgottenRuns returns the runs that the state has evicted without a record. With an archive there are none.
 func (mgr *Manager) forgottenRuns() []string {
 	if mgr.term.Has(state.RuleArchive) {
 		return nil
@@ -243,8 +241,8 @@ func (mgr *Manager) forgottenRuns() []string {
 	return mgr.memory.forgotten(time.Now(), func() []string { return runIDs(mgr.store) })
 }
 
-// isInUse reports whether a checkpoint is still known. The newest of a training goes only if it is damaged: then the files of later
-// versions, which a list with it would delete, are being written anew.
+// isInUse reports whether the state still lists a checkpoint. A job's newest checkpoint is dropped only if it is
+// corrupt. The job then rewrites the files of later versions, which a sweep with the stale list would delete.
 func (mgr *Manager) isInUse(manifest string) (known bool) {
 	mgr.term.View(func(m *state.Machine) {
 		known = slices.ContainsFunc(m.Checkpoints(""), func(c *weirv1.Checkpoint) bool { return c.Manifest == manifest })
@@ -252,7 +250,7 @@ func (mgr *Manager) isInUse(manifest string) (known bool) {
 	return known
 }
 
-// sweepTraining reports whether it is done with a training as it is now.
+// sweepTraining deletes the dropped checkpoints of a training job. It returns false if it should be retried.
 func (mgr *Manager) sweepTraining(ctx context.Context, training string, kept []string) bool {
 	deleted, err := checkpoint.Sweep(ctx, mgr.term.Blobs(), training, kept)
 	if err != nil && ctx.Err() == nil {
@@ -261,11 +259,11 @@ func (mgr *Manager) sweepTraining(ctx context.Context, training string, kept []s
 	if len(deleted) > 0 {
 		mgr.term.Logger().Info("old checkpoints deleted", "training", training, "objects", len(deleted), "bytes", totalBytes(deleted))
 	}
-	// What is damaged stays so. A person has read of it above.
+	// Retrying does not repair corruption, which was logged above.
 	return err == nil || errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
 }
 
-// sweepCommand deletes what a command has saved before, and reports whether it is done.
+// sweepCommand deletes the old checkpoints of a command step, and reports whether it succeeded.
 func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv1.Checkpoint) bool {
 	_, err := command.Sweep(ctx, mgr.term.Blobs(), step, kept)
 	if err != nil && ctx.Err() == nil {
@@ -274,25 +272,26 @@ func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv
 	return err == nil
 }
 
-// deleteRun deletes the checkpoints, points and logs of a run, and reports whether all are gone. Its exported models are no part of it.
+// deleteRun deletes the checkpoints, metrics and logs of a run, but not its exported models. It reports whether it
+// succeeded.
 func (mgr *Manager) deleteRun(ctx context.Context, id string) (gone bool) {
 	return mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/")
 }
 
-// deletePrefixes deletes what a run has in some folders, and reports whether all is gone.
-func (mgr *Manager) deletePrefixes(ctx context.Context, id string, folders ...string) (gone bool) {
+// deletePrefixes deletes a run's directory below each prefix, and reports whether it succeeded.
+func (mgr *Manager) deletePrefixes(ctx context.Context, id string, prefixes ...string) (gone bool) {
 	gone = true
-	for _, folder := range folders {
-		gone = mgr.deleteAll(ctx, id, folder+id+"/") && gone
+	for _, dir := range prefixes {
+		gone = mgr.deleteAll(ctx, id, dir+id+"/") && gone
 	}
 	return gone
 }
 
-// deleteAll deletes a folder of a run, and reports whether it is gone.
-func (mgr *Manager) deleteAll(ctx context.Context, id, folder string) (gone bool) {
-	err := blob.DeleteAll(ctx, mgr.term.Blobs(), folder)
+// deleteAll deletes one directory of a run, and reports whether it succeeded.
+func (mgr *Manager) deleteAll(ctx context.Context, id, dir string) (gone bool) {
+	err := blob.DeleteAll(ctx, mgr.term.Blobs(), dir)
 	if err != nil && ctx.Err() == nil {
-		mgr.term.Logger().Warn("cannot delete the files of an expired run", "run", id, "folder", folder, "error", err)
+		mgr.term.Logger().Warn("cannot delete the files of an expired run", "run", id, "folder", dir, "error", err)
 	}
 	return err == nil
 }
@@ -304,10 +303,10 @@ func totalBytes(objects []blob.Object) (total int64) {
 	return total
 }
 
-// expiredAtOnce bounds the runs whose files one sweep deletes.
-const expiredAtOnce = 200
+// maxExpiredPerSweep limits the runs whose files one sweep deletes.
+const maxExpiredPerSweep = 200
 
-// expireFiles deletes the logs and checkpoints of runs that have ended long ago, but for those that something alive needs.
+// expireFiles deletes the logs and checkpoints of runs past the retention period, unless they are still needed.
 func (mgr *Manager) expireFiles(ctx context.Context) error {
 	if !mgr.term.Has(state.RuleArchive) || mgr.term.Config().Keep < 0 {
 		return nil
@@ -316,7 +315,7 @@ func (mgr *Manager) expireFiles(ctx context.Context) error {
 	var from time.Time
 	var before, live []string
 	mgr.term.View(func(m *state.Machine) { from, before = m.Expiry() })
-	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, expiredAtOnce)
+	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, maxExpiredPerSweep)
 	if err != nil {
 		return err
 	}
@@ -341,13 +340,13 @@ func (mgr *Manager) expireFiles(ctx context.Context) error {
 	return err
 }
 
-// expireRun deletes the files of a run unless they are needed. Meanwhile nobody can let the run go on.
+// expireRun deletes the files of a run unless they are needed. It holds the runs lock to exclude a concurrent retry.
 func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err error) {
-	leave, err := mgr.term.LockRuns(ctx)
+	unlock, err := mgr.term.LockRuns(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer leave()
+	defer unlock()
 	needed := false
 	mgr.term.View(func(m *state.Machine) { needed = m.NeedsFiles(id) })
 	if needed {
@@ -410,18 +409,18 @@ func (mgr *Manager) purgeRemoved(ctx context.Context) error {
 	return errors.Join(failed, err)
 }
 
-// RunMemory knows which runs were part of the state, so that their files can be deleted when they are not any more. Every coordinator has
-// one, whoever leads: a new leader goes on where the last one was.
+// RunMemory remembers which runs were in the state, so that their files can be deleted after eviction. Every
+// coordinator keeps one, so a new leader can continue the cleanup.
 type RunMemory struct {
 	mu   sync.Mutex           // guards seen
-	seen map[string]time.Time // when a run was last part of the state, by id
+	seen map[string]time.Time // when a run was last in the state, by id
 }
 
-// rememberFor is how long a coordinator remembers a run that the state has forgotten. Until then some leader has deleted its files.
+// rememberFor is how long an evicted run is remembered, which gives some leader time to delete its files.
 const rememberFor = time.Hour
 
-// note takes in the runs of the state.
-func (r *RunMemory) note(runs []string, now time.Time) {
+// record marks runs as being in the state at time now.
+func (r *RunMemory) record(runs []string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen == nil {
@@ -437,8 +436,8 @@ func (r *RunMemory) note(runs []string, now time.Time) {
 	}
 }
 
-// forgotten returns the runs that have not been part of the state for SweepInterval, by id. It asks for the runs of the state after it has looked
-// at what it remembers: a run that is submitted in between must not be taken for a forgotten one.
+// forgotten returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs
+// after reading seen, so that a run submitted in between is not mistaken for an evicted one.
 func (r *RunMemory) forgotten(now time.Time, runs func() []string) []string {
 	r.mu.Lock()
 	var ids []string
@@ -448,11 +447,11 @@ func (r *RunMemory) forgotten(now time.Time, runs func() []string) []string {
 		}
 	}
 	r.mu.Unlock()
-	living := make(map[string]bool)
+	live := make(map[string]bool)
 	for _, id := range runs() {
-		living[id] = true
+		live[id] = true
 	}
-	ids = slices.DeleteFunc(ids, func(id string) bool { return living[id] })
+	ids = slices.DeleteFunc(ids, func(id string) bool { return live[id] })
 	slices.Sort(ids)
 	return ids
 }
@@ -464,10 +463,10 @@ func (r *RunMemory) drop(id string) {
 	delete(r.seen, id)
 }
 
-// Run records the runs in store periodically until ctx ends.
+// Run records the runs in store periodically until ctx is canceled.
 func (r *RunMemory) Run(ctx context.Context, store *fsm.Store) {
 	for ctx.Err() == nil {
-		r.note(runIDs(store), time.Now())
+		r.record(runIDs(store), time.Now())
 		wait.Until(ctx, nil, time.Now().Add(SweepInterval/2))
 	}
 }

@@ -27,27 +27,26 @@ type Controller struct {
 	term     *leader.Term
 	routing  *routing.Manager
 	board    *feedback.Board
-	loads    *loads
+	loads    *loadTracker
 	history  loadHistory
-	verdicts verdicts
+	verdicts verdictCache
 }
 
 // New returns a controller that has observed no load.
 func New(t *leader.Term, routes *routing.Manager) *Controller {
-	return &Controller{term: t, routing: routes, board: feedback.NewBoard(t.Blobs()), loads: newLoads()}
+	return &Controller{term: t, routing: routes, board: feedback.NewBoard(t.Blobs()), loads: newLoadTracker()}
 }
 
-// Run drives deployments until ctx ends.
+// Run drives deployments until ctx is canceled.
 func (ctl *Controller) Run(ctx context.Context) {
 	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.releaseIdleCPU)
 }
 
-// Package traffic decides what becomes of trials, and how many replicas there are. Here the leader tells it what gateways see, and proposes
-// what it says. What it knows of the load it keeps in its memory: the next leader begins to count anew, and a step of a canary with it.
+// decisionInterval is the time between rollout and autoscaling decisions.
 
 const decisionInterval = time.Second
 
-// controlTraffic runs until ctx ends.
+// controlTraffic periodically commits the decisions of package traffic until ctx is canceled.
 func (ctl *Controller) controlTraffic(ctx context.Context) {
 	ticker := time.NewTicker(decisionInterval)
 	defer ticker.Stop()
@@ -63,12 +62,12 @@ func (ctl *Controller) controlTraffic(ctx context.Context) {
 }
 
 func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
-	var trials []*weirv1.Deployment
-	ctl.term.View(func(m *state.Machine) { trials = m.Trials() })
+	var rollouts []*weirv1.Deployment
+	ctl.term.View(func(m *state.Machine) { rollouts = m.Trials() })
 	changes := new(weirv1.DeploymentChanges)
-	living := make(map[string]bool)
-	for _, d := range trials {
-		living[d.Trial.Id] = true
+	active := make(map[string]bool)
+	for _, d := range rollouts {
+		active[d.Trial.Id] = true
 		decision, verdict := ctl.decideRollout(ctx, d, now, 0)
 		change := &weirv1.ChangeDeploymentRequest{Name: d.Name, Reason: recordedReason(decision, verdict), Trial: d.Trial.Id, TrialShare: d.Trial.Share}
 		switch decision.Action {
@@ -84,7 +83,7 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 		ctl.term.Logger().Info("rollout decided", "deployment", d.Name, "version", d.Trial.Version.Version, "action", change.Action, "reason", decision.Why)
 		changes.Changes = append(changes.Changes, change)
 	}
-	ctl.verdicts.keep(living)
+	ctl.verdicts.retain(active)
 	if len(changes.Changes) == 0 {
 		return
 	}
@@ -93,8 +92,8 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 	}
 }
 
-// recordedReason returns the text for the deployment's history. When a trial ends, it is all that remains of the verdict
-// and its warnings.
+// recordedReason returns the reason to store in the deployment's history. When a rollout ends, this is the only lasting
+// record of the verdict and its warnings.
 func recordedReason(decision traffic.Decision, v *traffic.Verdict) string {
 	if decision.Action == traffic.Advance {
 		return decision.Why
@@ -102,47 +101,47 @@ func recordedReason(decision traffic.Decision, v *traffic.Verdict) string {
 	return strings.ReplaceAll(explainDecision(decision, v), "\n", " ")
 }
 
-// decideRollout says what becomes of a trial that answers, and what feedback tells of it if that matters. patience is how long that may take
-// for a trial of which nothing is known yet.
-func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, now time.Time, patience time.Duration) (traffic.Decision, *traffic.Verdict) {
+// decideRollout returns the next action for a rollout whose candidate is serving, and the feedback verdict if its plan
+// uses one. timeout bounds the wait for the first read of the feedback.
+func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, now time.Time, timeout time.Duration) (traffic.Decision, *traffic.Verdict) {
 	plan, err := traffic.ParsePlan(d.Trial.Plan)
 	if err != nil {
 		return traffic.Decision{Why: err.Error()}, nil
 	}
-	since, control, treatment := ctl.loads.trial(d.Name, state.InPlace(d), d.Trial, now)
-	seen := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.InPlace(d), d.Trial, now)
+	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if plan.Canary == nil && !d.Trial.Shadow {
-		if decision := traffic.Guard(seen); decision.Action != traffic.Continue {
+		if decision := traffic.Guard(canary); decision.Action != traffic.Continue {
 			return decision, nil
 		}
 	}
-	var known feedbackResult
+	var result feedbackResult
 	if plan.Test != nil || plan.Canary != nil && plan.Canary.Metric != "" {
-		known = ctl.latestFeedback(ctx, d, now, patience)
+		result = ctl.latestFeedback(ctx, d, now, timeout)
 	}
 	switch {
-	case plan.Test != nil && known.err != nil:
-		return traffic.Decision{Why: "No verdict: " + known.err.Error()}, nil
+	case plan.Test != nil && result.err != nil:
+		return traffic.Decision{Why: "No verdict: " + result.err.Error()}, nil
 	case plan.Test != nil:
-		return traffic.DecideTest(*plan.Test, *known.verdict), known.verdict
+		return traffic.DecideTest(*plan.Test, *result.verdict), result.verdict
 	case plan.Canary != nil:
-		seen.Verdict = known.verdict // Without it, errors and times still count.
-		return traffic.DecideCanary(*plan.Canary, seen, now), known.verdict
+		canary.Verdict = result.verdict // Without a verdict, error rates and latencies still apply.
+		return traffic.DecideCanary(*plan.Canary, canary, now), result.verdict
 	}
 	return traffic.Decision{}, nil
 }
 
-// autoscale lets the number of replicas follow the load.
+// autoscale adjusts replica counts to the load.
 func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
 	var ranges []state.Elastic
 	ctl.term.View(func(m *state.Machine) { ranges = m.Elastic() })
 	scales := new(weirv1.DeploymentScales)
 	for _, e := range ranges {
-		wanted, why := ctl.loads.scale(e.Name, traffic.Range{Min: e.Least, Max: e.Most}, e.Replicas, now)
+		wanted, reason := ctl.loads.scale(e.Name, traffic.Range{Min: e.Least, Max: e.Most}, e.Replicas, now)
 		if wanted == e.Replicas {
 			continue
 		}
-		ctl.term.Logger().Info("autoscaling replicas", "deployment", e.Name, "from", e.Replicas, "to", wanted, "reason", why)
+		ctl.term.Logger().Info("autoscaling replicas", "deployment", e.Name, "from", e.Replicas, "to", wanted, "reason", reason)
 		scales.Scales = append(scales.Scales, &weirv1.DeploymentScale{Deployment: e.Name, Replicas: wanted})
 	}
 	if len(scales.Scales) == 0 {
@@ -153,7 +152,7 @@ func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
 	}
 }
 
-// RecordLoad notes what the gateway of a node has seen in the last second. Nothing of it goes through the log.
+// RecordLoad records the load that a node's gateway reports each second. It does not go through Raft.
 func (ctl *Controller) RecordLoad(node string, load *weirv1.ServingLoad) {
 	now := time.Now()
 	ctl.loads.record(node, load, now)
@@ -161,37 +160,38 @@ func (ctl *Controller) RecordLoad(node string, load *weirv1.ServingLoad) {
 	ctl.routing.NoteRequests(load, now)
 }
 
-// verdictInterval is the time between two looks at the feedback of a trial, which comes no quicker.
+// verdictInterval is the time between reads of a rollout's feedback, which matches how often feedback is written.
 const verdictInterval = feedback.Every
 
-// verdicts are what feedback tells of each trial, by its id. The store may take long, so it is asked beside the loop that decides about all
-// trials, which goes by what was read last.
-type verdicts struct {
-	mu   sync.Mutex // guards byID and what is in it
+// verdictCache caches the feedback results by rollout id. They are refreshed in the background, so that a slow store
+// does not block the decision loop.
+type verdictCache struct {
+	mu   sync.Mutex // guards byID and its values
 	byID map[string]*feedbackRead
 }
 
-// feedbackRead is what was read of a trial since it has its share.
+// feedbackRead is the cached feedback of a rollout at its current traffic share.
 type feedbackRead struct {
 	share  uint32
-	began  time.Time     // the last look
-	busy   bool          // it goes on
-	first  chan struct{} // closed after the first look
+	start  time.Time     // start of the latest read
+	busy   bool          // a read is in progress
+	first  chan struct{} // closed after the first read
 	result feedbackResult
 }
 
-// feedbackResult is what a trial's feedback says, or why that is not known.
+// feedbackResult is the outcome of reading a rollout's feedback.
 type feedbackResult struct {
 	verdict     *traffic.Verdict
-	differences *traffic.Differences // of a version in the shadow
+	differences *traffic.Differences // for a shadow rollout
 	err         error
 }
 
-// errUnread says that nobody has looked yet, or that the store takes long.
+// errUnread means that the first read of the feedback has not finished.
 var errUnread = errors.New("feedback from clients and gateways is still being read")
 
-// latestFeedback returns what was read last, and looks again now and then. patience is how long the first look may take.
-func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment, now time.Time, patience time.Duration) feedbackResult {
+// latestFeedback returns the cached feedback, and starts a refresh if it is stale. It waits until now+timeout for the
+// first read.
+func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment, now time.Time, timeout time.Duration) feedbackResult {
 	v := &ctl.verdicts
 	v.mu.Lock()
 	r := v.byID[d.Trial.Id]
@@ -202,20 +202,20 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 		}
 		v.byID[d.Trial.Id] = r
 	}
-	if !r.busy && now.Sub(r.began) >= verdictInterval {
-		r.busy, r.began = true, now
+	if !r.busy && now.Sub(r.start) >= verdictInterval {
+		r.busy, r.start = true, now
 		ctl.term.Go(func() { ctl.readFeedback(r, d.Trial, now) })
 	}
 	v.mu.Unlock()
-	if patience > 0 {
-		wait.Until(ctx, r.first, now.Add(patience)) // Whoever looks at many trials waits once.
+	if timeout > 0 {
+		wait.Until(ctx, r.first, now.Add(timeout)) // The deadline is shared, so a request for many rollouts waits only once.
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return r.result
 }
 
-// readFeedback asks the store, as long as that takes or until the term ends.
+// readFeedback refreshes r from the store. Only the end of the term cancels it.
 func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now time.Time) {
 	var found feedbackResult
 	if trial.Shadow {
@@ -239,39 +239,39 @@ func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now ti
 	}
 }
 
-// keep forgets those of trials that have ended.
-func (v *verdicts) keep(living map[string]bool) {
+// retain evicts the rollouts that are not active.
+func (v *verdictCache) retain(active map[string]bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	maps.DeleteFunc(v.byID, func(id string, _ *feedbackRead) bool { return !living[id] })
+	maps.DeleteFunc(v.byID, func(id string, _ *feedbackRead) bool { return !active[id] })
 }
 
-// forgetEvery is the pause between two looks for what is stored of trials that have ended.
-const forgetEvery = time.Hour
+// feedbackCleanupInterval is the time between deletions of the feedback of finished rollouts.
+const feedbackCleanupInterval = time.Hour
 
-// deleteOldFeedback deletes what is stored of trials that have ended, until ctx ends.
+// deleteOldFeedback deletes the stored feedback of finished rollouts until ctx is canceled.
 func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
-	for ctl.term.Blobs().Store != nil { // In some tests there is none.
-		if wait.Until(ctx, nil, time.Now().Add(forgetEvery)); ctx.Err() != nil {
+	for ctl.term.Blobs().Store != nil { // nil in some tests
+		if wait.Until(ctx, nil, time.Now().Add(feedbackCleanupInterval)); ctx.Err() != nil {
 			return
 		}
-		var living []string
-		ctl.term.View(func(m *state.Machine) { living = m.TrialIDs() })
-		if err := ctl.board.Forget(ctx, living, time.Now()); err != nil && ctx.Err() == nil {
+		var active []string
+		ctl.term.View(func(m *state.Machine) { active = m.TrialIDs() })
+		if err := ctl.board.Forget(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot delete the feedback of finished rollouts", "error", err)
 		}
 	}
 }
 
-// Describe tells how a complete deployment goes.
+// Describe returns the status of a deployment that routing.Manager.FillReplicas has completed.
 func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now time.Time) *weirv1.ShowDeploymentResponse {
 	response := &weirv1.ShowDeploymentResponse{Deployment: d, Summary: routing.Summarize(d)}
 	share := 1.0
 	if trial := d.Trial; trial.GetReady() {
 		share = float64(trial.Share) / traffic.Whole
-		tried := ctl.loads.figures(d.Name, trial.Version, trial.Shadow, now)
-		tried.Share = share
-		response.Versions = append(response.Versions, tried)
+		candidate := ctl.loads.stats(d.Name, trial.Version, trial.Shadow, now)
+		candidate.Share = share
+		response.Versions = append(response.Versions, candidate)
 		if share = 1 - share; trial.Shadow {
 			share = 1
 		}
@@ -281,38 +281,38 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 		}
 	}
 	if version := state.InPlace(d); version != nil {
-		figures := ctl.loads.figures(d.Name, version, false, now)
+		figures := ctl.loads.stats(d.Name, version, false, now)
 		figures.Share = share
 		response.Versions = append([]*weirv1.VersionFigures{figures}, response.Versions...)
 	}
 	return response
 }
 
-// feedbackTimeout is how long whoever looks at a trial waits for the store. Then the rest is shown without.
+// feedbackTimeout is how long a status request waits for feedback before it responds without it.
 const feedbackTimeout = 2 * time.Second
 
-// describeRollout says what is known of a trial, and what decides about it: in words, and for those who draw it.
+// describeRollout returns the state of a rollout and its pending decision, as text and as structured data.
 func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment, now time.Time) (string, *weirv1.TrialStatus) {
-	plan, _ := traffic.ParsePlan(d.Trial.Plan) // A damaged one is told below.
-	since, control, treatment := ctl.loads.trial(d.Name, state.InPlace(d), d.Trial, now)
-	seen := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
+	plan, _ := traffic.ParsePlan(d.Trial.Plan) // decideRollout reports an invalid plan.
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.InPlace(d), d.Trial, now)
+	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if d.Trial.Shadow {
-		known := ctl.latestFeedback(ctx, d, now, feedbackTimeout)
-		if known.err != nil {
-			return "No comparison: " + known.err.Error(), traffic.Status(plan, seen, true, now)
+		result := ctl.latestFeedback(ctx, d, now, feedbackTimeout)
+		if result.err != nil {
+			return "No comparison: " + result.err.Error(), traffic.Status(plan, canary, true, now)
 		}
-		return known.differences.Text, traffic.Status(plan, seen, true, now)
+		return result.differences.Text, traffic.Status(plan, canary, true, now)
 	}
 	decision, v := ctl.decideRollout(ctx, d, now, feedbackTimeout)
-	seen.Verdict = v
-	status := traffic.Status(plan, seen, false, now)
+	canary.Verdict = v
+	status := traffic.Status(plan, canary, false, now)
 	if plan.Canary != nil {
 		status.Checks = plan.Canary.Checks()
 	}
 	return explainDecision(decision, v), status
 }
 
-// explainDecision says what is decided, what feedback tells, and what a reader should know besides.
+// explainDecision joins the reason for a decision, the verdict and its warnings.
 func explainDecision(decision traffic.Decision, v *traffic.Verdict) string {
 	parts := []string{decision.Why}
 	if v != nil && v.Text != decision.Why {

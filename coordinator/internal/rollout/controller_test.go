@@ -17,30 +17,30 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// hesitant is a store that does not answer until it may.
-type hesitant struct {
+// blockingStore is a store whose List blocks until release is closed.
+type blockingStore struct {
 	blob.Store
-	may chan struct{}
+	release chan struct{}
 }
 
-func (s hesitant) List(ctx context.Context, prefix string) ([]blob.Object, error) {
+func (s blockingStore) List(ctx context.Context, prefix string) ([]blob.Object, error) {
 	select {
-	case <-s.may:
+	case <-s.release:
 		return s.Store.List(ctx, prefix)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// The loop that decides about all trials goes on while the store does not answer, and people see the rest.
-func TestSlowStoresHoldUpNoDecision(t *testing.T) {
+// While the store hangs, the decision loop continues and status requests return partial results.
+func TestSlowStoreDoesNotBlockDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
 			t.Fatal(err)
 		}
-		may := make(chan struct{})
-		deps := leader.Deps{Node: new(consensus.Node), Blobs: &blob.Watched{Store: hesitant{store, may}}, Logger: slog.New(slog.DiscardHandler)}
+		release := make(chan struct{})
+		deps := leader.Deps{Node: new(consensus.Node), Blobs: &blob.Watched{Store: blockingStore{store, release}}, Logger: slog.New(slog.DiscardHandler)}
 		l := New(leader.New(t.Context(), leader.Config{}, deps), nil)
 		d := &weirv1.Deployment{Name: "price", Model: "price", Version: 1, Trial: &weirv1.Trial{
 			Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2}, Ready: true, Share: 5000,
@@ -53,19 +53,19 @@ func TestSlowStoresHoldUpNoDecision(t *testing.T) {
 		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.Contains(text, errUnread.Error()) || time.Since(began) != feedbackTimeout {
 			t.Errorf("%q after %s", text, time.Since(began))
 		}
-		close(may)
+		close(release)
 		synctest.Wait()
 		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.HasPrefix(text, "No verdict yet: no routing keys (users) have been counted") {
 			t.Errorf("%q", text)
 		}
-		if l.verdicts.keep(nil); len(l.verdicts.byID) != 0 {
-			t.Error("an ended trial is remembered")
+		if l.verdicts.retain(nil); len(l.verdicts.byID) != 0 {
+			t.Error("a finished rollout is still cached")
 		}
 	})
 }
 
-// What spoils a test is told beside its verdict, whether that decides or not.
-func TestNotesOfATestAreTold(t *testing.T) {
+// The warnings of an A/B test follow its verdict, whether or not the verdict is decisive.
+func TestExplanationIncludesWarnings(t *testing.T) {
 	v := &traffic.Verdict{Text: "Too early to say.", Notes: []string{"Two people have no key."}}
 	for _, c := range []struct{ why, want string }{
 		{v.Text, "Too early to say.\nTwo people have no key."},
@@ -90,53 +90,53 @@ func TestFinalRecordKeepsVerdictAndWarnings(t *testing.T) {
 	}
 }
 
-// seen is what a gateway reports of a second in which versions 1 and 2 have answered.
-func seen(first, second, failed uint64) *weirv1.ServingLoad {
+// rolloutReport returns a gateway report for one second of traffic to versions 1 and 2.
+func rolloutReport(first, second, failed uint64) *weirv1.ServingLoad {
 	return &weirv1.ServingLoad{Deployments: []*weirv1.DeploymentLoad{{Name: "price", Arrived: first + second + failed, Versions: []*weirv1.VersionLoad{
 		{Version: 1, Digest: "d1", Answered: first, Times: []uint64{first}},
 		{Version: 2, Digest: "d2", Answered: second, Failed: failed, Times: []uint64{0, second}},
 	}}}}
 }
 
-func TestLoadsCountBothSidesOfATrial(t *testing.T) {
+func TestLoadTrackerCountsControlAndTreatment(t *testing.T) {
 	now := time.Unix(1000, 0)
-	inPlace := &weirv1.ServedVersion{Model: "price", Version: 1, Digest: "d1"}
+	current := &weirv1.ServedVersion{Model: "price", Version: 1, Digest: "d1"}
 	trial := &weirv1.Trial{Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2, Digest: "d2"}, Share: 1000}
-	l := newLoads()
-	l.record("n1", seen(90, 9, 1), now)
-	if _, control, _ := l.trial("price", inPlace, trial, now); control.Answered != 0 {
-		t.Errorf("the trial counts %d answers from before anybody watched it", control.Answered)
+	l := newLoadTracker()
+	l.record("n1", rolloutReport(90, 9, 1), now)
+	if _, control, _ := l.rolloutStats("price", current, trial, now); control.Answered != 0 {
+		t.Errorf("the rollout counts %d responses from before it was observed", control.Answered)
 	}
-	l.record("n1", seen(90, 9, 1), now.Add(time.Second))
-	l.record("n2", seen(10, 1, 0), now.Add(time.Second))
-	since, control, treatment := l.trial("price", inPlace, trial, now.Add(2*time.Second))
+	l.record("n1", rolloutReport(90, 9, 1), now.Add(time.Second))
+	l.record("n2", rolloutReport(10, 1, 0), now.Add(time.Second))
+	since, control, treatment := l.rolloutStats("price", current, trial, now.Add(2*time.Second))
 	if !since.Equal(now) || control.Answered != 100 || treatment.Answered != 10 || treatment.Failed != 1 {
 		t.Errorf("since %v: %+v, %+v", since, control, treatment)
 	}
-	trial.Share = 5000 // Keys change sides, so all is counted anew.
-	if _, control, _ := l.trial("price", inPlace, trial, now.Add(3*time.Second)); control.Answered != 0 {
-		t.Errorf("the next step begins with %d answers", control.Answered)
+	trial.Share = 5000 // Routing keys are reassigned, so the counts reset.
+	if _, control, _ := l.rolloutStats("price", current, trial, now.Add(3*time.Second)); control.Answered != 0 {
+		t.Errorf("the next step starts with %d responses, want 0", control.Answered)
 	}
-	f := l.figures("price", trial.Version, false, now.Add(10*time.Second))
+	f := l.stats("price", trial.Version, false, now.Add(10*time.Second))
 	if f.Requests != 21 || f.RequestsPerSecond != 2.1 || f.Failed != 2./21 || f.MedianSeconds == 0 {
-		t.Errorf("figures are %v", f)
+		t.Errorf("stats = %v", f)
 	}
 }
 
-func TestLoadsForgetWhatNobodyAsks(t *testing.T) {
+func TestLoadTrackerEvictsIdleDeployments(t *testing.T) {
 	now := time.Unix(1000, 0)
-	l := newLoads()
-	l.record("n1", seen(1, 1, 0), now)
+	l := newLoadTracker()
+	l.record("n1", rolloutReport(1, 1, 0), now)
 	l.record("n1", &weirv1.ServingLoad{}, now.Add(time.Hour))
 	if len(l.byName) != 0 {
-		t.Errorf("%d are kept", len(l.byName))
+		t.Errorf("%d idle deployments remain, want 0", len(l.byName))
 	}
 }
 
-// TestReplicasGoWithTheLoad tells each second what a gateway sees: after the last request it leaves the deployment out.
-func TestReplicasGoWithTheLoad(t *testing.T) {
+// After the last request, the gateway omits the deployment from its reports.
+func TestAutoscalingFollowsLoad(t *testing.T) {
 	now := time.Unix(1000, 0)
-	l := newLoads()
+	l := newLoadTracker()
 	replicas := uint32(1)
 	for second := range 20 {
 		now = now.Add(time.Second)

@@ -22,7 +22,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// finishDeploySteps ends each deploy step when the gateways use its routes or its wait has timed out, until ctx ends.
+// finishDeploySteps completes each deploy step once the gateways use its routes or its wait times out, until ctx is
+// canceled.
 func (ctl *Controller) finishDeploySteps(ctx context.Context) {
 	var waits routesync.Steps
 	for ctx.Err() == nil {
@@ -44,11 +45,11 @@ func (ctl *Controller) finishDeploySteps(ctx context.Context) {
 	}
 }
 
-// releaseIdleCPU takes the CPU from deployments that keep it only because the first release gave it to all, until ctx ends. What a spec states
-// stays. It looks after every change, since a run of then may deploy now.
+// releaseIdleCPU removes the CPU reservation that the first release gave every deployment by default, until ctx is
+// canceled. Explicit reservations stay. It checks after every change, because a run of that release may still deploy.
 func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
-	stated := make(map[string]bool) // deployments whose specs say it, by run and name
-	known := func(runID, deployment string) bool { return stated[runID+"/"+deployment] }
+	explicit := make(map[string]bool) // deployments with an explicit reservation, by run and name
+	known := func(runID, deployment string) bool { return explicit[runID+"/"+deployment] }
 	for ctx.Err() == nil {
 		var candidates []state.Deployer
 		changed := ctl.term.Watch(fsm.TopicDeployments, func(m *state.Machine) {
@@ -56,10 +57,10 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 				candidates = m.PossiblyIdle(known)
 			}
 		})
-		again := time.Time{}
+		retryAt := time.Time{}
 		for _, d := range candidates {
-			if statesCPU(d) {
-				stated[d.Run.Id+"/"+d.Deployment] = true
+			if specifiesCPU(d) {
+				explicit[d.Run.Id+"/"+d.Deployment] = true
 				continue
 			}
 			d.Resources.CpuMillis = 0
@@ -67,16 +68,17 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 				Deployment: d.Deployment, RunId: d.Run.Id, Resources: d.Resources,
 			}}}
 			if _, err := ctl.term.Execute(ctx, entry); err != nil {
-				again = time.Now().Add(time.Second)
+				retryAt = time.Now().Add(time.Second)
 			}
 		}
-		wait.Until(ctx, changed, again)
-		wait.Until(ctx, nil, time.Now().Add(time.Second)) // nothing hurries here
+		wait.Until(ctx, changed, retryAt)
+		wait.Until(ctx, nil, time.Now().Add(time.Second)) // rate limit
 	}
 }
 
-// statesCPU reports whether the spec of a deployment says how much CPU it keeps. One that cannot be read any more is left as it is.
-func statesCPU(d state.Deployer) bool {
+// specifiesCPU reports whether the spec of a deployment reserves CPU explicitly. It returns true for a spec that no
+// longer compiles, which leaves the deployment unchanged.
+func specifiesCPU(d state.Deployer) bool {
 	compiled, err := workflow.Compile("", d.Run.Spec, workflow.Options{Inputs: d.Run.Inputs})
 	if err != nil {
 		return true
@@ -89,41 +91,38 @@ func statesCPU(d state.Deployer) bool {
 	return true
 }
 
-// Package state lets versions take the place of others. Here is what it cannot see: whether a new version takes the inputs that callers
-// send to the one in place.
-
-// maxComparisons bounds the descriptions of models that are read at once.
+// maxComparisons limits concurrent reads of model descriptions.
 const maxComparisons = 16
 
-// followInterval is the time between two looks whether a deployment can follow its alias that could not before.
+// followInterval is the retry interval for a deployment that cannot follow its alias yet.
 const followInterval = 10 * time.Second
 
-// startDeploySteps lets deploy steps begin that wait for the leader, until ctx ends.
+// startDeploySteps validates and starts pending deploy steps and alias updates until ctx is canceled.
 func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	for ctx.Err() == nil {
-		var questions, followers []state.Question
+		var checks, followers []state.Question
 		var later bool
 		changed := ctl.term.Watch(fsm.TopicDeploySteps, func(m *state.Machine) {
-			questions = m.Questions()
+			checks = m.Questions()
 			followers, later = m.Followers()
 		})
-		if len(questions)+len(followers) == 0 {
-			var again time.Time
+		if len(checks)+len(followers) == 0 {
+			var retryAt time.Time
 			if later {
-				again = time.Now().Add(followInterval)
+				retryAt = time.Now().Add(followInterval)
 			}
-			wait.Until(ctx, changed, again)
+			wait.Until(ctx, changed, retryAt)
 			continue
 		}
 		deploys := new(weirv1.Deploys)
-		for _, q := range questions {
+		for _, q := range checks {
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{RunId: q.RunID, Step: q.Step, Attempt: q.Attempt})
 		}
 		for _, q := range followers {
-			questions = append(questions, q)
+			checks = append(checks, q)
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Config: EncodeConfig(q.Config), Alias: q.Alias})
 		}
-		CheckDeployments(ctx, ctl.term, questions, deploys.Deployments)
+		CheckDeployments(ctx, ctl.term, checks, deploys.Deployments)
 		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}); err != nil {
 			ctl.term.Logger().Debug("deployments from deploy steps rejected", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
@@ -131,16 +130,17 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	}
 }
 
-// CheckDeployments fills in what the state machine cannot see.
-func CheckDeployments(ctx context.Context, t *leader.Term, questions []state.Question, deploys []*weirv1.Deploying) {
+// CheckDeployments runs the checks that need the blob store, which the state machine cannot read, such as whether a new
+// version accepts the inputs of the current one. It records the result of checks[i] in deploys[i].
+func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Question, deploys []*weirv1.Deploying) {
 	var readers errgroup.Group
 	readers.SetLimit(maxComparisons)
-	for i, q := range questions {
+	for i, q := range checks {
 		d := deploys[i]
-		var refused error
-		t.View(func(m *state.Machine) { refused = m.CheckDeployedModel(q.RunID, &q.Config) })
-		if refused != nil {
-			d.Problem, d.Compared = refused.Error(), q.Before.GetDigest()
+		var rejection error
+		t.View(func(m *state.Machine) { rejection = m.CheckDeployedModel(q.RunID, &q.Config) })
+		if rejection != nil {
+			d.Problem, d.Compared = rejection.Error(), q.Before.GetDigest()
 			continue
 		}
 		if q.Config.Model.Runtime == foreign.Kept {
@@ -149,7 +149,7 @@ func CheckDeployments(ctx context.Context, t *leader.Term, questions []state.Que
 		}
 		if q.Config.Tried() {
 			d.Secret = make([]byte, 16)
-			_, _ = rand.Read(d.Secret) // It never fails.
+			_, _ = rand.Read(d.Secret) // never fails
 		}
 		d.Compared = q.Before.GetDigest()
 		compares := q.Before != nil && !q.Config.ChangeInputs && q.Before.Digest != q.Config.Model.Digest
@@ -163,17 +163,17 @@ func CheckDeployments(ctx context.Context, t *leader.Term, questions []state.Que
 			if d.Problem == "" {
 				d.Problem = checkMeasures(ctx, t, &q.Config)
 				// Metrics and slices that the deploy did not name must not prevent it. Their removal is reported.
-				if config := &questions[i].Config; d.Problem != "" && q.Alias == "" && config.DropKeptMeasures() {
+				if config := &checks[i].Config; d.Problem != "" && q.Alias == "" && config.DropKeptMeasures() {
 					d.Problem, d.Config = checkMeasures(ctx, t, config), EncodeConfig(*config)
 				}
 			}
 			return nil
 		})
 	}
-	_ = readers.Wait() // None returns an error.
+	_ = readers.Wait() // The goroutines return no errors.
 }
 
-// unservableReason says why a model that is kept for other programs cannot be deployed.
+// unservableReason explains why a model that is only stored, without a runtime, cannot be deployed.
 func unservableReason(ctx context.Context, t *leader.Term, exported model.Exported) string {
 	d, err := foreign.Read(ctx, t.Blobs(), exported.Prefix)
 	if err != nil {
@@ -182,8 +182,8 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 	return fmt.Sprintf("%s@%d: %s", exported.Name, exported.Version, d.Unserved())
 }
 
-// compareSignatures says why callers of the version in place must not get answers from another one, or "". What cannot be read cannot be compared;
-// whether the new version can be loaded is found out later.
+// compareSignatures returns why the new version is incompatible with clients of the current one, or "". An unreadable
+// signature passes, because loading the version reports that error later.
 func compareSignatures(ctx context.Context, t *leader.Term, q state.Question) string {
 	before, err := readSignature(ctx, t, q.Before.Prefix)
 	if err != nil {
@@ -202,7 +202,7 @@ func compareSignatures(ctx context.Context, t *leader.Term, q state.Question) st
 		q.Before.Version, q.Config.Model.Version, difference)
 }
 
-// checkMeasures says which column of metrics or slices a version does not have, or "".
+// checkMeasures returns a problem if the metrics or slices settings name a column that the version lacks, or "".
 func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployConfig) string {
 	if config.Measures() == nil {
 		return ""
@@ -222,7 +222,7 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 	return config.CheckMeasures(names)
 }
 
-// readSignature reads what a registered version takes and gives.
+// readSignature reads the inputs and outputs of a registered version.
 func readSignature(ctx context.Context, t *leader.Term, prefix string) (*model.Signature, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
 	defer cancel()
@@ -233,7 +233,7 @@ func readSignature(ctx context.Context, t *leader.Term, prefix string) (*model.S
 	return model.ReadSignature(description)
 }
 
-// EncodeConfig writes settings that were JSON before.
+// EncodeConfig returns config as JSON. It cannot fail, because config was decoded from JSON.
 func EncodeConfig(config workflow.DeployConfig) string {
 	content, err := json.Marshal(config)
 	if err != nil {

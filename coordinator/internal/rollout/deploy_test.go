@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func TestOnlyWhatASpecDoesNotStateIsTakenFromADeployment(t *testing.T) {
+func TestSpecifiesCPU(t *testing.T) {
 	const spec = `apiVersion: weir/v1
 kind: Workflow
 name: w
@@ -21,11 +21,11 @@ steps:
 `
 	run := &weirv1.Run{Spec: spec, Inputs: map[string]string{"data": `"a.csv"`}}
 	for step, want := range map[string]bool{"silent": false, "stated": true, "gone": true} {
-		if got := statesCPU(state.Deployer{Run: run, Step: step}); got != want {
+		if got := specifiesCPU(state.Deployer{Run: run, Step: step}); got != want {
 			t.Errorf("step %s: %v, want %v", step, got, want)
 		}
 	}
-	if !statesCPU(state.Deployer{Run: &weirv1.Run{Spec: "unreadable"}, Step: "silent"}) {
-		t.Error("a spec that cannot be read says nothing of what was meant")
+	if !specifiesCPU(state.Deployer{Run: &weirv1.Run{Spec: "unreadable"}, Step: "silent"}) {
+		t.Error("an unreadable spec must keep its reservation")
 	}
 }

@@ -17,27 +17,26 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// What gateways tell each second becomes curves of the last hours. The leader has them in memory and writes them to the blob store, a block of
-// some minutes at a time, each under the number of its term: so nobody overwrites what another leader has heard, and the next one reads all.
-// An election costs the curves what the last leader had not written, loadSaved at most.
+// The gateways' load reports are aggregated into time series for charts. The leader keeps them in memory and writes
+// them to the blob store in ten-minute blocks, keyed by its term, so leaders never overwrite each other and a new one
+// reads them all. An election loses at most loadSaveInterval of data.
 
 const (
-	// loadInterval is what one point of a curve sums up, and loadKept how long it is known.
-	loadInterval = 10 * time.Second
-	loadKept     = 6 * time.Hour
-	// blockIntervals is how many intervals a block has, and loadSaved how often the present one is written.
-	blockIntervals = 60
-	loadSaved      = 30 * time.Second
-	// maxLoadSeries bounds the versions with curves: some 50 KiB each at most. Beyond it a new one takes the place of that which nobody has asked for
-	// longest.
+	// loadInterval is the time that one point covers, and loadRetention how long points are kept.
+	loadInterval  = 10 * time.Second
+	loadRetention = 6 * time.Hour
+	// blockIntervals is the number of intervals per block, and loadSaveInterval how often the current block is written.
+	blockIntervals   = 60
+	loadSaveInterval = 30 * time.Second
+	// maxLoadSeries limits the versions with a history, at up to about 50 KiB each. The least recently used is evicted.
 	maxLoadSeries = 300
-	// loadPrefix has the blocks, as <number>/<term>.
+	// loadPrefix is the key prefix of the blocks, which are stored as <number>/<term>.
 	loadPrefix = "traffic/"
-	// maxBlockBytes is more than a block has.
+	// maxBlockBytes is an upper bound on the size of a block.
 	maxBlockBytes = 16 << 20
 )
 
-// loadHistory has the curves of all deployments. The zero value has none.
+// loadHistory holds the load time series of all deployments. The zero value is empty.
 type loadHistory struct {
 	mu     sync.Mutex // guards the fields below
 	series map[seriesKey]*loadSeries
@@ -48,12 +47,12 @@ type seriesKey struct {
 	versionKey
 }
 
-// loadSeries is what is known of a version.
+// loadSeries is the load history of one version.
 type loadSeries struct {
-	points []*weirv1.LoadPoint // of intervals that have ended, ascending
-	// own is the first interval that this leader has heard itself.
-	own uint64
-	// interval is the one that goes on, with its counts.
+	points []*weirv1.LoadPoint // completed intervals, ascending
+	// firstOwn is the first interval that this leader observed itself.
+	firstOwn uint64
+	// interval is the current interval, to which counts belongs.
 	interval uint64
 	counts
 }
@@ -70,18 +69,19 @@ func (h *loadHistory) record(report *weirv1.ServingLoad, now time.Time) {
 			if v.GetAnswered()+v.GetFailed()+v.GetRefused()+v.GetRejected() == 0 {
 				continue
 			}
-			s := h.of(seriesKey{d.GetName(), versionKey{v.GetDigest(), v.GetVersion(), v.GetShadow()}}, interval)
+			s := h.seriesFor(seriesKey{d.GetName(), versionKey{v.GetDigest(), v.GetVersion(), v.GetShadow()}}, interval)
 			if s == nil {
 				continue
 			}
-			s.end(interval)
+			s.advanceTo(interval)
 			s.record(v)
 		}
 	}
 }
 
-// of returns the series of a version, a new one if need be; nil if all places are taken by versions that are asked now.
-func (h *loadHistory) of(key seriesKey, interval uint64) *loadSeries {
+// seriesFor returns the series of a version, creating it if needed. It returns nil if the history is full of active
+// series.
+func (h *loadHistory) seriesFor(key seriesKey, interval uint64) *loadSeries {
 	if s := h.series[key]; s != nil {
 		return s
 	}
@@ -97,20 +97,20 @@ func (h *loadHistory) of(key seriesKey, interval uint64) *loadSeries {
 		}
 		delete(h.series, oldest)
 	}
-	return h.begin(key, interval)
+	return h.addSeries(key, interval)
 }
 
-// begin adds a series that has nothing yet.
-func (h *loadHistory) begin(key seriesKey, interval uint64) *loadSeries {
+// addSeries adds an empty series.
+func (h *loadHistory) addSeries(key seriesKey, interval uint64) *loadSeries {
 	if h.series == nil {
 		h.series = make(map[seriesKey]*loadSeries)
 	}
-	h.series[key] = &loadSeries{own: interval, interval: interval}
+	h.series[key] = &loadSeries{firstOwn: interval, interval: interval}
 	return h.series[key]
 }
 
-// end makes a point of the interval that went on, if another one has begun.
-func (s *loadSeries) end(interval uint64) {
+// advanceTo completes the current interval if a later one has started, and drops expired points.
+func (s *loadSeries) advanceTo(interval uint64) {
 	if interval <= s.interval {
 		return
 	}
@@ -118,7 +118,7 @@ func (s *loadSeries) end(interval uint64) {
 		s.add(s.point())
 	}
 	s.interval, s.counts = interval, counts{}
-	oldest := interval - uint64(loadKept/loadInterval)
+	oldest := interval - uint64(loadRetention/loadInterval)
 	s.points = slices.DeleteFunc(s.points, func(p *weirv1.LoadPoint) bool { return p.Interval < oldest })
 }
 
@@ -129,7 +129,8 @@ func (s *loadSeries) point() *weirv1.LoadPoint {
 	}
 }
 
-// add puts a point into its place. Two leaders may have heard a part of one interval each.
+// add inserts a point in order. It merges points of the same interval, which two leaders may each have observed in
+// part.
 func (s *loadSeries) add(p *weirv1.LoadPoint) {
 	i, found := slices.BinarySearchFunc(s.points, p.Interval, func(p *weirv1.LoadPoint, interval uint64) int { return cmp.Compare(p.Interval, interval) })
 	if !found {
@@ -143,61 +144,62 @@ func (s *loadSeries) add(p *weirv1.LoadPoint) {
 	}
 }
 
-// block returns what this leader has heard in the intervals of a block, also in the one that goes on.
+// block returns the points of a block that this leader observed, including the current interval.
 func (h *loadHistory) block(number uint64) *weirv1.LoadBlock {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	block := &weirv1.LoadBlock{}
 	for key, s := range h.series {
-		one := &weirv1.LoadSeries{Deployment: key.deployment, Version: &weirv1.ServedVersion{Version: key.version, Digest: key.digest}, Shadow: key.shadow}
+		series := &weirv1.LoadSeries{Deployment: key.deployment, Version: &weirv1.ServedVersion{Version: key.version, Digest: key.digest}, Shadow: key.shadow}
 		for _, p := range s.points {
-			if p.Interval/blockIntervals == number && p.Interval >= s.own {
-				one.Points = append(one.Points, p)
+			if p.Interval/blockIntervals == number && p.Interval >= s.firstOwn {
+				series.Points = append(series.Points, p)
 			}
 		}
 		if s.interval/blockIntervals == number && s.requests() > 0 {
-			one.Points = append(one.Points, s.point())
+			series.Points = append(series.Points, s.point())
 		}
-		if len(one.Points) > 0 {
-			block.Series = append(block.Series, one)
+		if len(series.Points) > 0 {
+			block.Series = append(block.Series, series)
 		}
 	}
 	return block
 }
 
-// restore takes what an earlier leader has written.
+// restore merges a block that an earlier leader wrote.
 func (h *loadHistory) restore(block *weirv1.LoadBlock, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, one := range block.GetSeries() {
-		key := seriesKey{one.GetDeployment(), versionKey{one.GetVersion().GetDigest(), one.GetVersion().GetVersion(), one.GetShadow()}}
+	for _, series := range block.GetSeries() {
+		key := seriesKey{series.GetDeployment(), versionKey{series.GetVersion().GetDigest(), series.GetVersion().GetVersion(), series.GetShadow()}}
 		s := h.series[key]
 		if s == nil && len(h.series) >= maxLoadSeries {
 			continue
 		}
 		if s == nil {
-			s = h.begin(key, intervalOf(now))
+			s = h.addSeries(key, intervalOf(now))
 		}
-		for _, p := range one.GetPoints() {
-			if p.GetInterval() < s.own { // Else what two leaders have heard would count twice for the next one.
+		for _, p := range series.GetPoints() {
+			if p.GetInterval() < s.firstOwn { // Later points would be written again, and the next leader would count them twice.
 				s.add(p)
 			}
 		}
 	}
 }
 
-// curves returns what is known of the versions of a deployment between two times, for as many intervals as there are.
+// curves returns the time series of each version of a deployment between two times, starting at the first interval with
+// data.
 func (h *loadHistory) curves(deployment string, from, until time.Time) (times []uint64, curves map[versionKey]*weirv1.VersionLoads) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	first, end := intervalOf(from), intervalOf(until) // The last interval goes on.
+	first, end := intervalOf(from), intervalOf(until) // The last interval is incomplete and excluded.
 	points := make(map[versionKey][]*weirv1.LoadPoint)
 	begin := end
 	for key, s := range h.series {
 		if key.deployment != deployment {
 			continue
 		}
-		s.end(end)
+		s.advanceTo(end)
 		i, _ := slices.BinarySearchFunc(s.points, first, func(p *weirv1.LoadPoint, interval uint64) int { return cmp.Compare(p.Interval, interval) })
 		if i < len(s.points) {
 			points[key.versionKey] = s.points[i:]
@@ -231,31 +233,31 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 	return times, curves
 }
 
-// persistLoad reads what earlier leaders have heard of gateways, and writes what this one hears, until ctx ends.
+// persistLoad loads the history of earlier leaders, and then saves this leader's periodically until ctx is canceled.
 func (ctl *Controller) persistLoad(ctx context.Context) {
-	if ctl.term.Blobs().Store == nil { // in tests that train nothing
+	if ctl.term.Blobs().Store == nil { // in some tests
 		return
 	}
-	tell := func(err error) {
+	logError := func(err error) {
 		if err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Info("cannot save the load history; charts may have gaps after an election", "error", err)
 		}
 	}
-	tell(ctl.readLoad(ctx))
+	logError(ctl.readLoad(ctx))
 	for last := uint64(0); ctx.Err() == nil; {
 		now := time.Now()
 		number := intervalOf(now) / blockIntervals
 		if last != 0 && last != number {
-			tell(ctl.writeLoad(ctx, last))
-			tell(ctl.deleteOldLoad(ctx, now))
+			logError(ctl.writeLoad(ctx, last))
+			logError(ctl.deleteOldLoad(ctx, now))
 		}
-		tell(ctl.writeLoad(ctx, number))
+		logError(ctl.writeLoad(ctx, number))
 		last = number
-		wait.Until(ctx, nil, now.Add(loadSaved))
+		wait.Until(ctx, nil, now.Add(loadSaveInterval))
 	}
 }
 
-// writeLoad stores what this leader has heard in the time of a block.
+// writeLoad stores this leader's part of a block.
 func (ctl *Controller) writeLoad(ctx context.Context, number uint64) error {
 	block := ctl.history.block(number)
 	if len(block.Series) == 0 {
@@ -268,7 +270,7 @@ func (ctl *Controller) writeLoad(ctx context.Context, number uint64) error {
 	return ctl.term.Blobs().PutUnsynced(ctx, fmt.Sprintf("%s%012d/%d", loadPrefix, number, ctl.term.Number()), content)
 }
 
-// readLoad takes in the blocks that are there.
+// readLoad merges all stored blocks into the history.
 func (ctl *Controller) readLoad(ctx context.Context) error {
 	now := time.Now()
 	if err := ctl.deleteOldLoad(ctx, now); err != nil {
@@ -284,20 +286,20 @@ func (ctl *Controller) readLoad(ctx context.Context) error {
 			return err
 		}
 		block := &weirv1.LoadBlock{}
-		if proto.Unmarshal(content, block) == nil { // A machine that crashed may have left a part.
+		if proto.Unmarshal(content, block) == nil { // A crash may have left a partial block.
 			ctl.history.restore(block, now)
 		}
 	}
 	return nil
 }
 
-// deleteOldLoad deletes blocks that are too old to matter.
+// deleteOldLoad deletes the blocks older than loadRetention.
 func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 	objects, err := ctl.term.Blobs().List(ctx, loadPrefix)
 	if err != nil {
 		return err
 	}
-	oldest := intervalOf(now.Add(-loadKept)) / blockIntervals
+	oldest := intervalOf(now.Add(-loadRetention)) / blockIntervals
 	for _, o := range objects {
 		if number, err := strconv.ParseUint(path.Base(path.Dir(o.Key)), 10, 64); err == nil && number >= oldest {
 			continue
@@ -309,10 +311,10 @@ func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// modelOf returns the model that a version of a deployment belongs to: gateways tell only its number and its digest.
-func modelOf(d *weirv1.Deployment, of *weirv1.VersionLoads) string {
+// modelOf returns the model name of a deployed version. Gateways report only its number and digest.
+func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) string {
 	for _, v := range append([]*weirv1.ServedVersion{state.InPlace(d), d.GetTrial().GetVersion()}, d.Earlier...) {
-		if v.GetVersion() == of.Version && v.GetDigest() == of.Digest {
+		if v.GetVersion() == curve.Version && v.GetDigest() == curve.Digest {
 			return v.GetModel()
 		}
 	}
@@ -321,7 +323,7 @@ func modelOf(d *weirv1.Deployment, of *weirv1.VersionLoads) string {
 
 // LoadHistory returns the load of each version of a deployment in the last seconds; 0 means all that is kept.
 func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1.ListLoadResponse {
-	span := loadKept
+	span := loadRetention
 	if seconds > 0 {
 		span = min(span, time.Duration(seconds)*time.Second)
 	}
@@ -332,10 +334,10 @@ func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1
 		curve.Model = modelOf(d, curve)
 		response.Versions = append(response.Versions, curve)
 	}
-	answers := state.InPlace(d)
+	current := state.InPlace(d)
 	slices.SortFunc(response.Versions, func(a, b *weirv1.VersionLoads) int {
 		isOther := func(v *weirv1.VersionLoads) int {
-			if v.Version == answers.GetVersion() && v.Digest == answers.GetDigest() && !v.Shadow {
+			if v.Version == current.GetVersion() && v.Digest == current.GetDigest() && !v.Shadow {
 				return 0
 			}
 			return 1

@@ -9,23 +9,23 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// answers is a report of a gateway about one deployment.
-func answers(name string, version, answered, failed uint64) *weirv1.ServingLoad {
+// loadReport returns a gateway report for one deployment.
+func loadReport(name string, version, answered, failed uint64) *weirv1.ServingLoad {
 	times := make([]uint64, 20)
 	times[19] = answered
 	return &weirv1.ServingLoad{Deployments: []*weirv1.DeploymentLoad{{Name: name, Versions: []*weirv1.VersionLoad{{Version: version, Digest: "d", Answered: answered, Failed: failed, Times: times}}}}}
 }
 
-func TestCurvesGoOnUnderTheNextLeader(t *testing.T) {
+func TestLoadHistorySurvivesLeaderChange(t *testing.T) {
 	began := time.Unix(1_000_000_000, 0)
 	at := func(intervals int) time.Time { return began.Add(time.Duration(intervals) * loadInterval) }
 	first := new(loadHistory)
-	first.record(answers("flats", 1, 100, 0), at(0))
-	first.record(answers("flats", 1, 30, 10), at(2))
+	first.record(loadReport("flats", 1, 100, 0), at(0))
+	first.record(loadReport("flats", 1, 30, 10), at(2))
 
-	// The blocks go through the store, also that with the interval that went on when the leader died.
+	// The blocks pass through their stored encoding, including the interval in which the leader failed.
 	next := new(loadHistory)
-	next.record(answers("flats", 1, 50, 0), at(4))
+	next.record(loadReport("flats", 1, 50, 0), at(4))
 	for number := intervalOf(at(0)) / blockIntervals; number <= intervalOf(at(2))/blockIntervals; number++ {
 		content, err := proto.Marshal(first.block(number))
 		if err != nil {
@@ -48,31 +48,31 @@ func TestCurvesGoOnUnderTheNextLeader(t *testing.T) {
 		}
 	}
 	if got.Failed[2] != 0.25 || got.P99Seconds[0] == 0 {
-		t.Errorf("failed %v, slowest hundredth within %v", got.Failed, got.P99Seconds)
+		t.Errorf("failed %v, p99 %v", got.Failed, got.P99Seconds)
 	}
-	// What it has from another one is not written again: it would count twice.
+	// Restored points are not written again, or they would be counted twice.
 	for number := intervalOf(at(0)) / blockIntervals; number <= intervalOf(at(4))/blockIntervals; number++ {
 		for _, s := range next.block(number).Series {
 			for _, p := range s.Points {
 				if p.Interval < intervalOf(at(4)) {
-					t.Errorf("writes interval %d of the leader before", p.Interval-intervalOf(began))
+					t.Errorf("rewrote interval %d of the previous leader", p.Interval-intervalOf(began))
 				}
 			}
 		}
 	}
 }
 
-func TestVersionsThatAreAskedNowKeepTheirCurves(t *testing.T) {
+func TestActiveSeriesAreNotEvicted(t *testing.T) {
 	h, now := new(loadHistory), time.Unix(1_000_000_000, 0)
 	for i := range maxLoadSeries {
-		h.record(answers("old", uint64(i+1), 1, 0), now)
+		h.record(loadReport("old", uint64(i+1), 1, 0), now)
 	}
-	h.record(answers("new", 1, 1, 0), now)
+	h.record(loadReport("new", 1, 1, 0), now)
 	if _, curves := h.curves("new", now, now.Add(loadInterval)); len(curves) != 0 {
-		t.Error("a version that is asked has lost its place")
+		t.Error("an active series was evicted")
 	}
-	h.record(answers("new", 1, 1, 0), now.Add(time.Minute))
+	h.record(loadReport("new", 1, 1, 0), now.Add(time.Minute))
 	if _, curves := h.curves("new", now, now.Add(2*time.Minute)); len(curves) != 1 || len(h.series) != maxLoadSeries {
-		t.Errorf("%d curves of the new one, %d in all", len(curves), len(h.series))
+		t.Errorf("%d series for the new deployment, %d in total", len(curves), len(h.series))
 	}
 }

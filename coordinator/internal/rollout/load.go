@@ -10,36 +10,37 @@ import (
 )
 
 const (
-	// figuresPeriod is the time over which figures are shown, at least once that long has passed.
-	figuresPeriod = time.Minute
-	// loadLife is how long what a gateway has said of its load counts. It tells each second.
-	loadLife = 5 * time.Second
+	// statsPeriod is the length of a statistics window. The statistics cover the current window and the previous one.
+	statsPeriod = time.Minute
+	// loadTTL is how long a gateway's gauges stay valid. Gateways report every second.
+	loadTTL = 5 * time.Second
 )
 
-// loads sums up what the gateways of all nodes see. Deployments that nobody asks take no room.
-type loads struct {
-	mu      sync.Mutex // guards all below
-	byName  map[string]*load
+// loadTracker aggregates the load reports of all gateways. Idle deployments are evicted.
+type loadTracker struct {
+	mu      sync.Mutex // guards the fields below
+	byName  map[string]*deploymentLoad
 	cleared time.Time
-	// reported is when each node has told last. It leaves out what is idle, so older gauges of it are no longer true.
+	// reported is the time of each node's last report. Reports omit idle deployments, so older gauges of the node are
+	// stale.
 	reported map[string]time.Time
 }
 
-// load is that of one deployment.
-type load struct {
-	// now and before are the figures of this period and of the one before, by version.
-	now, before period
-	// gauges are the last words of each node about what goes on, and the counts since the last decision about replicas.
+// deploymentLoad is the load of one deployment.
+type deploymentLoad struct {
+	// current and previous hold the counts of the last two windows, by version.
+	current, previous period
+	// gauges holds the latest in-flight load by node. arrived and answered count since the last autoscaling decision.
 	gauges            map[string]gauge
 	arrived, answered uint64
 	decided           time.Time
 	scaler            traffic.Scaler
-	// trial is what is known of a trial since it got its share, as far as this leader has seen.
-	trial *trialLoad
+	// rollout holds this leader's observations of the rollout at its current traffic share.
+	rollout *rolloutLoad
 }
 
 type period struct {
-	began  time.Time
+	start  time.Time
 	counts map[versionKey]*counts
 }
 
@@ -59,7 +60,7 @@ func (c *counts) record(v *weirv1.VersionLoad) {
 
 func (c *counts) requests() uint64 { return c.Answered + c.Failed + c.refused + c.rejected }
 
-// versionKey tells versions apart, also when one is tried in the shadow of itself.
+// versionKey identifies a served version, and distinguishes it from a shadow of the same version.
 type versionKey struct {
 	digest  string
 	version uint64
@@ -71,89 +72,89 @@ type gauge struct {
 	waiting, working, busy float64
 }
 
-type trialLoad struct {
+type rolloutLoad struct {
 	id                 string
 	share              uint32
 	since              time.Time
-	inPlace, new       versionKey
+	current, candidate versionKey
 	control, treatment traffic.Observed
 }
 
-func newLoads() *loads {
-	return &loads{byName: make(map[string]*load), reported: make(map[string]time.Time)}
+func newLoadTracker() *loadTracker {
+	return &loadTracker{byName: make(map[string]*deploymentLoad), reported: make(map[string]time.Time)}
 }
 
-// record notes what the gateway of a node has seen since its last report.
-func (l *loads) record(node string, report *weirv1.ServingLoad, now time.Time) {
+// record adds the load that a node's gateway has seen since its last report.
+func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reported[node] = now
 	for _, d := range report.GetDeployments() {
-		of := l.byName[d.GetName()]
-		if of == nil {
-			of = newLoad(now)
-			l.byName[d.GetName()] = of
+		dl := l.byName[d.GetName()]
+		if dl == nil {
+			dl = newDeploymentLoad(now)
+			l.byName[d.GetName()] = dl
 		}
-		of.record(node, d, now)
+		dl.record(node, d, now)
 	}
-	if now.Sub(l.cleared) < figuresPeriod {
+	if now.Sub(l.cleared) < statsPeriod {
 		return
 	}
 	l.cleared = now
-	maps.DeleteFunc(l.reported, func(_ string, at time.Time) bool { return now.Sub(at) > loadLife })
-	for name, of := range l.byName {
-		if now.Sub(of.now.began) > 3*figuresPeriod && now.Sub(of.decided) > figuresPeriod && of.trial == nil {
+	maps.DeleteFunc(l.reported, func(_ string, at time.Time) bool { return now.Sub(at) > loadTTL })
+	for name, dl := range l.byName {
+		if now.Sub(dl.current.start) > 3*statsPeriod && now.Sub(dl.decided) > statsPeriod && dl.rollout == nil {
 			delete(l.byName, name)
 		}
 	}
 }
 
 func newPeriod(began time.Time) period {
-	return period{began: began, counts: make(map[versionKey]*counts)}
+	return period{start: began, counts: make(map[versionKey]*counts)}
 }
 
-func (of *load) record(node string, d *weirv1.DeploymentLoad, now time.Time) {
-	of.gauges[node] = gauge{now, float64(d.GetWaiting()), d.GetWorking(), d.GetBusy()}
-	if now.Sub(of.now.began) > figuresPeriod {
-		of.before, of.now = of.now, newPeriod(now)
+func (dl *deploymentLoad) record(node string, d *weirv1.DeploymentLoad, now time.Time) {
+	dl.gauges[node] = gauge{now, float64(d.GetWaiting()), d.GetWorking(), d.GetBusy()}
+	if now.Sub(dl.current.start) > statsPeriod {
+		dl.previous, dl.current = dl.current, newPeriod(now)
 	}
-	of.arrived += d.GetArrived()
+	dl.arrived += d.GetArrived()
 	for _, v := range d.GetVersions() {
 		key := versionKey{v.GetDigest(), v.GetVersion(), v.GetShadow()}
-		c := of.now.counts[key]
+		c := dl.current.counts[key]
 		if c == nil {
 			c = new(counts)
-			of.now.counts[key] = c
+			dl.current.counts[key] = c
 		}
 		c.record(v)
-		if t := of.trial; t != nil && key == t.inPlace {
+		if t := dl.rollout; t != nil && key == t.current {
 			t.control.Add(v)
-		} else if t != nil && key == t.new {
+		} else if t != nil && key == t.candidate {
 			t.treatment.Add(v)
 		}
 		if !v.GetShadow() {
-			of.answered += v.GetAnswered()
+			dl.answered += v.GetAnswered()
 		}
 	}
 }
 
-// figures returns those of one version.
-func (l *loads) figures(deployment string, version *weirv1.ServedVersion, shadow bool, now time.Time) *weirv1.VersionFigures {
+// stats returns the recent request statistics of one version.
+func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, shadow bool, now time.Time) *weirv1.VersionFigures {
 	f := &weirv1.VersionFigures{Model: version.GetModel(), Version: version.GetVersion(), Digest: version.GetDigest(), Shadow: shadow}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	of := l.byName[deployment]
-	if of == nil {
+	dl := l.byName[deployment]
+	if dl == nil {
 		return f
 	}
 	var all counts
-	began := of.now.began
-	for _, p := range []period{of.before, of.now} {
-		if p.counts == nil || now.Sub(p.began) > 3*figuresPeriod {
+	began := dl.current.start
+	for _, p := range []period{dl.previous, dl.current} {
+		if p.counts == nil || now.Sub(p.start) > 3*statsPeriod {
 			continue
 		}
-		if p.began.Before(began) {
-			began = p.began
+		if p.start.Before(began) {
+			began = p.start
 		}
 		if c := p.counts[versionKey{version.GetDigest(), version.GetVersion(), shadow}]; c != nil {
 			all.record(&weirv1.VersionLoad{
@@ -172,56 +173,56 @@ func (l *loads) figures(deployment string, version *weirv1.ServedVersion, shadow
 	return f
 }
 
-// trial returns what was seen of both versions of a trial since it got its share, as far as this leader was there. It is called again and
-// again for as long as the trial goes on; a nil trial ends that.
-func (l *loads) trial(deployment string, inPlace *weirv1.ServedVersion, trial *weirv1.Trial, now time.Time) (since time.Time, control, treatment traffic.Observed) {
+// rolloutStats returns this leader's observations of both versions of a rollout since its share last changed. Counting
+// starts with the first call, and a nil trial stops it.
+func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVersion, trial *weirv1.Trial, now time.Time) (since time.Time, control, treatment traffic.Observed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	of := l.byName[deployment]
+	dl := l.byName[deployment]
 	if trial == nil {
-		if of != nil {
-			of.trial = nil
+		if dl != nil {
+			dl.rollout = nil
 		}
 		return now, control, treatment
 	}
-	if of == nil {
-		of = newLoad(now)
-		l.byName[deployment] = of
+	if dl == nil {
+		dl = newDeploymentLoad(now)
+		l.byName[deployment] = dl
 	}
-	if t := of.trial; t == nil || t.id != trial.Id || t.share != trial.Share {
-		of.trial = &trialLoad{
+	if t := dl.rollout; t == nil || t.id != trial.Id || t.share != trial.Share {
+		dl.rollout = &rolloutLoad{
 			id: trial.Id, share: trial.Share, since: now,
-			inPlace: versionKey{inPlace.GetDigest(), inPlace.GetVersion(), false},
-			new:     versionKey{trial.GetVersion().GetDigest(), trial.GetVersion().GetVersion(), trial.Shadow},
+			current:   versionKey{current.GetDigest(), current.GetVersion(), false},
+			candidate: versionKey{trial.GetVersion().GetDigest(), trial.GetVersion().GetVersion(), trial.Shadow},
 		}
 	}
-	return of.trial.since, of.trial.control, of.trial.treatment
+	return dl.rollout.since, dl.rollout.control, dl.rollout.treatment
 }
 
-func newLoad(now time.Time) *load {
-	return &load{gauges: make(map[string]gauge), now: newPeriod(now), decided: now}
+func newDeploymentLoad(now time.Time) *deploymentLoad {
+	return &deploymentLoad{gauges: make(map[string]gauge), current: newPeriod(now), decided: now}
 }
 
-// scale says how many replicas a deployment should have. It is called once a second or so.
-func (l *loads) scale(deployment string, r traffic.Range, replicas uint32, now time.Time) (wanted uint32, why string) {
+// scale returns the desired number of replicas of a deployment. It is called about once a second.
+func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32, now time.Time) (wanted uint32, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	of := l.byName[deployment]
-	if of == nil && replicas == r.Min {
-		return replicas, "" // Nobody asks, and nothing can be saved.
+	dl := l.byName[deployment]
+	if dl == nil && replicas == r.Min {
+		return replicas, "" // idle and already at the minimum
 	}
-	if of == nil {
-		of = newLoad(now)
-		l.byName[deployment] = of
+	if dl == nil {
+		dl = newDeploymentLoad(now)
+		l.byName[deployment] = dl
 	}
-	d := traffic.Demand{Period: now.Sub(of.decided), Arrived: of.arrived, Answered: of.answered}
-	for node, g := range of.gauges {
-		if now.Sub(g.at) > loadLife || g.at.Before(l.reported[node]) {
-			delete(of.gauges, node)
+	d := traffic.Demand{Period: now.Sub(dl.decided), Arrived: dl.arrived, Answered: dl.answered}
+	for node, g := range dl.gauges {
+		if now.Sub(g.at) > loadTTL || g.at.Before(l.reported[node]) {
+			delete(dl.gauges, node)
 			continue
 		}
 		d.Waiting, d.Working, d.Busy = d.Waiting+g.waiting, d.Working+g.working, d.Busy+g.busy
 	}
-	of.arrived, of.answered, of.decided = 0, 0, now
-	return of.scaler.Decide(r, replicas, d, now)
+	dl.arrived, dl.answered, dl.decided = 0, 0, now
+	return dl.scaler.Decide(r, replicas, d, now)
 }

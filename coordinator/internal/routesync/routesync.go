@@ -87,17 +87,17 @@ func (g *Gateway) Disconnect() {
 	g.applied.set(^uint64(0))
 }
 
-// Await blocks until all connected gateways use a table that reflects the entry with this index, or until ctx ends. It
-// returns the nodes whose gateways do not, sorted by name.
+// Await blocks until all connected gateways use a table that reflects the entry with this index, or until ctx is
+// canceled. It returns the sorted names of the nodes whose gateways lag.
 func (t *Tracker) Await(ctx context.Context, entry uint64) (lagging []string) {
-	built := t.reach(ctx, &t.built, entry)
+	built := t.waitFor(ctx, &t.built, entry)
 	t.mu.Lock()
 	table, graceEnds, gateways := t.table, t.published.Add(Grace), slices.Collect(maps.Keys(t.gateways))
 	t.mu.Unlock()
 	grace, cancel := context.WithDeadline(ctx, graceEnds)
 	defer cancel()
 	for _, g := range gateways {
-		if built && (t.reach(grace, &g.applied, table) || g.assumed(graceEnds) || t.reach(ctx, &g.applied, table)) {
+		if built && (t.waitFor(grace, &g.applied, table) || g.isAssumedCurrent(graceEnds) || t.waitFor(ctx, &g.applied, table)) {
 			continue
 		}
 		lagging = append(lagging, g.node)
@@ -106,15 +106,15 @@ func (t *Tracker) Await(ctx context.Context, entry uint64) (lagging []string) {
 	return slices.Compact(lagging)
 }
 
-// assumed reports whether the gateway cannot confirm a table and its grace period is over.
-func (g *Gateway) assumed(graceEnds time.Time) bool {
+// isAssumedCurrent reports whether the gateway cannot confirm a table and its grace period has expired.
+func (g *Gateway) isAssumedCurrent(graceEnds time.Time) bool {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
 	return !g.confirms && !time.Now().Before(graceEnds)
 }
 
-// reach reports whether p reaches index before ctx ends.
-func (t *Tracker) reach(ctx context.Context, p *progress, index uint64) bool {
+// waitFor reports whether p reaches index before ctx is canceled.
+func (t *Tracker) waitFor(ctx context.Context, p *progress, index uint64) bool {
 	for {
 		t.mu.Lock()
 		if p.index >= index {

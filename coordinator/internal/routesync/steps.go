@@ -24,8 +24,8 @@ type stepKey struct {
 
 func keyOf(d *weirv1.Deploying) stepKey { return stepKey{d.RunId, d.Step, d.Attempt} }
 
-// Await calls await, which returns the nodes with lagging gateways, once. It returns those of the waiting steps that
-// can end: all if no gateway lags, and otherwise the ones that have timed out, with a warning as their problem.
+// Await calls await once, which returns the nodes with lagging gateways. It returns the waiting steps that can finish:
+// all if no gateway lags, and otherwise those that have timed out, with a warning in Problem.
 func (s *Steps) Await(ctx context.Context, waiting []*weirv1.Deploying, await func(context.Context) []string) (ended []*weirv1.Deploying) {
 	deadlines, latest := make(map[stepKey]time.Time), time.Now().Add(StepTimeout)
 	first := latest

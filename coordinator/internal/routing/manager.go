@@ -24,12 +24,12 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// Manager is what a leader has in memory of those who answer: the table of routes, which models each process shall hold, and which it has.
-// It follows from the state and from what processes report, so a new leader has it again once they have joined.
+// Manager holds the leader's in-memory serving state: the routing table, and the desired and loaded models of each
+// serving process. A new leader has rebuilt it once the processes have reconnected.
 type Manager struct {
 	term  *leader.Term
 	store *fsm.Store
-	// reported has a token when a process has said something new.
+	// reported wakes Run, for example after a status report.
 	reported chan struct{}
 	// gateways tracks which routing table each gateway uses.
 	gateways *routesync.Tracker
@@ -37,16 +37,16 @@ type Manager struct {
 	mu     sync.Mutex // guards the fields below
 	routes routeTable
 	pools  map[string]*state.ServingPool // by name
-	// holds has the wishes for each deployment, and placed the processes that have them.
+	// holds has the load requests of each deployment, and placed the task ids of the processes assigned to them.
 	holds       map[string][]state.Hold
 	placed      map[string][]string
-	processes   map[string]*process  // by task id
-	moved       map[string]bool      // pools whose processes have changed, for rebalance
-	loading     []string             // deployments for which something waits
-	crashes     map[modelKey]crashes // see blame
-	complete    bool                 // all wishes are known
-	access      *weirv1.Doors        // as serving processes know them
-	lastRequest time.Time            // when a version was asked last that is not deployed
+	processes   map[string]*process      // by task id
+	moved       map[string]bool          // pools whose processes have changed, for rebalance
+	loading     []string                 // deployments that wait for a version to load
+	crashes     map[modelKey]crashRecord // see recordCrash
+	complete    bool                     // all deployments have been placed once
+	access      *weirv1.Doors            // the rules that serving processes last received
+	lastRequest time.Time                // latest request for a version without a deployment
 }
 
 // New returns a manager that has no routes until Run has read the state.
@@ -54,93 +54,94 @@ func New(t *leader.Term, store *fsm.Store) *Manager {
 	return &Manager{
 		term: t, store: store, reported: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*state.ServingPool),
 		holds: make(map[string][]state.Hold), placed: make(map[string][]string), processes: make(map[string]*process),
-		moved: make(map[string]bool), crashes: make(map[modelKey]crashes), gateways: routesync.New(),
+		moved: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
 	}
 }
 
 // ConnectGateway starts tracking which routing table the gateway of a node uses.
 func (s *Manager) ConnectGateway(node string) *routesync.Gateway { return s.gateways.Connect(node) }
 
-// Run follows the state until ctx ends, and lets deployments go on whose processes are ready.
+// Run follows the state until ctx is canceled. It resizes pools, and commits the outcome once a version has loaded or
+// failed.
 func (s *Manager) Run(ctx context.Context) {
-	news := s.store.FollowServing()
-	defer s.store.FollowServing() // whoever leads next begins anew
+	changes := s.store.FollowServing()
+	defer s.store.FollowServing() // Detach changes; the next term starts from scratch.
 	for ctx.Err() == nil {
-		began := time.Now()
+		start := time.Now()
 		var has bool
 		var needed int
 		changed := s.term.Watch(fsm.TopicServing, func(m *state.Machine) {
 			if has = m.Has(state.RulePools); has {
-				s.applyChanges(m, news.Take())
+				s.applyChanges(m, changes.Take())
 				needed = m.Needed()
 			}
 		})
 		if s.accessChanged() {
-			s.term.ReconnectStreams() // Processes hear it with the first order of a stream.
+			s.term.ReconnectStreams() // Processes receive the rules in the first message of a stream.
 		}
 		s.rebalance()
-		again := time.Time{}
+		wakeAt := time.Time{}
 		if has && needed == 0 {
-			if again = s.idleAt(); again.After(began) {
+			if wakeAt = s.idleAt(); wakeAt.After(start) {
 				needed = 1
 			} else {
-				again = time.Time{}
+				wakeAt = time.Time{}
 			}
 		}
 		if has {
 			if err := s.decide(ctx, needed); err != nil {
 				s.term.Logger().Debug("serving: entry rejected", "error", err)
-				again = began.Add(time.Second)
+				wakeAt = start.Add(time.Second)
 			}
 		}
-		took := time.Since(began)
-		s.wait(ctx, changed, again)
-		wait.Throttle(ctx, began, took)
+		took := time.Since(start)
+		s.wait(ctx, changed, wakeAt)
+		wait.Throttle(ctx, start, took)
 	}
 }
 
-// accessChanged reports whether the rules for those who ask serving processes are others than at the last call.
+// accessChanged reports whether the access rules of serving processes have changed since the last call.
 func (s *Manager) accessChanged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	doors := s.routes.current.GetDoors()
-	if doors == nil {
+	policy := s.routes.current.GetDoors()
+	if policy == nil {
 		return false
 	}
 	before := s.access
-	s.access = &weirv1.Doors{Closed: doors.Closed, OneTeam: doors.OneTeam, Secrets: doors.Secrets}
+	s.access = &weirv1.Doors{Closed: policy.Closed, OneTeam: policy.OneTeam, Secrets: policy.Secrets}
 	return before != nil && !proto.Equal(before, s.access)
 }
 
-// wait returns when there is something new, or at the time given.
+// wait blocks until the state changes, a process reports, the deadline passes or ctx is canceled.
 func (s *Manager) wait(ctx context.Context, changed <-chan struct{}, until time.Time) {
-	var alarm <-chan time.Time
+	var timeout <-chan time.Time
 	if !until.IsZero() {
-		alarm = time.After(time.Until(until))
+		timeout = time.After(time.Until(until))
 	}
 	select {
 	case <-changed:
 	case <-s.reported:
-	case <-alarm:
+	case <-timeout:
 	case <-ctx.Done():
 	}
 }
 
-// applyChanges takes in what entries have changed.
-func (s *Manager) applyChanges(m *state.Machine, news fsm.ServingChanges) {
+// applyChanges updates the pools, placements and routing table from state changes.
+func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if news.All {
-		news.Deployments, news.Models, news.Pools = setOf(m.DeploymentNames()), setOf(m.ModelNames()), setOf(m.PoolNames())
+	if changes.All {
+		changes.Deployments, changes.Models, changes.Pools = setOf(m.DeploymentNames()), setOf(m.ModelNames()), setOf(m.PoolNames())
 	}
 	part := &weirv1.Routes{Index: m.Index(), Gone: new(weirv1.RoutesGone)}
-	if news.All || news.Access {
+	if changes.All || changes.Access {
 		part.Doors = AccessRules(m, s.term.Keyring().ServingSecrets(), time.Now())
 	}
-	for name := range news.Deployments {
-		news.Pools[route.OwnPool(name)] = true
+	for name := range changes.Deployments {
+		changes.Pools[route.OwnPool(name)] = true
 	}
-	for name := range news.Pools {
+	for name := range changes.Pools {
 		before, now := s.pools[name], m.Pool(name)
 		if now == nil {
 			delete(s.pools, name)
@@ -152,20 +153,20 @@ func (s *Manager) applyChanges(m *state.Machine, news fsm.ServingChanges) {
 		}
 		s.moved[name] = true
 		for _, gone := range before.Without(now) {
-			s.recordCrash(gone, news.Exits[gone], before)
+			s.recordCrash(gone, changes.Exits[gone], before)
 		}
 		s.routes.put(part, name, now)
 	}
-	for name := range news.Models {
+	for name := range changes.Models {
 		s.routes.putModel(part, name, m.ServedModel(name))
 	}
-	for name := range news.Deployments {
+	for name := range changes.Deployments {
 		served, _ := m.Served(name)
 		s.routes.putRoute(part, name, served.Route)
 		if s.holds[name] = served.Holds; len(served.Holds) == 0 {
 			delete(s.holds, name)
 		}
-		if !news.All {
+		if !changes.All {
 			s.place(name)
 		}
 	}
@@ -184,36 +185,37 @@ const gatewayWait = 3 * time.Second
 func (s *Manager) AwaitGateways(ctx context.Context, index uint64) []string {
 	ctx, cancel := context.WithTimeout(ctx, gatewayWait)
 	defer cancel()
-	s.signal() // The last entry may not concern serving, in which case nothing else wakes run.
+	s.signal() // The last entry may not affect serving, in which case nothing else wakes Run.
 	return s.gateways.Await(ctx, index)
 }
 
-// Register begins a conversation with a process that takes frames. news has a token whenever orders has something for it.
-func (s *Manager) Register(taskID string) (news <-chan struct{}, leave func()) {
+// Register adds a stream to a serving process that supports the framed protocol. updates is signaled whenever Orders
+// has messages for it.
+func (s *Manager) Register(taskID string) (updates <-chan struct{}, unregister func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := s.process(taskID)
-	h.streams++
-	h.needsFullSync = true
-	h.wake()
-	return h.news, func() {
+	proc := s.process(taskID)
+	proc.streams++
+	proc.needsFullSync = true
+	proc.wake()
+	return proc.updates, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		h.streams--
+		proc.streams--
 	}
 }
 
-// Orders returns what a process has to be told of what it shall hold.
+// Orders returns the pending messages that update the desired models of a process.
 func (s *Manager) Orders(taskID string) []*weirv1.TaskOrder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h := s.processes[taskID]; h != nil && s.complete {
-		return h.orders()
+	if proc := s.processes[taskID]; proc != nil && s.complete {
+		return proc.orders()
 	}
 	return nil
 }
 
-// RecordStatuses notes what a process says of the models that it has.
+// RecordStatuses records the load statuses that a process reports.
 func (s *Manager) RecordStatuses(taskID string, statuses []*weirv1.HeldStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,14 +223,14 @@ func (s *Manager) RecordStatuses(taskID string, statuses []*weirv1.HeldStatus) {
 	s.signal()
 }
 
-// RoutesAfter returns the parts that follow the table with an index, and a channel that is closed when there are more.
+// RoutesAfter returns the updates to the table with this index, and a channel that is closed when there are more.
 func (s *Manager) RoutesAfter(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.routes.after(index)
 }
 
-// FillReplicas completes a deployment for people: which processes answer, and with which version.
+// FillReplicas adds to a deployment, for display, its processes and the version that each has ready.
 func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 	s.mu.Lock()
 	shared := s.placed[d.Name]
@@ -245,13 +247,13 @@ func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answers, problem := modelKey{d.Name, d.Version, d.Digest}, ""
+	current, problem := modelKey{d.Name, d.Version, d.Digest}, ""
 	for i, task := range d.Tasks {
-		h := s.processes[task.Id]
-		if h == nil || h.loaded[answers] == nil {
+		proc := s.processes[task.Id]
+		if proc == nil || proc.loaded[current] == nil {
 			continue
 		}
-		if problem = h.loaded[answers].Error; problem == "" {
+		if problem = proc.loaded[current].Error; problem == "" {
 			d.ReadyVersions[i] = d.Version
 		}
 	}
@@ -268,10 +270,11 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
-// idleTime is how long a process stays for versions that are asked without a deployment.
+// idleTime is how long a process is kept after the last request for a version without a deployment.
 const idleTime = 10 * time.Minute
 
-// NoteRequests takes in which names gateways are asked for. Versions that are not deployed answer as well, so they need a process.
+// NoteRequests records requests for versions without a deployment. These are served too, so they need a process in the
+// shared pool.
 func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -285,7 +288,7 @@ func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 	}
 }
 
-// idleAt returns when no process is needed any more for versions that are asked without a deployment.
+// idleAt returns when versions without a deployment stop needing a process.
 func (s *Manager) idleAt() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,7 +298,7 @@ func (s *Manager) idleAt() time.Time {
 	return s.lastRequest.Add(idleTime)
 }
 
-// signal wakes the one who decides.
+// signal wakes Run.
 func (s *Manager) signal() {
 	select {
 	case s.reported <- struct{}{}:
@@ -303,13 +306,14 @@ func (s *Manager) signal() {
 	}
 }
 
-// ReplicaCount says how many processes shall have a model in memory, and how many do.
+// ReplicaCount is the desired and actual number of processes that have a model loaded.
 type ReplicaCount struct{ Wanted, Ready int }
 
-// maxCounted is how many deployments have series of their own. Of more, those that lack processes have.
+// maxCounted limits the cardinality of the replica metrics. With more deployments, only those that lack replicas are
+// reported.
 const maxCounted = 1000
 
-// ReplicaCounts returns how many replicas deployments have, by name.
+// ReplicaCounts returns the replica counts by deployment name.
 func (s *Manager) ReplicaCounts() map[string]ReplicaCount {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -330,8 +334,8 @@ func (s *Manager) ReplicaCounts() map[string]ReplicaCount {
 	return counts
 }
 
-// rebalance gives the models of pools that have changed to the processes that they have now. That takes a while with many models, and no entry
-// has to wait for it.
+// rebalance reassigns the models of changed pools to their current processes. That is slow with many models, so it runs
+// outside the state lock.
 func (s *Manager) rebalance() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -339,54 +343,54 @@ func (s *Manager) rebalance() {
 		return
 	}
 	for name, holds := range s.holds {
-		if slices.ContainsFunc(holds, func(h state.Hold) bool { return s.moved[h.Pool] }) {
+		if slices.ContainsFunc(holds, func(proc state.Hold) bool { return s.moved[proc.Pool] }) {
 			s.place(name)
 		}
 	}
 	clear(s.moved)
-	living := make(map[string]bool)
+	live := make(map[string]bool)
 	for _, pool := range s.pools {
 		for _, process := range pool.Processes {
-			living[process.TaskId] = true
+			live[process.TaskId] = true
 			if process.Frames {
 				s.process(process.TaskId).resize(modelMemory(pool.Resources))
 			}
 		}
 	}
-	for id, h := range s.processes {
-		if !living[id] && h.streams == 0 {
+	for id, proc := range s.processes {
+		if !live[id] && proc.streams == 0 {
 			delete(s.processes, id)
 		}
 		if !s.complete {
-			h.wake() // it waits to hear what it shall hold, be it nothing
+			proc.wake() // It waits for its first order, even an empty one.
 		}
 	}
 	s.complete = true
 }
 
-// place says which processes shall hold the versions of a deployment. The caller holds mu, as in what follows.
+// place assigns the versions of a deployment to processes. The caller holds mu.
 func (s *Manager) place(deployment string) {
-	wished := make(map[string][]*weirv1.ServedVersion)
+	desired := make(map[string][]*weirv1.ServedVersion)
 	var measures *weirv1.Measures
 	for _, hold := range s.holds[deployment] {
-		measures = hold.Measures // All have the same.
+		measures = hold.Measures // the same for all
 		pool := s.pools[hold.Pool]
 		if pool == nil {
 			continue
 		}
 		for _, process := range route.Holders(deployment, hold.Processes, pool.Processes) {
 			if process.Frames {
-				wished[process.TaskId] = append(wished[process.TaskId], hold.Versions...)
+				desired[process.TaskId] = append(desired[process.TaskId], hold.Versions...)
 			}
 		}
 	}
 	for _, id := range s.placed[deployment] {
-		if wished[id] == nil {
+		if desired[id] == nil {
 			s.process(id).setDesired(deployment, nil, nil)
 		}
 	}
-	placed := make([]string, 0, len(wished))
-	for id, versions := range wished {
+	placed := make([]string, 0, len(desired))
+	for id, versions := range desired {
 		placed = append(placed, id)
 		s.process(id).setDesired(deployment, versions, measures)
 	}
@@ -396,12 +400,12 @@ func (s *Manager) place(deployment string) {
 	}
 }
 
-// process returns what is known of a process, and begins to.
+// process returns the record of a process, creating it if needed. The caller holds mu.
 func (s *Manager) process(taskID string) *process {
-	h := s.processes[taskID]
-	if h == nil {
-		h = newProcess()
-		s.processes[taskID] = h
+	proc := s.processes[taskID]
+	if proc == nil {
+		proc = newProcess()
+		s.processes[taskID] = proc
 	}
-	return h
+	return proc
 }

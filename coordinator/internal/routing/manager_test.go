@@ -19,21 +19,21 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// stage is a state with what its leader knows of processes that answer, without a log.
-type stage struct {
+// harness drives a Manager and a state machine directly, without Raft.
+type harness struct {
 	*testing.T
 	*Manager
 	machine *state.Machine
-	news    *fsm.ServingChanges
+	changes *fsm.ServingChanges
 	index   uint64
-	// table is that of a gateway, told what it has not.
+	// table is the copy of a simulated gateway, updated after each entry.
 	table *weirv1.Routes
 }
 
-func newStage(t *testing.T, memory uint64) *stage {
+func newHarness(t *testing.T, memory uint64) *harness {
 	store := fsm.New(changefeed.New(), nil)
 	term := leader.New(t.Context(), leader.Config{}, leader.Deps{Store: store, Keyring: keyring.New("s")})
-	s := &stage{T: t, Manager: New(term, store), news: store.FollowServing()}
+	s := &harness{T: t, Manager: New(term, store), changes: store.FollowServing()}
 	store.View(func(m *state.Machine) { s.machine = m })
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{
 		Name: "n1", Gateway: "n1:8000", Edition: 2, Capacity: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: memory},
@@ -41,12 +41,12 @@ func newStage(t *testing.T, memory uint64) *stage {
 	return s
 }
 
-func (s *stage) apply(entry *weirv1.Entry) error {
+func (s *harness) apply(entry *weirv1.Entry) error {
 	s.index++
 	entry.Format, entry.Time = state.Format, timestamppb.New(time.Unix(int64(s.index), 0))
 	result := s.machine.Apply(s.index, entry)
-	s.news.Add(s.machine.Changes(), result.News)
-	s.applyChanges(s.machine, s.news.Take())
+	s.changes.Add(s.machine.Changes(), result.News)
+	s.applyChanges(s.machine, s.changes.Take())
 	s.rebalance()
 	parts, _ := s.RoutesAfter(s.table.GetIndex())
 	for _, part := range parts {
@@ -59,8 +59,8 @@ func (s *stage) apply(entry *weirv1.Entry) error {
 	return result.Err
 }
 
-// settle carries out what the leader decides, until there is nothing left, and starts the processes that are wished.
-func (s *stage) settle() {
+// settle commits the manager's decisions and starts the requested processes until nothing changes.
+func (s *harness) settle() {
 	for range 10 {
 		sizes, outcomes := s.sizes(s.machine.Needed()), s.outcomes()
 		for _, size := range sizes {
@@ -85,11 +85,11 @@ func (s *stage) settle() {
 			return
 		}
 	}
-	s.Fatal("the leader does not come to rest")
+	s.Fatal("the manager does not converge")
 }
 
-// deploy brings a version of a model that has its number as digest.
-func (s *stage) deploy(name string, version int, settings string) {
+// deploy deploys a model version whose digest is its number.
+func (s *harness) deploy(name string, version int, settings string) {
 	s.Helper()
 	before := ""
 	if r := route.Route(s.table, name); r != nil {
@@ -103,15 +103,15 @@ func (s *stage) deploy(name string, version int, settings string) {
 	}
 }
 
-// report lets a process say what became of a version.
-func (s *stage) report(task, deployment string, version, memory uint64, problem string) {
+// report delivers a load status from a process.
+func (s *harness) report(task, deployment string, version, memory uint64, problem string) {
 	s.RecordStatuses(task, []*weirv1.HeldStatus{{Deployment: deployment, Version: version, Digest: fmt.Sprint(version), MemoryBytes: memory, Error: problem}})
 }
 
 const sharedTask = "pool/shared/1/serve/0/1"
 
-func TestGatewaysHearOfAVersionWhenItIsLoaded(t *testing.T) {
-	s := newStage(t, 4<<30)
+func TestVersionIsRoutedOnceLoaded(t *testing.T) {
+	s := newHarness(t, 4<<30)
 	s.deploy("a", 1, "")
 	s.settle()
 	if r := route.Route(s.table, "a"); r != nil {
@@ -119,37 +119,37 @@ func TestGatewaysHearOfAVersionWhenItIsLoaded(t *testing.T) {
 	}
 	orders := s.Orders(sharedTask)
 	if len(orders) != 1 || len(orders[0].GetHeld().Models) != 1 || orders[0].GetHeld().OnlyChanges {
-		t.Fatalf("the process is told %v", orders)
+		t.Fatalf("orders = %v", orders)
 	}
 	s.report(sharedTask, "a", 1, 1<<20, "")
 	s.settle()
 	target, err := route.Find(s.table, "a", "")
 	if err != nil || len(target.Pool.Processes) != 1 || target.Pool.Processes[0].TaskId != sharedTask {
-		t.Fatalf("the gateway finds %v, %v", target, err)
+		t.Fatalf("route.Find = %v, %v", target, err)
 	}
 	s.deploy("a", 2, "")
 	s.settle()
 	if held := s.Orders(sharedTask)[0].GetHeld(); !held.OnlyChanges || len(held.Models) != 1 || len(held.Models[0].Versions) != 2 {
-		t.Errorf("for the second version the process is told %v", held)
+		t.Errorf("orders for the second version = %v", held)
 	}
 	s.report(sharedTask, "a", 2, 0, "weights are damaged")
 	s.settle()
 	if r := route.Route(s.table, "a"); r.GetVersion().GetVersion() != 1 {
 		t.Errorf("after a version that cannot be loaded the route is %v", r)
 	}
-	// Files may be damaged later, when a process takes the place of another one.
+	// A replacement process may find the files corrupted later.
 	s.report(sharedTask, "a", 1, 0, "weights are damaged")
 	d := s.machine.Deployments("a")[0]
 	if s.FillReplicas(d); len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
-		t.Errorf("people are told %q of %v", Summarize(d), d)
+		t.Errorf("summary is %q for %v", Summarize(d), d)
 	}
 	if whole, _ := s.RoutesAfter(0); len(whole) != 1 || !proto.Equal(whole[0].Routes[0], s.table.Routes[0]) {
-		t.Errorf("a new gateway is told %v, want %v", whole, s.table)
+		t.Errorf("a new gateway gets %v, want %v", whole, s.table)
 	}
 }
 
 func TestProcessGrowsForItsModels(t *testing.T) {
-	s := newStage(t, 1<<30)
+	s := newHarness(t, 1<<30)
 	s.deploy("a", 1, "")
 	s.settle()
 	s.report(sharedTask, "a", 1, 300<<20, "needs 300 MiB")
@@ -161,7 +161,7 @@ func TestProcessGrowsForItsModels(t *testing.T) {
 	s.report(sharedTask, "a", 1, 300<<20, "")
 	s.settle()
 
-	// What no longer fits beside others gets a process of its own, as soon as a node has room.
+	// A model that does not fit into the shared process gets a dedicated one, once a node has capacity.
 	s.deploy("b", 2, "")
 	s.settle()
 	s.report(sharedTask, "b", 2, 700<<20, "needs 700 MiB")
@@ -173,15 +173,15 @@ func TestProcessGrowsForItsModels(t *testing.T) {
 	}
 	gangs, _ := s.machine.Waiting(time.Unix(1000, 0))
 	if len(gangs) != 1 || gangs[0].Places[0].TaskID != "deployment/b/1/serve/0/1" || gangs[0].Places[0].Resources.MemoryBytes < 700<<20 {
-		t.Errorf("what waits for a node is %+v", gangs)
+		t.Errorf("waiting gangs = %+v", gangs)
 	}
 	if route.Route(s.table, "a") == nil {
-		t.Error("the other deployment does not answer any more")
+		t.Error("the other deployment lost its route")
 	}
 }
 
-func TestVersionThatEndsProcessesIsGivenUp(t *testing.T) {
-	s := newStage(t, 4<<30)
+func TestVersionThatCrashesProcessesFails(t *testing.T) {
+	s := newHarness(t, 4<<30)
 	s.deploy("good", 1, "")
 	s.settle()
 	s.report(sharedTask, "good", 1, 1<<20, "")
@@ -197,16 +197,16 @@ func TestVersionThatEndsProcessesIsGivenUp(t *testing.T) {
 	}
 	d := s.machine.Deployments("bad")[0]
 	if d.Next != nil || !strings.Contains(d.Problem, "3 serving processes exited while loading the model; the last one ran out of memory") {
-		t.Errorf("after three deaths: %v", d)
+		t.Errorf("after three crashes: %v", d)
 	}
 	if r := route.Route(s.table, "good"); r == nil {
 		t.Error("the other deployment has no route any more")
 	}
 }
 
-// What the libraries of others take is known when they have taken it.
-func TestProcessOfItsOwnGrowsWhenItsMemoryDidNotDo(t *testing.T) {
-	s := newStage(t, 4<<30)
+// The memory use of third-party runtimes is known only after they run out.
+func TestDedicatedProcessGrowsAfterOOM(t *testing.T) {
+	s := newHarness(t, 4<<30)
 	s.deploy("large", 1, `, "isolated": true`)
 	s.settle()
 	before := s.machine.Pool(route.OwnPool("large")).Resources.MemoryBytes
@@ -220,11 +220,11 @@ func TestProcessOfItsOwnGrowsWhenItsMemoryDidNotDo(t *testing.T) {
 	s.report("deployment/large/1/serve/0/2", "large", 1, 1<<20, "")
 	s.settle()
 	if route.Route(s.table, "large") == nil {
-		t.Error("the deployment does not answer")
+		t.Error("the deployment has no route")
 	}
 }
 
-func TestLongTablesTravelInParts(t *testing.T) {
+func TestLargeTablesAreSplit(t *testing.T) {
 	table := routeTable{changed: make(chan struct{})}
 	var merged *weirv1.Routes
 	for index := uint64(1); index <= 2; index++ {
@@ -247,17 +247,17 @@ func TestLongTablesTravelInParts(t *testing.T) {
 			merged = next
 		}
 		if len(parts) < 3 {
-			t.Errorf("5 MB travel in %d parts", len(parts))
+			t.Errorf("5 MB were split into only %d parts", len(parts))
 		}
 	}
 	if len(merged.Routes) != 7999 || !slices.EqualFunc(merged.Routes, table.current.Routes, func(a, b *weirv1.Route) bool { return a == b }) {
-		t.Errorf("the parts give %d routes, want %d", len(merged.Routes), len(table.current.Routes))
+		t.Errorf("the parts merge to %d routes, want %d", len(merged.Routes), len(table.current.Routes))
 	}
 }
 
-// However processes come and go, each deployment is held by as many as it wishes, if there are so many.
-func TestWishesFollowTheProcesses(t *testing.T) {
-	s := newStage(t, 64<<30)
+// As the pool is resized, each deployment stays on as many processes as it has replicas.
+func TestPlacementFollowsPoolSize(t *testing.T) {
+	s := newHarness(t, 64<<30)
 	for i := range 20 {
 		s.deploy(fmt.Sprint("d", i), 1, "")
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// decide proposes what follows from the state and from what processes have said: versions that take the place of others, and the size of
-// pools. needed is how many processes the largest deployment of the shared pool asks for.
+// decide commits pool resizes and the outcomes of loading versions. needed is the replica count of the largest
+// deployment in the shared pool.
 func (s *Manager) decide(ctx context.Context, needed int) error {
 	outcomes, sizes := s.outcomes(), s.sizes(needed)
 	for _, size := range sizes {
 		_, err := s.term.Execute(ctx, sizeEntry(size.PoolSize))
-		if err != nil && size.dedicated != nil { // its node has no room for more
+		if err != nil && size.dedicated != nil { // The node lacks the memory.
 			_, err = s.term.Execute(ctx, sizeEntry(size.dedicated))
 		}
 		if err != nil {
@@ -39,7 +39,7 @@ func sizeEntry(size *weirv1.PoolSize) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_PoolSize{PoolSize: size}}
 }
 
-// outcomes returns what became of the versions for which something waits, as far as it is certain.
+// outcomes returns the awaited versions that have finished loading or failed.
 func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,15 +56,15 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 	return outcomes
 }
 
-// readiness returns how many processes of a pool have a version for a deployment, and why one of them cannot load it. Want of room is no
-// such reason: see sizes.
+// readiness returns how many processes of a pool have loaded a version of a deployment, and any load error. A lack of
+// memory is not an error here; see sizes.
 func (s *Manager) readiness(deployment string, hold state.Hold, version *weirv1.ServedVersion) (ready int, problem string) {
 	pool := s.pools[hold.Pool]
 	if pool == nil {
 		return 0, ""
 	}
-	if deaths := s.crashes[modelKeyOf(deployment, version)]; deaths.count >= maxCrashes {
-		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", deaths.count, state.DescribeExit(deaths.last))
+	if crashed := s.crashes[modelKeyOf(deployment, version)]; crashed.count >= maxCrashes {
+		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashed.count, state.DescribeExit(crashed.last))
 	}
 	for _, process := range pool.Processes {
 		if !process.Frames {
@@ -73,11 +73,11 @@ func (s *Manager) readiness(deployment string, hold state.Hold, version *weirv1.
 			}
 			continue
 		}
-		h := s.processes[process.TaskId]
-		if h == nil {
+		proc := s.processes[process.TaskId]
+		if proc == nil {
 			continue
 		}
-		switch status := h.loaded[modelKeyOf(deployment, version)]; {
+		switch status := proc.loaded[modelKeyOf(deployment, version)]; {
 		case status == nil:
 		case status.Error == "":
 			ready++
@@ -96,28 +96,29 @@ func describeProcess(taskID string) string {
 	return fmt.Sprintf("%s %d", state.RoleName(id.Role), id.Index)
 }
 
-// maxCrashes is how many processes may end while they load a version. It must not take those with it that answer for others.
+// maxCrashes is how many processes may crash while loading a version before it fails. The limit protects other
+// deployments that share the processes.
 const maxCrashes = 3
 
-// crashes are those of processes that were loading a version.
-type crashes struct {
+// crashRecord counts the processes that exited while loading a version.
+type crashRecord struct {
 	count int
 	last  *weirv1.Exit
-	// memory is what the next process of a deployment of its own shall have, if the last one had too little.
+	// memory is the size of the next dedicated process if the last one ran out of memory.
 	memory uint64
 }
 
-// recordCrash notes for which versions something waited that a process of a pool was loading when it ended.
+// recordCrash counts the exit of a process against each awaited version that it was loading.
 func (s *Manager) recordCrash(taskID string, exit *weirv1.Exit, pool *state.ServingPool) {
-	h := s.processes[taskID]
-	if h == nil {
+	proc := s.processes[taskID]
+	if proc == nil {
 		return
 	}
 	for _, name := range s.loading {
 		for _, hold := range s.holds[name] {
 			for _, version := range hold.Awaited {
-				if h.lacks(name, version) {
-					d := crashes{count: s.crashes[modelKeyOf(name, version)].count + 1, last: exit}
+				if proc.isLoading(name, version) {
+					d := crashRecord{count: s.crashes[modelKeyOf(name, version)].count + 1, last: exit}
 					if exit.GetOutOfMemory() && hold.Pool != route.Shared {
 						d.memory = 2 * pool.Resources.GetMemoryBytes()
 					}
@@ -128,16 +129,16 @@ func (s *Manager) recordCrash(taskID string, exit *weirv1.Exit, pool *state.Serv
 	}
 }
 
-// poolSize is a new size of a pool.
+// poolSize is a proposed resize of a pool.
 type poolSize struct {
 	*weirv1.PoolSize
-	// dedicated gives the deployment that needs it processes of its own, if the size is refused.
+	// dedicated is the fallback if the resize is rejected: a dedicated pool for the deployment.
 	dedicated *weirv1.PoolSize
-	// failure is what cannot be served if all is refused.
+	// failure is the outcome to commit if the fallback is rejected too.
 	failure *weirv1.Serving
 }
 
-// sizes returns the sizes that pools shall have, where they have another one.
+// sizes returns the resizes that pools need.
 func (s *Manager) sizes(needed int) (sizes []poolSize) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,20 +170,20 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 	return sizes
 }
 
-// grow returns the size that a process needs for the versions that a deployment waits for, if it has said that it lacks room.
+// grow returns the resize for a process that has reported too little memory for an awaited version.
 func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, lacks bool) {
-	h := s.processes[process.TaskId]
-	if h == nil {
+	proc := s.processes[process.TaskId]
+	if proc == nil {
 		return size, false
 	}
 	for _, version := range hold.Awaited {
-		status := h.loaded[modelKeyOf(deployment, version)]
+		status := proc.loaded[modelKeyOf(deployment, version)]
 		if status == nil || status.Error == "" || status.MemoryBytes == 0 {
 			continue
 		}
-		memory := memoryFor(h.memoryOf() + status.MemoryBytes)
+		memory := memoryFor(proc.usedMemory() + status.MemoryBytes)
 		if memory <= pool.Resources.GetMemoryBytes() {
-			continue // it has grown, and tries again
+			continue // already resized; the process will retry
 		}
 		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Wished), Resources: resized(pool.Resources, memory)}
 		if hold.Pool == route.Shared {
@@ -198,8 +199,8 @@ func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPo
 	return size, false
 }
 
-// growAfterCrash returns the size that a pool needs whose process has ended for want of memory while it loaded a version. What other
-// libraries take is not known before.
+// growAfterCrash returns the resize for a pool whose process ran out of memory while loading a version. The memory use
+// of third-party runtimes is not known in advance.
 func (s *Manager) growAfterCrash(deployment string, hold state.Hold, pool *state.ServingPool) (size poolSize, lacks bool) {
 	for _, version := range hold.Awaited {
 		d := s.crashes[modelKeyOf(deployment, version)]
@@ -219,20 +220,20 @@ func resized(r *weirv1.Resources, memory uint64) *weirv1.Resources {
 }
 
 const (
-	// maxSharedModel is the largest model that shares a process with others.
+	// maxSharedModel is the size in bytes of the largest model that the shared pool accepts.
 	maxSharedModel = 1 << 30
-	// processMemory is what a process takes beside its models.
+	// processMemory is the memory overhead of a process, apart from its models.
 	processMemory = 64 << 20
 	memoryUnit    = 64 << 20
 )
 
-// memoryFor returns what a process keeps from others whose models take so much: a quarter more, for requests and for what is being
-// loaded, in whole units.
+// memoryFor returns the memory reservation of a process whose models use this many bytes. It adds the overhead and 25%
+// for requests and loading, and rounds up to memoryUnit.
 func memoryFor(models uint64) uint64 {
 	return (models + models/4 + processMemory + memoryUnit - 1) / memoryUnit * memoryUnit
 }
 
-// modelMemory returns what the models and requests of a process may take that keeps so much from others; 0 if that is not known.
+// modelMemory returns the memory available to models and requests under a reservation, or 0 if there is none.
 func modelMemory(r *weirv1.Resources) uint64 {
 	if r.GetMemoryBytes() == 0 {
 		return 0
@@ -240,22 +241,22 @@ func modelMemory(r *weirv1.Resources) uint64 {
 	return max(r.MemoryBytes, 2*processMemory) - processMemory
 }
 
-// process is one process that answers: what it shall have in memory, what it has been told of that, and what it has.
+// process tracks one serving process: its desired models, the changes not sent yet, and its reported statuses.
 type process struct {
 	desired map[string][]*weirv1.ServedVersion // by deployment
-	// measures are what it shall tell of the records of deployments; most have none.
+	// measures holds the request metrics to compute, for the few deployments that have any.
 	measures map[string]*weirv1.Measures
-	memory   uint64 // what its models may take
-	// unsent are the deployments whose wishes it does not know yet; whole is set if it knows none.
+	memory   uint64 // memory limit for models
+	// unsent holds the deployments whose changes have not been sent. If needsFullSync is set, all must be sent.
 	unsent        map[string]bool
 	needsFullSync bool
 	loaded        map[modelKey]*weirv1.HeldStatus
-	// streams is how many it has to this leader: for a moment there may be two. news has a token when there is something to tell.
+	// streams counts its streams to this leader, briefly two during a reconnect. updates signals pending orders.
 	streams int
-	news    chan struct{}
+	updates chan struct{}
 }
 
-// modelKey names a version that a process has for a deployment.
+// modelKey identifies a version that a process loads for a deployment.
 type modelKey struct {
 	deployment string
 	version    uint64
@@ -265,65 +266,65 @@ type modelKey struct {
 func newProcess() *process {
 	return &process{
 		desired: make(map[string][]*weirv1.ServedVersion), measures: make(map[string]*weirv1.Measures), unsent: make(map[string]bool), needsFullSync: true,
-		loaded: make(map[modelKey]*weirv1.HeldStatus), news: make(chan struct{}, 1),
+		loaded: make(map[modelKey]*weirv1.HeldStatus), updates: make(chan struct{}, 1),
 	}
 }
 
-// setDesired changes what the process shall have for a deployment, nothing if there are no versions, and what it shall tell of the records.
-func (h *process) setDesired(deployment string, versions []*weirv1.ServedVersion, measures *weirv1.Measures) {
-	if proto.Equal(h.measures[deployment], measures) && slices.EqualFunc(h.desired[deployment], versions, func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }) {
+// setDesired sets the versions and request metrics of a deployment on the process. No versions means unload.
+func (proc *process) setDesired(deployment string, versions []*weirv1.ServedVersion, measures *weirv1.Measures) {
+	if proto.Equal(proc.measures[deployment], measures) && slices.EqualFunc(proc.desired[deployment], versions, func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }) {
 		return
 	}
-	for _, version := range h.desired[deployment] { // What was wished once is told anew if it is wished again.
+	for _, version := range proc.desired[deployment] { // Drop the status of removed versions; a reload reports it again.
 		if !slices.ContainsFunc(versions, func(v *weirv1.ServedVersion) bool { return proto.Equal(v, version) }) {
-			delete(h.loaded, modelKeyOf(deployment, version))
+			delete(proc.loaded, modelKeyOf(deployment, version))
 		}
 	}
-	if h.desired[deployment] = versions; len(versions) == 0 {
-		delete(h.desired, deployment)
+	if proc.desired[deployment] = versions; len(versions) == 0 {
+		delete(proc.desired, deployment)
 	}
-	if h.measures[deployment] = measures; measures == nil {
-		delete(h.measures, deployment)
+	if proc.measures[deployment] = measures; measures == nil {
+		delete(proc.measures, deployment)
 	}
-	h.unsent[deployment] = true
-	h.wake()
+	proc.unsent[deployment] = true
+	proc.wake()
 }
 
-func (h *process) resize(memory uint64) {
-	if h.memory != memory {
-		h.memory = memory
-		h.wake()
+func (proc *process) resize(memory uint64) {
+	if proc.memory != memory {
+		proc.memory = memory
+		proc.wake()
 	}
 }
 
-func (h *process) wake() {
+func (proc *process) wake() {
 	select {
-	case h.news <- struct{}{}:
+	case proc.updates <- struct{}{}:
 	default:
 	}
 }
 
-// maxHeldModels is how many deployments go into one order.
+// maxHeldModels is the maximum number of deployments in one order.
 const maxHeldModels = 5000
 
-// orders returns what the process has to be told.
-func (h *process) orders() (orders []*weirv1.TaskOrder) {
-	names := make([]string, 0, len(h.unsent))
-	for name := range h.unsent {
+// orders returns the pending messages for the process and marks them as sent.
+func (proc *process) orders() (orders []*weirv1.TaskOrder) {
+	names := make([]string, 0, len(proc.unsent))
+	for name := range proc.unsent {
 		names = append(names, name)
 	}
-	if h.needsFullSync {
+	if proc.needsFullSync {
 		names = names[:0]
-		for name := range h.desired {
+		for name := range proc.desired {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	for first := true; first || len(names) > 0; first = false {
-		order := &weirv1.HeldModels{OnlyChanges: !h.needsFullSync || !first, MemoryBytes: h.memory}
+		order := &weirv1.HeldModels{OnlyChanges: !proc.needsFullSync || !first, MemoryBytes: proc.memory}
 		for _, name := range names[:min(maxHeldModels, len(names))] {
-			if versions := h.desired[name]; versions != nil {
-				order.Models = append(order.Models, &weirv1.HeldModel{Deployment: name, Versions: versions, Measures: h.measures[name]})
+			if versions := proc.desired[name]; versions != nil {
+				order.Models = append(order.Models, &weirv1.HeldModel{Deployment: name, Versions: versions, Measures: proc.measures[name]})
 			} else {
 				order.Gone = append(order.Gone, name)
 			}
@@ -331,36 +332,36 @@ func (h *process) orders() (orders []*weirv1.TaskOrder) {
 		names = names[min(maxHeldModels, len(names)):]
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: order}})
 	}
-	h.needsFullSync = false
-	clear(h.unsent)
+	proc.needsFullSync = false
+	clear(proc.unsent)
 	return orders
 }
 
-// recordStatuses notes what the process says of what it has. What is not wished any more does not count.
-func (h *process) recordStatuses(statuses []*weirv1.HeldStatus) {
+// recordStatuses records load statuses, ignoring versions that are no longer desired.
+func (proc *process) recordStatuses(statuses []*weirv1.HeldStatus) {
 	for _, status := range statuses {
-		for _, version := range h.desired[status.GetDeployment()] {
+		for _, version := range proc.desired[status.GetDeployment()] {
 			if version.Version == status.Version && (version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
-				h.loaded[modelKeyOf(status.Deployment, version)] = status
+				proc.loaded[modelKeyOf(status.Deployment, version)] = status
 			}
 		}
 	}
 }
 
-// lacks reports whether the process shall have a version for a deployment, and has not said what became of it.
-func (h *process) lacks(deployment string, version *weirv1.ServedVersion) bool {
-	wished := slices.ContainsFunc(h.desired[deployment], func(v *weirv1.ServedVersion) bool { return proto.Equal(v, version) })
-	return wished && h.loaded[modelKeyOf(deployment, version)] == nil
+// isLoading reports whether a version is desired and the process has not reported its status yet.
+func (proc *process) isLoading(deployment string, version *weirv1.ServedVersion) bool {
+	desired := slices.ContainsFunc(proc.desired[deployment], func(v *weirv1.ServedVersion) bool { return proto.Equal(v, version) })
+	return desired && proc.loaded[modelKeyOf(deployment, version)] == nil
 }
 
 func modelKeyOf(deployment string, v *weirv1.ServedVersion) modelKey {
 	return modelKey{deployment, v.GetVersion(), v.GetDigest()}
 }
 
-// memoryOf returns what the models of the process take.
-func (h *process) memoryOf() (bytes uint64) {
-	counted := make(map[string]bool) // one version may answer for several deployments
-	for key, status := range h.loaded {
+// usedMemory returns the total size of the loaded models.
+func (proc *process) usedMemory() (bytes uint64) {
+	counted := make(map[string]bool) // One version may serve several deployments.
+	for key, status := range proc.loaded {
 		if status.Error == "" && !counted[key.digest] {
 			counted[key.digest] = key.digest != ""
 			bytes += status.MemoryBytes

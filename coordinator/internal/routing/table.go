@@ -16,18 +16,18 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// routeTable is the table of routes that gateways shall have, and its last changes.
+// routeTable is the current routing table for gateways, with its recent deltas.
 type routeTable struct {
 	current *weirv1.Routes
-	// parts are the last changes, oldest first: each one follows the table with the index that it names.
+	// parts holds the recent deltas, oldest first. Each applies to the table with the index in its Since field.
 	parts   []*weirv1.Routes
 	changed chan struct{} // closed when there is a newer table
 }
 
 const (
-	// maxParts is how many changes are kept. Whoever is further behind gets the whole table.
+	// maxParts is the number of deltas kept. A gateway that is further behind gets the full table.
 	maxParts = 256
-	// maxPartBytes is how long a message gets before the next one begins.
+	// maxPartBytes is the size at which a message is split.
 	maxPartBytes = 2 << 20
 )
 
@@ -58,7 +58,7 @@ func (r *routeTable) putModel(part *weirv1.Routes, name string, now *weirv1.Serv
 	}
 }
 
-// add makes the next table. A part without any change is dropped.
+// add applies a delta to the table. An empty delta is dropped.
 func (r *routeTable) add(part *weirv1.Routes) {
 	if proto.Equal(part.Doors, r.current.GetDoors()) {
 		part.Doors = nil
@@ -76,7 +76,7 @@ func (r *routeTable) add(part *weirv1.Routes) {
 		r.current = part
 	} else {
 		part.Since = r.current.Index
-		r.current, _ = route.Merge(r.current, part) // it follows the table here
+		r.current, _ = route.Merge(r.current, part) // cannot fail: Since was just set
 		r.parts = append(r.parts, part)
 		r.parts = r.parts[max(0, len(r.parts)-maxParts):]
 	}
@@ -84,7 +84,8 @@ func (r *routeTable) add(part *weirv1.Routes) {
 	r.changed = make(chan struct{})
 }
 
-// after returns what has to be told to whoever has the table with an index, 0 for none, and a channel that is closed when there is more.
+// after returns the messages that update the table with this index (0 for none), and a channel that is closed when
+// there are more.
 func (r *routeTable) after(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
 	if r.current == nil || r.current.Index == index {
 		return nil, r.changed
@@ -98,15 +99,15 @@ func (r *routeTable) after(index uint64) (parts []*weirv1.Routes, changed <-chan
 	return split(r.current), r.changed
 }
 
-// split divides a table, or a change of one, into messages that follow each other. Most are short enough as they are.
+// split divides a table or delta into consecutive messages of about maxPartBytes. Most need only one.
 func split(table *weirv1.Routes) (parts []*weirv1.Routes) {
 	rest := &weirv1.Routes{Routes: table.Routes, Pools: table.Pools, Models: table.Models}
 	next := &weirv1.Routes{Index: table.Index, Since: table.Since, Gone: table.Gone, Doors: table.Doors}
 	for {
-		room := maxPartBytes
-		next.Pools, rest.Pools = cut(rest.Pools, &room)
-		next.Routes, rest.Routes = cut(rest.Routes, &room)
-		next.Models, rest.Models = cut(rest.Models, &room)
+		budget := maxPartBytes
+		next.Pools, rest.Pools = cut(rest.Pools, &budget)
+		next.Routes, rest.Routes = cut(rest.Routes, &budget)
+		next.Models, rest.Models = cut(rest.Models, &budget)
 		next.More = len(rest.Routes)+len(rest.Pools)+len(rest.Models) > 0
 		parts = append(parts, next)
 		if !next.More {
@@ -116,41 +117,41 @@ func split(table *weirv1.Routes) (parts []*weirv1.Routes) {
 	}
 }
 
-// cut returns the first entries of a list, as far as there is room, and the others. An entry that is longer than all room goes alone.
-func cut[E proto.Message](list []E, room *int) (part, rest []E) {
+// cut splits list once budget is used up, and deducts the bytes taken. The last entry may overdraw the budget.
+func cut[E proto.Message](list []E, budget *int) (part, rest []E) {
 	for i, entry := range list {
-		if *room <= 0 {
+		if *budget <= 0 {
 			return list[:i], list[i:]
 		}
-		*room -= proto.Size(entry)
+		*budget -= proto.Size(entry)
 	}
 	return list, nil
 }
 
-// AccessRules says who may ask gateways. Tokens that are over are left out.
+// AccessRules returns the authentication policy for gateways. It omits expired tokens.
 func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Doors {
 	known := m.Access()
-	doors := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !state.SeveralTeams(known)}
-	if !doors.Closed {
-		return doors
+	policy := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !state.SeveralTeams(known)}
+	if !policy.Closed {
+		return policy
 	}
 	for _, token := range known.GetTokens() {
 		if m.Token(token.Id, now) == nil {
 			continue
 		}
-		who := m.Bearer(token)
-		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: who.Governs(rbac.Viewer)}
+		identity := m.Bearer(token)
+		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: identity.Governs(rbac.Viewer)}
 		if !visitor.Everywhere {
-			visitor.Teams = who.Teams()
+			visitor.Teams = identity.Teams()
 		}
 		if visitor.Everywhere || len(visitor.Teams) > 0 {
-			doors.Visitors = append(doors.Visitors, visitor)
+			policy.Visitors = append(policy.Visitors, visitor)
 		}
 	}
-	return doors
+	return policy
 }
 
-// Summarize says in one sentence who answers.
+// Summarize describes in one sentence which versions a deployment serves.
 func Summarize(d *weirv1.Deployment) string {
 	version := func(v *weirv1.ServedVersion) string {
 		if v.GetPoint() != "" {
@@ -161,28 +162,28 @@ func Summarize(d *weirv1.Deployment) string {
 		}
 		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
 	}
-	inPlace, next, trial := state.InPlace(d), d.Next.GetVersion(), d.Trial
+	current, next, trial := state.InPlace(d), d.Next.GetVersion(), d.Trial
 	switch {
-	case inPlace == nil && next != nil:
+	case current == nil && next != nil:
 		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))
-	case inPlace == nil && d.Problem != "":
+	case current == nil && d.Problem != "":
 		return fmt.Sprintf("%s is not serving: %s.", d.Name, strings.TrimSuffix(d.Problem, "."))
-	case inPlace == nil && d.Settings.GetTraining() != "":
+	case current == nil && d.Settings.GetTraining() != "":
 		return d.Name + " starts serving as soon as its training job has a checkpoint."
-	case inPlace == nil:
+	case current == nil:
 		return d.Name + " is not serving: it has no version yet."
 	case d.Reason != "" && d.Replicas > 0 && !slices.Contains(d.ReadyVersions, d.Version):
-		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(inPlace), strings.TrimSuffix(d.Reason, "."))
-	case next != nil && (next.Model != inPlace.Model || next.Version != inPlace.Version):
-		return fmt.Sprintf("%s is serving %s until %s is loaded and replaces it.", d.Name, version(inPlace), version(next))
+		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(current), strings.TrimSuffix(d.Reason, "."))
+	case next != nil && (next.Model != current.Model || next.Version != current.Version):
+		return fmt.Sprintf("%s is serving %s until %s is loaded and replaces it.", d.Name, version(current), version(next))
 	case trial == nil:
-		return fmt.Sprintf("%s is serving %s.", d.Name, version(inPlace))
+		return fmt.Sprintf("%s is serving %s.", d.Name, version(current))
 	case !trial.Ready:
-		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(inPlace), version(trial.Version))
+		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(current), version(trial.Version))
 	}
 	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'f', -1, 64) + "%"
 	if trial.Shadow {
-		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(inPlace), version(trial.Version), share)
+		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(current), version(trial.Version), share)
 	}
 	what := "until you promote it or roll back"
 	switch plan, _ := traffic.ParsePlan(trial.Plan); {
@@ -192,8 +193,8 @@ func Summarize(d *weirv1.Deployment) string {
 		what = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
 	}
 	same := ""
-	if trial.Version.Digest != "" && trial.Version.Digest == inPlace.Digest {
+	if trial.Version.Digest != "" && trial.Version.Digest == current.Digest {
 		same = " Both are the same model, so this is an A/A test."
 	}
-	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(inPlace), version(trial.Version), share, what, same)
+	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, what, same)
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// rights is a cluster that takes encrypted calls only, and gives people rights.
-type rights struct {
+// accessFixture is the state of a TLS-only cluster, with helpers that change its access rules.
+type accessFixture struct {
 	*state.Machine
 	t   *testing.T
 	now time.Time
 }
 
-func newRights(t *testing.T) rights {
-	r := rights{state.New(), t, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+func newAccessFixture(t *testing.T) accessFixture {
+	r := accessFixture{state.New(), t, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}})
 	return r
 }
 
-func (r rights) apply(entry *weirv1.Entry) {
+func (r accessFixture) apply(entry *weirv1.Entry) {
 	r.t.Helper()
 	entry.Format, entry.Time = state.Format, timestamppb.New(r.now)
 	if err := r.Apply(r.Index()+1, entry).Err; err != nil {
@@ -34,14 +34,14 @@ func (r rights) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r rights) team(name, member string, right rbac.Right) {
+func (r accessFixture) team(name, member string, right rbac.Right) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
 	}}})
 }
 
-func (r rights) token(token *weirv1.PersonToken, person *weirv1.Person) {
+func (r accessFixture) token(token *weirv1.PersonToken, person *weirv1.Person) {
 	r.t.Helper()
 	token.Hash = []byte(token.Id)
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
@@ -49,10 +49,10 @@ func (r rights) token(token *weirv1.PersonToken, person *weirv1.Person) {
 	}}})
 }
 
-func TestProgramsBesideAGatewayNeedATokenOnceThereIsASecondTeam(t *testing.T) {
-	r := newRights(t)
+func TestLocalClientsNeedTokenWithSeveralTeams(t *testing.T) {
+	r := newAccessFixture(t)
 	for _, step := range []struct {
-		team string // which somebody joins
+		team string // the team that gets a member
 		open bool
 	}{{rbac.DefaultTeam, true}, {rbac.Cluster, true}, {"vision", false}} {
 		if step.team == "vision" {
@@ -60,13 +60,13 @@ func TestProgramsBesideAGatewayNeedATokenOnceThereIsASecondTeam(t *testing.T) {
 		}
 		r.team(step.team, "groups=ml", rbac.Submitter)
 		if got := AccessRules(r.Machine, nil, r.now).OneTeam; got != step.open {
-			t.Errorf("after somebody has joined %s, programs on the machine are let in without a token: %v, want %v", step.team, got, step.open)
+			t.Errorf("after adding a member to %s: local clients need no token = %v, want %v", step.team, got, step.open)
 		}
 	}
 }
 
-func TestGatewaysGoByTheRightsOfTokens(t *testing.T) {
-	r := newRights(t)
+func TestAccessRulesFollowTokenRoles(t *testing.T) {
+	r := newAccessFixture(t)
 	r.team("vision", "", rbac.None)
 	r.team("vision", "groups=ml", rbac.Viewer)
 	r.team(rbac.Cluster, "groups=it", rbac.Viewer)
@@ -76,14 +76,14 @@ func TestGatewaysGoByTheRightsOfTokens(t *testing.T) {
 	r.token(&weirv1.PersonToken{Id: "of nobody's team", Person: "eve"}, &weirv1.Person{Name: "eve"})
 	r.token(&weirv1.PersonToken{Id: "over", Person: "anna", ExpiresAt: timestamppb.New(r.now.Add(time.Minute))}, nil)
 
-	doors := AccessRules(r.Machine, nil, r.now.Add(time.Hour))
+	policy := AccessRules(r.Machine, nil, r.now.Add(time.Hour))
 	want := map[string]*weirv1.Visitor{"of a group": {Teams: []string{"vision"}}, "of all teams": {Everywhere: true}, "for one team": {Teams: []string{"vision"}}}
-	if len(doors.Visitors) != len(want) {
-		t.Errorf("gateways let in %v", doors.Visitors)
+	if len(policy.Visitors) != len(want) {
+		t.Errorf("gateways accept %v", policy.Visitors)
 	}
-	for _, visitor := range doors.Visitors {
+	for _, visitor := range policy.Visitors {
 		if w := want[visitor.Id]; w == nil || visitor.Everywhere != w.Everywhere || !slices.Equal(visitor.Teams, w.Teams) {
-			t.Errorf("the token %s sees %v", visitor.Id, visitor)
+			t.Errorf("token %s has access %v", visitor.Id, visitor)
 		}
 	}
 }

@@ -28,97 +28,99 @@ import (
 )
 
 const (
-	// fullPassInterval is the time between two passes over a whole queue that is too long for a quick one.
+	// fullPassInterval is the time between full passes over a queue that is too long for a quick pass.
 	fullPassInterval = time.Second
-	// watchedPassInterval is that time while somebody waits to see the queue.
+	// watchedPassInterval replaces fullPassInterval while a caller waits for a snapshot.
 	watchedPassInterval = 250 * time.Millisecond
-	// usageInterval is the time between two records of past use while work runs. A change of leader forgets as much.
+	// usageInterval is how often fair-share usage is committed while work runs. A leader change loses at most this
+	// much.
 	usageInterval = 2 * time.Minute
-	// headDelay is how long a gang is a head before that is recorded. Most start sooner.
+	// headDelay is how long a gang must be a head before that is committed. Most start sooner.
 	headDelay = 500 * time.Millisecond
 )
 
-// Scheduler is the leader's loop around a schedule.Queue: it feeds it, lets it plan, and proposes the plans.
+// Scheduler feeds a schedule.Queue from the state and commits its plans.
 type Scheduler struct {
 	term      *leader.Term
 	store     *fsm.Store
 	liveness  *liveness.Monitor
 	progress  *progress.Tracker
-	obstacles *progress.Obstacles
+	blocked   *progress.Obstacles
 	metrics   *metrics.Metrics
-	board     *queueBoard
+	snapshots *snapshotHolder
 
 	// Only Run uses the fields below.
 	queue   *schedule.Queue
 	feed    *state.Feed
 	lookups stepcache.Lookups
 
-	// nodes are the nodes that take new processes.
+	// nodes are the schedulable nodes.
 	nodes []schedule.Node
 
-	// lastFull is the time of the last full pass. Another one is due if unsure is set.
-	lastFull time.Time
-	unsure   bool
-	// waiters are those who wait for the next plan that has all gangs.
+	// lastFull is the time of the last full pass. Another one is due if needsFullPass is set.
+	lastFull      time.Time
+	needsFullPass bool
+	// waiters receive the next snapshot that covers all gangs.
 	waiters []chan<- *Snapshot
-	// nextRecord is when past use is recorded; zero while there has been none since the last time.
+	// nextRecord is when usage is committed next; zero while there is no new usage.
 	nextRecord time.Time
-	// heads are those of the last pass, as they have been since headsSince; zero once they are recorded.
+	// heads are the heads of the last pass, unchanged since headsSince, which is zero once they are committed.
 	heads      []string
 	headsSince time.Time
-	// nextRound is when the round under way wants the next one; zero for never.
+	// nextRound is the time at which the current round requests the next one; zero for none.
 	nextRound time.Time
 }
 
 // New returns a scheduler with an empty queue.
-func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, obstacles *progress.Obstacles, m *metrics.Metrics) *Scheduler {
-	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, obstacles: obstacles, metrics: m, board: newqueueBoard(), queue: schedule.New()}
+func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.Obstacles, m *metrics.Metrics) *Scheduler {
+	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blocked: blocked, metrics: m, snapshots: newSnapshotHolder(), queue: schedule.New()}
 }
 
-// Run places waiting gangs whenever capacity may have become free or a backoff ends, until ctx ends.
+// Run places waiting gangs whenever capacity may have become free or a backoff ends, until ctx is canceled.
 func (s *Scheduler) Run(ctx context.Context) {
 	feed, stop := s.store.FollowQueue()
 	defer stop()
 	defer s.metrics.SetWaitingGangs(nil)
 	s.feed = feed
 	for ctx.Err() == nil {
-		began := time.Now()
-		changed, acted := s.round(ctx, began)
+		start := time.Now()
+		changed, acted := s.round(ctx, start)
 		if acted {
 			continue
 		}
-		took := time.Since(began)
+		took := time.Since(start)
 		if !wait.Until(ctx, changed, s.nextRound) && took > time.Millisecond {
-			wait.Throttle(ctx, began, took)
+			wait.Throttle(ctx, start, took)
 		}
 	}
 }
 
-// round makes a plan and carries it out. It reports whether that has changed the state; if not, the channel is closed when another one is due.
+// round computes and commits one plan, and reports whether that changed the state. If not, the channel is closed when
+// the next round is due.
 func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan struct{}, acted bool) {
-	var demand state.Demand
+	var update state.Demand
 	var lost []*weirv1.TaskStatus
-	var unbegun []state.StepResult
+	var cacheCandidates []state.StepResult
 	mayLive := s.liveness.MayLive()
-	s.waiters = append(s.waiters, s.board.takeWaiters()...) // before the state is read, so that it has the entries of those who ask
+	s.waiters = append(s.waiters, s.snapshots.takeWaiters()...) // Take them before reading the state, so that the plan reflects their entries.
 	changed = s.term.Watch(fsm.TopicCapacity, func(m *state.Machine) {
-		demand = s.feed.Read(m, now, mayLive)
+		update = s.feed.Read(m, now, mayLive)
 		lost, s.nextRound = m.Stranded(now)
-		unbegun = s.lookups.Pending(m, demand.Sources)
+		cacheCandidates = s.lookups.Pending(m, update.Sources)
 	})
-	if s.board.hasWaiters() { // They may have roused the topic before it was watched.
+	if s.snapshots.hasWaiters() { // A new waiter may have woken the topic before the Watch above.
 		s.wakeAt(now)
 	}
-	s.wakeAt(demand.Later)
-	demand.Tell(s.queue)
-	s.offerNodes(demand, now)
+	s.wakeAt(update.Later)
+	update.Tell(s.queue)
+	s.offerNodes(update, now)
 	if len(lost) > 0 {
 		if err := liveness.RecordStatuses(ctx, s.term, lost...); err != nil {
 			s.term.Logger().Info("cannot mark tasks as lost yet", "error", err)
 			wait.Until(ctx, nil, now.Add(wait.RetryInterval))
 		}
 	}
-	if reused := stepcache.Reuse(ctx, s.term, &s.lookups, unbegun); reused || len(lost) > 0 {
+	if reused := stepcache.Reuse(ctx, s.term, &s.lookups, cacheCandidates); reused || len(lost) > 0 {
 		return nil, true
 	}
 	plan := s.plan(now)
@@ -133,10 +135,10 @@ func (s *Scheduler) wakeAt(at time.Time) {
 	}
 }
 
-// offerNodes tells the queue of the nodes, and which of their agents do not answer.
-func (s *Scheduler) offerNodes(demand state.Demand, now time.Time) {
-	if demand.NewNodes {
-		s.nodes = demand.Nodes
+// offerNodes updates the queue's nodes, and marks those whose agents are unresponsive.
+func (s *Scheduler) offerNodes(update state.Demand, now time.Time) {
+	if update.NewNodes {
+		s.nodes = update.Nodes
 		s.queue.SetNodes(s.nodes)
 	}
 	if !s.queue.Wants() {
@@ -153,27 +155,27 @@ func (s *Scheduler) offerNodes(demand state.Demand, now time.Time) {
 	}
 }
 
-// plan makes a quick pass, or a full one if quick ones have left something out for a while, and posts the plan.
+// plan runs a quick pass, or a full one if quick passes have been inconclusive for a while, and publishes the plan.
 func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	pause, depth := fullPassInterval, schedule.Quick
 	if len(s.waiters) > 0 {
 		pause = watchedPassInterval
 	}
-	if s.unsure && !now.Before(s.lastFull.Add(pause)) {
+	if s.needsFullPass && !now.Before(s.lastFull.Add(pause)) {
 		depth, s.lastFull = schedule.Full, now
 	}
-	began := time.Now()
+	start := time.Now()
 	plan := s.queue.Pass(now, depth)
-	s.metrics.PassSeconds.Observe(time.Since(began).Seconds())
+	s.metrics.PassSeconds.Observe(time.Since(start).Seconds())
 	if !plan.Partial {
 		s.metrics.SetWaitingGangs(plan.Waiting)
 	}
-	s.unsure = plan.Unsure && (depth == schedule.Quick || plan.Partial)
-	if s.unsure {
+	s.needsFullPass = plan.Unsure && (depth == schedule.Quick || plan.Partial)
+	if s.needsFullPass {
 		s.wakeAt(wait.Later(s.lastFull.Add(pause), now))
 	}
 	s.wakeAt(plan.Later)
-	if plan.Partial && depth == schedule.Quick { // Questions are about the whole queue.
+	if plan.Partial && depth == schedule.Quick { // Waiters need the whole queue.
 		s.publish(plan, s.queue, nil)
 	} else {
 		s.publish(plan, s.queue, s.waiters)
@@ -182,12 +184,12 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	return plan
 }
 
-// commit proposes a plan, and reports whether gangs have started by it.
+// commit proposes a plan, and reports whether it placed any gangs.
 func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Time) (started bool) {
 	if len(plan.Placements) > 0 {
 		s.term.Config().Faults.At(fault.StepPlaced, fault.Whenever)
 		_, err := s.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}})
-		if err != nil { // A plan that the state has outrun is made again.
+		if err != nil { // The plan is stale; compute a new one.
 			s.term.Logger().Debug("placements rejected", "error", err)
 			s.wakeAt(now.Add(wait.RetryInterval))
 			return false
@@ -197,12 +199,12 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 		if _, err := s.term.Execute(ctx, state.Preemptions(plan)); err != nil {
 			s.term.Logger().Info("preemptions rejected", "error", err)
 		}
-		s.wakeAt(now.Add(wait.RetryInterval)) // The entry wakes no pass, since the state may have passed over all of it.
+		s.wakeAt(now.Add(wait.RetryInterval)) // The entry may be a no-op that triggers no round.
 	}
 	return len(plan.Placements) > 0
 }
 
-// recordUsage keeps past use for the next leader.
+// recordUsage periodically commits fair-share usage for the next leader.
 func (s *Scheduler) recordUsage(ctx context.Context, now time.Time) {
 	if !s.nextRecord.IsZero() && !now.Before(s.nextRecord) {
 		s.nextRecord = time.Time{}
@@ -214,13 +216,13 @@ func (s *Scheduler) recordUsage(ctx context.Context, now time.Time) {
 	s.wakeAt(s.nextRecord)
 }
 
-// recordHeads lets the next leader know for whom room has been kept.
+// recordHeads commits which gangs have reservations, so that the next leader keeps them.
 func (s *Scheduler) recordHeads(ctx context.Context, now time.Time) {
 	heads := s.queue.Heads()
 	if !slices.Equal(heads.Gangs, s.heads) {
 		s.heads, s.headsSince = heads.Gangs, now
 	}
-	if len(s.heads) == 0 || s.headsSince.IsZero() { // Those that have started need not be taken off the record.
+	if len(s.heads) == 0 || s.headsSince.IsZero() { // Heads that have started need not be removed from the state.
 		return
 	}
 	if due := s.headsSince.Add(headDelay); due.After(now) {
@@ -240,22 +242,22 @@ func (s *Scheduler) record(ctx context.Context, entry *weirv1.Entry) {
 	}
 }
 
-// queueBoard is where the scheduler posts its plans for those who show the queue. They are kept in memory only.
-type queueBoard struct {
+// snapshotHolder passes in-memory snapshots from the scheduler's goroutine to API handlers.
+type snapshotHolder struct {
 	mu       sync.Mutex // guards the fields below
 	snapshot *Snapshot
-	waiters  []chan<- *Snapshot // each has room for the answer
+	waiters  []chan<- *Snapshot // buffered, so sending never blocks
 }
 
-// Snapshot is the queue at one moment. It does not change.
+// Snapshot is an immutable view of the queue.
 type Snapshot struct {
-	// newest is the last plan, and whole the last one that has all waiting gangs.
+	// newest is the latest plan, and Full the latest that covers all waiting gangs.
 	newest, Whole *IndexedPlan
-	// Shares are there only in answers to questions.
+	// Shares is set only in the results of FreshSnapshot.
 	Shares []*weirv1.Share
 }
 
-// IndexedPlan finds gangs by their keys, and by those of their steps or deployments.
+// IndexedPlan is a plan with a lazily built index of its waiting gangs by step or deployment.
 type IndexedPlan struct {
 	*schedule.Plan
 	index func() map[string]int
@@ -271,7 +273,7 @@ func indexed(plan *schedule.Plan) *IndexedPlan {
 	})}
 }
 
-// find returns the first gang of a step or deployment, and the plan that has it; nil if it does not wait.
+// find returns the first waiting gang of a step or deployment and its plan, or nil.
 func (v *Snapshot) find(work string) (*schedule.Plan, *schedule.Waiting) {
 	for _, plan := range []*IndexedPlan{v.newest, v.Whole} {
 		if i, found := plan.index()[work]; found {
@@ -281,7 +283,7 @@ func (v *Snapshot) find(work string) (*schedule.Plan, *schedule.Waiting) {
 	return nil, nil
 }
 
-// reason says why a step or deployment has no room; empty if it does not wait for any.
+// reason explains why a step or deployment waits for capacity. It is empty if it does not.
 func (v *Snapshot) reason(work string) string {
 	if plan, w := v.find(work); w != nil && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PAUSE {
 		return plan.Reason(w)
@@ -289,72 +291,73 @@ func (v *Snapshot) reason(work string) string {
 	return ""
 }
 
-func newqueueBoard() *queueBoard {
+func newSnapshotHolder() *snapshotHolder {
 	empty := indexed(new(schedule.Plan))
-	return &queueBoard{snapshot: &Snapshot{newest: empty, Whole: empty}}
+	return &snapshotHolder{snapshot: &Snapshot{newest: empty, Whole: empty}}
 }
 
-func (b *queueBoard) current() *Snapshot {
+func (b *snapshotHolder) current() *Snapshot {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.snapshot
 }
 
-func (b *queueBoard) addWaiter(answer chan<- *Snapshot) {
+func (b *snapshotHolder) addWaiter(reply chan<- *Snapshot) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.waiters = append(b.waiters, answer)
+	b.waiters = append(b.waiters, reply)
 }
 
-func (b *queueBoard) hasWaiters() bool {
+func (b *snapshotHolder) hasWaiters() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.waiters) > 0
 }
 
-func (b *queueBoard) takeWaiters() (asked []chan<- *Snapshot) {
+func (b *snapshotHolder) takeWaiters() (waiters []chan<- *Snapshot) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	asked, b.waiters = b.waiters, nil
-	return asked
+	waiters, b.waiters = b.waiters, nil
+	return waiters
 }
 
-// publish posts a plan, answers those who have asked for one, and wakes those who show a run that waits for another cause.
-func (s *Scheduler) publish(plan *schedule.Plan, queue *schedule.Queue, asked []chan<- *Snapshot) {
-	b := s.board
-	view := &Snapshot{newest: indexed(plan), Whole: b.current().Whole}
+// publish stores a new snapshot, sends it to waiters, and wakes the watchers of runs whose wait reason changed.
+func (s *Scheduler) publish(plan *schedule.Plan, queue *schedule.Queue, waiters []chan<- *Snapshot) {
+	b := s.snapshots
+	snapshot := &Snapshot{newest: indexed(plan), Whole: b.current().Whole}
 	if !plan.Partial {
-		view.Whole = view.newest
+		snapshot.Whole = snapshot.newest
 	}
-	if len(asked) > 0 {
-		view.Shares = queue.Shares()
+	if len(waiters) > 0 {
+		snapshot.Shares = queue.Shares()
 	}
 	b.mu.Lock()
-	b.snapshot = view
+	b.snapshot = snapshot
 	b.mu.Unlock()
-	s.obstacles.SetQueue(view.reason)
-	for _, answer := range asked {
-		answer <- view
+	s.blocked.SetQueue(snapshot.reason)
+	for _, reply := range waiters {
+		reply <- snapshot
 	}
 	for _, key := range plan.Changed {
-		s.obstacles.Notify(key)
+		s.blocked.Notify(key)
 	}
 }
 
-// FreshSnapshot returns the queue after a pass that knows of all entries so far.
+// FreshSnapshot returns a snapshot from a pass that reflects all entries applied so far.
 func (s *Scheduler) FreshSnapshot(ctx context.Context) (*Snapshot, error) {
-	answer := make(chan *Snapshot, 1)
-	s.board.addWaiter(answer)
+	reply := make(chan *Snapshot, 1)
+	s.snapshots.addWaiter(reply)
 	s.store.Wake(fsm.TopicCapacity)
 	select {
-	case view := <-answer:
-		return view, nil
+	case snapshot := <-reply:
+		return snapshot, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 }
 
-// ProbableEnd returns a function that says when a training will end by its pace; zero for other holders.
+// ProbableEnd returns a function that extrapolates the end of a training job from its progress. It returns the zero
+// time for other allocations.
 func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Holder) time.Time {
 	return func(h *schedule.Holder) time.Time {
 		run, step, _ := strings.Cut(h.Key, "/")
@@ -368,13 +371,13 @@ func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Holder) time.Time 
 	}
 }
 
-// DefaultLimit is how many nodes and waiting steps an answer has unless more are asked for.
+// DefaultLimit is the default maximum number of nodes and waiting steps in a response.
 const DefaultLimit = 200
 
 // MaxExpected is the number of gangs at the front of the queue whose start time is estimated.
 const MaxExpected = 2000
 
-// GrantedPriority returns the priority that a run has in the queue. One that is not in the state yet is of the caller's team.
+// GrantedPriority returns the effective priority of a run in the queue. See TeamOf for runs not yet submitted.
 func GrantedPriority(t *leader.Term, run *weirv1.Run) (priority weirv1.Priority) {
 	t.View(func(m *state.Machine) {
 		priority = schedule.Granted(m.QueueSettings(), TeamOf(t, run), run.User, run.Priority)
@@ -391,4 +394,4 @@ func TeamOf(t *leader.Term, run *weirv1.Run) string {
 }
 
 // LastFullPlan returns the most recent plan that covers all waiting gangs.
-func (s *Scheduler) LastFullPlan() *schedule.Plan { return s.board.current().Whole.Plan }
+func (s *Scheduler) LastFullPlan() *schedule.Plan { return s.snapshots.current().Whole.Plan }

@@ -46,7 +46,8 @@ func CheckUsable(team, name string, found *weirv1.Secret) error {
 	return nil
 }
 
-// Open returns the variables that the programs of a task get. One without a value says why: then its agent does not begin the task.
+// Open decrypts the secrets of a task into environment variables. A secret that cannot be decrypted has Problem set,
+// and the agent then does not start the task.
 func Open(t *leader.Term, task state.Task) (opened []*weirv1.TaskSecret) {
 	sealed := make([]*weirv1.Secret, len(task.Secrets))
 	t.View(func(m *state.Machine) {
@@ -69,13 +70,14 @@ func Open(t *leader.Term, task state.Task) (opened []*weirv1.TaskSecret) {
 	return opened
 }
 
-// Redact takes the secrets of a task out of what it says of its work, before that becomes part of the state. Agents do so for commands.
+// Redact removes a task's secrets from its outputs and failure message before they enter the state. Agents do the same
+// for commands.
 func Redact(t *leader.Term, delivery *weirv1.TaskDelivery) {
 	if delivery.GetFailure() == nil && delivery.GetOutputs() == nil {
 		return
 	}
 	var task state.Task
-	t.View(func(m *state.Machine) { task, _ = m.Task(delivery.TaskId) }) // One that is not wanted any more is refused.
+	t.View(func(m *state.Machine) { task, _ = m.Task(delivery.TaskId) }) // The delivery of an unknown task is rejected later.
 	if len(task.Secrets) == 0 {
 		return
 	}
@@ -83,23 +85,23 @@ func Redact(t *leader.Term, delivery *weirv1.TaskDelivery) {
 	for _, secret := range Open(t, task) {
 		values = append(values, secret.Value)
 	}
-	hidden := redact.New(values...)
+	redactor := redact.New(values...)
 	if failure := delivery.GetFailure(); failure != nil {
-		failure.Message = hidden.Text(failure.Message)
+		failure.Message = redactor.Text(failure.Message)
 	}
-	hidden.Outputs(delivery.GetOutputs().GetOutputs())
+	redactor.Outputs(delivery.GetOutputs().GetOutputs())
 }
 
-// EnsureJobsKey is JobsKey for a leader, which makes one for the first job.
+// EnsureJobsKey is keyring.Ring.JobsKey, but creates the key on first use.
 func EnsureJobsKey(ctx context.Context, t *leader.Term) (string, error) {
 	if key, err := t.Keyring().JobsKey(t.ViewAll); !errors.Is(err, keyring.ErrNoJobsKey) {
 		return key, err
 	}
-	leave, err := t.LockRuns(ctx)
+	unlock, err := t.LockRuns(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer leave()
+	defer unlock()
 	if key, err := t.Keyring().JobsKey(t.ViewAll); !errors.Is(err, keyring.ErrNoJobsKey) {
 		return key, err
 	}
@@ -108,24 +110,25 @@ func EnsureJobsKey(ctx context.Context, t *leader.Term) (string, error) {
 		return "", err
 	}
 	secret := &weirv1.Secret{Team: rbac.Cluster, Name: state.JobsKey, Sealed: v.Seal(rbac.Cluster, state.JobsKey, []byte(rand.Text()+rand.Text()))}
-	// The entry is awaited even if the caller goes: else it might replace the key that the next one makes.
+	// Use the term's context. If a canceled caller released the lock early, its entry could overwrite the next caller's
+	// key.
 	if err := Change(t.Context(), t.Unscoped(), "", &weirv1.SecretsChange{Set: []*weirv1.Secret{secret}}); err != nil {
 		return "", err
 	}
 	return t.Keyring().JobsKey(t.ViewAll)
 }
 
-// AddJobKeys adds the keys to what an agent is told of a job.
-func AddJobKeys(t *leader.Term, taskID string, place *weirv1.JobPlace) {
+// AddJobKeys adds a batch job's keys and token to the task spec for its agent.
+func AddJobKeys(t *leader.Term, taskID string, spec *weirv1.JobPlace) {
 	key, err := EnsureJobsKey(t.Context(), t)
 	if err != nil {
-		place.Problem = err.Error()
+		spec.Problem = err.Error()
 		return
 	}
-	place.Key, place.EnvironmentKey = keyring.StepKey(key, taskID), keyring.EnvironmentKey(key, place.Spec.EnvironmentSalt)
+	spec.Key, spec.EnvironmentKey = keyring.StepKey(key, taskID), keyring.EnvironmentKey(key, spec.Spec.EnvironmentSalt)
 	t.View(func(m *state.Machine) {
 		if _, _, ok := m.JobCaller(taskID); ok {
-			place.Token = keyring.JobToken(key, taskID)
+			spec.Token = keyring.JobToken(key, taskID)
 		}
 	})
 }
@@ -143,25 +146,26 @@ func NewRotator(t *leader.Term, store *fsm.Store, certs *keyring.Certificates, m
 	return &Rotator{term: t, store: store, certs: certs, liveness: monitor}
 }
 
-// Run advances rotations and re-encrypts stored secrets until ctx ends.
+// Run advances rotations and re-encrypts stored secrets until ctx is canceled.
 func (r *Rotator) Run(ctx context.Context) {
 	wait.All(ctx, r.rotate, r.resealLoop)
 }
 
 // CurrentRotation returns the last rotation of the cluster secret, or nil.
-func CurrentRotation(t *leader.Term) (now *weirv1.SecretRotation) {
-	t.ViewAll(func(m *state.Machine) { now = m.Rotation() })
-	return now
+func CurrentRotation(t *leader.Term) (rotation *weirv1.SecretRotation) {
+	t.ViewAll(func(m *state.Machine) { rotation = m.Rotation() })
+	return rotation
 }
 
-// NextSecret makes a new one, which only coordinators can read.
+// NextSecret generates a cluster secret and returns the first phase of its rotation. The new secret is encrypted with
+// the current one, so only coordinators can read it.
 func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRotation, error) {
 	if old := oldRuns(t, last); len(old) > 0 {
 		return nil, status.Errorf(codes.FailedPrecondition, "%s is still running with keys from the previous cluster secret; wait until it finishes", old[0])
 	}
-	var enters bool
-	t.View(func(m *state.Machine) { enters = m.AdminCanEnter(time.Now()) })
-	if !enters {
+	var adminHasToken bool
+	t.View(func(m *state.Machine) { adminHasToken = m.AdminCanEnter(time.Now()) })
+	if !adminHasToken {
 		return nil, status.Error(codes.FailedPrecondition, "no admin has a token, so retiring the old secret would "+
 			"lock everyone out; create one with 'weir token create --user NAME --team everywhere --role admin' and log in with it")
 	}
@@ -180,7 +184,7 @@ func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRota
 	}, nil
 }
 
-// oldRuns names runs that have begun before the last change.
+// oldRuns lists the unfinished runs that started before the last rotation.
 func oldRuns(t *leader.Term, last *weirv1.SecretRotation) (names []string) {
 	if last == nil {
 		return nil
@@ -201,20 +205,20 @@ func CommitRotation(ctx context.Context, t *leader.Term, requestID string, next 
 	return err
 }
 
-// rotate takes a change of the secret from step to step until ctx ends.
+// rotate advances rotations phase by phase until ctx is canceled.
 func (r *Rotator) rotate(ctx context.Context) {
 	for ctx.Err() == nil {
-		var now *weirv1.SecretRotation
-		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) { now = m.Rotation() })
-		if now == nil || now.Step == state.ForgetSecret {
+		var rotation *weirv1.SecretRotation
+		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Rotation() })
+		if rotation == nil || rotation.Step == state.ForgetSecret {
 			wait.Until(ctx, changed, time.Time{})
 			continue
 		}
-		if len(r.Blockers(ctx, now)) > 0 {
+		if len(r.Blockers(ctx, rotation)) > 0 {
 			wait.Until(ctx, changed, time.Now().Add(consensus.FormatInterval))
 			continue
 		}
-		next := &weirv1.SecretRotation{From: now.From, To: now.To, Step: now.Step + 1}
+		next := &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: rotation.Step + 1}
 		if err := CommitRotation(ctx, r.term, "", next); err != nil {
 			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
 			continue
@@ -223,14 +227,14 @@ func (r *Rotator) rotate(ctx context.Context) {
 	}
 }
 
-// Blockers says what has to happen before the next step, in words for people.
-func (r *Rotator) Blockers(ctx context.Context, now *weirv1.SecretRotation) []string {
-	if now == nil || now.Step == state.ForgetSecret {
+// Blockers describes, for users, what must happen before the next phase of a rotation.
+func (r *Rotator) Blockers(ctx context.Context, rotation *weirv1.SecretRotation) []string {
+	if rotation == nil || rotation.Step == state.ForgetSecret {
 		return nil
 	}
-	waits := r.LaggingCoordinators(ctx, now)
-	if now.Step == state.ShowSecret {
-		waits = append(waits, r.ResealBlockers()...)
+	blockers := r.LaggingCoordinators(ctx, rotation)
+	if rotation.Step == state.ShowSecret {
+		blockers = append(blockers, r.ResealBlockers()...)
 		var nodes []string
 		members := make(map[string]bool)
 		r.term.View(func(m *state.Machine) {
@@ -240,20 +244,21 @@ func (r *Rotator) Blockers(ctx context.Context, now *weirv1.SecretRotation) []st
 			}
 		})
 		for _, node := range nodes {
-			switch shown, here := r.liveness.Heartbeats().Authority(node); {
-			case here && shown == "":
-				waits = append(waits, fmt.Sprintf("the agent on %s uses the old secret directly; restart it with the command that 'weir node token' prints", node))
-			case here && string(shown) != now.To:
-				waits = append(waits, fmt.Sprintf("%s is getting its new certificate", node))
-			case !here && members[node]:
-				waits = append(waits, fmt.Sprintf("%s is disconnected; reconnect it, or run 'weir node rm %s'", node, node))
+			switch authority, connected := r.liveness.Heartbeats().Authority(node); {
+			case connected && authority == "":
+				blockers = append(blockers, fmt.Sprintf("the agent on %s uses the old secret directly; restart it with the command that 'weir node token' prints", node))
+			case connected && string(authority) != rotation.To:
+				blockers = append(blockers, fmt.Sprintf("%s is getting its new certificate", node))
+			case !connected && members[node]:
+				blockers = append(blockers, fmt.Sprintf("%s is disconnected; reconnect it, or run 'weir node rm %s'", node, node))
 			}
 		}
 	}
-	return waits
+	return blockers
 }
 
-// ResealBlockers says so if the old secret of the cluster is still needed to open stored secrets. All coordinators seal with the new one by then.
+// ResealBlockers returns a message if a stored secret is still encrypted with the old cluster secret. It applies in the
+// phase in which all coordinators encrypt with the new one.
 func (r *Rotator) ResealBlockers() []string {
 	v, err := r.term.Keyring().Vault()
 	if err != nil {
@@ -269,8 +274,8 @@ func (r *Rotator) ResealBlockers() []string {
 	return nil
 }
 
-// LaggingCoordinators names those that have not done the present step.
-func (r *Rotator) LaggingCoordinators(ctx context.Context, now *weirv1.SecretRotation) (behind []string) {
+// LaggingCoordinators returns a message for each coordinator that has not applied the current phase.
+func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.SecretRotation) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
 	defer cancel()
 	client, err := control.New(control.Config{Addresses: []string{r.term.Config().Address}, Keys: r.certs.Keys, Dial: r.term.Config().Dial})
@@ -280,19 +285,19 @@ func (r *Rotator) LaggingCoordinators(ctx context.Context, now *weirv1.SecretRot
 	defer client.Close()
 	for _, member := range r.store.Coordinators() {
 		if member.Id == r.term.Config().ID {
-			if !r.term.Keyring().HasApplied(now) {
+			if !r.term.Keyring().HasApplied(rotation) {
 				behind = append(behind, "the leader has not applied the rotation yet")
 			}
 			continue
 		}
-		if done, err := client.Serves(ctx, member.Address, control.SecretService(now.To, now.Step)); err != nil || !done {
+		if done, err := client.Serves(ctx, member.Address, control.SecretService(rotation.To, rotation.Step)); err != nil || !done {
 			behind = append(behind, fmt.Sprintf("coordinator %s has not applied the rotation yet", member.Id))
 		}
 	}
 	return behind
 }
 
-// resealLoop seals secrets anew, until ctx ends, when the cluster has another secret of its own than before.
+// resealLoop calls reseal periodically and after each change of the keyring, until ctx is canceled.
 func (r *Rotator) resealLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := r.term.Keyring().Changed()
@@ -303,12 +308,12 @@ func (r *Rotator) resealLoop(ctx context.Context) {
 	}
 }
 
-// reseal seals everything with the newest secret of the cluster that an earlier one has sealed, and names what nobody can open.
+// reseal re-encrypts stored secrets with the newest cluster secret, and marks those that cannot be decrypted as lost.
 func (r *Rotator) reseal(ctx context.Context) error {
 	var secrets []*weirv1.Secret
-	var now *weirv1.SecretRotation
-	r.term.View(func(m *state.Machine) { secrets, now = m.Secrets(""), m.Rotation() })
-	if len(secrets) == 0 || !r.term.Keyring().HasApplied(now) { // A key that this coordinator has yet to learn is not lost.
+	var rotation *weirv1.SecretRotation
+	r.term.View(func(m *state.Machine) { secrets, rotation = m.Secrets(""), m.Rotation() })
+	if len(secrets) == 0 || !r.term.Keyring().HasApplied(rotation) { // A key that this coordinator has not applied yet is not lost.
 		return nil
 	}
 	v, err := r.term.Keyring().Vault()
@@ -327,7 +332,7 @@ func (r *Rotator) reseal(ctx context.Context) error {
 			secret.Lost = true
 			r.term.Logger().Warn("a secret was lost and must be set again", "team", secret.Team, "name", secret.Name)
 		case err != nil:
-			continue // It says so to whoever needs it.
+			continue // Open reports the error when the secret is used.
 		default:
 			secret.Sealed = v.Seal(secret.Team, secret.Name, value)
 		}
@@ -339,5 +344,5 @@ func (r *Rotator) reseal(ctx context.Context) error {
 	return Change(ctx, r.term, "", change)
 }
 
-// resealInterval is the time between two looks whether secrets are sealed with the newest key.
+// resealInterval is the time between checks that all secrets are encrypted with the newest key.
 const resealInterval = time.Minute

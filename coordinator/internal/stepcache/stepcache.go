@@ -28,25 +28,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// What a step has made is noted in the blob store below the key that equal steps have, see workflow.ResultKey. Before a step gets its
-// processes, the leader looks there. A note may be lost at any time: then the work is done again.
-
 const (
+	// keyPrefix is followed by the cache key from workflow.ResultKey.
 	keyPrefix = "results/"
-	// maxResultBytes bounds a note. Large values are objects of their own.
+	// maxResultBytes limits the size of an entry. Large values are stored as separate objects.
 	maxResultBytes = 1 << 20
-	// lookupTimeout is how long steps wait for a slow store, and lookupBackoff how long they do not ask it after that.
+	// lookupTimeout is how long steps wait for a slow store. After a timeout, the cache is bypassed for lookupBackoff.
 	lookupTimeout = 2 * time.Second
 	lookupBackoff = time.Minute
-	// maxLookups bounds what a slow store has to do at the same time.
+	// maxLookups limits concurrent reads from the store.
 	maxLookups = 16
-	// maxInstallations bounds the results that are kept under one key, each for other software.
+	// maxInstallations limits the results under one key, one per software digest.
 	maxInstallations = 4
 )
 
-// cacheEntry is what a step has made.
+// cacheEntry holds the outputs of a step.
 type cacheEntry struct {
-	From    string            `json:"from"` // "<number of the run>/<step>"
+	From    string            `json:"from"` // "<run number>/<step>"
 	Made    time.Time         `json:"made"`
 	Outputs map[string]string `json:"outputs"`
 	// Software is the digest of the software for which the result is valid; empty if it does not depend on any.
@@ -55,14 +53,14 @@ type cacheEntry struct {
 	Earlier []cacheEntry `json:"earlier,omitempty"`
 }
 
-// Lookups knows which steps have looked for their outputs. Only the loop that gives processes to steps uses it.
+// Lookups tracks which waiting steps have been looked up in the cache. Only the scheduler's goroutine uses it.
 type Lookups struct {
-	checked     map[string]map[string]bool // by run: "<run>/<step>/<attempt>" of its steps that still wait
-	pausedUntil time.Time                  // until then the store is not asked
+	checked     map[string]map[string]bool // by run, then by "<run>/<step>/<attempt>"
+	pausedUntil time.Time                  // end of the backoff after a timeout
 }
 
-// Pending returns the steps of these runs that have not looked for their outputs yet.
-func (r *Lookups) Pending(m *state.Machine, runs []state.Source) (fresh []state.StepResult) {
+// Pending returns the steps of these runs that have not been looked up yet, and marks them as checked.
+func (r *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []state.StepResult) {
 	if r.checked == nil {
 		r.checked = make(map[string]map[string]bool)
 	}
@@ -71,17 +69,18 @@ func (r *Lookups) Pending(m *state.Machine, runs []state.Source) (fresh []state.
 		if r.checked[run.Name] = waiting; len(waiting) == 0 {
 			delete(r.checked, run.Name)
 		}
-		fresh = append(fresh, steps...)
+		pending = append(pending, steps...)
 	}
-	return fresh
+	return pending
 }
 
-// Reuse gives waiting steps the outputs of equal ones. It reports whether there was any: then the plan of the gangs is out of date.
-func Reuse(ctx context.Context, t *leader.Term, known *Lookups, fresh []state.StepResult) (any bool) {
-	if len(fresh) == 0 || !t.Has(state.RuleReuse) || time.Now().Before(known.pausedUntil) {
+// Reuse commits cached outputs for waiting steps. It reports whether there was a hit, which makes the scheduler's view
+// stale.
+func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []state.StepResult) (reused bool) {
+	if len(pending) == 0 || !t.Has(state.RuleReuse) || time.Now().Before(lookups.pausedUntil) {
 		return false
 	}
-	found := lookUp(ctx, t, known, fresh)
+	found := lookUp(ctx, t, lookups, pending)
 	if len(found) == 0 {
 		return false
 	}
@@ -92,7 +91,7 @@ func Reuse(ctx context.Context, t *leader.Term, known *Lookups, fresh []state.St
 	return err == nil
 }
 
-func lookUp(ctx context.Context, t *leader.Term, known *Lookups, steps []state.StepResult) (found []*weirv1.Reuse) {
+func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state.StepResult) (found []*weirv1.Reuse) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards found
@@ -100,13 +99,13 @@ func lookUp(ctx context.Context, t *leader.Term, known *Lookups, steps []state.S
 	group.SetLimit(maxLookups)
 	for _, r := range steps {
 		group.Go(func() error {
-			notes, err := findResult(ctx, t, r.Key)
+			entries, err := findResult(ctx, t, r.Key)
 			mu.Lock()
 			defer mu.Unlock()
-			for _, note := range notes {
-				if !slices.ContainsFunc(r.Inline, func(name string) bool { return workflow.IsStored(note.Outputs[name]) }) {
+			for _, entry := range entries {
+				if !slices.ContainsFunc(r.Inline, func(name string) bool { return workflow.IsStored(entry.Outputs[name]) }) {
 					found = append(found, &weirv1.Reuse{
-						RunId: r.RunID, Step: r.Step, Attempt: r.Attempt, Outputs: note.Outputs, From: note.From, Software: note.Software,
+						RunId: r.RunID, Step: r.Step, Attempt: r.Attempt, Outputs: entry.Outputs, From: entry.From, Software: entry.Software,
 					})
 				}
 			}
@@ -114,21 +113,21 @@ func lookUp(ctx context.Context, t *leader.Term, known *Lookups, steps []state.S
 		})
 	}
 	if err := group.Wait(); err != nil && ctx.Err() != nil {
-		known.pausedUntil = time.Now().Add(lookupBackoff)
+		lookups.pausedUntil = time.Now().Add(lookupBackoff)
 	}
 	return found
 }
 
 // findResult returns the usable results with a key: one for each installation, or nil.
 func findResult(ctx context.Context, t *leader.Term, key string) (usable []cacheEntry, err error) {
-	notes, err := readEntries(ctx, t, key)
-	for _, note := range notes {
-		ok, err := isUsable(ctx, t, &note)
+	entries, err := readEntries(ctx, t, key)
+	for _, entry := range entries {
+		ok, err := isUsable(ctx, t, &entry)
 		if err != nil {
 			return nil, err
 		}
 		if ok {
-			usable = append(usable, note)
+			usable = append(usable, entry)
 		}
 	}
 	return usable, err
@@ -149,26 +148,27 @@ func readEntries(ctx context.Context, t *leader.Term, key string) ([]cacheEntry,
 	return append([]cacheEntry{newest}, earlier...), nil
 }
 
-// isUsable reports whether everything that a result refers to is stored, and will be for some time.
-func isUsable(ctx context.Context, t *leader.Term, note *cacheEntry) (bool, error) {
-	if t.Config().Keep > 0 && time.Since(note.Made) > t.Config().Keep/2 {
+// isUsable reports whether everything that an entry references is stored and not about to expire.
+func isUsable(ctx context.Context, t *leader.Term, entry *cacheEntry) (bool, error) {
+	if t.Config().Keep > 0 && time.Since(entry.Made) > t.Config().Keep/2 {
 		return false, nil // Its checkpoints expire soon.
 	}
-	if removed, err := isFromRemovedRun(ctx, t, note); err != nil || removed {
+	if removed, err := isFromRemovedRun(ctx, t, entry); err != nil || removed {
 		return false, err
 	}
-	for _, value := range note.Outputs {
-		if there, err := isStored(ctx, t, value); err != nil || !there {
+	for _, value := range entry.Outputs {
+		if stored, err := isStored(ctx, t, value); err != nil || !stored {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// CheckpointKeyPattern finds the checkpoints that models in outputs name.
+// CheckpointKeyPattern matches the checkpoint keys in model outputs.
 var CheckpointKeyPattern = regexp.MustCompile(`checkpoints/[A-Za-z0-9._/=-]+\.json`)
 
-// isStored reports whether the store has everything that an output refers to, and makes it young.
+// isStored reports whether the store has everything that an output references, and touches it to defer garbage
+// collection.
 func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 	for _, key := range CheckpointKeyPattern.FindAllString(value, -1) {
 		if exists, err := t.Blobs().Touch(ctx, key); err != nil || !exists {
@@ -197,31 +197,32 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 	return true, nil
 }
 
-// Record lets equal steps take what a task has made. It does nothing for those whose result depends on more than their settings.
+// Record caches the outputs of a task's step. It does nothing for a step whose result depends on more than its
+// settings.
 func Record(ctx context.Context, t *leader.Term, taskID string) {
 	id, err := state.ParseTaskID(taskID)
 	if err != nil || !t.Has(state.RuleReuse) {
 		return
 	}
-	var note cacheEntry
+	var entry cacheEntry
 	var key string
 	t.View(func(m *state.Machine) {
-		if made, ok := m.Made(id.Run, id.Step); ok {
-			key = made.Key
-			note = cacheEntry{From: fmt.Sprintf("%d/%s", made.Number, made.Step), Made: time.Now(), Outputs: maps.Clone(made.Outputs), Software: made.Software}
+		if result, ok := m.Made(id.Run, id.Step); ok {
+			key = result.Key
+			entry = cacheEntry{From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software}
 		}
 	})
 	if key == "" {
 		return
 	}
-	if note.Software != "" {
-		earlier, _ := readEntries(ctx, t, key) // A note may be lost at any time.
-		earlier = slices.DeleteFunc(earlier, func(other cacheEntry) bool { return other.Software == note.Software })
-		note.Earlier = earlier[:min(len(earlier), maxInstallations-1)]
+	if entry.Software != "" {
+		earlier, _ := readEntries(ctx, t, key) // best effort
+		earlier = slices.DeleteFunc(earlier, func(other cacheEntry) bool { return other.Software == entry.Software })
+		entry.Earlier = earlier[:min(len(earlier), maxInstallations-1)]
 	}
-	content, err := json.Marshal(note)
-	if note.Earlier = nil; len(content) > maxResultBytes {
-		content, err = json.Marshal(note)
+	content, err := json.Marshal(entry)
+	if entry.Earlier = nil; len(content) > maxResultBytes {
+		content, err = json.Marshal(entry)
 	}
 	if err != nil || len(content) > maxResultBytes {
 		return
@@ -232,8 +233,8 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 }
 
 // isFromRemovedRun reports whether an entry of the step cache was made by a run that has been removed.
-func isFromRemovedRun(ctx context.Context, t *leader.Term, note *cacheEntry) (removed bool, err error) {
-	from, _, _ := strings.Cut(note.From, "/")
+func isFromRemovedRun(ctx context.Context, t *leader.Term, entry *cacheEntry) (removed bool, err error) {
+	from, _, _ := strings.Cut(entry.From, "/")
 	number, _ := strconv.ParseUint(from, 10, 64) // No run has the number 0.
 	if t.View(func(m *state.Machine) { removed = m.IsRemoved(number) }); removed {
 		return true, nil

@@ -13,20 +13,20 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// A result is taken only while everything that it refers to is stored, and will be for some time.
-func TestResultsNeedTheirObjects(t *testing.T) {
+// An entry is used only while everything that it references is stored and not about to expire.
+func TestEntryRequiresReferencedObjects(t *testing.T) {
 	blobs, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer blobs.Close()
-	lead := leader.New(t.Context(), leader.Config{Keep: time.Hour}, leader.Deps{Store: fsm.New(changefeed.New(), nil), Blobs: &blob.Watched{Store: blobs}})
+	term := leader.New(t.Context(), leader.Config{Keep: time.Hour}, leader.Deps{Store: fsm.New(changefeed.New(), nil), Blobs: &blob.Watched{Store: blobs}})
 	ref, err := cas.In(blobs).Put(t.Context(), make([]byte, cas.ChunkBytes+1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	const checkpoint = "checkpoints/R/train/1.json"
-	note := func(key string, age time.Duration) {
+	entry := func(key string, age time.Duration) {
 		t.Helper()
 		content, err := json.Marshal(cacheEntry{From: "1/a", Made: time.Now().Add(-age), Outputs: map[string]string{
 			"table": fmt.Sprintf(`{"$file":"a.csv","bytes":%d,"object":%q}`, ref.Bytes, ref.Digest), "model": `{"checkpoint":"` + checkpoint + `"}`,
@@ -38,18 +38,18 @@ func TestResultsNeedTheirObjects(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	note("young", time.Minute)
-	note("old", 40*time.Minute)
+	entry("young", time.Minute)
+	entry("old", 40*time.Minute)
 	find := func(key string) bool {
 		t.Helper()
-		found, err := findResult(t.Context(), lead, key)
+		found, err := findResult(t.Context(), term, key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return found != nil
 	}
 	if find("young") {
-		t.Error("a result without its checkpoint was taken")
+		t.Error("used an entry whose checkpoint is missing")
 	}
 	if err := blobs.Put(t.Context(), checkpoint, []byte("{}")); err != nil {
 		t.Fatal(err)
@@ -65,6 +65,6 @@ func TestResultsNeedTheirObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	if find("young") {
-		t.Error("a result whose file lacks a part was taken")
+		t.Error("used an entry whose file lacks a chunk")
 	}
 }

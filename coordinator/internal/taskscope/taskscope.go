@@ -24,7 +24,7 @@ import (
 const (
 	checkpoints = "checkpoints/"
 	models      = "models/"
-	// maxModelBytes bounds a model value that is stored as an object. Its large members are objects of their own.
+	// maxModelBytes bounds a model value that is stored as an object. Its large fields are separate objects.
 	maxModelBytes = 1 << 20
 )
 
@@ -55,7 +55,7 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 	}
 	g := grants{r, limits, run}
 	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
-		g.export(settings["name"])
+		g.allowExport(settings["name"])
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())
 	if operator == nil {
@@ -63,12 +63,12 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 	}
 	for _, setting := range operator.Settings.Settings {
 		if value := settings[setting.Name]; value != nil && setting.Type.Kind == workflow.Model {
-			if err := g.model(ctx, value); err != nil {
+			if err := g.allowModel(ctx, value); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return limits, g.checkpoint(ctx, task.Checkpoint.GetManifest(), limits.Team)
+	return limits, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), limits.Team)
 }
 
 // grants adds prefixes to the scope of one task.
@@ -78,8 +78,8 @@ type grants struct {
 	run    string
 }
 
-// export lets a task write the directory of a model whose name is free or belongs to its team.
-func (g grants) export(setting json.RawMessage) {
+// allowExport lets a task write the directory of a model whose name is free or belongs to its team.
+func (g grants) allowExport(setting json.RawMessage) {
 	var name, owner string
 	if json.Unmarshal(setting, &name) != nil || name == "" {
 		return
@@ -97,18 +97,18 @@ type reference struct {
 	Object     string `json:"$object"`
 }
 
-// model lets a task read the checkpoint and the exported files of a model value, as far as its team may.
-func (g grants) model(ctx context.Context, value json.RawMessage) error {
+// allowModel lets a task read the checkpoint and the exported files of a model value, as far as its team may.
+func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
 	var ref reference
 	_ = json.Unmarshal(value, &ref) // A value that is not a model gets nothing.
 	if cas.CheckDigest(ref.Object) == nil {
 		content, err := cas.In(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {
-			return temporary(err)
+			return ignorePermanent(err)
 		}
 		_ = json.Unmarshal(content, &ref) // as above
 	}
-	if err := g.checkpoint(ctx, ref.Checkpoint, g.limits.Team); err != nil {
+	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.limits.Team); err != nil {
 		return err
 	}
 	name := state.ModelOfPrefix(ref.Prefix)
@@ -124,15 +124,15 @@ func (g grants) model(ctx context.Context, value json.RawMessage) error {
 	// A warm start reads the optimizer state from the checkpoint that the model was exported from.
 	description, err := g.Blobs.Get(ctx, path.Join(ref.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
-		return temporary(err)
+		return ignorePermanent(err)
 	}
 	var source reference
 	_ = json.Unmarshal(description, &source) // as above
-	return g.checkpoint(ctx, source.Checkpoint, g.limits.Team, owner)
+	return g.allowCheckpoint(ctx, source.Checkpoint, g.limits.Team, owner)
 }
 
-// checkpoint lets a task read a checkpoint if its run belongs to one of the teams.
-func (g grants) checkpoint(ctx context.Context, manifest string, teams ...string) error {
+// allowCheckpoint lets a task read a checkpoint if its run belongs to one of the teams.
+func (g grants) allowCheckpoint(ctx context.Context, manifest string, teams ...string) error {
 	parts := strings.Split(manifest, "/") // checkpoints/RUN/STEP/FILE
 	if len(parts) != 4 || parts[0]+"/" != checkpoints || parts[1] == g.run || blob.CheckKey(manifest) != nil {
 		return nil
@@ -144,8 +144,8 @@ func (g grants) checkpoint(ctx context.Context, manifest string, teams ...string
 	return err
 }
 
-// temporary drops the errors that the task will meet and report itself.
-func temporary(err error) error {
+// ignorePermanent drops the errors that the task will encounter and report itself.
+func ignorePermanent(err error) error {
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
 		return nil
 	}

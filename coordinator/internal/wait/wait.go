@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// RetryInterval follows a proposal that failed while this coordinator still leads.
+// RetryInterval is the delay before retrying a proposal that failed while this coordinator still leads.
 const RetryInterval = 100 * time.Millisecond
 
-// Throttle keeps a loop that looks at the whole state after every change from taking more than a fifth of a processor when changes
-// come thick and fast. The last look began at began and lasted for took. Time that has passed since counts as rest, so a
-// change after a quiet moment is seen at once.
-func Throttle(ctx context.Context, began time.Time, took time.Duration) {
+// Throttle limits a loop that scans the state after every change to about a fifth of a CPU. The last iteration started
+// at start and lasted for took. Time that has elapsed since counts toward the pause, so a change after an idle period
+// is handled immediately.
+func Throttle(ctx context.Context, start time.Time, took time.Duration) {
 	const longest = 100 * time.Millisecond
-	Until(ctx, nil, began.Add(took+min(4*took, longest)))
+	Until(ctx, nil, start.Add(took+min(4*took, longest)))
 }
 
-// Until returns when changed is closed, at the time given (zero means never), or when ctx ends. It reports whether it was the
-// time.
-func Until(ctx context.Context, changed <-chan struct{}, until time.Time) (alarmed bool) {
-	var alarm <-chan time.Time
-	if !until.IsZero() {
-		timer := time.NewTimer(time.Until(until))
+// Until blocks until changed is closed, the deadline passes (zero means none) or ctx is canceled. It reports whether
+// the deadline passed.
+func Until(ctx context.Context, changed <-chan struct{}, deadline time.Time) (expired bool) {
+	var timeout <-chan time.Time
+	if !deadline.IsZero() {
+		timer := time.NewTimer(time.Until(deadline))
 		defer timer.Stop()
-		alarm = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-changed:
-	case <-alarm:
+	case <-timeout:
 		return true
 	case <-ctx.Done():
 	}
@@ -58,7 +58,7 @@ func (m Mutex) Lock(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// RPCTimeout bounds one exchange between coordinators, and with it the end of a coordinator that waits for one.
+// RPCTimeout bounds one RPC between coordinators, and thus how long such a call can delay shutdown.
 const RPCTimeout = 2 * time.Second
 
 // All runs each loop in its own goroutine, and returns when all have returned.
