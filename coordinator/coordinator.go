@@ -349,9 +349,10 @@ func (c *Coordinator) newServer() *grpc.Server {
 		grpc.Creds(portmux.Credentials{}),
 		grpc.ChainUnaryInterceptor(rewordUnary, c.interceptUnary), grpc.ChainStreamInterceptor(rewordStream, c.interceptStream),
 	)
-	weirv1.RegisterControlServer(server, newControlService())
+	api := newControlService()
+	weirv1.RegisterControlServer(server, api)
 	weirv1.RegisterNodeServiceServer(server, &nodeService{Coordinator: c})
-	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: newControlService().adminHandler, Config: c.leaderConfig(), Blobs: c.blobs})
+	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: api.adminHandler, Config: c.leaderConfig(), Blobs: c.blobs})
 	weirv1.RegisterTaskServiceServer(server, &taskService{Coordinator: c})
 	healthv1.RegisterHealthServer(server, c.health)
 	reflection.Register(server)

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -29,10 +30,4 @@ func TestCanaryTimeoutAdaptsToLatency(t *testing.T) {
 	}
 }
 
-func repeat(d time.Duration, n int) []time.Duration {
-	list := make([]time.Duration, n)
-	for i := range list {
-		list[i] = d
-	}
-	return list
-}
+func repeat(d time.Duration, n int) []time.Duration { return slices.Repeat([]time.Duration{d}, n) }

@@ -166,8 +166,7 @@ func (l *Leadership) RecordMembers(ctx context.Context) error {
 	if len(known) == 0 {
 		entry.TlsOnly, entry.FoundedFormat = true, state.Format
 	}
-	err := l.commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: entry}})
-	return err
+	return l.commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: entry}})
 }
 
 // peerHealth tracks which members fail to respond to the leader's heartbeats.
@@ -288,8 +287,7 @@ func (l *Leadership) CommitFormat(ctx context.Context, format uint32, members []
 	// The entry changes no member. Its only effect is its format.
 	empty := new(weirv1.Coordinators)
 	l.node.store.View(func(m *state.Machine) { empty.FoundedFormat = m.FoundedFormat() })
-	err = l.commit(ctx, &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: empty}})
-	return err
+	return l.commit(ctx, &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: empty}})
 }
 
 // watchFormat returns an error if this coordinator reads data of a newer release, and nil when ctx is canceled. Each

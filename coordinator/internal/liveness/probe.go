@@ -15,7 +15,7 @@ import (
 )
 
 // A training job that publishes no versions may be waiting for a long training step, for the blob store, or for a
-// frozen or partitioned process. To tell these apart, the leader probes all processes of the job, and marks as late
+// frozen or partitioned process. To distinguish these, the leader probes all processes of the job, and marks as late
 // those that do not respond while others do (L5 to L7).
 
 const (

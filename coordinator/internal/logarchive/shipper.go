@@ -12,6 +12,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 )
@@ -99,11 +100,11 @@ func (s *Shipper) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		head, changed, err := s.source.Head()
 		if err == nil && head.Key == nil {
-			await(ctx, changed)
+			wait.Until(ctx, changed, time.Time{})
 			continue
 		}
 		if err == nil && s.upToDate(head) {
-			await(ctx, changed)
+			wait.Until(ctx, changed, time.Time{})
 			s.markBehind()
 			s.pause(ctx)
 			continue
@@ -128,17 +129,8 @@ func (s *Shipper) Run(ctx context.Context) {
 	s.background <- struct{}{} // waits for a snapshot that is being written
 }
 
-func await(ctx context.Context, event <-chan struct{}) {
-	select {
-	case <-event:
-	case <-ctx.Done():
-	}
-}
-
 func (s *Shipper) pause(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, interval)
-	defer cancel()
-	await(ctx, s.wake)
+	wait.Until(ctx, s.wake, time.Now().Add(interval))
 }
 
 func (s *Shipper) upToDate(head Head) bool {

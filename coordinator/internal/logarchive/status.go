@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/weir-ml/weir/coordinator/internal/wait"
 )
 
 // Status is the health of the archive.
@@ -58,7 +60,7 @@ func (s *Shipper) Flush(ctx context.Context) error {
 			default:
 			}
 		}
-		await(ctx, progress)
+		wait.Until(ctx, progress, time.Time{})
 	}
 	return context.Cause(ctx)
 }

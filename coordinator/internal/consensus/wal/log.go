@@ -371,6 +371,5 @@ func (l *Log) Close() (err error) {
 		err = errors.Join(err, s.Close())
 	}
 	l.segments, l.first = nil, 0
-	err = errors.Join(err, l.mark.file.Close())
-	return err
+	return errors.Join(err, l.mark.file.Close())
 }
