@@ -46,8 +46,8 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	if node.GetName() == "" {
 		return status.Error(codes.InvalidArgument, "the agent's first report must be a Hello message that includes the node name")
 	}
-	if certified := auth.CallOf(ctx).Node; certified != "" && certified != node.Name {
-		return status.Errorf(codes.PermissionDenied, "the certificate belongs to node %s, not to node %s", certified, node.Name)
+	if certName := auth.CallOf(ctx).Node; certName != "" && certName != node.Name {
+		return status.Errorf(codes.PermissionDenied, "the certificate belongs to node %s, not to node %s", certName, node.Name)
 	}
 	conn, err := t.liveness.Heartbeats().Connect(node.Name, cancel)
 	if err != nil {
@@ -69,10 +69,10 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		fileQueries, unregister = t.files.Register(node.Name)
 		defer unregister()
 	}
-	var examinations <-chan *weirv1.Examination
+	var diagnostics <-chan *weirv1.Examination
 	if hello.GetHello().GetExamines() {
 		var unregister func()
-		examinations, unregister = t.diagnostics.Register(node.Name)
+		diagnostics, unregister = t.diagnostics.Register(node.Name)
 		defer unregister()
 	}
 	var surviving []string // tasks that outlive the agent
@@ -103,7 +103,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if err := stream.Send(&weirv1.NodeOrder{FilesSought: request}); err != nil {
 				return err
 			}
-		case request := <-examinations:
+		case request := <-diagnostics:
 			if err := stream.Send(&weirv1.NodeOrder{Examine: request}); err != nil {
 				return err
 			}
@@ -128,8 +128,8 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				return next.err
 			}
 			t.liveness.Heartbeats().Record(node.Name)
-			if goodbye := next.message.GetGoodbye(); goodbye != nil {
-				surviving = goodbye.GetStaying()
+			if shutdown := next.message.GetGoodbye(); shutdown != nil {
+				surviving = shutdown.GetStaying()
 				t.liveness.Heartbeats().SetRegistered(conn, false)
 				if err := liveness.MarkNodeLost(ctx, t.Term, liveness.StoppedNode(node.Name)); err != nil {
 					return err
@@ -140,11 +140,11 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 					return err
 				}
 			}
-			if seen := next.message.GetFilesSeen(); seen != nil {
-				t.files.Deliver(seen)
+			if files := next.message.GetFilesSeen(); files != nil {
+				t.files.Deliver(files)
 			}
-			if waits := next.message.GetWaits(); waits != nil {
-				t.obstacles.SetTask(waits.TaskId, waits.Reason)
+			if blocked := next.message.GetWaits(); blocked != nil {
+				t.obstacles.SetTask(blocked.TaskId, blocked.Reason)
 			}
 			if result := next.message.GetExamined(); result != nil {
 				t.diagnostics.Deliver(result)

@@ -262,10 +262,10 @@ func (c *Coordinator) Run(ctx context.Context) error {
 		return err
 	}
 	c.network.Listener = consensus.TrackConnections(c.network.Listener, c.self.Address)
-	ended := make(chan error, 1)
-	go func() { ended <- c.run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- c.run(ctx) }()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case err := <-c.node.Stuck():
 		// Close the connections explicitly. The kernel keeps those of an exiting process open while one of its threads

@@ -74,11 +74,11 @@ func leader(t *testing.T, network *memnet.Network) string {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	answer, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+	cluster, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range answer.Coordinators {
+	for _, c := range cluster.Coordinators {
 		if c.Leader {
 			return c.Id
 		}
@@ -92,11 +92,11 @@ func TestShutdownIsPrompt(t *testing.T) {
 	const soon = 8 * time.Second
 	stopSoon := func(t *testing.T, name string, stop func() error) {
 		t.Helper()
-		begun := time.Now()
+		startedAt := time.Now()
 		if err := stop(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if took := time.Since(begun); took > soon {
+		if took := time.Since(startedAt); took > soon {
 			t.Errorf("%s took %v", name, took)
 		}
 	}

@@ -91,19 +91,19 @@ func TestCoordinatorExitsOnNewerEntry(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ended := make(chan error, 1)
-			go func() { ended <- c.Run(ctx) }()
-			return c, ended
+			done := make(chan error, 1)
+			go func() { done <- c.Run(ctx) }()
+			return c, done
 		}
-		c, ended := run()
+		c, done := run()
 		if err := awaitFormat(ctx, c); err != nil {
 			t.Fatal(err)
 		}
 		_, _ = c.node.Propose(ctx, &weirv1.Entry{Format: state.Format + 1})
-		if err := <-ended; !errors.Is(err, state.ErrNewer) {
+		if err := <-done; !errors.Is(err, state.ErrNewer) {
 			t.Errorf("Run returned %v, want ErrNewer", err)
 		}
-		if _, ended = run(); !errors.Is(<-ended, state.ErrNewer) {
+		if _, done = run(); !errors.Is(<-done, state.ErrNewer) {
 			t.Error("the coordinator skipped the newer entry after a restart")
 		}
 	})

@@ -76,8 +76,8 @@ func TestHTTP(t *testing.T) {
 		if _, reply := do("POST", "/runs", submission, "Idempotency-Key", "once"); reply["run"].(map[string]any)["id"] != run["id"] {
 			t.Error("a repeated request with the same idempotency key created a second run")
 		}
-		other := strings.Replace(submission, `"hello"}`, `"bye"}`, 1)
-		if code, reply := do("POST", "/runs", other, "Idempotency-Key", "once"); code != http.StatusConflict {
+		conflicting := strings.Replace(submission, `"hello"}`, `"bye"}`, 1)
+		if code, reply := do("POST", "/runs", conflicting, "Idempotency-Key", "once"); code != http.StatusConflict {
 			t.Errorf("a different request with the same idempotency key: %d %v", code, reply)
 		}
 		if code, reply := do("GET", "/runs?limit=5", ""); code != http.StatusOK || len(reply["runs"].([]any)) != 1 {

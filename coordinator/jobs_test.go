@@ -145,7 +145,7 @@ func TestJobsOfTeams(t *testing.T) {
 			}
 		}
 		longer := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, MoreTimeMs: 1000}
-		for what, causes := range map[string][2]weirv1.JobRefusal_Cause{
+		for desc, causes := range map[string][2]weirv1.JobRefusal_Cause{
 			"a colleague cancels it":        {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
 			"another team cancels it":       {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
 			"its owner extends the limit":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
@@ -154,7 +154,7 @@ func TestJobsOfTeams(t *testing.T) {
 			"an operator extends the limit": {c.change(olga, 1, longer), 0},
 		} {
 			if causes[0] != causes[1] {
-				t.Errorf("%s: %v, want %v", what, causes[0], causes[1])
+				t.Errorf("%s: %v, want %v", desc, causes[0], causes[1])
 			}
 		}
 		_, otherTeamErr := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:1"}))

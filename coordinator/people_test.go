@@ -57,7 +57,7 @@ func TestUserLifecycle(t *testing.T) {
 		if me, err := bob.GetCaller(ctx, &weirv1.GetCallerRequest{}); err != nil || me.User != "bob" || me.Team != "vision" || me.Rights["vision"] != weirv1.Right_RIGHT_VIEWER || me.ExpiresAt == nil {
 			t.Errorf("bob is %v, %v", me, err)
 		}
-		for what, err := range map[string]error{
+		for desc, err := range map[string]error{
 			"submits":                 errorOf(bob.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec})),
 			"drains":                  errorOf(bob.DrainNode(ctx, &weirv1.DrainNodeRequest{Node: "n1"})),
 			"creates a token for ada": errorOf(bob.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada"})),
@@ -65,7 +65,7 @@ func TestUserLifecycle(t *testing.T) {
 			"reads the audit log":     errorOf(bob.ReadAudit(ctx, &weirv1.ReadAuditRequest{})),
 		} {
 			if status.Code(err) != codes.PermissionDenied {
-				t.Errorf("a viewer %s: %v", what, err)
+				t.Errorf("a viewer %s: %v", desc, err)
 			}
 		}
 		if _, err := bob.ListRuns(ctx, &weirv1.ListRunsRequest{}); err != nil {

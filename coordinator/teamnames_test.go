@@ -13,9 +13,9 @@ import (
 
 func TestUnknownTeamInARequestSuggestsAVisibleName(t *testing.T) {
 	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
-		check := func(what string, err error, want string) {
+		check := func(desc string, err error, want string) {
 			if got := status.Convert(err); got.Code() != codes.NotFound || !strings.Contains(got.Message(), want) {
-				t.Errorf("%s: %v, want %q", what, err, want)
+				t.Errorf("%s: %v, want %q", desc, err, want)
 			}
 		}
 		const suggested = `team "visoin" does not exist (did you mean "vision"?)`

@@ -41,7 +41,7 @@ const (
 )
 
 // Log appends to and reads the audit log for one leader. It is safe for concurrent use.
-type Trail struct {
+type Log struct {
 	store  blob.Store
 	logger *slog.Logger
 	// mark commits the end of the log to the replicated state.
@@ -67,11 +67,11 @@ type Trail struct {
 }
 
 // New returns a log that continues after end, or after any batches that an earlier leader has written since.
-func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *weirv1.AuditMark) error, logger *slog.Logger) *Trail {
+func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *weirv1.AuditMark) error, logger *slog.Logger) *Log {
 	if end == nil {
 		end = new(weirv1.AuditMark)
 	}
-	return &Trail{
+	return &Log{
 		store: store, logger: logger, mark: mark, end: end,
 		wakeWriter: make(chan struct{}, 1), wakeReplicator: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 	}
@@ -85,115 +85,115 @@ func signal(c chan<- struct{}) {
 }
 
 // Add queues a record, whose number and digest are assigned when it is written. It never blocks.
-func (t *Trail) Add(record *weirv1.AuditRecord) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.sequence++; len(t.waiting) >= maxWaiting || t.lost > 0 {
-		if t.lost++; t.replicated == t.sequence-1 {
-			t.lostSince = time.Now()
+func (l *Log) Add(record *weirv1.AuditRecord) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.sequence++; len(l.waiting) >= maxWaiting || l.lost > 0 {
+		if l.lost++; l.replicated == l.sequence-1 {
+			l.lostSince = time.Now()
 		}
 	} else {
-		t.waiting = append(t.waiting, pending{record, t.sequence, time.Now()})
+		l.waiting = append(l.waiting, pending{record, l.sequence, time.Now()})
 	}
-	signal(t.wakeWriter)
-	signal(t.wakeReplicator)
+	signal(l.wakeWriter)
+	signal(l.wakeReplicator)
 }
 
 // Run writes queued records until ctx is canceled, and then makes a final attempt to write the rest.
-func (t *Trail) Run(ctx context.Context) {
+func (l *Log) Run(ctx context.Context) {
 	var replicating sync.WaitGroup
 	defer replicating.Wait()
-	if t.commit != nil {
-		replicating.Go(func() { t.replicateLate(ctx) })
+	if l.commit != nil {
+		replicating.Go(func() { l.replicateLate(ctx) })
 	}
 	for ctx.Err() == nil {
 		select {
-		case <-t.wakeWriter:
+		case <-l.wakeWriter:
 		case <-ctx.Done():
 		}
 		select {
 		case <-time.After(batchDelay):
 		case <-ctx.Done():
 		}
-		if err := t.Write(context.WithoutCancel(ctx)); err != nil {
-			t.logger.Warn("cannot write the audit log", "error", err)
-			signal(t.wakeWriter) // retry
+		if err := l.Write(context.WithoutCancel(ctx)); err != nil {
+			l.logger.Warn("cannot write the audit log", "error", err)
+			signal(l.wakeWriter) // retry
 		}
 	}
 }
 
 // Write stores all queued records and commits the new end of the log.
-func (t *Trail) Write(ctx context.Context) error {
+func (l *Log) Write(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	if err := t.lock(ctx); err != nil {
+	if err := l.lock(ctx); err != nil {
 		return err
 	}
-	defer t.unlock()
-	for len(t.next()) > 0 {
-		t.unmarked = true
-		if err := t.append(ctx); err != nil {
+	defer l.unlock()
+	for len(l.next()) > 0 {
+		l.unmarked = true
+		if err := l.append(ctx); err != nil {
 			return err
 		}
 	}
-	if !t.unmarked {
+	if !l.unmarked {
 		return nil
 	}
 	// These steps may fail: the next mark, or the next leader, finds the end anyway. Release the backlog first, because
 	// the next leader recognizes only the records after the mark as stored.
-	err := t.release(ctx)
+	err := l.release(ctx)
 	if err == nil {
-		err = t.mark(ctx, t.end)
+		err = l.mark(ctx, l.end)
 	}
 	if err != nil && ctx.Err() == nil {
-		t.logger.Debug("cannot mark the end of the audit log", "error", err)
+		l.logger.Debug("cannot mark the end of the audit log", "error", err)
 	}
-	t.unmarked = false
+	l.unmarked = false
 	return nil
 }
 
-func (t *Trail) lock(ctx context.Context) error {
+func (l *Log) lock(ctx context.Context) error {
 	select {
-	case t.writing <- struct{}{}:
+	case l.writing <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("audit: wait for another write to the blob store to finish: %w", context.Cause(ctx))
 	}
 }
 
-func (t *Trail) unlock() { <-t.writing }
+func (l *Log) unlock() { <-l.writing }
 
 // next returns the records of the next batch. They stay pending.
-func (t *Trail) next() []pending {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.lost > 0 && len(t.waiting) < maxWaiting {
-		report := gap(fmt.Sprintf("%d audit records were dropped here because the blob store was not writable", t.lost))
-		t.waiting, t.lost = append(t.waiting, pending{report, t.sequence, time.Now()}), 0
+func (l *Log) next() []pending {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lost > 0 && len(l.waiting) < maxWaiting {
+		report := gap(fmt.Sprintf("%d audit records were dropped here because the blob store was not writable", l.lost))
+		l.waiting, l.lost = append(l.waiting, pending{report, l.sequence, time.Now()}), 0
 	}
-	return t.waiting[:min(len(t.waiting), maxBatch)]
+	return l.waiting[:min(len(l.waiting), maxBatch)]
 }
 
 // updateStored advances stored to just before the first pending record. The caller holds mu.
-func (t *Trail) updateStored() {
-	if len(t.waiting) > 0 {
-		t.stored = t.waiting[0].sequence - 1
+func (l *Log) updateStored() {
+	if len(l.waiting) > 0 {
+		l.stored = l.waiting[0].sequence - 1
 	} else {
-		t.stored = t.sequence - uint64(t.lost)
+		l.stored = l.sequence - uint64(l.lost)
 	}
 }
 
 // append attempts to write the next batch. Creating the object fails if it exists, which keeps two leaders from forking
 // the chain. The caller holds writing.
-func (t *Trail) append(ctx context.Context) error {
-	if err := t.findEnd(ctx); err != nil {
+func (l *Log) append(ctx context.Context) error {
+	if err := l.findEnd(ctx); err != nil {
 		return err
 	}
-	batch := t.next()
+	batch := l.next()
 	if len(batch) == 0 {
 		return nil
 	}
-	next := &weirv1.AuditMark{Batch: t.end.Batch + 1, Digest: t.end.Digest, Record: t.end.Record}
+	next := &weirv1.AuditMark{Batch: l.end.Batch + 1, Digest: l.end.Digest, Record: l.end.Record}
 	var content bytes.Buffer
 	for _, p := range batch {
 		next.Record++
@@ -206,34 +206,34 @@ func (t *Trail) append(ctx context.Context) error {
 		next.Digest = digest(line)
 		content.Write(append(line, '\n'))
 	}
-	created, err := t.store.Create(ctx, key(next.Batch), content.Bytes())
+	created, err := l.store.Create(ctx, key(next.Batch), content.Bytes())
 	if err != nil {
 		return fmt.Errorf("audit: write records up to record %d: %w", next.Record, err)
 	}
 	if !created { // Another leader wrote it first, or an earlier attempt succeeded after all.
-		t.found = false
+		l.found = false
 		return nil
 	}
-	t.end = next
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.waiting = t.waiting[len(batch):]
-	t.updateStored()
+	l.end = next
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting = l.waiting[len(batch):]
+	l.updateStored()
 	return nil
 }
 
 // findEnd advances end past the batches that other leaders have written.
-func (t *Trail) findEnd(ctx context.Context) error {
-	for !t.found {
-		records, last, err := t.read(ctx, t.end.Batch+1)
+func (l *Log) findEnd(ctx context.Context) error {
+	for !l.found {
+		records, last, err := l.read(ctx, l.end.Batch+1)
 		switch {
 		case errors.Is(err, blob.ErrNotFound):
-			t.found = true
+			l.found = true
 		case err != nil:
 			return err
 		default:
-			t.dropStored(records)
-			t.end = &weirv1.AuditMark{Batch: t.end.Batch + 1, Digest: last, Record: records[len(records)-1].record.Number}
+			l.dropStored(records)
+			l.end = &weirv1.AuditMark{Batch: l.end.Batch + 1, Digest: last, Record: records[len(records)-1].record.Number}
 		}
 	}
 	return nil
@@ -248,8 +248,8 @@ type stored struct {
 }
 
 // read returns the records of a batch, of which there is at least one, and the digest of the last.
-func (t *Trail) read(ctx context.Context, batch uint64) (records []stored, last string, err error) {
-	content, err := t.store.Get(ctx, key(batch), maxBytes)
+func (l *Log) read(ctx context.Context, batch uint64) (records []stored, last string, err error) {
+	content, err := l.store.Get(ctx, key(batch), maxBytes)
 	if err != nil {
 		return nil, "", err
 	}

@@ -33,18 +33,18 @@ func newCluster(t *testing.T) *cluster {
 	return &cluster{store: store}
 }
 
-func (c *cluster) newLog() *audit.Trail {
+func (c *cluster) newLog() *audit.Log {
 	mark := func(_ context.Context, end *weirv1.AuditMark) error { c.end = end; return nil }
 	return audit.New(c.store, c.end, mark, slog.New(slog.DiscardHandler))
 }
 
-func addRecords(log *audit.Trail, subjects ...string) {
+func addRecords(log *audit.Log, subjects ...string) {
 	for _, subject := range subjects {
 		log.Add(&weirv1.AuditRecord{Time: timestamppb.New(time.Unix(1e9, 0)), Person: "anna", Action: "CancelRun", Subject: subject})
 	}
 }
 
-func read(t *testing.T, log *audit.Trail) (subjects []string, damage string) {
+func read(t *testing.T, log *audit.Log) (subjects []string, damage string) {
 	t.Helper()
 	damage, err := log.Read(t.Context(), func(r *weirv1.AuditRecord) bool { subjects = append(subjects, r.Subject); return true })
 	if err != nil {
@@ -184,14 +184,14 @@ func TestFind(t *testing.T) {
 		query audit.Query
 		want  []uint64
 	}{
-		"everything":     {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{}, Sees: all}, []uint64{4, 3, 2, 1}},
-		"two":            {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Limit: 2}, Sees: all}, []uint64{4, 3}},
-		"the next page":  {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Limit: 2, Before: 3}, Sees: all}, []uint64{2, 1}},
-		"one user":       {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Person: "anna"}, Sees: all}, []uint64{3, 1}},
-		"refused":        {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Refused: true}, Sees: all}, []uint64{4}},
-		"since a day":    {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Since: timestamppb.New(day.AddDate(0, 0, 2))}, Sees: all}, []uint64{4, 3}},
-		"until a day":    {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Until: timestamppb.New(day.AddDate(0, 0, 1))}, Sees: all}, []uint64{1}},
-		"of other teams": {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{}, Sees: func(*weirv1.AuditRecord) bool { return false }}, nil},
+		"everything":     {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{}, Visible: all}, []uint64{4, 3, 2, 1}},
+		"two":            {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Limit: 2}, Visible: all}, []uint64{4, 3}},
+		"the next page":  {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Limit: 2, Before: 3}, Visible: all}, []uint64{2, 1}},
+		"one user":       {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Person: "anna"}, Visible: all}, []uint64{3, 1}},
+		"refused":        {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Refused: true}, Visible: all}, []uint64{4}},
+		"since a day":    {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Since: timestamppb.New(day.AddDate(0, 0, 2))}, Visible: all}, []uint64{4, 3}},
+		"until a day":    {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{Until: timestamppb.New(day.AddDate(0, 0, 1))}, Visible: all}, []uint64{1}},
+		"of other teams": {audit.Query{ReadAuditRequest: &weirv1.ReadAuditRequest{}, Visible: func(*weirv1.AuditRecord) bool { return false }}, nil},
 	} {
 		response, err := log.Find(t.Context(), test.query)
 		var got []uint64

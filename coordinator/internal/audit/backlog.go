@@ -31,21 +31,21 @@ type pending struct {
 
 // Replicate makes queued records survive a leader failure while the store is down. It adopts the backlog that earlier
 // leaders left, and commit merges an update into the replicated backlog. Call it before Add and Run.
-func (t *Trail) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Context, *weirv1.AuditBacklog) error) {
-	t.commit, t.sequence, t.replicated, t.released = commit, backlog.GetLast(), backlog.GetLast(), backlog.GetStored()
+func (l *Log) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Context, *weirv1.AuditBacklog) error) {
+	l.commit, l.sequence, l.replicated, l.released = commit, backlog.GetLast(), backlog.GetLast(), backlog.GetStored()
 	last := backlog.GetStored()
 	gapUpTo := func(sequence uint64) {
 		if sequence > last {
-			t.waiting = append(t.waiting, pending{sequence: sequence, record: gap(fmt.Sprintf(
+			l.waiting = append(l.waiting, pending{sequence: sequence, record: gap(fmt.Sprintf(
 				"up to %d records are missing here: the leader failed while the blob store was not writable", sequence-last))})
 		}
 	}
 	for _, record := range backlog.GetRecords() {
 		gapUpTo(record.Number - 1)
-		t.waiting, last = append(t.waiting, pending{record: record, sequence: record.Number}), record.Number
+		l.waiting, last = append(l.waiting, pending{record: record, sequence: record.Number}), record.Number
 	}
-	if gapUpTo(backlog.GetLast()); len(t.waiting) > 0 {
-		signal(t.wakeWriter)
+	if gapUpTo(backlog.GetLast()); len(l.waiting) > 0 {
+		signal(l.wakeWriter)
 	}
 }
 
@@ -55,22 +55,22 @@ func gap(problem string) *weirv1.AuditRecord {
 
 // replicateLate commits the records that were not stored in time, until ctx is canceled. It runs separately from the
 // writer, which may be blocked on the store.
-func (t *Trail) replicateLate(ctx context.Context) {
+func (l *Log) replicateLate(ctx context.Context) {
 	for ctx.Err() == nil {
-		update, due := t.unreplicated(time.Now())
+		update, due := l.unreplicated(time.Now())
 		var retry <-chan time.Time
-		added := t.wakeReplicator
+		added := l.wakeReplicator
 		if update == nil && !due.IsZero() {
 			retry, added = time.After(time.Until(due)), nil
 		} else if update != nil {
-			err := t.commit(ctx, update)
+			err := l.commit(ctx, update)
 			if err == nil {
-				t.mu.Lock()
-				t.replicated = update.Last
-				t.mu.Unlock()
+				l.mu.Lock()
+				l.replicated = update.Last
+				l.mu.Unlock()
 				continue
 			}
-			t.logger.Debug("cannot replicate audit records", "error", err)
+			l.logger.Debug("cannot replicate audit records", "error", err)
 			retry, added = time.After(replicateAfter), nil
 		}
 		select {
@@ -83,26 +83,26 @@ func (t *Trail) replicateLate(ctx context.Context) {
 
 // unreplicated returns the backlog update that is due now. If there is none, due is the time of the next one, or zero
 // if nothing is pending.
-func (t *Trail) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	first, _ := slices.BinarySearchFunc(t.waiting, t.replicated+1, func(p pending, sequence uint64) int {
+func (l *Log) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first, _ := slices.BinarySearchFunc(l.waiting, l.replicated+1, func(p pending, sequence uint64) int {
 		return cmp.Compare(p.sequence, sequence)
 	})
-	late := t.waiting[first:min(len(t.waiting), first+maxReplicated)]
-	update = &weirv1.AuditBacklog{Stored: t.stored}
+	late := l.waiting[first:min(len(l.waiting), first+maxReplicated)]
+	update = &weirv1.AuditBacklog{Stored: l.stored}
 	switch {
 	case len(late) > 0:
 		update.Last, due = late[len(late)-1].sequence, late[0].added.Add(replicateAfter)
-	case t.lost > 0 && t.replicated < t.sequence: // For dropped records, only the count is replicated.
-		update.Last, due = t.sequence, t.lostSince.Add(replicateAfter)
+	case l.lost > 0 && l.replicated < l.sequence: // For dropped records, only the count is replicated.
+		update.Last, due = l.sequence, l.lostSince.Add(replicateAfter)
 	default:
 		return nil, time.Time{}
 	}
 	if now.Before(due) {
 		return nil, due
 	}
-	t.offered = max(t.offered, update.Last)
+	l.offered = max(l.offered, update.Last)
 	for _, p := range late {
 		record := proto.CloneOf(p.record)
 		record.Number = p.sequence
@@ -112,30 +112,30 @@ func (t *Trail) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due ti
 }
 
 // release removes stored records from the replicated backlog.
-func (t *Trail) release(ctx context.Context) error {
-	t.mu.Lock()
-	stored, needed := t.stored, min(t.stored, max(t.offered, t.replicated)) > t.released
-	t.mu.Unlock()
+func (l *Log) release(ctx context.Context) error {
+	l.mu.Lock()
+	stored, needed := l.stored, min(l.stored, max(l.offered, l.replicated)) > l.released
+	l.mu.Unlock()
 	if !needed {
 		return nil
 	}
-	if err := t.commit(ctx, &weirv1.AuditBacklog{Stored: stored}); err != nil {
+	if err := l.commit(ctx, &weirv1.AuditBacklog{Stored: stored}); err != nil {
 		return err
 	}
-	t.released = stored
+	l.released = stored
 	return nil
 }
 
 // dropStored forgets the pending records that a batch in the store contains: another leader had them too, or the
 // response to an earlier write was lost.
-func (t *Trail) dropStored(batch []stored) {
+func (l *Log) dropStored(batch []stored) {
 	counts := make(map[string]int, len(batch))
 	for _, found := range batch {
 		counts[identity(found.record)]++
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.waiting = slices.DeleteFunc(t.waiting, func(p pending) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting = slices.DeleteFunc(l.waiting, func(p pending) bool {
 		if len(counts) == 0 {
 			return false
 		}
@@ -148,7 +148,7 @@ func (t *Trail) dropStored(batch []stored) {
 		}
 		return true
 	})
-	t.updateStored()
+	l.updateStored()
 }
 
 // identity returns a deduplication key: the record without its position in the chain. Nanosecond timestamps keep

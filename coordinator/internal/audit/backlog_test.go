@@ -28,7 +28,7 @@ type replicated struct {
 // leader has its own connections to the store and to the log, which hang or fail when they are cut.
 type leader struct {
 	blob.Store
-	*audit.Trail
+	*audit.Log
 	noStore, noLog atomic.Bool
 }
 
@@ -53,7 +53,7 @@ func (r *replicated) elect(t *testing.T) *leader {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.Trail = audit.New(l, r.machine.AuditMark(), func(_ context.Context, end *weirv1.AuditMark) error {
+	l.Log = audit.New(l, r.machine.AuditMark(), func(_ context.Context, end *weirv1.AuditMark) error {
 		change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: end}}
 		return commit(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
 	}, slog.New(slog.DiscardHandler))
@@ -77,18 +77,18 @@ func TestBacklogIsStoredOnce(t *testing.T) {
 				r := &replicated{store: newCluster(t).store, machine: state.New()}
 				old := r.elect(t)
 				old.noStore.Store(true)
-				addRecords(old.Trail, "a", "b")
+				addRecords(old.Log, "a", "b")
 				time.Sleep(time.Second)
 				synctest.Wait()
 				old.noLog.Store(true)
 				old.noStore.Store(!test.before)
 				time.Sleep(time.Minute)
 				next := r.elect(t)
-				addRecords(next.Trail, "c")
+				addRecords(next.Log, "c")
 				time.Sleep(time.Minute)
 				old.noStore.Store(!test.before && !test.after)
 				time.Sleep(time.Minute)
-				if got, damage := read(t, r.elect(t).Trail); !slices.Equal(got, []string{"c", "b", "a"}) || damage != "" {
+				if got, damage := read(t, r.elect(t).Log); !slices.Equal(got, []string{"c", "b", "a"}) || damage != "" {
 					t.Errorf("read %v, damage %q", got, damage)
 				}
 				r.mu.Lock()
@@ -107,7 +107,7 @@ func TestBacklogOverflowShowsAsAGap(t *testing.T) {
 		old := r.elect(t)
 		old.noStore.Store(true)
 		for i := range 10_005 {
-			addRecords(old.Trail, fmt.Sprint(i))
+			addRecords(old.Log, fmt.Sprint(i))
 		}
 		time.Sleep(2 * time.Second)
 		old.noLog.Store(true)

@@ -16,22 +16,22 @@ const readAhead = 32
 
 // Read calls f for each record, newest first, until f returns false. damage describes the first break in the hash chain
 // among the records read, and is empty if there is none.
-func (t *Trail) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool)) (damage string, err error) {
-	if err := t.Write(ctx); err != nil {
+func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool)) (damage string, err error) {
+	if err := l.Write(ctx); err != nil {
 		return "", err
 	}
-	if err := t.lock(ctx); err != nil {
+	if err := l.lock(ctx); err != nil {
 		return "", err
 	}
-	err = t.findEnd(ctx)
-	end := t.end
-	t.unlock()
+	err = l.findEnd(ctx)
+	end := l.end
+	l.unlock()
 	if err != nil {
 		return "", err
 	}
 	next, above := end.Digest, end.Record+1 // expected digest of the next record, and number of its successor
 	for top := end.Batch; top > 0; top -= min(top, readAhead) {
-		for i, part := range t.readMany(ctx, top) {
+		for i, part := range l.readMany(ctx, top) {
 			batch := top - uint64(i)
 			if errors.Is(part.err, blob.ErrNotFound) {
 				if damage == "" {
@@ -66,19 +66,19 @@ type batchResult struct {
 }
 
 // readMany reads up to readAhead batches, from top downward.
-func (t *Trail) readMany(ctx context.Context, top uint64) []batchResult {
+func (l *Log) readMany(ctx context.Context, top uint64) []batchResult {
 	batches := make([]uint64, min(top, readAhead))
 	for i := range batches {
 		batches[i] = top - uint64(i)
 	}
-	return t.readBatches(ctx, batches)
+	return l.readBatches(ctx, batches)
 }
 
-func (t *Trail) readBatches(ctx context.Context, batches []uint64) []batchResult {
+func (l *Log) readBatches(ctx context.Context, batches []uint64) []batchResult {
 	parts := make([]batchResult, len(batches))
 	var reading sync.WaitGroup
 	for i, batch := range batches {
-		reading.Go(func() { parts[i].records, _, parts[i].err = t.read(ctx, batch) })
+		reading.Go(func() { parts[i].records, _, parts[i].err = l.read(ctx, batch) })
 	}
 	reading.Wait()
 	return parts
@@ -88,7 +88,7 @@ func (t *Trail) readBatches(ctx context.Context, batches []uint64) []batchResult
 type Query struct {
 	*weirv1.ReadAuditRequest
 	// Visible reports whether the caller may see a record.
-	Sees func(*weirv1.AuditRecord) bool
+	Visible func(*weirv1.AuditRecord) bool
 }
 
 const (
@@ -97,13 +97,13 @@ const (
 )
 
 // Find returns the records that match a query, newest first.
-func (t *Trail) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, error) {
+func (l *Log) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, error) {
 	limit := min(int(q.GetLimit()), maxLimit)
 	if limit == 0 {
 		limit = defaultLimit
 	}
 	response := new(weirv1.ReadAuditResponse)
-	damage, err := t.Read(ctx, func(record *weirv1.AuditRecord) bool {
+	damage, err := l.Read(ctx, func(record *weirv1.AuditRecord) bool {
 		at := record.GetTime().AsTime()
 		if q.Since != nil && at.Before(q.Since.AsTime().Add(-time.Minute)) { // Allow for clock skew between leaders.
 			return false
@@ -121,5 +121,5 @@ func (q Query) matches(record *weirv1.AuditRecord) bool {
 	at := record.GetTime().AsTime()
 	return (q.Since == nil || !at.Before(q.Since.AsTime())) && (q.Until == nil || at.Before(q.Until.AsTime())) &&
 		(q.Person == "" || q.Person == record.Person) && (!q.Refused || record.Problem != "") &&
-		(q.Before == 0 || record.Number < q.Before) && q.Sees(record)
+		(q.Before == 0 || record.Number < q.Before) && q.Visible(record)
 }

@@ -26,9 +26,9 @@ func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv
 			batches = append(batches, batch)
 		}
 	}
-	t := &Trail{store: store}
+	l := &Log{store: store}
 	for group := range slices.Chunk(batches, readAhead) {
-		for i, part := range t.readBatches(ctx, group) {
+		for i, part := range l.readBatches(ctx, group) {
 			if group[i] != after+1 {
 				problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))
 			}

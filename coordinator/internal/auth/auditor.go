@@ -30,7 +30,7 @@ import (
 
 // Auditor records mutating and denied calls in the audit log.
 type Auditor struct {
-	*audit.Trail
+	*audit.Log
 	term *leader.Term
 
 	mu sync.Mutex // guards lastRefused
@@ -58,7 +58,7 @@ func NewAuditor(t *leader.Term) *Auditor {
 	}
 	auditor := &Auditor{term: t, lastRefused: make(map[string]time.Time)}
 	if t.Blobs().Store != nil { // nil in some tests
-		auditor.Trail = audit.New(t.Blobs(), end, mark, t.Logger())
+		auditor.Log = audit.New(t.Blobs(), end, mark, t.Logger())
 		auditor.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
 			if !t.Has(state.RuleLogArchive) {
 				return errors.New("not all coordinators are upgraded")
@@ -70,9 +70,9 @@ func NewAuditor(t *leader.Term) *Auditor {
 	return auditor
 }
 
-func (t *Auditor) recordOf(ctx context.Context, id Identity, user, method string, err error) *weirv1.AuditRecord {
+func (a *Auditor) recordOf(ctx context.Context, id Identity, user, method string, err error) *weirv1.AuditRecord {
 	record := &weirv1.AuditRecord{
-		Time: timestamppb.Now(), Person: user, Token: id.Token, Team: Truncate(id.Caller.Team), Address: originOf(ctx, t.term), Action: path.Base(method),
+		Time: timestamppb.Now(), Person: user, Token: id.Token, Team: Truncate(id.Caller.Team), Address: originOf(ctx, a.term), Action: path.Base(method),
 	}
 	if err != nil {
 		record.Problem = Truncate(status.Convert(err).Message())
@@ -81,64 +81,64 @@ func (t *Auditor) recordOf(ctx context.Context, id Identity, user, method string
 }
 
 // Run writes records to the blob store until ctx is canceled.
-func (t *Auditor) Run(ctx context.Context) {
-	if t.Trail != nil {
-		t.Trail.Run(ctx)
+func (a *Auditor) Run(ctx context.Context) {
+	if a.Log != nil {
+		a.Log.Run(ctx)
 	}
 }
 
 // RecordCall records an admitted call and its result. After a revocation, it waits for the record to be stored (LA4).
-func (t *Auditor) RecordCall(ctx context.Context, method string, request, response any, err error) {
+func (a *Auditor) RecordCall(ctx context.Context, method string, request, response any, err error) {
 	id := CallOf(ctx)
-	if t.Trail == nil || status.Code(err) == codes.Unavailable { // The client retries at the next leader.
+	if a.Log == nil || status.Code(err) == codes.Unavailable { // The client retries at the next leader.
 		return
 	}
 	if admit, ok := request.(*weirv1.AdmitTerminalRequest); ok && admit.GetAsk() {
 		return // This is only a lookup.
 	}
-	record := t.recordOf(ctx, id.Identity, id.User, method, err)
+	record := a.recordOf(ctx, id.Identity, id.User, method, err)
 	record.Subject = subjectOf(request, response)
-	t.Add(record)
+	a.Add(record)
 	if err == nil && reconcile.IsRevocation(record.Action) {
-		t.persist(ctx, id.Term)
+		a.persist(ctx, id.Term)
 	}
 }
 
 // persist waits until the store has the audit log and the Raft log so far, so that no restore undoes a revocation
 // that was acknowledged. A revocation must work without the store too, so this gives up after ArchiveTimeout.
-func (t *Auditor) persist(ctx context.Context, term *leader.Term) {
+func (a *Auditor) persist(ctx context.Context, term *leader.Term) {
 	limit := leader.ArchiveTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if err := errors.Join(t.Write(ctx), term.LogArchive().Flush(ctx)); err != nil {
+	if err := errors.Join(a.Write(ctx), term.LogArchive().Flush(ctx)); err != nil {
 		term.Logger().Warn("a revocation is not in the blob store yet; a restore would undo it", "error", err)
 	}
 }
 
 // RecordRefusal records a denied call, unless it repeats a recent one.
-func (t *Auditor) RecordRefusal(ctx context.Context, id Identity, method string, request any, err error) {
-	if t.Trail == nil {
+func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string, request any, err error) {
+	if a.Log == nil {
 		return
 	}
-	record := t.recordOf(ctx, id, id.Caller.Name, method, err)
+	record := a.recordOf(ctx, id, id.Caller.Name, method, err)
 	if record.Person == "" && id.Role != "" {
 		record.Person = string(id.Role)
 	}
 	record.Subject = subjectOf(request, nil)
 	key, now := strings.Join([]string{record.Person, record.Token, record.Address, record.Action}, " "), time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if now.Sub(t.lastRefused[key]) < refusalInterval {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if now.Sub(a.lastRefused[key]) < refusalInterval {
 		return
 	}
-	if len(t.lastRefused) >= maxRefusals {
-		clear(t.lastRefused)
+	if len(a.lastRefused) >= maxRefusals {
+		clear(a.lastRefused)
 	}
-	t.lastRefused[key] = now
-	t.Add(record)
+	a.lastRefused[key] = now
+	a.Add(record)
 }
 
 // subjectFields is the allowlist of request fields that identify the target of a call. Other fields may contain specs,

@@ -100,15 +100,15 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 		return Identity{Role: RoleUser, Caller: caller, Token: parsed.ID}, ok
 	}
 	for _, secret := range a.ring.Accepted() {
-		if id, ok := keyring.ParseBrowserToken(secret, token, now); ok {
-			who := Identity{Role: RoleUser, Token: id}
+		if tokenID, ok := keyring.ParseBrowserToken(secret, token, now); ok {
+			id := Identity{Role: RoleUser, Token: tokenID}
 			a.store.View(func(m *state.Machine) {
-				found := m.Token(id, now)
+				found := m.Token(tokenID, now)
 				if ok = found != nil; ok {
-					who.Caller = m.Bearer(found)
+					id.Caller = m.Bearer(found)
 				}
 			})
-			return who, ok
+			return id, ok
 		}
 	}
 	return Identity{}, false

@@ -74,7 +74,7 @@ func requestedTeam(ctx context.Context) string {
 
 // CallerTeam returns the team that owns the resources that the caller creates.
 func CallerTeam(ctx context.Context) string {
-	if team, given := ctx.Value(teamKey{}).(string); given {
+	if team, ok := ctx.Value(teamKey{}).(string); ok {
 		return cmp.Or(team, rbac.DefaultTeam)
 	}
 	return cmp.Or(CallOf(ctx).Caller.Team, rbac.DefaultTeam)
@@ -99,20 +99,20 @@ type forwardingConn struct {
 
 type addressKey struct{}
 
-func (p forwardingConn) withOrigin(ctx context.Context) context.Context {
+func (c forwardingConn) withOrigin(ctx context.Context) context.Context {
 	address, ok := ctx.Value(addressKey{}).(string)
 	if !ok {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, originKey, address+" "+keyring.Derive(p.secret, "origin:"+address))
+	return metadata.AppendToOutgoingContext(ctx, originKey, address+" "+keyring.Derive(c.secret, "origin:"+address))
 }
 
-func (p forwardingConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	return p.ClientConnInterface.Invoke(p.withOrigin(ctx), method, request, response, options...)
+func (c forwardingConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	return c.ClientConnInterface.Invoke(c.withOrigin(ctx), method, request, response, options...)
 }
 
-func (p forwardingConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return p.ClientConnInterface.NewStream(p.withOrigin(ctx), desc, method, options...)
+func (c forwardingConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.ClientConnInterface.NewStream(c.withOrigin(ctx), desc, method, options...)
 }
 
 // originOf returns the client's host: the forwarded origin if its signature is valid, and otherwise the peer address.

@@ -238,21 +238,21 @@ const (
 	minLatencySamples = 10
 )
 
-func (p *writeLatencies) add(took time.Duration) {
-	if len(p.recent) < maxLatencySamples {
-		p.recent = append(p.recent, took)
+func (w *writeLatencies) add(took time.Duration) {
+	if len(w.recent) < maxLatencySamples {
+		w.recent = append(w.recent, took)
 		return
 	}
-	p.recent[p.next] = took
-	p.next = (p.next + 1) % maxLatencySamples
+	w.recent[w.next] = took
+	w.next = (w.next + 1) % maxLatencySamples
 }
 
 // timeout returns how long the next write may take. floor is the profile's timeout.
-func (p *writeLatencies) timeout(floor time.Duration) time.Duration {
-	if len(p.recent) < minLatencySamples {
+func (w *writeLatencies) timeout(floor time.Duration) time.Duration {
+	if len(w.recent) < minLatencySamples {
 		return timeoutFactor * floor
 	}
-	sorted := slices.Sorted(slices.Values(p.recent))
+	sorted := slices.Sorted(slices.Values(w.recent))
 	return max(floor, timeoutFactor*sorted[(len(sorted)-1)*99/100])
 }
 

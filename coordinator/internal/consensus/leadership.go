@@ -182,14 +182,14 @@ func (l *Leadership) Unreachable() map[string]bool {
 	return maps.Clone(l.peers.unreachable)
 }
 
-func (c *peerHealth) set(id raft.ServerID, unreachable bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.unreachable[string(id)] = unreachable
+func (h *peerHealth) set(id raft.ServerID, unreachable bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unreachable[string(id)] = unreachable
 }
 
 // watch observes the heartbeat results of r until ctx is canceled.
-func (c *peerHealth) watch(ctx context.Context, r *raft.Raft) {
+func (h *peerHealth) watch(ctx context.Context, r *raft.Raft) {
 	observations := make(chan raft.Observation, 64) // Raft drops observations when this is full, but repeats failures.
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -205,11 +205,11 @@ func (c *peerHealth) watch(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case o := <-observations:
-			switch seen := o.Data.(type) {
+			switch event := o.Data.(type) {
 			case raft.FailedHeartbeatObservation:
-				c.set(seen.PeerID, true)
+				h.set(event.PeerID, true)
 			case raft.ResumedHeartbeatObservation:
-				c.set(seen.PeerID, false)
+				h.set(event.PeerID, false)
 			}
 		}
 	}

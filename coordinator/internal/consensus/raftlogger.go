@@ -33,19 +33,19 @@ type repeatFilter struct {
 }
 
 // isRepeat reports whether the same message, with the same first attribute, was logged in the last minute.
-func (t *repeatFilter) isRepeat(message string, args []any) bool {
+func (f *repeatFilter) isRepeat(message string, args []any) bool {
 	const window = time.Minute
 	if len(args) > 1 {
 		message += fmt.Sprint(args[1]) // the value of the first attribute
 	}
 	now := time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.last, func(_ string, logged time.Time) bool { return now.Sub(logged) >= window })
-	if _, known := t.last[message]; known {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.last, func(_ string, logged time.Time) bool { return now.Sub(logged) >= window })
+	if _, known := f.last[message]; known {
 		return true
 	}
-	t.last[message] = now
+	f.last[message] = now
 	return false
 }
 

@@ -45,34 +45,34 @@ func newTLSLatch(stable raft.StableStore) *tlsLatch {
 }
 
 // close closes all plaintext connections, rejects new ones, and persists that decision.
-func (s *tlsLatch) close() error {
-	if s.closed.Swap(true) {
+func (l *tlsLatch) close() error {
+	if l.closed.Swap(true) {
 		return nil
 	}
-	s.mu.Lock()
-	for conn := range s.plaintext {
+	l.mu.Lock()
+	for conn := range l.plaintext {
 		_ = conn.Close() // Raft reconnects.
 	}
-	clear(s.plaintext)
-	s.mu.Unlock()
-	return s.stable.Set(sealedKey, []byte{1})
+	clear(l.plaintext)
+	l.mu.Unlock()
+	return l.stable.Set(sealedKey, []byte{1})
 }
 
 // admitPlaintext reports whether plaintext is still allowed. If so, it tracks conn, to close it with the latch.
-func (s *tlsLatch) admitPlaintext(conn net.Conn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed.Load() {
+func (l *tlsLatch) admitPlaintext(conn net.Conn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed.Load() {
 		return false
 	}
-	s.plaintext[conn] = struct{}{}
+	l.plaintext[conn] = struct{}{}
 	return true
 }
 
-func (s *tlsLatch) forget(conn net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.plaintext, conn)
+func (l *tlsLatch) forget(conn net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.plaintext, conn)
 }
 
 // MayHaveOlderPeers reports whether other coordinators may run a release without certificates.

@@ -26,13 +26,13 @@ func newSuspicions() *suspicions {
 }
 
 // with calls use with the tracker of a job.
-func (a *suspicions) with(training string, use func(*linkfail.Tracker)) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.byTraining[training] == nil {
-		a.byTraining[training] = new(linkfail.Tracker)
+func (s *suspicions) with(training string, use func(*linkfail.Tracker)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byTraining[training] == nil {
+		s.byTraining[training] = new(linkfail.Tracker)
 	}
-	use(a.byTraining[training])
+	use(s.byTraining[training])
 }
 
 // ClearSuspicions drops the reports of a job that has made progress.
@@ -41,15 +41,15 @@ func (mon *Monitor) ClearSuspicions(training string) {
 }
 
 // keepOnly drops the trackers of all other jobs.
-func (a *suspicions) keepOnly(trainings map[string]bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	maps.DeleteFunc(a.byTraining, func(id string, _ *linkfail.Tracker) bool { _, kept := trainings[id]; return !kept })
+func (s *suspicions) keepOnly(jobs map[string]bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.byTraining, func(id string, _ *linkfail.Tracker) bool { _, kept := jobs[id]; return !kept })
 }
 
 // penalized is linkfail.Tracker.Penalized.
-func (a *suspicions) penalized(training, task string, now time.Time) (peerNode string, ok bool) {
-	a.with(training, func(links *linkfail.Tracker) { peerNode, ok = links.Penalized(task, now) })
+func (s *suspicions) penalized(training, task string, now time.Time) (peerNode string, ok bool) {
+	s.with(training, func(links *linkfail.Tracker) { peerNode, ok = links.Penalized(task, now) })
 	return peerNode, ok
 }
 

@@ -44,40 +44,40 @@ func newProbeLog() *probeLog {
 }
 
 // recordProbe records that a probe was sent. It does not extend the deadline of an outstanding probe.
-func (r *probeLog) recordProbe(task string, now time.Time) {
-	if r.probed[task].IsZero() {
-		r.probed[task] = now
+func (l *probeLog) recordProbe(task string, now time.Time) {
+	if l.probed[task].IsZero() {
+		l.probed[task] = now
 	}
 }
 
 // recordResponse records a response. Any message from the task counts as one.
-func (r *probeLog) recordResponse(task string, now time.Time) {
-	delete(r.probed, task)
-	r.responded[task] = now
+func (l *probeLog) recordResponse(task string, now time.Time) {
+	delete(l.probed, task)
+	l.responded[task] = now
 }
 
 // forget drops a task whose stream has closed.
-func (r *probeLog) forget(task string) {
-	delete(r.probed, task)
-	delete(r.responded, task)
+func (l *probeLog) forget(task string) {
+	delete(l.probed, task)
+	delete(l.responded, task)
 }
 
 // extendDeadlines extends all outstanding probes by the duration of a leader stall.
-func (r *probeLog) extendDeadlines(pause time.Duration) {
-	for task, at := range r.probed {
-		r.probed[task] = at.Add(pause)
+func (l *probeLog) extendDeadlines(pause time.Duration) {
+	for task, at := range l.probed {
+		l.probed[task] = at.Add(pause)
 	}
 }
 
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
 // usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
 // machine that runs all of them is (L6).
-func (r *probeLog) unresponsive(w state.Watched, stepTime time.Duration, now time.Time) map[string]time.Duration {
+func (l *probeLog) unresponsive(w state.Watched, stepTime time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range w.Tasks {
-		probedAt, open := r.probed[task.ID]
+		probedAt, open := l.probed[task.ID]
 		if !open {
-			othersResponded = othersResponded || !r.responded[task.ID].IsZero()
+			othersResponded = othersResponded || !l.responded[task.ID].IsZero()
 			continue
 		}
 		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, w, stepTime, now) {
@@ -139,82 +139,82 @@ func newProber() *Prober {
 
 // Register adds a task's stream. The caller must send a probe whenever it receives from probes, and call unregister
 // when the stream ends.
-func (r *Prober) Register(task string) (probes chan struct{}, unregister func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (p *Prober) Register(task string) (probes chan struct{}, unregister func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	probes = make(chan struct{}, 1)
-	r.streams[task] = probes
-	r.log.recordResponse(task, time.Now())
+	p.streams[task] = probes
+	p.log.recordResponse(task, time.Now())
 	return probes, func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.streams[task] == probes {
-			delete(r.streams, task)
-			r.log.forget(task)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.streams[task] == probes {
+			delete(p.streams, task)
+			p.log.forget(task)
 		}
 	}
 }
 
 // RecordProbe records that a probe is being sent to a task.
-func (r *Prober) RecordProbe(task string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.log.recordProbe(task, time.Now())
+func (p *Prober) RecordProbe(task string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.log.recordProbe(task, time.Now())
 }
 
 // RecordResponse records that a message from a task has arrived.
-func (r *Prober) RecordResponse(task string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.streams[task] != nil {
-		r.log.recordResponse(task, time.Now())
+func (p *Prober) RecordResponse(task string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streams[task] != nil {
+		p.log.recordResponse(task, time.Now())
 	}
 }
 
 // suspect has a job probed for a short time, even if it is making progress.
-func (r *Prober) suspect(training string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.suspected[training] = time.Now().Add(2 * probeInterval)
+func (p *Prober) suspect(training string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.suspected[training] = time.Now().Add(2 * probeInterval)
 }
 
-func (r *Prober) isSuspected(training string, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return now.Before(r.suspected[training])
+func (p *Prober) isSuspected(training string, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return now.Before(p.suspected[training])
 }
 
 // extendDeadlines extends all outstanding probes by the duration of a leader stall.
-func (r *Prober) extendDeadlines(pause time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.log.extendDeadlines(pause)
+func (p *Prober) extendDeadlines(pause time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.log.extendDeadlines(pause)
 }
 
 // expire drops old entries from suspected.
-func (r *Prober) expire(now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (p *Prober) expire(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	expired := func(_ string, until time.Time) bool { return now.After(until.Add(replaceLateAfter)) }
-	maps.DeleteFunc(r.suspected, expired)
+	maps.DeleteFunc(p.suspected, expired)
 }
 
 // isOverdue reports whether a process has left a probe unanswered for longer than a healthy one does.
-func (r *Prober) isOverdue(task string, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	probedAt, open := r.log.probed[task]
+func (p *Prober) isOverdue(task string, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	probedAt, open := p.log.probed[task]
 	return open && now.Sub(probedAt) >= probeTimeout
 }
 
 // probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
 // that have responded again.
-func (r *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	late = r.log.unresponsive(w, stepTime, now)
+func (p *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	late = p.log.unresponsive(w, stepTime, now)
 	for _, task := range w.Tasks {
-		lastHeard := r.log.responded[task.ID]
+		lastHeard := p.log.responded[task.ID]
 		if !task.LateSince.IsZero() && lastHeard.After(task.LateSince) {
 			recovered = append(recovered, task.ID)
 		}
@@ -222,7 +222,7 @@ func (r *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (
 			continue
 		}
 		select {
-		case r.streams[task.ID] <- struct{}{}:
+		case p.streams[task.ID] <- struct{}{}:
 		default: // A probe is already queued, or the task has no stream.
 		}
 	}
@@ -234,7 +234,7 @@ func (r *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (
 func (mon *Monitor) probeJobs(ctx context.Context) {
 	ticker := time.NewTicker(probeTick)
 	defer ticker.Stop()
-	var trainings map[string]bool
+	var jobs map[string]bool
 	var listed time.Time
 	assigned := make(map[string]jobWatch)
 	for last := time.Now(); ; {
@@ -249,13 +249,13 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 		}
 		last = now
 		if now.Sub(listed) >= listInterval {
-			mon.term.View(func(m *state.Machine) { trainings = m.Trainings() })
+			mon.term.View(func(m *state.Machine) { jobs = m.Trainings() })
 			listed = now
 			mon.prober.expire(now)
-			mon.suspicions.keepOnly(trainings)
+			mon.suspicions.keepOnly(jobs)
 		}
-		known := make(map[string]jobWatch, len(trainings))
-		for training, late := range trainings {
+		known := make(map[string]jobWatch, len(jobs))
+		for training, late := range jobs {
 			job := assigned[training]
 			job.late = job.late || late
 			known[training] = mon.checkJob(ctx, training, job, now)

@@ -387,10 +387,10 @@ func addressesAt(host string, ports []uint32) []string {
 
 // firstUnreachable describes the first probe that failed or returned the wrong nonce. It returns "" if all succeeded.
 func firstUnreachable(addresses []string, results []*weirv1.Knock, nonce uint64) string {
-	for i, knock := range results {
-		if knock.GetProblem() != "" {
-			return fmt.Sprintf("at %s: %s", addresses[i], knock.Problem)
-		} else if knock.GetNumber() != nonce {
+	for i, result := range results {
+		if result.GetProblem() != "" {
+			return fmt.Sprintf("at %s: %s", addresses[i], result.Problem)
+		} else if result.GetNumber() != nonce {
 			return fmt.Sprintf("at %s: a different machine responded", addresses[i])
 		}
 	}
@@ -404,11 +404,11 @@ func (c *call) withFirewallHint(problem string, request *weirv1.EnterRequest) st
 // neighbor selects a node to probe a joining machine, preferably one on a different host than this coordinator. It
 // returns "" if there is none.
 func (c *call) neighbor(except string) (name string) {
-	here, _, _ := net.SplitHostPort(c.Config().Address)
+	leaderHost, _, _ := net.SplitHostPort(c.Config().Address)
 	capable := c.diagnostics.Nodes()
 	c.View(func(m *state.Machine) {
 		for _, node := range m.Nodes() {
-			if node.Name != except && slices.Contains(capable, node.Name) && (name == "" || node.Host != here) {
+			if node.Name != except && slices.Contains(capable, node.Name) && (name == "" || node.Host != leaderHost) {
 				name = node.Name
 			}
 		}

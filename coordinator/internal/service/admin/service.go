@@ -140,8 +140,8 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 	response.TotalNodes = uint32(len(nodes))
 	c.View(func(m *state.Machine) {
 		for _, node := range nodes[:min(limit, len(nodes))] {
-			word, _, _ := strings.Cut(health.NodeState(node, now), " ")
-			response.Nodes = append(response.Nodes, &weirv1.NodeWork{Node: node, State: word, Text: health.Describe(node, now), Work: m.Work(node.Name)})
+			nodeState, _, _ := strings.Cut(health.NodeState(node, now), " ")
+			response.Nodes = append(response.Nodes, &weirv1.NodeWork{Node: node, State: nodeState, Text: health.Describe(node, now), Work: m.Work(node.Name)})
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
@@ -190,19 +190,19 @@ func newCoalescer[K comparable, T any]() *coalescer[K, T] {
 }
 
 // get returns the result for key, and calls compute unless it can reuse one. Callers must not modify the result.
-func (s *coalescer[K, T]) get(ctx context.Context, key K, compute func(now time.Time) (T, error)) (result T, err error) {
+func (c *coalescer[K, T]) get(ctx context.Context, key K, compute func(now time.Time) (T, error)) (result T, err error) {
 	arrived := time.Now()
-	unlock, err := s.mu.Lock(ctx)
+	unlock, err := c.mu.Lock(ctx)
 	if err != nil {
 		return result, err
 	}
 	defer unlock()
-	if s.key == key && s.started.After(arrived) {
-		return s.result, nil
+	if c.key == key && c.started.After(arrived) {
+		return c.result, nil
 	}
 	started := time.Now()
 	if result, err = compute(started); err == nil {
-		s.started, s.key, s.result = started, key, result
+		c.started, c.key, c.result = started, key, result
 	}
 	return result, err
 }

@@ -198,7 +198,7 @@ func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (su
 // ReadAudit returns audit records. Cluster admins see all of them, and team admins those of their teams.
 func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
 	identity := auth.CallOf(ctx)
-	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Sees: func(record *weirv1.AuditRecord) bool {
+	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Visible: func(record *weirv1.AuditRecord) bool {
 		return identity.Caller.Governs(rbac.Admin) || record.Team != "" && identity.Caller.May(rbac.Admin, record.Team)
 	}})
 }
@@ -307,43 +307,43 @@ func newTerminalCode() string {
 	return string(code)
 }
 
-func (l *terminals) open(host string, now time.Time) (code string, opened terminal) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (t *terminals) open(host string, now time.Time) (code string, opened terminal) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	opened = terminal{host: host, key: rand.Text(), until: now.Add(terminalTTL)}
-	for code == "" || l.byCode[code] != nil {
+	for code == "" || t.byCode[code] != nil {
 		code = newTerminalCode()
 	}
-	l.byCode[code] = &opened
-	l.order = append(l.order, code)
-	for len(l.order) > maxLogins || !now.Before(l.lookup(l.order[0]).until) {
-		delete(l.byCode, l.order[0])
-		l.order = l.order[1:]
+	t.byCode[code] = &opened
+	t.order = append(t.order, code)
+	for len(t.order) > maxLogins || !now.Before(t.lookup(t.order[0]).until) {
+		delete(t.byCode, t.order[0])
+		t.order = t.order[1:]
 	}
 	return code, opened
 }
 
 // lookup returns the login with a code, or an expired zero value if there is none. The caller holds mu.
-func (l *terminals) lookup(code string) *terminal {
-	if found := l.byCode[code]; found != nil {
+func (t *terminals) lookup(code string) *terminal {
+	if found := t.byCode[code]; found != nil {
 		return found
 	}
 	return new(terminal)
 }
 
 // find returns the host of an unconfirmed login.
-func (l *terminals) find(code string, now time.Time) (host string, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	found := l.lookup(code)
+func (t *terminals) find(code string, now time.Time) (host string, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	found := t.lookup(code)
 	return found.host, now.Before(found.until) && found.token == ""
 }
 
 // admit confirms a login by storing its token. It returns false if the login has expired or is already confirmed.
-func (l *terminals) admit(code, token string, now time.Time) (ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	found := l.lookup(code)
+func (t *terminals) admit(code, token string, now time.Time) (ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	found := t.lookup(code)
 	if !now.Before(found.until) || found.token != "" {
 		return false
 	}
@@ -353,13 +353,13 @@ func (l *terminals) admit(code, token string, now time.Time) (ok bool) {
 
 // poll returns the token of the login with this key, at most once, or "" if it is not confirmed yet. ok is false if the
 // login is unknown or expired.
-func (l *terminals) poll(key string, now time.Time) (token string, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for code, found := range l.byCode {
+func (t *terminals) poll(key string, now time.Time) (token string, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for code, found := range t.byCode {
 		if found.key == key && now.Before(found.until) {
 			if found.token != "" {
-				delete(l.byCode, code)
+				delete(t.byCode, code)
 			}
 			return found.token, true
 		}

@@ -372,7 +372,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 		}
 	}
 	search := audit.NewScheduleSearch(ambiguous)
-	if len(ambiguous) > 0 && c.auditor.Trail != nil {
+	if len(ambiguous) > 0 && c.auditor.Log != nil {
 		if _, err := c.auditor.Read(ctx, search.Visit); err != nil {
 			return fmt.Errorf("read the audit log: %w", err)
 		}
