@@ -21,13 +21,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// leader knows one code.
-type leader struct {
+// fakeLeader accepts one login code, once.
+type fakeLeader struct {
 	grpc.ClientConnInterface
 	code string
 }
 
-func (l *leader) Invoke(ctx context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
+func (l *fakeLeader) Invoke(ctx context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
 	if _, ok := args.(*weirv1.GetCallerRequest); ok {
 		if sent, _ := metadata.FromOutgoingContext(ctx); sent.Get(control.AuthorizationKey)[0] != "Bearer as k3j2h1g4" {
 			return status.Error(codes.Unauthenticated, "this token does not count")
@@ -44,8 +44,8 @@ func (l *leader) Invoke(ctx context.Context, _ string, args, reply any, _ ...grp
 
 const script = "assets/index-1a2b.js"
 
-// open returns the console of a cluster. The interface behind it answers with who asks.
-func open(code string) http.Handler {
+// newTestConsole returns a console in front of an API that responds with the caller's name.
+func newTestConsole(code string) http.Handler {
 	files := fstest.MapFS{
 		"index.html": {Data: []byte("<!doctype html><title>Weir</title>")}, "icon.svg": {Data: []byte("<svg/>")},
 		script: {Data: []byte(strings.Repeat("const a = 1\n", 1000))},
@@ -58,7 +58,7 @@ func open(code string) http.Handler {
 		_, _ = io.WriteString(w, "api for "+r.Header.Get(httpapi.UserHeader))
 	})
 	return New(Config{
-		Files: files, Token: "secret", Leader: &leader{code: code}, Secure: func(*http.Request) bool { return false },
+		Files: files, Token: "secret", Leader: &fakeLeader{code: code}, Secure: func(*http.Request) bool { return false },
 		Bearer: func(token string, _ time.Time) string { return "as " + token },
 	}, api)
 }
@@ -90,20 +90,20 @@ func textOf(t *testing.T, r *http.Response) string {
 	return string(content)
 }
 
-func TestACodeBecomesACookie(t *testing.T) {
-	h := open("once")
+func TestLoginCodeSetsSessionCookie(t *testing.T) {
+	h := newTestConsole("once")
 	in := send(h, "GET", "/login?code=once&to=/runs/7?tab=log%23L120", "")
 	if in.StatusCode != http.StatusSeeOther || in.Header.Get("Location") != "/runs/7?tab=log#L120" || len(in.Cookies()) != 1 {
 		t.Fatalf("%s, to %q", in.Status, in.Header.Get("Location"))
 	}
 	cookie := in.Cookies()[0]
 	if !cookie.HttpOnly || cookie.SameSite != http.SameSiteStrictMode {
-		t.Errorf("scripts or other pages get %v", cookie)
+		t.Errorf("cookie is not HttpOnly and SameSite=Strict: %v", cookie)
 	}
 	session := cookie.Name + "=" + cookie.Value
-	for name, other := range map[string]http.Handler{"the same coordinator": h, "another one, or the same after a restart": open("")} {
+	for name, other := range map[string]http.Handler{"the same coordinator": h, "another one, or the same after a restart": newTestConsole("")} {
 		if text := textOf(t, send(other, "GET", "/api/v1/runs", "", "Cookie", session)); text != "api for ada" {
-			t.Errorf("%s answers %q", name, text)
+			t.Errorf("%s: got %q", name, text)
 		}
 	}
 
@@ -115,29 +115,29 @@ func TestACodeBecomesACookie(t *testing.T) {
 	}
 	out := send(h, "POST", "/logout", "", "Cookie", session, "Origin", "http://"+host)
 	if left := out.Cookies(); len(left) != 1 || left[0].Name != cookie.Name || left[0].MaxAge >= 0 {
-		t.Errorf("after the end of the session the browser has %v", left)
+		t.Errorf("cookies after logout: %v", left)
 	}
 }
 
-func TestALoginDoesNotSendBackWhoeverHasLostTheirToken(t *testing.T) {
-	h, until := open(""), time.Now().Add(time.Hour)
-	come := func(token string) *http.Response {
-		cookie := newSeal("secret").cookie(session{"anna", until, token}, time.Now())
+func TestRevokedSessionDoesNotRedirect(t *testing.T) {
+	h, until := newTestConsole(""), time.Now().Add(time.Hour)
+	login := func(token string) *http.Response {
+		cookie := newSigner("secret").cookie(session{"anna", until, token}, time.Now())
 		return send(h, "GET", "/login?to=/runs", "", "Cookie", cookie.Name+"="+cookie.Value)
 	}
-	if answer := come("k3j2h1g4"); answer.StatusCode != http.StatusSeeOther {
-		t.Errorf("with a token that counts: %s", answer.Status)
+	if response := login("k3j2h1g4"); response.StatusCode != http.StatusSeeOther {
+		t.Errorf("with a valid token: %s", response.Status)
 	}
-	answer := come("removed1")
-	if text := textOf(t, answer); answer.StatusCode != http.StatusOK || !strings.Contains(text, "you were logged out") {
-		t.Errorf("without one: %s, %s", answer.Status, text)
+	response := login("removed1")
+	if text := textOf(t, response); response.StatusCode != http.StatusOK || !strings.Contains(text, "you were logged out") {
+		t.Errorf("with a revoked token: %s, %s", response.Status, text)
 	}
-	if left := answer.Cookies(); len(left) != 1 || left[0].MaxAge >= 0 {
-		t.Errorf("the browser keeps %v", left)
+	if left := response.Cookies(); len(left) != 1 || left[0].MaxAge >= 0 {
+		t.Errorf("cookie was not deleted: %v", left)
 	}
 }
 
-func TestWhatPeoplePaste(t *testing.T) {
+func TestLoginFormInputs(t *testing.T) {
 	for name, c := range map[string]struct{ text, user, want string }{
 		"a code":             {" once\n", "", "api for ada"},
 		"the whole address":  {"http://" + host + "/login?code=once", "", "api for ada"},
@@ -146,12 +146,12 @@ func TestWhatPeoplePaste(t *testing.T) {
 		"nothing":            {"", "", ""},
 		"a script as a name": {"secret", "<script>", "api for <script>"},
 	} {
-		h := open("once")
+		h := newTestConsole("once")
 		form := url.Values{"code": {c.text}, "user": {c.user}}.Encode()
 		in := send(h, "POST", "/login", form, "Origin", "http://"+host)
 		if c.want == "" {
 			if len(in.Cookies()) != 0 {
-				t.Errorf("%s lets somebody in", name)
+				t.Errorf("%s: login succeeded", name)
 			}
 			continue
 		}
@@ -165,27 +165,27 @@ func TestWhatPeoplePaste(t *testing.T) {
 	}
 }
 
-func TestOnlyPagesOfTheConsoleUseItsCookie(t *testing.T) {
-	h, seal := open(""), newSeal("secret")
-	session := seal.name() + "=" + seal.write(session{user: "ada", until: time.Now().Add(time.Hour)})
+func TestCookieRequiresSameOrigin(t *testing.T) {
+	h, seal := newTestConsole(""), newSigner("secret")
+	session := seal.name() + "=" + seal.encode(session{user: "ada", until: time.Now().Add(time.Hour)})
 	const own = "http://" + host
 	for name, c := range map[string]struct {
 		method, target string
 		header         []string
 		code           int
 	}{
-		"the console asks":                      {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-origin"}, 200},
-		"somebody types the address":            {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "none"}, 200},
-		"a page at another port asks":           {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-site"}, 403},
-		"the console acts":                      {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-origin"}, 200},
-		"a browser without fetch metadata":      {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own}, 200},
-		"a page at another port acts":           {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-site"}, 403},
-		"a request without an origin acts":      {"POST", "/api/v1/runs/7/cancel", nil, 403},
-		"a form elsewhere logs in":              {"POST", "/login", []string{"Origin", "http://127.0.0.1:3000"}, 403},
-		"a form elsewhere logs out":             {"POST", "/logout", nil, 403},
-		"a program with its own token":          {"POST", "/api/v1/runs/7/cancel", []string{httpapi.Authorization, "Bearer secret"}, 200},
-		"a program with a wrong token":          {"GET", "/api/v1/runs", []string{httpapi.Authorization, "Bearer guess"}, 401},
-		"a page that gave us a name of its own": {"GET", "/", []string{"Host", "evil.example:7070"}, 421},
+		"same-origin GET":                  {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-origin"}, 200},
+		"direct navigation":                {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "none"}, 200},
+		"GET from another port":            {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-site"}, 403},
+		"same-origin POST":                 {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-origin"}, 200},
+		"a browser without fetch metadata": {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own}, 200},
+		"POST from another port":           {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-site"}, 403},
+		"POST without Origin":              {"POST", "/api/v1/runs/7/cancel", nil, 403},
+		"cross-origin login":               {"POST", "/login", []string{"Origin", "http://127.0.0.1:3000"}, 403},
+		"cross-origin logout":              {"POST", "/logout", nil, 403},
+		"a program with its own token":     {"POST", "/api/v1/runs/7/cancel", []string{httpapi.Authorization, "Bearer secret"}, 200},
+		"a program with a wrong token":     {"GET", "/api/v1/runs", []string{httpapi.Authorization, "Bearer guess"}, 401},
+		"DNS rebinding":                    {"GET", "/", []string{"Host", "evil.example:7070"}, 421},
 	} {
 		if got := send(h, c.method, c.target, "", append(c.header, "Cookie", session)...); got.StatusCode != c.code {
 			t.Errorf("%s: %s, want %d", name, got.Status, c.code)
@@ -196,40 +196,40 @@ func TestOnlyPagesOfTheConsoleUseItsCookie(t *testing.T) {
 	}
 }
 
-func TestForgedAndOldSessions(t *testing.T) {
+func TestForgedAndExpiredSessionsAreRejected(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	seal := newSeal("secret")
-	good := seal.write(session{user: "ada.1", until: now.Add(time.Hour)})
-	if who, ok := seal.read(good, now); !ok || who.user != "ada.1" {
-		t.Fatalf("%q is of %v, %v", good, who, ok)
+	seal := newSigner("secret")
+	good := seal.encode(session{user: "ada.1", until: now.Add(time.Hour)})
+	if sess, ok := seal.decode(good, now); !ok || sess.user != "ada.1" {
+		t.Fatalf("decode(%q) = %v, %v", good, sess, ok)
 	}
 	user, rest, _ := strings.Cut(good, ".")
 	for name, value := range map[string]string{
-		"another cluster's": newSeal("other").write(session{user: "ada", until: now.Add(time.Hour)}), "one that is over": seal.write(session{user: "ada", until: now}),
+		"another cluster's": newSigner("other").encode(session{user: "ada", until: now.Add(time.Hour)}), "one that is over": seal.encode(session{user: "ada", until: now}),
 		"another user": user + "x." + rest, "empty": "", "no signature": user, "dots": "..", "longer": strings.Replace(good, ".1", ".9", 1),
 	} {
-		if who, ok := seal.read(value, now); ok {
-			t.Errorf("%s opens for %v", name, who)
+		if sess, ok := seal.decode(value, now); ok {
+			t.Errorf("%s: accepted as %v", name, sess)
 		}
 	}
-	if seal.name() == newSeal("other").name() {
+	if seal.name() == newSigner("other").name() {
 		t.Error("two clusters on one host overwrite each other's cookies")
 	}
 }
 
-func TestWhereALoginLeads(t *testing.T) {
+func TestSafeRedirect(t *testing.T) {
 	for to, want := range map[string]string{
 		"/runs?filter=a%20b": "/runs?filter=a%20b", "/compare?runs=7,8#x": "/compare?runs=7,8#x", "": "/", "runs": "/", "//evil.example": "/",
 		"/\\evil.example": "/", "https://evil.example/": "/", "javascript:alert(1)": "/", "/\t/evil.example": "/", "/%zz": "/",
 	} {
-		if got := ownPath(to); got != want {
-			t.Errorf("%q leads to %q, want %q", to, got, want)
+		if got := safeRedirect(to); got != want {
+			t.Errorf("safeRedirect(%q) = %q, want %q", to, got, want)
 		}
 	}
 }
 
 func TestFiles(t *testing.T) {
-	h := open("")
+	h := newTestConsole("")
 	for target, want := range map[string]struct {
 		code         int
 		kind, caches string
@@ -250,7 +250,7 @@ func TestFiles(t *testing.T) {
 			t.Errorf("%s: %s %v", target, got.Status, got.Header)
 		}
 		if policy := got.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "script-src 'self';") || !strings.Contains(policy, "frame-ancestors 'none'") {
-			t.Errorf("%s may do too much: %q", target, policy)
+			t.Errorf("%s: policy is too permissive: %q", target, policy)
 		}
 	}
 
@@ -265,6 +265,6 @@ func TestFiles(t *testing.T) {
 	}
 	tag := packed.Header.Get("ETag")
 	if again := send(h, "GET", "/"+script, "", "If-None-Match", tag); again.StatusCode != http.StatusNotModified {
-		t.Errorf("a file that the browser has: %s", again.Status)
+		t.Errorf("conditional request: %s", again.Status)
 	}
 }

@@ -17,43 +17,43 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// assets is the folder of files whose names follow from their content.
+// assets is the directory of the files with content-hashed names.
 const assets = "assets/"
 
-// index is the page that all addresses of the console share.
+// index is the single page that serves all console routes.
 const index = "index.html"
 
-// files serves a built console. Each file is compressed once, when the first browser asks for it.
-type files struct {
-	from fs.FS
+// fileServer serves the built console. Each file is compressed and cached on its first request.
+type fileServer struct {
+	fsys fs.FS
 
-	mu    sync.Mutex // guards known
-	known map[string]*file
+	mu    sync.Mutex // guards cache
+	cache map[string]*file
 }
 
-// file is a file as it is sent.
+// file is a cached response.
 type file struct {
-	changed  time.Time // zero for what is part of the program
-	bytes    int64
-	kind     string
-	tag      string
-	plain    []byte
-	squeezed []byte // nil if that gains nothing
+	modTime     time.Time // zero for embedded files
+	size        int64
+	contentType string
+	etag        string
+	plain       []byte
+	gzipped     []byte // nil if compression saves less than 10%
 }
 
-// name returns the file that answers a path: pages have no files of their own.
-func (f *files) name(urlPath string) string {
+// name returns the file for a URL path, and falls back to index for client-side routes.
+func (f *fileServer) name(urlPath string) string {
 	name := strings.TrimPrefix(path.Clean("/"+urlPath), "/")
 	if strings.HasPrefix(name, assets) {
 		return name
 	}
-	if info, err := fs.Stat(f.from, name); err == nil && info.Mode().IsRegular() {
+	if info, err := fs.Stat(f.fsys, name); err == nil && info.Mode().IsRegular() {
 		return name
 	}
 	return index
 }
 
-func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *fileServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := f.name(r.URL.Path)
 	found, err := f.open(name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
@@ -65,31 +65,31 @@ func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	header := w.Header()
-	header.Set("Content-Type", found.kind)
-	header.Set("ETag", found.tag)
+	header.Set("Content-Type", found.contentType)
+	header.Set("ETag", found.etag)
 	header.Set("Vary", "Accept-Encoding")
-	header.Set("Cache-Control", "no-cache") // it may be kept, and is asked for by its tag
+	header.Set("Cache-Control", "no-cache") // revalidate with the ETag
 	if strings.HasPrefix(name, assets) {
 		header.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
-	if strings.Contains(r.Header.Get("If-None-Match"), found.tag) {
+	if strings.Contains(r.Header.Get("If-None-Match"), found.etag) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
 	content := found.plain
-	if found.squeezed != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if found.gzipped != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		header.Set("Content-Encoding", "gzip")
-		content = found.squeezed
+		content = found.gzipped
 	}
 	header.Set("Content-Length", strconv.Itoa(len(content)))
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(content) // whoever has gone needs no answer
+		_, _ = w.Write(content) // fails only if the client disconnected
 	}
 }
 
-// open returns a file as it is now.
-func (f *files) open(name string) (*file, error) {
-	info, err := fs.Stat(f.from, name)
+// open returns a file from the cache, reloading it if it has changed.
+func (f *fileServer) open(name string) (*file, error) {
+	info, err := fs.Stat(f.fsys, name)
 	if err != nil {
 		return nil, err
 	}
@@ -97,49 +97,49 @@ func (f *files) open(name string) (*file, error) {
 		return nil, fs.ErrNotExist
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock() // also while it compresses: two browsers want the same files
-	if known := f.known[name]; known != nil && known.changed.Equal(info.ModTime()) && known.bytes == info.Size() {
-		return known, nil
+	defer f.mu.Unlock() // held while compressing, so that concurrent requests share the work
+	if cached := f.cache[name]; cached != nil && cached.modTime.Equal(info.ModTime()) && cached.size == info.Size() {
+		return cached, nil
 	}
-	content, err := fs.ReadFile(f.from, name)
+	content, err := fs.ReadFile(f.fsys, name)
 	if err != nil {
 		return nil, err
 	}
 	digest := sha256.Sum256(content)
-	made := &file{
-		changed: info.ModTime(), bytes: info.Size(), kind: kindOf(name), plain: content,
-		tag: `"` + base64.RawURLEncoding.EncodeToString(digest[:12]) + `"`,
+	entry := &file{
+		modTime: info.ModTime(), size: info.Size(), contentType: contentTypeOf(name), plain: content,
+		etag: `"` + base64.RawURLEncoding.EncodeToString(digest[:12]) + `"`,
 	}
-	if squeezed := squeeze(content); len(squeezed) < len(content)*9/10 {
-		made.squeezed = squeezed
+	if gzipped := compress(content); len(gzipped) < len(content)*9/10 {
+		entry.gzipped = gzipped
 	}
-	if f.known == nil {
-		f.known = make(map[string]*file)
+	if f.cache == nil {
+		f.cache = make(map[string]*file)
 	}
-	f.known[name] = made
-	return made, nil
+	f.cache[name] = entry
+	return entry, nil
 }
 
-func squeeze(content []byte) []byte {
+func compress(content []byte) []byte {
 	var out bytes.Buffer
 	w, err := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	if err != nil {
-		panic(err) // the level exists
+		panic(err) // The level is valid.
 	}
-	_, _ = w.Write(content) // memory takes everything
+	_, _ = w.Write(content) // cannot fail on a bytes.Buffer
 	_ = w.Close()
 	return out.Bytes()
 }
 
-// kinds are the types of all files that the console has. Those of the system differ from machine to machine.
-var kinds = map[string]string{
+// contentTypes covers all console files, because the system's MIME table varies between machines.
+var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
 	".svg": "image/svg+xml", ".png": "image/png", ".ico": "image/x-icon", ".woff2": "font/woff2",
 	".json": "application/json", ".webmanifest": "application/manifest+json", ".txt": "text/plain; charset=utf-8",
 }
 
-func kindOf(name string) string {
-	if kind := kinds[path.Ext(name)]; kind != "" {
+func contentTypeOf(name string) string {
+	if kind := contentTypes[path.Ext(name)]; kind != "" {
 		return kind
 	}
 	if kind := mime.TypeByExtension(path.Ext(name)); kind != "" {

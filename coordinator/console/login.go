@@ -25,58 +25,58 @@ var loginFiles embed.FS
 
 var pages = template.Must(template.ParseFS(loginFiles, "*.html"))
 
-// maxFormBytes is more than codes, tokens and addresses have.
+// maxFormBytes exceeds the size of any code, token or URL.
 const maxFormBytes = 64 << 10
 
-// logIn shows what lets a browser in, and takes it.
-func (d *door) logIn(w http.ResponseWriter, r *http.Request) {
+// logIn shows the login form, and exchanges a code or token for a session.
+func (s *server) logIn(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := r.ParseForm(); err != nil {
-		d.showLogin(w, r, http.StatusBadRequest, err)
+		s.showLogin(w, r, http.StatusBadRequest, err)
 		return
 	}
-	to := ownPath(r.Form.Get("to"))
-	code := codeIn(r.Form.Get("code"))
-	who, known := d.seal.of(r)
-	if code == "" && !known {
-		d.showLogin(w, r, http.StatusOK, nil)
+	to := safeRedirect(r.Form.Get("to"))
+	code := extractCode(r.Form.Get("code"))
+	sess, loggedIn := s.signer.fromRequest(r)
+	if code == "" && !loggedIn {
+		s.showLogin(w, r, http.StatusOK, nil)
 		return
 	}
 	if code == "" {
-		if err := d.refused(r, who); err != nil {
-			http.SetCookie(w, d.seal.cookie(session{}, time.Now()))
-			d.showLogin(w, r, http.StatusOK, err)
+		if err := s.checkRevoked(r, sess); err != nil {
+			http.SetCookie(w, s.signer.cookie(session{}, time.Now()))
+			s.showLogin(w, r, http.StatusOK, err)
 			return
 		}
 	}
 	if code != "" {
-		who, err := d.admit(r, code)
-		if err != nil && !known { // A page that was loaded twice may have used the code.
-			d.showLogin(w, r, http.StatusForbidden, err)
+		sess, err := s.authenticate(r, code)
+		if err != nil && !loggedIn { // With a valid session, ignore the error: a reload resends a used code.
+			s.showLogin(w, r, http.StatusForbidden, err)
 			return
 		}
 		if err == nil {
-			d.letIn(w, r, who)
+			s.setSession(w, r, sess)
 		}
 	}
 	http.Redirect(w, r, to, http.StatusSeeOther)
 }
 
-// refused returns why a session opens nothing any more, although its time is not over: somebody has ended its token. Without this question the
-// login would send the browser back to a page that sends it here.
-func (d *door) refused(r *http.Request, who session) error {
-	if who.token == "" {
+// checkRevoked returns an error if the token behind an unexpired session is no longer valid. Without this check, the
+// login page and the console would redirect to each other forever.
+func (s *server) checkRevoked(r *http.Request, sess session) error {
+	if sess.token == "" {
 		return nil
 	}
-	ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, d.authorization(who))
-	if _, err := weirv1.NewControlClient(d.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{}); status.Code(err) == codes.Unauthenticated {
+	ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, s.authorization(sess))
+	if _, err := weirv1.NewControlClient(s.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{}); status.Code(err) == codes.Unauthenticated {
 		return errors.New("you were logged out: the token that you logged in with is no longer valid")
 	}
 	return nil
 }
 
-// codeIn returns the code or token in what somebody has pasted, which may be the whole address.
-func codeIn(text string) string {
+// extractCode returns the code or token in pasted input, which may be a whole login URL.
+func extractCode(text string) string {
 	text = strings.TrimSpace(text)
 	if address, err := url.Parse(text); err == nil && address.Query().Get("code") != "" {
 		return address.Query().Get("code")
@@ -84,8 +84,8 @@ func codeIn(text string) string {
 	return text
 }
 
-// ownPath returns a path of this console, for a browser that was on its way there.
-func ownPath(to string) string {
+// safeRedirect returns to if it is a local path, and "/" otherwise, which prevents open redirects.
+func safeRedirect(to string) string {
 	address, err := url.Parse(to)
 	if err != nil || address.IsAbs() || address.Host != "" || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.ContainsAny(to, "\\\t\r\n") {
 		return "/"
@@ -93,27 +93,27 @@ func ownPath(to string) string {
 	return to
 }
 
-// admit returns who may come in with a code, or with a token.
-func (d *door) admit(r *http.Request, code string) (session, error) {
-	until := time.Now().Add(sessionTime)
-	if subtle.ConstantTimeCompare([]byte(code), []byte(d.Token)) == 1 {
+// authenticate returns the session for a login code, a user token or the cluster secret.
+func (s *server) authenticate(r *http.Request, code string) (session, error) {
+	until := time.Now().Add(sessionTTL)
+	if subtle.ConstantTimeCompare([]byte(code), []byte(s.Token)) == 1 {
 		return session{user: strings.TrimSpace(r.Form.Get("user")), until: until}, nil
 	}
 	if own, err := pki.ParseToken(code); err == nil {
 		ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, "Bearer "+code)
-		caller, err := weirv1.NewControlClient(d.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{})
-		return session{caller.GetUser(), earlier(until, caller.GetExpiresAt()), own.ID}, said(err)
+		caller, err := weirv1.NewControlClient(s.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{})
+		return session{caller.GetUser(), earlier(until, caller.GetExpiresAt()), own.ID}, stripStatus(err)
 	}
-	used, err := weirv1.NewControlClient(d.Leader).UseLogin(d.asCoordinator(r.Context()), &weirv1.UseLoginRequest{Code: code})
+	used, err := weirv1.NewControlClient(s.Leader).UseLogin(s.asCoordinator(r.Context()), &weirv1.UseLoginRequest{Code: code})
 	if status.Code(err) == codes.Unimplemented {
 		return session{}, errors.New("the leader runs an older release that does not support login codes; use the token from 'weir api --token'")
 	}
-	return session{used.GetUser(), earlier(until, used.GetExpiresAt()), used.GetToken()}, said(err)
+	return session{used.GetUser(), earlier(until, used.GetExpiresAt()), used.GetToken()}, stripStatus(err)
 }
 
 // asCoordinator returns a context for calls that only coordinators may make.
-func (d *door) asCoordinator(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+d.Token)
+func (s *server) asCoordinator(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+s.Token)
 }
 
 func earlier(a time.Time, b *timestamppb.Timestamp) time.Time {
@@ -123,23 +123,23 @@ func earlier(a time.Time, b *timestamppb.Timestamp) time.Time {
 	return a
 }
 
-// said returns the words of a coordinator alone.
-func said(err error) error {
+// stripStatus reduces a gRPC error to its message.
+func stripStatus(err error) error {
 	if err == nil {
 		return nil
 	}
 	return errors.New(status.Convert(err).Message())
 }
 
-func (d *door) showLogin(w http.ResponseWriter, r *http.Request, code int, problem error) {
+func (s *server) showLogin(w http.ResponseWriter, r *http.Request, code int, problem error) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
-	// Whoever has gone needs no answer.
-	_ = pages.ExecuteTemplate(w, "login.html", map[string]any{"Host": r.Host, "To": ownPath(r.Form.Get("to")), "Problem": problem, "Provider": d.SignIn.Name()})
+	// Writing fails only if the client disconnected.
+	_ = pages.ExecuteTemplate(w, "login.html", map[string]any{"Host": r.Host, "To": safeRedirect(r.Form.Get("to")), "Problem": problem, "Provider": s.SignIn.Name()})
 }
 
-// logOut lets a browser forget that it was let in.
-func (d *door) logOut(w http.ResponseWriter, r *http.Request) {
-	http.SetCookie(w, d.seal.cookie(session{}, time.Now()))
+// logOut deletes the session cookie.
+func (s *server) logOut(w http.ResponseWriter, r *http.Request) {
+	http.SetCookie(w, s.signer.cookie(session{}, time.Now()))
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
 }

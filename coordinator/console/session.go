@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-// sessionTime is how long a browser stays logged in.
-const sessionTime = 7 * 24 * time.Hour
+// sessionTTL is how long a browser stays logged in.
+const sessionTTL = 7 * 24 * time.Hour
 
-// session is a browser that was let in.
+// session is the content of a logged-in browser's cookie.
 type session struct {
-	user  string // a label, see httpapi
+	user  string // only a label; see httpapi.UserHeader
 	until time.Time
-	// token is the id of the person's token; empty for somebody who has come with the secret of the cluster.
+	// token is the id of the user's token, or empty after a login with the cluster secret.
 	token string
 }
 
-// seal signs sessions with a key that follows from the cluster's token. So every coordinator knows them, also after a restart, and none
-// has to remember them. A new token ends them all.
-type seal struct{ key []byte }
+// signer signs sessions with a key derived from the cluster secret. Any coordinator can verify them, even after a
+// restart, without storing them. Changing the secret invalidates all sessions.
+type signer struct{ key []byte }
 
-func newSeal(token string) seal { return seal{mac([]byte(token), "console")} }
+func newSigner(token string) signer { return signer{mac([]byte(token), "console")} }
 
-// onTheWay returns the seal for browsers that nobody knows yet. It has a key of its own, so that what they get opens nothing.
-func (s seal) onTheWay() seal { return seal{mac(s.key, "on the way")} }
+// forSignIn returns the signer for the cookie of a sign-in in progress. Its separate key keeps that cookie from passing
+// as a session.
+func (s signer) forSignIn() signer { return signer{mac(s.key, "on the way")} }
 
 func mac(key []byte, text string) []byte {
 	h := hmac.New(sha256.New, key)
@@ -37,22 +38,22 @@ func mac(key []byte, text string) []byte {
 	return h.Sum(nil)
 }
 
-// name is that of the cookie. Browsers send cookies to all ports of a host, so each cluster has its own.
-func (s seal) name() string { return "weir-" + hex.EncodeToString(mac(s.key, "name")[:6]) }
+// name returns the cookie name. It differs per cluster, because browsers send cookies to all ports of a host.
+func (s signer) name() string { return "weir-" + hex.EncodeToString(mac(s.key, "name")[:6]) }
 
 var encoding = base64.RawURLEncoding
 
-// write returns "user.until.signature", or "user.until.token.signature".
-func (s seal) write(who session) string {
-	text := encoding.EncodeToString([]byte(who.user)) + "." + strconv.FormatInt(who.until.Unix(), 10)
-	if who.token != "" {
-		text += "." + who.token
+// encode returns "user.until.signature" or "user.until.token.signature".
+func (s signer) encode(sess session) string {
+	text := encoding.EncodeToString([]byte(sess.user)) + "." + strconv.FormatInt(sess.until.Unix(), 10)
+	if sess.token != "" {
+		text += "." + sess.token
 	}
 	return text + "." + encoding.EncodeToString(mac(s.key, text))
 }
 
-// read returns the session that write has signed, if it is not over.
-func (s seal) read(value string, now time.Time) (who session, ok bool) {
+// decode verifies the result of encode, and returns the session unless it has expired.
+func (s signer) decode(value string, now time.Time) (sess session, ok bool) {
 	end := strings.LastIndexByte(value, '.')
 	if end < 0 {
 		return session{}, false
@@ -68,24 +69,24 @@ func (s seal) read(value string, now time.Time) (who session, ok bool) {
 	if err != nil || err2 != nil {
 		return session{}, false
 	}
-	who = session{string(user), time.Unix(seconds, 0), token}
-	return who, now.Before(who.until)
+	sess = session{string(user), time.Unix(seconds, 0), token}
+	return sess, now.Before(sess.until)
 }
 
-// of returns the session of a request.
-func (s seal) of(r *http.Request) (session, bool) {
+// fromRequest returns the valid session of a request, if it has one.
+func (s signer) fromRequest(r *http.Request) (session, bool) {
 	cookie, err := r.Cookie(s.name())
 	if err != nil {
 		return session{}, false
 	}
-	return s.read(cookie.Value, time.Now())
+	return s.decode(cookie.Value, time.Now())
 }
 
-// cookie lets a browser keep a session, or forget it if it is over.
-func (s seal) cookie(who session, now time.Time) *http.Cookie {
+// cookie returns the cookie for a session. For an expired session, it deletes the cookie.
+func (s signer) cookie(sess session, now time.Time) *http.Cookie {
 	c := &http.Cookie{Name: s.name(), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, MaxAge: -1}
-	if now.Before(who.until) {
-		c.Value, c.MaxAge = s.write(who), int(who.until.Sub(now).Seconds())
+	if now.Before(sess.until) {
+		c.Value, c.MaxAge = s.encode(sess), int(sess.until.Sub(now).Seconds())
 	}
 	return c
 }

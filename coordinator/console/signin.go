@@ -14,78 +14,78 @@ import (
 const (
 	providerPath = "/login/provider"
 	returnPath   = "/login/provider/return"
-	// attemptTime is how long somebody may take to sign in.
-	attemptTime = 10 * time.Minute
+	// signInTimeout is how long a user has to complete a sign-in.
+	signInTimeout = 10 * time.Minute
 )
 
-// onTheWay is what a browser keeps while it is at the provider.
-type onTheWay struct {
+// signInState is stored in a cookie while the browser is at the identity provider.
+type signInState struct {
 	oidc.Attempt
 	To    string
 	Until time.Time
 }
 
-// signIn sends a browser to the provider of identities.
-func (d *door) signIn(w http.ResponseWriter, r *http.Request) {
-	if d.SignIn == nil {
+// signIn redirects a browser to the identity provider.
+func (s *server) signIn(w http.ResponseWriter, r *http.Request) {
+	if s.SignIn == nil {
 		http.Redirect(w, r, "/login", http.StatusSeeOther)
 		return
 	}
-	address, attempt, err := d.SignIn.Begin(r.Context(), d.address(r, returnPath))
+	address, attempt, err := s.SignIn.Begin(r.Context(), s.externalURL(r, returnPath))
 	if err != nil {
-		d.showLogin(w, r, http.StatusBadGateway, err)
+		s.showLogin(w, r, http.StatusBadGateway, err)
 		return
 	}
 	now := time.Now()
-	content, _ := json.Marshal(onTheWay{attempt, ownPath(r.FormValue("to")), now.Add(attemptTime)}) // texts and a time
-	cookie := d.seal.onTheWay().cookie(session{user: string(content), until: now.Add(attemptTime)}, now)
-	// The provider leads the browser back, and strict cookies stay at home then.
-	cookie.Path, cookie.SameSite, cookie.Secure = returnPath, http.SameSiteLaxMode, d.Secure(r)
+	content, _ := json.Marshal(signInState{attempt, safeRedirect(r.FormValue("to")), now.Add(signInTimeout)}) // cannot fail
+	cookie := s.signer.forSignIn().cookie(session{user: string(content), until: now.Add(signInTimeout)}, now)
+	// The redirect back from the provider is cross-site, so a strict cookie would not be sent.
+	cookie.Path, cookie.SameSite, cookie.Secure = returnPath, http.SameSiteLaxMode, s.Secure(r)
 	http.SetCookie(w, cookie)
 	http.Redirect(w, r, address, http.StatusSeeOther)
 }
 
-// signedIn takes a browser that comes back.
-func (d *door) signedIn(w http.ResponseWriter, r *http.Request) {
-	var way onTheWay
-	if kept, ok := d.seal.onTheWay().of(r); ok {
-		_ = json.Unmarshal([]byte(kept.user), &way) // An attempt without state is refused below.
+// finishSignIn handles the callback from the identity provider.
+func (s *server) finishSignIn(w http.ResponseWriter, r *http.Request) {
+	var pending signInState
+	if kept, ok := s.signer.forSignIn().fromRequest(r); ok {
+		_ = json.Unmarshal([]byte(kept.user), &pending) // An attempt without state is rejected below.
 	}
-	http.SetCookie(w, &http.Cookie{Name: d.seal.onTheWay().name(), Path: returnPath, MaxAge: -1})
-	if d.SignIn == nil {
+	http.SetCookie(w, &http.Cookie{Name: s.signer.forSignIn().name(), Path: returnPath, MaxAge: -1})
+	if s.SignIn == nil {
 		http.Redirect(w, r, "/login", http.StatusSeeOther)
 		return
 	}
-	who, err := d.SignIn.Finish(r.Context(), d.address(r, returnPath), way.Attempt, r.URL.Query())
+	sess, err := s.SignIn.Finish(r.Context(), s.externalURL(r, returnPath), pending.Attempt, r.URL.Query())
 	if err != nil {
-		d.showLogin(w, r, http.StatusForbidden, err)
+		s.showLogin(w, r, http.StatusForbidden, err)
 		return
 	}
-	answer, err := weirv1.NewControlClient(d.Leader).SignIn(d.asCoordinator(r.Context()), &weirv1.SignInRequest{
-		Person: &weirv1.Person{Name: who.Name, Issuer: who.Issuer, Subject: who.Subject, Email: who.Email}, Claims: who.Claims,
+	response, err := weirv1.NewControlClient(s.Leader).SignIn(s.asCoordinator(r.Context()), &weirv1.SignInRequest{
+		Person: &weirv1.Person{Name: sess.Name, Issuer: sess.Issuer, Subject: sess.Subject, Email: sess.Email}, Claims: sess.Claims,
 	})
 	if err != nil {
-		d.showLogin(w, r, http.StatusForbidden, said(err))
+		s.showLogin(w, r, http.StatusForbidden, stripStatus(err))
 		return
 	}
-	d.letIn(w, r, session{user: who.Name, until: answer.GetExpiresAt().AsTime(), token: answer.GetToken()})
+	s.setSession(w, r, session{user: sess.Name, until: response.GetExpiresAt().AsTime(), token: response.GetToken()})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	// A redirect would still count as the provider's, and come without the new cookie.
-	_ = pages.ExecuteTemplate(w, "onward.html", map[string]any{"To": ownPath(way.To)}) // whoever has gone needs no answer
+	// Return a page, because a redirect would still count as cross-site and omit the new strict cookie.
+	_ = pages.ExecuteTemplate(w, "onward.html", map[string]any{"To": safeRedirect(pending.To)}) // fails only if the client disconnected
 }
 
-// address returns that of a page as the browser knows it.
-func (d *door) address(r *http.Request, path string) string {
+// externalURL returns the absolute URL of a path as the browser sees it.
+func (s *server) externalURL(r *http.Request, path string) string {
 	scheme := "http"
-	if d.Secure(r) {
+	if s.Secure(r) {
 		scheme = "https"
 	}
 	return (&url.URL{Scheme: scheme, Host: strings.ToLower(r.Host), Path: path}).String()
 }
 
-// letIn gives a browser its cookie.
-func (d *door) letIn(w http.ResponseWriter, r *http.Request, who session) {
-	cookie := d.seal.cookie(who, time.Now())
-	cookie.Secure = d.Secure(r)
+// setSession sets the session cookie.
+func (s *server) setSession(w http.ResponseWriter, r *http.Request, sess session) {
+	cookie := s.signer.cookie(sess, time.Now())
+	cookie.Secure = s.Secure(r)
 	http.SetCookie(w, cookie)
 }

@@ -19,26 +19,26 @@ import (
 	"github.com/weir-ml/weir/internal/security/oidc/oidctest"
 )
 
-// welcoming is a leader that lets everybody in who has signed in.
-type welcoming struct {
+// signInLeader accepts every sign-in, and records the last one.
+type signInLeader struct {
 	grpc.ClientConnInterface
-	who *weirv1.SignInRequest
+	request *weirv1.SignInRequest
 }
 
-func (w *welcoming) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
-	w.who = request.(*weirv1.SignInRequest)
-	answer := reply.(*weirv1.SignInResponse)
-	answer.Token, answer.ExpiresAt = "t1", timestamppb.New(time.Now().Add(time.Hour))
+func (w *signInLeader) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+	w.request = request.(*weirv1.SignInRequest)
+	response := reply.(*weirv1.SignInResponse)
+	response.Token, response.ExpiresAt = "t1", timestamppb.New(time.Now().Add(time.Hour))
 	return nil
 }
 
-func TestABrowserSignsIn(t *testing.T) {
+func TestOIDCSignIn(t *testing.T) {
 	issuer := oidctest.New(t)
 	provider, err := oidc.New(oidc.Config{Issuer: issuer.URL, ClientID: "weir"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	leader := &welcoming{}
+	leader := &signInLeader{}
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, r.Header.Get(httpapi.Authorization))
 	})
@@ -47,7 +47,7 @@ func TestABrowserSignsIn(t *testing.T) {
 		Secure: func(*http.Request) bool { return true }, Bearer: func(token string, _ time.Time) string { return "for " + token },
 	}, api)
 	if page := textOf(t, send(h, "GET", "/login?to=/runs/7", "")); !strings.Contains(page, `href="/login/provider?to=%2fruns%2f7"`) {
-		t.Errorf("the page lacks a way to the provider:\n%s", page)
+		t.Errorf("the page has no link to the provider:\n%s", page)
 	}
 	away := send(h, "GET", "/login/provider?to=/runs/7", "")
 	asked, err := url.Parse(away.Header.Get("Location"))
@@ -55,27 +55,27 @@ func TestABrowserSignsIn(t *testing.T) {
 		t.Fatalf("%s, to %s", away.Status, asked)
 	}
 	issuer.Challenge, issuer.Claims["nonce"] = asked.Query().Get("code_challenge"), asked.Query().Get("nonce")
-	way := away.Cookies()[0]
-	// What everybody gets is no session, under whatever name it comes back.
-	for _, name := range []string{way.Name, newSeal("secret").name()} {
-		if text := textOf(t, send(h, "GET", "/api/v1/runs", "", "Cookie", name+"="+way.Value)); text != "" {
-			t.Errorf("somebody on the way to the provider calls with %q", text)
+	pending := away.Cookies()[0]
+	// The sign-in cookie must not work as a session under either name.
+	for _, name := range []string{pending.Name, newSigner("secret").name()} {
+		if text := textOf(t, send(h, "GET", "/api/v1/runs", "", "Cookie", name+"="+pending.Value)); text != "" {
+			t.Errorf("the sign-in cookie authenticated as %q", text)
 		}
 	}
 	back := "/login/provider/return?" + url.Values{"state": {asked.Query().Get("state")}, "code": {oidctest.Code}}.Encode()
-	if other := send(h, "GET", back, ""); other.StatusCode != http.StatusForbidden || leader.who != nil {
-		t.Errorf("another browser with the same answer: %s", other.Status)
+	if other := send(h, "GET", back, ""); other.StatusCode != http.StatusForbidden || leader.request != nil {
+		t.Errorf("callback without the sign-in cookie: %s", other.Status)
 	}
-	in := send(h, "GET", back, "", "Cookie", way.Name+"="+way.Value, "Sec-Fetch-Site", "cross-site")
-	if text := textOf(t, in); in.StatusCode != http.StatusOK || !strings.Contains(text, "url=/runs/7") || leader.who.GetPerson().GetName() != "anna@example.com" {
-		t.Fatalf("%s, %v:\n%s", in.Status, leader.who, text)
+	in := send(h, "GET", back, "", "Cookie", pending.Name+"="+pending.Value, "Sec-Fetch-Site", "cross-site")
+	if text := textOf(t, in); in.StatusCode != http.StatusOK || !strings.Contains(text, "url=/runs/7") || leader.request.GetPerson().GetName() != "anna@example.com" {
+		t.Fatalf("%s, %v:\n%s", in.Status, leader.request, text)
 	}
 	for _, cookie := range in.Cookies() {
 		if cookie.MaxAge < 0 {
 			continue
 		}
 		if !cookie.Secure || !cookie.HttpOnly || cookie.SameSite != http.SameSiteStrictMode {
-			t.Errorf("others get %v", cookie)
+			t.Errorf("cookie is not Secure, HttpOnly and SameSite=Strict: %v", cookie)
 		}
 		if text := textOf(t, send(h, "GET", "/api/v1/runs", "", "Cookie", cookie.Name+"="+cookie.Value)); text != "Bearer for t1" {
 			t.Errorf("the browser calls with %q", text)

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// storeFile takes the content of a file as it is, for a run that will read it: no node needs to see the caller's disk. The answer belongs among
-// the files of a submission, and its path is the value of the input.
+// storeFile uploads the request body as an input file, so that no node needs access to the client's disk. The response
+// goes into the files of a submission, and its path is the input's value.
 func storeFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	ref, ok := storeBody(conn, w, r, name)
@@ -26,10 +26,10 @@ func storeFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	}
 	file := &weirv1.InputFile{Path: "/stored/" + ref.Digest + "/" + name, Sha256: ref.Digest, Bytes: uint64(ref.Bytes), Stored: true}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(apijson.Value(file)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(file)) // fails only if the client disconnected
 }
 
-// addData takes the content of a file as a new version of a data set. One that breaks off makes none.
+// addData uploads the request body as a new version of a dataset. An interrupted upload creates no version.
 func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	file := r.PathValue("file")
 	ref, ok := storeBody(conn, w, r, file)
@@ -45,14 +45,14 @@ func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Reque
 	request := &weirv1.AddVersionRequest{RequestId: requestID(r), Version: version}
 	response, err := weirv1.NewControlClient(conn).AddVersion(asCaller(r), request)
 	if err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // fails only if the client disconnected
 }
 
-// storeBody stores the body of a request. If that fails it has answered.
+// storeBody stores the body of a request. On failure, it writes the error response.
 func storeBody(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request, name string) (ref objects.Ref, ok bool) {
 	if name != path.Base(name) || strings.HasPrefix(name, ".") || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
 		Refuse(w, http.StatusBadRequest, "invalid_argument", fmt.Sprintf("invalid file name %q; use a plain name whose extension indicates the format, such as clicks.csv", name))
@@ -60,22 +60,22 @@ func storeBody(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	}
 	ref, err := client.StoreContent(asCaller(r), weirv1.NewControlClient(conn), r.Body)
 	if err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return ref, false
 	}
 	return ref, true
 }
 
-// sendFile answers with a file that a step has made; a folder comes as a tar archive.
+// sendFile sends an output file of a step, or a directory as a tar archive.
 func sendFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	stream, err := weirv1.NewControlClient(conn).ReadFile(asCaller(r), &weirv1.ReadFileRequest{Run: r.PathValue("run"), Output: r.PathValue("output")})
 	if err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return
 	}
 	file, err := stream.Recv()
 	if err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return
 	}
 	name := file.GetName()
@@ -83,7 +83,7 @@ func sendFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Requ
 		name += ".tar"
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Length", strconv.FormatUint(file.GetBytes(), 10)) // so that whoever gets less notices
+	w.Header().Set("Content-Length", strconv.FormatUint(file.GetBytes(), 10)) // lets the client detect truncation
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	for {
 		message, err := stream.Recv()
@@ -91,7 +91,7 @@ func sendFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Requ
 			return
 		}
 		if _, err := w.Write(message.GetContent()); err != nil {
-			return // Whoever has gone needs no answer.
+			return // The client disconnected.
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Guard lets only requests in that were meant for a coordinator. A page from elsewhere can make its own name point to loopback, and its
-// browser then takes the answers for the page's own; but it says that name in Host, and the page's address in Origin.
+// Guard rejects requests with an unknown Host or a foreign Origin. This prevents DNS rebinding, in which a page points
+// its own host name at loopback so that the browser treats the API as same-origin.
 func Guard(hosts []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
@@ -31,7 +31,7 @@ func Guard(hosts []string, next http.Handler) http.Handler {
 	})
 }
 
-// hostname returns the part of host:port before the port.
+// hostname returns the lowercase host of host:port.
 func hostname(hostport string) string {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {

@@ -1,11 +1,11 @@
 // Package httpapi serves the cluster's HTTP and JSON API for notebooks, scripts and browsers. Start with New.
 //
-// Each address stands for a method of the gRPC service Control, see routes.go, and each request becomes a call of it with the caller's
-// own token. So both have the same rules of access, and any coordinator answers, whoever leads. JSON is written as package plain does.
+// Each route (routes.go) maps to a method of the gRPC service Control, which is called with the client's own token.
+// Both APIs therefore have the same access rules, and any coordinator can serve a request. Package apijson defines the
+// JSON encoding.
 //
-// A token in a header is the only way in, so a page in somebody's browser can do nothing in their name; package console, which is in front
-// of this one, has cookies for its own pages. A page could still reach a port on loopback under a name of its own, so the names by which a
-// coordinator is called are checked, too.
+// The only credential is a token in a header, which rules out CSRF; package console adds cookies for its own pages.
+// Guard protects against DNS rebinding.
 package httpapi
 
 import (
@@ -29,23 +29,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// maxBodyBytes is what a message of gRPC may have.
+// maxBodyBytes matches the gRPC message limit.
 const maxBodyBytes = 16 << 20
 
-// patience is how long a request waits for a leader: an election is over by then, also on a busy machine.
-const patience = 15 * time.Second
+// leaderTimeout is how long a request waits for a leader. It covers an election, even on a busy machine.
+const leaderTimeout = 15 * time.Second
 
-// Authorization is the header that carries "Bearer TOKEN", here as in gRPC.
+// Authorization is the header that carries "Bearer TOKEN", as in gRPC.
 const Authorization = "Authorization"
 
-// UserHeader says who calls: a label that runs have, and no right.
+// UserHeader carries the caller's name. It labels runs and grants no permissions.
 const UserHeader = "Weir-User"
 
-// TeamHeader names the team for which somebody calls who has several.
+// TeamHeader selects the team for a caller who belongs to several.
 const TeamHeader = "Weir-Team"
 
-// New returns the interface. conn reaches the leader and adds no token of its own. hosts are the names under which coordinators are
-// known, beside addresses and localhost.
+// New returns the API handler. conn must reach the leader and add no credentials of its own. hosts are the accepted
+// host names, besides IP addresses and localhost.
 func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	mux := http.NewServeMux()
 	for _, r := range routes {
@@ -57,7 +57,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	mux.HandleFunc("PUT "+Prefix+"/data/{name}/{file}", func(w http.ResponseWriter, request *http.Request) { addData(conn, w, request) })
 	mux.HandleFunc("GET "+Prefix+"/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(openAPI()) // whoever has gone needs no answer
+		_, _ = w.Write(openAPI()) // fails only if the client disconnected
 	})
 	mux.HandleFunc("GET "+Prefix+"/workflow.schema.json", func(w http.ResponseWriter, _ *http.Request) { sendSchema(w) })
 	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {
@@ -66,7 +66,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	return Guard(hosts, mux)
 }
 
-// serve answers one request by one call.
+// serve handles a request with one gRPC call.
 func (c call) serve(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	request, err := c.read(w, r)
 	if err != nil {
@@ -82,18 +82,18 @@ func (c call) serve(conn grpc.ClientConnInterface, w http.ResponseWriter, r *htt
 		c.stream(ctx, conn, request, w, r)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience+control.TimeToSend(request))
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+control.TimeToSend(request))
 	defer cancel()
 	response := c.response.New().Interface()
 	if err := conn.Invoke(ctx, c.grpcMethod(), request, response); err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // fails only if the client disconnected
 }
 
-// asCaller returns the context of a request for calls in the name of whoever sent it.
+// asCaller returns the context of r with the client's token, name and team as gRPC metadata.
 func asCaller(r *http.Request) context.Context {
 	ctx := r.Context()
 	if token := r.Header.Get(Authorization); token != "" {
@@ -108,7 +108,7 @@ func asCaller(r *http.Request) context.Context {
 	return ctx
 }
 
-// read makes the message of a request from its path, query and body.
+// read builds the request message from the path, query and body.
 func (c call) read(w http.ResponseWriter, r *http.Request) (proto.Message, error) {
 	request := c.request.New().Interface()
 	if c.hasBody() {
@@ -128,12 +128,12 @@ func (c call) read(w http.ResponseWriter, r *http.Request) (proto.Message, error
 			}
 		}
 	}
-	for _, name := range c.inPath() {
+	for _, name := range c.pathParams() {
 		if err := apijson.ReadText(r.PathValue(name), request, name); err != nil {
 			return nil, err
 		}
 	}
-	// The call below may be repeated after a change of the leader, and shall have one effect.
+	// The call may be retried after a leader change, so it needs an idempotency key.
 	m := request.ProtoReflect()
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil && m.Get(id).String() == "" {
 		return request, apijson.ReadText(requestID(r), request, "request_id")
@@ -141,10 +141,10 @@ func (c call) read(w http.ResponseWriter, r *http.Request) (proto.Message, error
 	return request, nil
 }
 
-// requestID is the key under which a request has one effect, however often it is sent.
+// requestID returns the client's idempotency key, or a random one.
 func requestID(r *http.Request) string { return cmp.Or(r.Header.Get("Idempotency-Key"), rand.Text()) }
 
-// statuses translates the codes of gRPC; all others are errors of the cluster.
+// statuses maps gRPC codes to HTTP statuses. Any other code becomes 500.
 var statuses = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.OutOfRange: http.StatusBadRequest, codes.FailedPrecondition: http.StatusConflict,
 	codes.AlreadyExists: http.StatusConflict, codes.Aborted: http.StatusConflict, codes.NotFound: http.StatusNotFound,
@@ -153,8 +153,8 @@ var statuses = map[codes.Code]int{
 	codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
 }
 
-// refuseStatus passes on the error of a call.
-func refuseStatus(w http.ResponseWriter, err error) {
+// writeStatus writes the error response for a gRPC error.
+func writeStatus(w http.ResponseWriter, err error) {
 	s := status.Convert(err)
 	code, known := statuses[s.Code()]
 	if !known {
@@ -163,16 +163,16 @@ func refuseStatus(w http.ResponseWriter, err error) {
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	write(w, code, failureOf(err))
+	writeErrorBody(w, code, errorBodyOf(err))
 }
 
-func failureOf(err error) failure {
+func errorBodyOf(err error) errorBody {
 	s := status.Convert(err)
-	return failure{Error: s.Message(), Code: word(s.Code())}
+	return errorBody{Error: s.Message(), Code: codeName(s.Code())}
 }
 
-// word writes a code such as NotFound as not_found.
-func word(code codes.Code) string {
+// codeName converts a code such as NotFound to not_found.
+func codeName(code codes.Code) string {
 	var text strings.Builder
 	for i, r := range code.String() {
 		if r >= 'A' && r <= 'Z' && i > 0 {
@@ -183,19 +183,19 @@ func word(code codes.Code) string {
 	return text.String()
 }
 
-// failure is the body of every answer that is no success.
-type failure struct {
+// errorBody is the body of every error response.
+type errorBody struct {
 	Error string `json:"error"`
 	Code  string `json:"code"`
 }
 
-// Refuse answers with what was wrong, for people and as one word.
-func Refuse(w http.ResponseWriter, code int, word, message string) {
-	write(w, code, failure{Error: message, Code: word})
+// WriteError writes an error response with an HTTP status, a machine-readable code and a message.
+func Refuse(w http.ResponseWriter, code int, name, message string) {
+	writeErrorBody(w, code, errorBody{Error: message, Code: name})
 }
 
-func write(w http.ResponseWriter, code int, what failure) {
+func writeErrorBody(w http.ResponseWriter, code int, body errorBody) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(what) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client disconnected
 }

@@ -15,8 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// openAPI returns the description of this interface as an OpenAPI document. It follows from the routes, the messages and the comments in
-// the .proto files, so there is nothing to keep up to date.
+// openAPI returns the OpenAPI document. It is generated from the routes and the .proto files, so it cannot go stale.
 var openAPI = sync.OnceValue(func() []byte {
 	d := describer{comments: readComments(), schemas: object{}}
 	var text bytes.Buffer
@@ -24,7 +23,7 @@ var openAPI = sync.OnceValue(func() []byte {
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", " ")
 	if err := encoder.Encode(d.document()); err != nil {
-		panic("httpapi: " + err.Error()) // It is made of maps and texts.
+		panic("httpapi: " + err.Error()) // Maps and strings always encode.
 	}
 	return text.Bytes()
 })
@@ -48,20 +47,20 @@ func (d *describer) document() object {
 	inPath := func(name, description string) object {
 		return object{"name": name, "in": "path", "required": true, "schema": object{"type": "string"}, "description": description}
 	}
-	const ending = "File name. The extension determines the format, as in clicks.csv."
-	takesContent := func(id, summary, answer string, message proto.Message, parameters ...any) object {
+	const fileNameDoc = "File name. The extension determines the format, as in clicks.csv."
+	upload := func(id, summary, description string, message proto.Message, parameters ...any) object {
 		schema := d.reference(message.ProtoReflect().Descriptor())
 		return object{"put": object{
 			"operationId": id, "summary": summary, "parameters": parameters,
 			"requestBody": object{"required": true, "content": object{"application/octet-stream": object{}}},
-			"responses":   object{"200": object{"description": answer, "content": object{"application/json": object{"schema": schema}}}},
+			"responses":   object{"200": object{"description": description, "content": object{"application/json": object{"schema": schema}}}},
 		}}
 	}
-	paths[Prefix+"/files/{name}"] = takesContent("storeFile",
+	paths[Prefix+"/files/{name}"] = upload("storeFile",
 		"Uploads an input file. Add the response to the files of a submission, and use its path as the value of the input.",
-		"The stored file.", &weirv1.InputFile{}, inPath("name", ending))
-	paths[Prefix+"/data/{name}/{file}"] = takesContent("addData", "Uploads a file as a new version of a dataset.",
-		"The new version, or the latest version if its content is identical.", &weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", ending))
+		"The stored file.", &weirv1.InputFile{}, inPath("name", fileNameDoc))
+	paths[Prefix+"/data/{name}/{file}"] = upload("addData", "Uploads a file as a new version of a dataset.",
+		"The new version, or the latest version if its content is identical.", &weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", fileNameDoc))
 	paths[Prefix+"/runs/{run}/files/{output}"] = object{"get": object{
 		"operationId": "readFile", "summary": "Downloads a step output or a logged artifact. A directory is returned as a tar archive.",
 		"parameters": []any{inPath("run", "Run id or number."), inPath("output", "Step and output, such as predict.table, or the path of a logged artifact.")},
@@ -99,11 +98,11 @@ func (d *describer) operation(c call) object {
 	in := c.method.Input()
 	inPath := make(map[string]bool)
 	parameters := []any{}
-	for _, name := range c.inPath() {
+	for _, name := range c.pathParams() {
 		inPath[name] = true
 		parameters = append(parameters, object{"name": name, "in": "path", "required": true, "schema": object{"type": "string"}, "description": d.comments[string(in.Name())+"."+name]})
 	}
-	operation := object{"operationId": strings.ToLower(c.rpc[:1]) + c.rpc[1:] + strings.ToUpper(strings.Join(c.inPath(), "")), "summary": c.doc}
+	operation := object{"operationId": strings.ToLower(c.rpc[:1]) + c.rpc[1:] + strings.ToUpper(strings.Join(c.pathParams(), "")), "summary": c.doc}
 	required, needsBody := requiredFields[c.rpc]
 	if c.hasBody() {
 		schema := d.reference(in)
@@ -141,7 +140,7 @@ func isTime(m protoreflect.MessageDescriptor) bool {
 	return m.ParentFile().Package() == "google.protobuf"
 }
 
-// reference describes a message among the schemas.
+// reference returns a reference to the schema of a message, adding it to d.schemas if needed.
 func (d *describer) reference(m protoreflect.MessageDescriptor) object {
 	if m.FullName() == "google.protobuf.Duration" {
 		return object{"type": "string", "examples": []string{"30s"}}
@@ -160,7 +159,7 @@ func (d *describer) reference(m protoreflect.MessageDescriptor) object {
 		for i := range m.Fields().Len() {
 			field := m.Fields().Get(i)
 			if !apijson.IsReadable(field) {
-				continue // nor is it ever written
+				continue // never in responses either
 			}
 			schema := d.field(field)
 			if comment := d.comments[name+"."+string(field.Name())]; comment != "" {
@@ -210,13 +209,13 @@ func (d *describer) single(field protoreflect.FieldDescriptor, holdsJSON bool) o
 	}
 }
 
-// The lines of a .proto file that have names, as buf formats them.
+// These match the declarations of a .proto file as buf formats them.
 var (
 	messageLine = regexp.MustCompile(`^message (\w+) \{`)
 	fieldLine   = regexp.MustCompile(`^(?:repeated |optional )?(?:map<.*>|[\w.]+) (\w+) = \d+;`)
 )
 
-// readComments returns what the .proto files say above messages and fields.
+// readComments returns the doc comments of the messages and fields in the .proto files.
 func readComments() map[string]string {
 	comments := make(map[string]string)
 	files, err := fs.Glob(weirv1.Source, "*.proto")
@@ -248,5 +247,5 @@ func readComments() map[string]string {
 	return comments
 }
 
-// Document returns the description of this interface, as /api/v1/openapi.json answers it.
+// Document returns the OpenAPI document that /api/v1/openapi.json serves.
 func Document() []byte { return openAPI() }

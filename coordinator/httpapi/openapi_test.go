@@ -17,8 +17,8 @@ func TestRequiredFieldsExist(t *testing.T) {
 	}
 }
 
-// TestDescription looks at what tools need of the OpenAPI document: every reference has its schema, and every operation a name of its own.
-func TestDescription(t *testing.T) {
+// Code generators require that every reference resolves and every operation id is unique.
+func TestOpenAPIDocumentIsConsistent(t *testing.T) {
 	var document struct {
 		Paths      map[string]map[string]struct{ OperationID string }
 		Components struct {
@@ -33,12 +33,12 @@ func TestDescription(t *testing.T) {
 	for path, methods := range document.Paths {
 		for method, operation := range methods {
 			if operations++; operation.OperationID == "" || names[operation.OperationID] {
-				t.Errorf("%s %s has no name of its own: %q", method, path, operation.OperationID)
+				t.Errorf("%s %s: operation id %q is empty or not unique", method, path, operation.OperationID)
 			}
 			names[operation.OperationID] = true
 		}
 	}
-	if operations != len(routes)+4 { // those with files, and the schema of workflows
+	if operations != len(routes)+4 { // three file endpoints and the workflow schema
 		t.Errorf("%d operations for %d routes", operations, len(routes))
 	}
 	const reference = `"#/components/schemas/`

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// Prefix begins all paths of this version.
+// Prefix is the path prefix of this API version.
 const Prefix = "/api/v1"
 
-// route gives a method of the gRPC service Control an address. Names in braces are fields of its request; the others come from the query,
-// or from the body where there is one.
+// route maps an HTTP method and path to a method of the gRPC service Control. Names in braces are request fields. The
+// other fields come from the query or the body.
 type route struct {
 	verb, path string
 	rpc        string
@@ -109,7 +109,7 @@ var routes = []route{
 	{"GET", "/cluster/summary", "ShowCluster", "Returns the cluster status: running work by node, waiting work and health problems."},
 }
 
-// call is a route with what protobuf knows of its method.
+// call is a route with the protobuf descriptors of its method.
 type call struct {
 	route
 	method   protoreflect.MethodDescriptor
@@ -117,7 +117,7 @@ type call struct {
 	response protoreflect.MessageType
 }
 
-// resolve finds the method of a route. One that does not exist is a mistake in the table above.
+// resolve looks up the method of a route. It panics if the table names one that does not exist.
 func (r route) resolve() call {
 	service := weirv1.File_weir_v1_control_proto.Services().ByName("Control")
 	method := service.Methods().ByName(protoreflect.Name(r.rpc))
@@ -134,13 +134,13 @@ func (r route) resolve() call {
 	return call{route: r, method: method, request: find(method.Input()), response: find(method.Output())}
 }
 
-// grpcMethod returns the full name by which gRPC calls it.
+// grpcMethod returns the full gRPC method name.
 func (c call) grpcMethod() string {
 	return fmt.Sprintf("/%s/%s", c.method.Parent().FullName(), c.method.Name())
 }
 
-// inPath returns the names in braces.
-func (r route) inPath() []string {
+// pathParams returns the names in braces.
+func (r route) pathParams() []string {
 	var names []string
 	for part := range strings.SplitSeq(r.path, "/") {
 		if strings.HasPrefix(part, "{") {
@@ -150,5 +150,5 @@ func (r route) inPath() []string {
 	return names
 }
 
-// hasBody reports whether a request brings its fields as a JSON object.
+// hasBody reports whether requests carry their fields in a JSON body.
 func (r route) hasBody() bool { return r.verb == http.MethodPost || r.verb == http.MethodPut }

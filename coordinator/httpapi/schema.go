@@ -9,7 +9,7 @@ import (
 
 var schema = sync.OnceValues(workflow.Schema)
 
-// sendSchema sends the JSON Schema of a workflow: editors complete by it what people type.
+// sendSchema sends the JSON Schema of workflow files, which editors use for completion.
 func sendSchema(w http.ResponseWriter) {
 	text, err := schema()
 	if err != nil {
@@ -17,5 +17,5 @@ func sendSchema(w http.ResponseWriter) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(text) // whoever has gone needs no answer
+	_, _ = w.Write(text) // fails only if the client disconnected
 }

@@ -18,30 +18,30 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// heartbeat is how often something is sent where there is nothing to say, so that nobody on the way takes the connection for dead.
+// heartbeat is the interval of keepalives, which stop proxies from closing an idle stream.
 const heartbeat = 15 * time.Second
 
-// stream passes on messages as they come: as server-sent events if the caller asks for them, else as lines of JSON. The last event is
-// named "end", or "error" if the call has failed.
+// stream relays a server stream as server-sent events if the client accepts them, and otherwise as JSON lines. The last
+// event is named "end", or "error" if the call failed.
 func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request proto.Message, w http.ResponseWriter, r *http.Request) {
-	asked := ctx
+	parent := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	waiting := time.AfterFunc(patience, cancel)
+	waiting := time.AfterFunc(leaderTimeout, cancel)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, c.grpcMethod())
 	if !waiting.Stop() {
-		err = whyNot(asked, conn)
+		err = diagnoseTimeout(parent, conn)
 	}
 	if err == nil {
 		err = errors.Join(stream.SendMsg(request), stream.CloseSend())
 	}
 	if err != nil {
-		refuseStatus(w, err)
+		writeStatus(w, err)
 		return
 	}
 	messages := make(chan proto.Message)
 	ended := make(chan error, 1)
-	go func() { // ends with the stream, which ends with ctx
+	go func() { // Exits when the stream ends, at the latest when ctx is canceled.
 		for {
 			message := c.response.New().Interface()
 			if err := stream.RecvMsg(message); err != nil {
@@ -57,7 +57,7 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 		}
 	}()
 
-	out := &events{w: w, sse: strings.Contains(r.Header.Get("Accept"), "text/event-stream")}
+	out := &eventWriter{w: w, sse: strings.Contains(r.Header.Get("Accept"), "text/event-stream")}
 	beat := time.NewTicker(heartbeat)
 	defer beat.Stop()
 	for {
@@ -70,8 +70,8 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 			switch {
 			case errors.Is(err, io.EOF):
 				out.send("end", nil)
-			case !out.begun:
-				refuseStatus(w, err)
+			case !out.started:
+				writeStatus(w, err)
 			default:
 				out.fail(err)
 			}
@@ -80,8 +80,8 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 	}
 }
 
-// whyNot says why no leader has taken a stream.
-func whyNot(ctx context.Context, conn grpc.ClientConnInterface) error {
+// diagnoseTimeout returns the reason why no leader accepted a stream in time.
+func diagnoseTimeout(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if _, err := weirv1.NewControlClient(conn).GetCaller(ctx, &weirv1.GetCallerRequest{}); err != nil {
@@ -90,28 +90,29 @@ func whyNot(ctx context.Context, conn grpc.ClientConnInterface) error {
 	return status.Error(codes.Unavailable, "the cluster had no leader when the request was sent; try again")
 }
 
-// events writes a stream in either form.
-type events struct {
-	w     http.ResponseWriter
-	sse   bool
-	begun bool
+// eventWriter writes a stream in either format.
+type eventWriter struct {
+	w       http.ResponseWriter
+	sse     bool
+	started bool
 }
 
-func (e *events) begin() {
-	if e.begun {
+func (e *eventWriter) begin() {
+	if e.started {
 		return
 	}
-	e.begun = true
+	e.started = true
 	kind := "application/x-ndjson"
 	if e.sse {
 		kind = "text/event-stream"
 	}
 	e.w.Header().Set("Content-Type", kind)
-	e.w.Header().Set("X-Accel-Buffering", "no") // proxies would keep lines back
+	e.w.Header().Set("X-Accel-Buffering", "no") // Disable proxy buffering.
 }
 
-// send writes a value; its event needs a name only if it is no ordinary one. Errors of writing end the request's context.
-func (e *events) send(name string, value any) {
+// send writes a value. name is empty for an ordinary message. Write errors are ignored, because they cancel the
+// request's context.
+func (e *eventWriter) send(name string, value any) {
 	e.begin()
 	content, err := json.Marshal(value)
 	if err != nil {
@@ -129,7 +130,7 @@ func (e *events) send(name string, value any) {
 	e.flush()
 }
 
-func (e *events) beat() {
+func (e *eventWriter) beat() {
 	e.begin()
 	if e.sse {
 		fmt.Fprint(e.w, ": \n\n")
@@ -137,16 +138,16 @@ func (e *events) beat() {
 	e.flush()
 }
 
-func (e *events) flush() { _ = http.NewResponseController(e.w).Flush() } // a writer without it keeps nothing back
+func (e *eventWriter) flush() { _ = http.NewResponseController(e.w).Flush() } // A writer that cannot flush does not buffer.
 
-// fail tells what has ended a stream that had begun: the status is sent already.
-func (e *events) fail(err error) {
-	what := failureOf(err)
+// fail reports an error in the stream, after the HTTP status has been sent.
+func (e *eventWriter) fail(err error) {
+	body := errorBodyOf(err)
 	if e.sse {
-		e.send("error", what)
+		e.send("error", body)
 		return
 	}
-	content, _ := json.Marshal(what) // two texts
+	content, _ := json.Marshal(body) // cannot fail
 	fmt.Fprintf(e.w, "%s\n", content)
 	e.flush()
 }

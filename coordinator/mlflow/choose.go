@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-// item is one of a list that has a place in memory, with what a filter may ask of it: texts, and whole numbers as int64.
+// item is a searchable element of an in-memory list. Its attributes are strings or int64s.
 type item[T any] struct {
 	wire         T
 	attributes   map[string]any
@@ -19,7 +19,7 @@ type item[T any] struct {
 	metrics      map[string]float64
 }
 
-// value returns what an item has in a field, as filters compare it.
+// value returns a field of the item in the form that filters compare, or nil if it is unset.
 func (i item[T]) value(f filter.Field) any {
 	switch f.Kind {
 	case filter.Param:
@@ -43,13 +43,13 @@ func (i item[T]) value(f filter.Field) any {
 	return nil
 }
 
-// listing describes how one kind of item is searched.
-type listing struct {
+// searchSpec describes how one kind of item is searched.
+type searchSpec struct {
 	attributes []string
 	// order applies if a request has none, and ties is appended to every order.
 	order, ties string
-	// usual is the default size of a page.
-	usual int
+	// defaultLimit is the default page size.
+	defaultLimit int
 }
 
 // search has the fields that all search requests share.
@@ -60,7 +60,7 @@ type search struct {
 	Token  string   `json:"page_token"`
 }
 
-// optional returns the value of an attribute that is absent if it is empty.
+// optional returns value, or nil if it is empty.
 func optional(value string) any {
 	if value == "" {
 		return nil
@@ -68,22 +68,22 @@ func optional(value string) any {
 	return value
 }
 
-// choose returns a page of the items that match a search.
-func choose[T any](items []item[T], q search, l listing) (page []T, next string, err error) {
+// paginate filters and sorts items, and returns the requested page.
+func paginate[T any](items []item[T], q search, l searchSpec) (page []T, next string, err error) {
 	page = []T{}
-	most := l.usual
+	limit := l.defaultLimit
 	if q.Most != nil && *q.Most > 0 {
-		most = int(*q.Most)
+		limit = int(*q.Most)
 	}
 	wanted, err := filter.ParseFor(q.Filter, l.attributes...)
 	if err != nil {
-		return nil, "", failf(invalidValue, "filter %q: %v", q.Filter, err)
+		return nil, "", failf(codeInvalidValue, "filter %q: %v", q.Filter, err)
 	}
 	var orders []filter.Order
 	for _, order := range []string{cmp.Or(strings.Join(q.Order, ", "), l.order), l.ties} {
 		more, err := filter.ParseOrderFor(order, l.attributes...)
 		if err != nil {
-			return nil, "", failf(invalidValue, "order_by %q: %v", order, err)
+			return nil, "", failf(codeInvalidValue, "order_by %q: %v", order, err)
 		}
 		orders = append(orders, more...)
 	}
@@ -95,7 +95,7 @@ func choose[T any](items []item[T], q search, l listing) (page []T, next string,
 			x, y := a.value(o.Field), b.value(o.Field)
 			if x == nil || y == nil {
 				if (x == nil) != (y == nil) {
-					return map[bool]int{true: 1, false: -1}[x == nil] // Those that lack it come last.
+					return map[bool]int{true: 1, false: -1}[x == nil] // Missing values sort last.
 				}
 				continue
 			}
@@ -116,12 +116,12 @@ func choose[T any](items []item[T], q search, l listing) (page []T, next string,
 		}
 		return 0
 	})
-	skip, err := readToken(q.Token)
+	skip, err := parsePageToken(q.Token)
 	if err != nil {
 		return nil, "", err
 	}
 	first := min(skip, len(items))
-	end := first + min(most, len(items)-first) // Both may be as large as numbers get.
+	end := first + min(limit, len(items)-first) // Written to avoid overflow.
 	for _, i := range items[first:end] {
 		page = append(page, i.wire)
 	}
@@ -131,8 +131,8 @@ func choose[T any](items []item[T], q search, l listing) (page []T, next string,
 	return page, next, nil
 }
 
-// readToken reads how many come before a page.
-func readToken(token string) (skip int, err error) {
+// parsePageToken returns the offset that a page token encodes.
+func parsePageToken(token string) (skip int, err error) {
 	if token == "" {
 		return 0, nil
 	}
@@ -140,7 +140,7 @@ func readToken(token string) (skip int, err error) {
 		err = errors.New("negative offset")
 	}
 	if err != nil {
-		return 0, failf(invalidValue, "invalid page token %q", token)
+		return 0, failf(codeInvalidValue, "invalid page token %q", token)
 	}
 	return skip, nil
 }

@@ -22,82 +22,84 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Headers of a request to a Service that the client has not sent.
+// Headers that Service.Handle adds to a forwarded request.
 const (
-	// RequestHeader has a key under which a request has one effect, however often it reaches a leader.
+	// RequestHeader holds the idempotency key of a request.
 	RequestHeader = "Weir-Request"
-	// UserHeader has the name that somebody has given with a password.
+	// UserHeader holds the user name from HTTP basic authentication.
 	UserHeader = "Weir-User"
 )
 
-// teamHeader names the team for which a client works, if its person has several.
+// teamHeader selects the team for a user who belongs to several.
 const teamHeader = "Weir-Team"
 
-// patience is how long a request waits for a leader.
-const patience = 15 * time.Second
+// leaderTimeout is how long a request waits for a leader.
+const leaderTimeout = 15 * time.Second
 
-// version is that of a server of MLflow to which this one is equal where clients go by it: later ones take traces in another form.
+// version is the MLflow server version that is reported. Clients send traces in another format to later versions.
 const version = "3.3.2"
 
-// Paths are those outside of /api/ that clients ask a server for.
+// Paths lists the paths outside /api/ that MLflow clients request.
 var Paths = []string{"/version", "/health"}
 
-// Door lets clients in. conn reaches the leader and adds no token of its own.
+// NewProxy returns the HTTP handler that forwards MLflow requests to the leader. conn must not add credentials of its
+// own.
 func Door(conn grpc.ClientConnInterface) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, version) }) // whoever has gone needs no answer
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, version) }) // fails only if the client disconnected
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "OK") })
-	d := door{weirv1.NewControlClient(conn)}
-	mux.HandleFunc("PUT /api/2.0/mlflow-artifacts/artifacts/{path...}", d.upload)
-	mux.HandleFunc("GET /api/2.0/mlflow-artifacts/artifacts/{path...}", d.download)
-	mux.HandleFunc("GET /api/2.0/mlflow-artifacts/artifacts", d.pass)
-	mux.HandleFunc("/", d.pass)
+	p := proxy{weirv1.NewControlClient(conn)}
+	mux.HandleFunc("PUT /api/2.0/mlflow-artifacts/artifacts/{path...}", p.upload)
+	mux.HandleFunc("GET /api/2.0/mlflow-artifacts/artifacts/{path...}", p.download)
+	mux.HandleFunc("GET /api/2.0/mlflow-artifacts/artifacts", p.forward)
+	mux.HandleFunc("/", p.forward)
 	return mux
 }
 
-type door struct{ control weirv1.ControlClient }
+type proxy struct{ control weirv1.ControlClient }
 
-// pass lets the leader answer a request.
-func (d door) pass(w http.ResponseWriter, r *http.Request) {
+// forward sends a request with its body to the leader.
+func (p proxy) forward(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxRequestBytes+1))
 	if err == nil && len(body) > maxRequestBytes {
-		err = failf(invalidValue, "request too large: the limit is %d bytes", maxRequestBytes)
+		err = failf(codeInvalidValue, "request too large: the limit is %d bytes", maxRequestBytes)
 	}
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	d.ask(w, r, &weirv1.TrackRequest{Body: body})
+	p.send(w, r, &weirv1.TrackRequest{Body: body})
 }
 
-func (d door) ask(w http.ResponseWriter, r *http.Request, request *weirv1.TrackRequest) {
+func (p proxy) send(w http.ResponseWriter, r *http.Request, request *weirv1.TrackRequest) {
 	request.Method, request.Path, request.Query, request.RequestId = r.Method, strings.TrimPrefix(r.URL.EscapedPath(), "/api/"), r.URL.RawQuery, rand.Text()
-	ctx, cancel := context.WithTimeout(d.caller(r, request), patience+control.TimeToSend(request))
+	ctx, cancel := context.WithTimeout(p.callerContext(r, request), leaderTimeout+control.TimeToSend(request))
 	defer cancel()
-	answer, err := d.control.Track(ctx, request)
+	response, err := p.control.Track(ctx, request)
 	if err != nil {
-		d.refuse(w, err)
+		p.writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(int(answer.GetStatus()))
-	_, _ = w.Write(answer.GetBody()) // whoever has gone needs no answer
+	w.WriteHeader(int(response.GetStatus()))
+	_, _ = w.Write(response.GetBody()) // fails only if the client disconnected
 }
 
-func (d door) refuse(w http.ResponseWriter, err error) {
-	if f := failureOf(err); f.Code == unauthenticated {
+func (p proxy) writeError(w http.ResponseWriter, err error) {
+	if f := toAPIError(err); f.Code == codeUnauthenticated {
 		f.Message += "; set MLFLOW_TRACKING_TOKEN to the output of 'weir api --token'"
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		err = f
 	}
-	refuse(w, err)
+	writeError(w, err)
 }
 
-// caller returns the context for calls in the name of whoever sent a request. A password is a token, and the name before it a label.
-func (d door) caller(r *http.Request, request *weirv1.TrackRequest) context.Context {
+// callerContext returns a context with the credentials of r. In basic authentication, the password is the token and the
+// user name is only a label.
+func (p proxy) callerContext(r *http.Request, request *weirv1.TrackRequest) context.Context {
 	token := r.Header.Get("Authorization")
 	if encoded, basic := strings.CutPrefix(token, "Basic "); basic {
-		text, _ := base64.StdEncoding.DecodeString(encoded) // What is none opens nothing.
+		text, _ := base64.StdEncoding.DecodeString(encoded) // Invalid input fails authentication.
 		user, password, _ := strings.Cut(string(text), ":")
 		token = "Bearer " + password
 		if request != nil {
@@ -114,48 +116,48 @@ func (d door) caller(r *http.Request, request *weirv1.TrackRequest) context.Cont
 	return metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, token)
 }
 
-// upload stores the content of a file as it comes, and then tells the leader what it is called.
-func (d door) upload(w http.ResponseWriter, r *http.Request) {
-	ref, err := client.StoreContent(d.caller(r, nil), d.control, r.Body)
+// upload streams a file to the blob store, and then has the leader record its path.
+func (p proxy) upload(w http.ResponseWriter, r *http.Request) {
+	ref, err := client.StoreContent(p.callerContext(r, nil), p.control, r.Body)
 	if err != nil {
-		d.refuse(w, err)
+		p.writeError(w, err)
 		return
 	}
-	d.ask(w, r, &weirv1.TrackRequest{Digest: ref.Digest, Bytes: uint64(ref.Bytes)})
+	p.send(w, r, &weirv1.TrackRequest{Digest: ref.Digest, Bytes: uint64(ref.Bytes)})
 }
 
-func (d door) download(w http.ResponseWriter, r *http.Request) {
+func (p proxy) download(w http.ResponseWriter, r *http.Request) {
 	address := r.PathValue("path")
 	owner, file, err := ownerOf(address)
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	stream, err := d.control.ReadFile(d.caller(r, nil), &weirv1.ReadFileRequest{Artifact: owner + "/" + file})
+	stream, err := p.control.ReadFile(p.callerContext(r, nil), &weirv1.ReadFileRequest{Artifact: owner + "/" + file})
 	if err != nil {
-		d.refuse(w, err)
+		p.writeError(w, err)
 		return
 	}
 	first, err := stream.Recv()
 	if err != nil {
-		d.refuse(w, err)
+		p.writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", cmp.Or(mime.TypeByExtension(path.Ext(file)), "application/octet-stream"))
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(file)}))
-	w.Header().Set("Content-Length", strconv.FormatUint(first.GetBytes(), 10)) // so that whoever gets less notices
+	w.Header().Set("Content-Length", strconv.FormatUint(first.GetBytes(), 10)) // lets the client detect truncation
 	for {
 		message, err := stream.Recv()
 		if err != nil {
 			return
 		}
 		if _, err := w.Write(message.GetContent()); err != nil {
-			return // Whoever has gone needs no answer.
+			return // The client disconnected.
 		}
 	}
 }
 
-// Answer lets a service answer what a Door has passed on.
+// Handle serves a request that the proxy forwarded.
 func (s *Service) Answer(ctx context.Context, q *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	address, err := url.Parse("/api/" + q.GetPath())
 	if err != nil {
@@ -172,20 +174,20 @@ func (s *Service) Answer(ctx context.Context, q *weirv1.TrackRequest) (*weirv1.T
 		r.Header.Set(digestHeader, q.GetDigest())
 		r.Header.Set(bytesHeader, strconv.FormatUint(q.GetBytes(), 10))
 	}
-	w := &answer{header: make(http.Header), status: http.StatusOK}
+	w := &responseBuffer{header: make(http.Header), status: http.StatusOK}
 	s.ServeHTTP(w, r)
 	return &weirv1.TrackResponse{Status: uint32(w.status), Body: w.body.Bytes()}, nil
 }
 
-// answer keeps what a handler writes.
-type answer struct {
+// responseBuffer is an in-memory http.ResponseWriter.
+type responseBuffer struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (a *answer) Header() http.Header { return a.header }
+func (a *responseBuffer) Header() http.Header { return a.header }
 
-func (a *answer) WriteHeader(status int) { a.status = status }
+func (a *responseBuffer) WriteHeader(status int) { a.status = status }
 
-func (a *answer) Write(content []byte) (int, error) { return a.body.Write(content) }
+func (a *responseBuffer) Write(content []byte) (int, error) { return a.body.Write(content) }

@@ -5,48 +5,48 @@ import (
 	"net/http"
 )
 
-// endpoints are all that the service answers, by method and path behind "/api/".
+// endpoints returns all handlers, keyed by method and path after "/api/".
 func (s *Service) endpoints() map[string]endpoint {
 	e := map[string]endpoint{
-		"POST 2.0/mlflow/experiments/create":                on(s.createExperiment),
-		"GET 2.0/mlflow/experiments/get":                    on(s.getExperiment),
-		"GET 2.0/mlflow/experiments/get-by-name":            on(s.getExperimentByName),
-		"POST 2.0/mlflow/experiments/search":                on(s.searchExperiments),
-		"GET 2.0/mlflow/experiments/search":                 on(s.searchExperiments),
-		"POST 2.0/mlflow/experiments/update":                on(s.renameExperiment),
-		"POST 2.0/mlflow/experiments/delete":                on(s.deleteExperiment),
-		"POST 2.0/mlflow/experiments/restore":               on(s.restoreExperiment),
-		"POST 2.0/mlflow/experiments/set-experiment-tag":    on(s.setExperimentTag),
-		"POST 2.0/mlflow/experiments/delete-experiment-tag": on(s.deleteExperimentTag),
-		"POST 2.0/mlflow/experiments/search-datasets":       on(s.searchData),
+		"POST 2.0/mlflow/experiments/create":                handler(s.createExperiment),
+		"GET 2.0/mlflow/experiments/get":                    handler(s.getExperiment),
+		"GET 2.0/mlflow/experiments/get-by-name":            handler(s.getExperimentByName),
+		"POST 2.0/mlflow/experiments/search":                handler(s.searchExperiments),
+		"GET 2.0/mlflow/experiments/search":                 handler(s.searchExperiments),
+		"POST 2.0/mlflow/experiments/update":                handler(s.renameExperiment),
+		"POST 2.0/mlflow/experiments/delete":                handler(s.deleteExperiment),
+		"POST 2.0/mlflow/experiments/restore":               handler(s.restoreExperiment),
+		"POST 2.0/mlflow/experiments/set-experiment-tag":    handler(s.setExperimentTag),
+		"POST 2.0/mlflow/experiments/delete-experiment-tag": handler(s.deleteExperimentTag),
+		"POST 2.0/mlflow/experiments/search-datasets":       handler(s.searchData),
 
-		"POST 2.0/mlflow/runs/create":        on(s.createRun),
-		"GET 2.0/mlflow/runs/get":            on(s.getRun),
-		"POST 2.0/mlflow/runs/update":        on(s.updateRun),
-		"POST 2.0/mlflow/runs/delete":        on(s.deleteRun),
-		"POST 2.0/mlflow/runs/restore":       on(s.restoreRun),
-		"POST 2.0/mlflow/runs/search":        on(s.searchRuns),
-		"POST 2.0/mlflow/runs/log-metric":    on(s.logMetric),
-		"POST 2.0/mlflow/runs/log-parameter": on(s.logParam),
-		"POST 2.0/mlflow/runs/log-batch":     on(s.logBatch),
-		"POST 2.0/mlflow/runs/set-tag":       on(s.setTag),
-		"POST 2.0/mlflow/runs/delete-tag":    on(s.deleteTag),
-		"POST 2.0/mlflow/runs/log-inputs":    on(s.logInputs),
-		"POST 2.0/mlflow/runs/outputs":       on(s.logOutputs),
-		"POST 2.0/mlflow/runs/log-model":     on(s.logModel),
+		"POST 2.0/mlflow/runs/create":        handler(s.createRun),
+		"GET 2.0/mlflow/runs/get":            handler(s.getRun),
+		"POST 2.0/mlflow/runs/update":        handler(s.updateRun),
+		"POST 2.0/mlflow/runs/delete":        handler(s.deleteRun),
+		"POST 2.0/mlflow/runs/restore":       handler(s.restoreRun),
+		"POST 2.0/mlflow/runs/search":        handler(s.searchRuns),
+		"POST 2.0/mlflow/runs/log-metric":    handler(s.logMetric),
+		"POST 2.0/mlflow/runs/log-parameter": handler(s.logParam),
+		"POST 2.0/mlflow/runs/log-batch":     handler(s.logBatch),
+		"POST 2.0/mlflow/runs/set-tag":       handler(s.setTag),
+		"POST 2.0/mlflow/runs/delete-tag":    handler(s.deleteTag),
+		"POST 2.0/mlflow/runs/log-inputs":    handler(s.logInputs),
+		"POST 2.0/mlflow/runs/outputs":       handler(s.logOutputs),
+		"POST 2.0/mlflow/runs/log-model":     handler(s.logModel),
 
-		"GET 2.0/mlflow/metrics/get-history":               on(s.getHistory),
-		"GET 2.0/mlflow/metrics/get-history-bulk-interval": on(s.getHistories),
-		"GET 2.0/mlflow/metrics/get-history-bulk":          on(s.getHistories),
+		"GET 2.0/mlflow/metrics/get-history":               handler(s.getHistory),
+		"GET 2.0/mlflow/metrics/get-history-bulk-interval": handler(s.getHistories),
+		"GET 2.0/mlflow/metrics/get-history-bulk":          handler(s.getHistories),
 
-		"GET 2.0/mlflow/artifacts/list": on(s.listRunFiles),
-		// Paths in the store of files. Their content travels through the door.
-		"GET 2.0/mlflow-artifacts/artifacts":           on(s.listFiles),
-		"PUT 2.0/mlflow-artifacts/artifacts/{path...}": s.keepFile,
+		"GET 2.0/mlflow/artifacts/list": handler(s.listRunFiles),
+		// These manage artifact paths. The proxy transfers the content.
+		"GET 2.0/mlflow-artifacts/artifacts":           handler(s.listFiles),
+		"PUT 2.0/mlflow-artifacts/artifacts/{path...}": s.putFile,
 		"DELETE 2.0/mlflow-artifacts/artifacts/{path...}": func(_ http.ResponseWriter, r *http.Request) (any, error) {
-			return nothing{}, s.deleteFiles(r.Context(), r.PathValue("path"))
+			return empty{}, s.deleteFiles(r.Context(), r.PathValue("path"))
 		},
-		"GET 3.0/mlflow/server-info": on(s.tellServer),
+		"GET 3.0/mlflow/server-info": handler(s.serverInfo),
 	}
 	s.modelEndpoints(e)
 	s.registryEndpoints(e)
@@ -54,7 +54,7 @@ func (s *Service) endpoints() map[string]endpoint {
 	return e
 }
 
-// tellServer says what this service can do.
-func (s *Service) tellServer(context.Context, *nothing) (any, error) {
+// serverInfo reports the capabilities of the server.
+func (s *Service) serverInfo(context.Context, *empty) (any, error) {
 	return map[string]any{"store_type": "WeirStore", "artifact_serving_enabled": true, "workspaces_enabled": false}, nil
 }

@@ -17,12 +17,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// An experiment has the runs of a workflow. Those of workflows are there by themselves; a record is for one without runs, with tags, with
-// another name than at first, or that was deleted.
-
-// experiment is such a record.
+// experiment is the stored record of an MLflow experiment. Every workflow name is implicitly an experiment, so a record
+// exists only for one that was created, tagged, renamed or deleted through this API.
 type experiment struct {
-	// Names has all that it ever had, the present one last: runs keep that of their time.
+	// Names lists all its names, the current one last. Runs keep the name under which they were created.
 	Names    []string          `json:"names"`
 	Tags     map[string]string `json:"tags,omitempty"`
 	Location string            `json:"location,omitempty"`
@@ -33,10 +31,10 @@ type experiment struct {
 
 func (e *experiment) name() string { return e.Names[len(e.Names)-1] }
 
-// defaultExperiment has the runs of clients that name none. Clients know its id.
+// defaultExperiment holds the runs of clients that set no experiment. Clients hard-code its id.
 const defaultExperiment, defaultID = "Default", "0"
 
-// experimentID returns the id of the experiment that was made with a name: a number of 18 digits, as clients have seen them.
+// experimentID derives an experiment's id from its original name. Like MLflow's ids, it has 18 digits.
 func experimentID(name string) string {
 	if name == defaultExperiment {
 		return defaultID
@@ -46,7 +44,7 @@ func experimentID(name string) string {
 	return strconv.FormatUint(binary.BigEndian.Uint64(sum[:])%(9*digits)+digits, 10)
 }
 
-// allExperiments returns every one by its id.
+// allExperiments returns all experiments by id, including the implicit ones.
 func (s *Service) allExperiments(ctx context.Context) (map[string]*experiment, error) {
 	found, err := s.experiments.all(ctx)
 	if err != nil {
@@ -67,7 +65,7 @@ func (s *Service) allExperiments(ctx context.Context) (map[string]*experiment, e
 	return found, err
 }
 
-// experiment returns the one with an id.
+// experiment returns the experiment with an id.
 func (s *Service) experiment(ctx context.Context, id string) (*experiment, error) {
 	if err := checkExperimentID(id); err != nil {
 		return nil, err
@@ -86,19 +84,19 @@ func (s *Service) experiment(ctx context.Context, id string) (*experiment, error
 		}
 	}
 	if err == nil {
-		err = failf(notThere, "experiment with id %q not found; list experiments with mlflow.search_experiments()", id)
+		err = failf(codeNotFound, "experiment with id %q not found; list experiments with mlflow.search_experiments()", id)
 	}
 	return nil, err
 }
 
 func checkExperimentID(id string) error {
 	if _, err := strconv.ParseInt(id, 10, 64); err != nil {
-		return failf(invalidValue, "experiment id %.50q: not an integer; mlflow.get_experiment_by_name returns the id for a name", id)
+		return failf(codeInvalidValue, "experiment id %.50q: not an integer; mlflow.get_experiment_by_name returns the id for a name", id)
 	}
 	return nil
 }
 
-// checkActive returns an error with a code if the experiment is deleted.
+// checkActive returns an error with the given code if the experiment is deleted.
 func (e *experiment) checkActive(code string) error {
 	if e.Deleted {
 		return failf(code, "experiment %q was deleted; restore it first", e.name())
@@ -130,7 +128,7 @@ type wireExperiment struct {
 	Tags      []pair `json:"tags,omitempty"`
 }
 
-func (e *experiment) write(id string) wireExperiment {
+func (e *experiment) toWire(id string) wireExperiment {
 	w := wireExperiment{ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycle(e.Deleted), Updated: e.Updated, Created: e.Created}
 	w.Tags = pairs(e.Tags)
 	return w
@@ -143,7 +141,7 @@ func lifecycle(deleted bool) string {
 	return "active"
 }
 
-// pairs returns a map in the order of its keys.
+// pairs returns the entries of a map, sorted by key.
 func pairs(values map[string]string) []pair {
 	var list []pair
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -160,7 +158,7 @@ type createExperiment struct {
 
 func checkExperiment(name string) error {
 	if strings.TrimSpace(name) == "" || utf8.RuneCountInString(name) > 500 {
-		return failf(invalidValue, "experiment name: must have 1 to 500 characters")
+		return failf(codeInvalidValue, "experiment name: must have 1 to 500 characters")
 	}
 	return nil
 }
@@ -169,7 +167,7 @@ func (s *Service) createExperiment(ctx context.Context, q *createExperiment) (an
 	if err := checkExperiment(q.Name); err != nil {
 		return nil, err
 	}
-	told := s.absences.take(q.Name, time.Now())
+	missed := s.misses.consume(q.Name, time.Now())
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
@@ -177,15 +175,15 @@ func (s *Service) createExperiment(ctx context.Context, q *createExperiment) (an
 	id := experimentID(q.Name)
 	for other, e := range all {
 		if other != id && slices.Contains(e.Names, q.Name) {
-			return nil, failf(alreadyThere, "experiment %q was previously named %q, and its earlier runs still use that name", e.name(), q.Name)
+			return nil, failf(codeAlreadyExists, "experiment %q was previously named %q, and its earlier runs still use that name", e.name(), q.Name)
 		}
 	}
-	_, err = s.experiments.change(ctx, id, func(e *experiment) (*experiment, error) {
+	_, err = s.experiments.update(ctx, id, func(e *experiment) (*experiment, error) {
 		if e != nil || all[id] != nil {
 			if all[id] != nil && all[id].Deleted {
-				return nil, failf(alreadyThere, "experiment %q was deleted; restore it or choose another name", q.Name)
+				return nil, failf(codeAlreadyExists, "experiment %q was deleted; restore it or choose another name", q.Name)
 			}
-			return nil, failf(alreadyThere, "experiment %q already exists", q.Name)
+			return nil, failf(codeAlreadyExists, "experiment %q already exists", q.Name)
 		}
 		now := time.Now().UnixMilli()
 		e = &experiment{Names: []string{q.Name}, Location: q.Location, Created: now, Updated: now, Tags: make(map[string]string)}
@@ -194,15 +192,15 @@ func (s *Service) createExperiment(ctx context.Context, q *createExperiment) (an
 		}
 		return e, nil
 	})
-	if err != nil && told && q.Location == "" && len(q.Tags) == 0 && failureOf(err).Code == alreadyThere {
-		if e, lost := s.experiment(ctx, id); lost == nil && !e.Deleted { // Another client was quicker.
+	if err != nil && missed && q.Location == "" && len(q.Tags) == 0 && toAPIError(err).Code == codeAlreadyExists {
+		if e, getErr := s.experiment(ctx, id); getErr == nil && !e.Deleted { // Another client won the race; see missTracker.
 			err = nil
 		}
 	}
 	return map[string]string{"experiment_id": id}, err
 }
 
-type byExperiment struct {
+type experimentRequest struct {
 	ID    string `json:"experiment_id"`
 	Name  string `json:"experiment_name"`
 	New   string `json:"new_name"`
@@ -210,47 +208,47 @@ type byExperiment struct {
 	Value string `json:"value"`
 }
 
-func (s *Service) getExperiment(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) getExperiment(ctx context.Context, q *experimentRequest) (any, error) {
 	e, err := s.experiment(ctx, q.ID)
 	if err != nil {
 		return nil, err
 	}
-	return map[string]wireExperiment{"experiment": e.write(q.ID)}, nil
+	return map[string]wireExperiment{"experiment": e.toWire(q.ID)}, nil
 }
 
-func (s *Service) getExperimentByName(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) getExperimentByName(ctx context.Context, q *experimentRequest) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for id, e := range all {
 		if e.name() == q.Name {
-			return map[string]wireExperiment{"experiment": e.write(id)}, nil
+			return map[string]wireExperiment{"experiment": e.toWire(id)}, nil
 		}
 	}
-	s.absences.tell(q.Name, time.Now())
-	return nil, failf(notThere, "experiment %q not found", q.Name)
+	s.misses.record(q.Name, time.Now())
+	return nil, failf(codeNotFound, "experiment %q not found", q.Name)
 }
 
-// changeExperiment lets f change an experiment, which may be one without a record.
+// changeExperiment applies f to an experiment, creating the record of an implicit one.
 func (s *Service) changeExperiment(ctx context.Context, id string, f func(e *experiment) error) (any, error) {
-	there, err := s.experiment(ctx, id)
+	existing, err := s.experiment(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.experiments.change(ctx, id, func(e *experiment) (*experiment, error) {
+	_, err = s.experiments.update(ctx, id, func(e *experiment) (*experiment, error) {
 		if e == nil {
-			e = &experiment{Names: slices.Clone(there.Names)}
+			e = &experiment{Names: slices.Clone(existing.Names)}
 		}
 		if e.Tags == nil {
 			e.Tags = make(map[string]string)
 		}
 		return e, f(e)
 	})
-	return nothing{}, err
+	return empty{}, err
 }
 
-func (s *Service) renameExperiment(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) renameExperiment(ctx context.Context, q *experimentRequest) (any, error) {
 	if err := checkExperiment(q.New); err != nil {
 		return nil, err
 	}
@@ -259,12 +257,12 @@ func (s *Service) renameExperiment(ctx context.Context, q *byExperiment) (any, e
 		return nil, err
 	}
 	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
-		if err := e.checkActive(invalidState); err != nil {
+		if err := e.checkActive(codeInvalidState); err != nil {
 			return err
 		}
 		for id, other := range all {
 			if id != q.ID && slices.Contains(other.Names, q.New) {
-				return failf(alreadyThere, "experiment %q already uses or previously used the name %q", other.name(), q.New)
+				return failf(codeAlreadyExists, "experiment %q already uses or previously used the name %q", other.name(), q.New)
 			}
 		}
 		e.Names = append(slices.DeleteFunc(e.Names, func(name string) bool { return name == q.New }), q.New)
@@ -273,25 +271,25 @@ func (s *Service) renameExperiment(ctx context.Context, q *byExperiment) (any, e
 	})
 }
 
-func (s *Service) deleteExperiment(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) deleteExperiment(ctx context.Context, q *experimentRequest) (any, error) {
 	if q.ID == defaultID {
-		return nil, failf(invalidValue, "experiment %q is the default for new runs and cannot be deleted", defaultExperiment)
+		return nil, failf(codeInvalidValue, "experiment %q is the default for new runs and cannot be deleted", defaultExperiment)
 	}
 	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
-		err := e.checkActive(notThere)
+		err := e.checkActive(codeNotFound)
 		e.Deleted, e.Updated = true, time.Now().UnixMilli()
 		return err
 	})
 }
 
-// restoreExperiment restores an experiment with all its runs, as MLflow does: also those that were deleted one by one.
-func (s *Service) restoreExperiment(ctx context.Context, q *byExperiment) (any, error) {
+// restoreExperiment restores an experiment with all its runs, including those deleted individually, as MLflow does.
+func (s *Service) restoreExperiment(ctx context.Context, q *experimentRequest) (any, error) {
 	e, err := s.experiment(ctx, q.ID)
 	if err != nil {
 		return nil, err
 	}
 	if !e.Deleted {
-		return nil, failf(notThere, "experiment %q is not deleted", e.name())
+		return nil, failf(codeNotFound, "experiment %q is not deleted", e.name())
 	}
 	// The runs come first, so that repeating the request after an error completes it.
 	query := Query{Filter: filter.Filter{Conditions: []filter.Condition{ofWorkflows(e.Names)}}, Deleted: true, Limit: 1000}
@@ -303,7 +301,7 @@ func (s *Service) restoreExperiment(ctx context.Context, q *byExperiment) (any, 
 		more = len(runs) > 0 && query.Skip+len(runs) < total
 		for _, run := range runs {
 			err := s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
-			if err != nil && failureOf(err).Code == denied {
+			if err != nil && toAPIError(err).Code == codeDenied {
 				query.Skip++ // A run that the caller may not change stays deleted.
 			} else if err != nil {
 				return nil, err
@@ -316,23 +314,23 @@ func (s *Service) restoreExperiment(ctx context.Context, q *byExperiment) (any, 
 	})
 }
 
-func (s *Service) setExperimentTag(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) setExperimentTag(ctx context.Context, q *experimentRequest) (any, error) {
 	if err := checkKey(q.Key); err != nil {
 		return nil, err
 	}
 	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
 		e.Tags[q.Key] = q.Value
-		return e.checkActive(invalidValue)
+		return e.checkActive(codeInvalidValue)
 	})
 }
 
-func (s *Service) deleteExperimentTag(ctx context.Context, q *byExperiment) (any, error) {
+func (s *Service) deleteExperimentTag(ctx context.Context, q *experimentRequest) (any, error) {
 	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
-		if err := e.checkActive(invalidValue); err != nil {
+		if err := e.checkActive(codeInvalidValue); err != nil {
 			return err
 		}
 		if _, has := e.Tags[q.Key]; !has {
-			return failf(notThere, "experiment %q has no tag %q", e.name(), q.Key)
+			return failf(codeNotFound, "experiment %q has no tag %q", e.name(), q.Key)
 		}
 		delete(e.Tags, q.Key)
 		return nil
@@ -344,9 +342,9 @@ type searchExperiments struct {
 	View string `json:"view_type"`
 }
 
-var experimentListing = listing{
+var experimentSearch = searchSpec{
 	attributes: []string{"creation_time", "experiment_id", "last_update_time", "name"},
-	order:      "creation_time DESC, experiment_id", ties: "creation_time DESC, experiment_id", usual: 1000,
+	order:      "creation_time DESC, experiment_id", ties: "creation_time DESC, experiment_id", defaultLimit: 1000,
 }
 
 func (s *Service) searchExperiments(ctx context.Context, q *searchExperiments) (any, error) {
@@ -359,11 +357,11 @@ func (s *Service) searchExperiments(ctx context.Context, q *searchExperiments) (
 		if q.View != "ALL" && e.Deleted != (q.View == "DELETED_ONLY") {
 			continue
 		}
-		found = append(found, item[wireExperiment]{wire: e.write(id), tags: e.Tags, attributes: map[string]any{
+		found = append(found, item[wireExperiment]{wire: e.toWire(id), tags: e.Tags, attributes: map[string]any{
 			"name": e.name(), "experiment_id": id, "creation_time": e.Created, "last_update_time": e.Updated,
 		}})
 	}
-	page, next, err := choose(found, q.search, experimentListing)
+	page, next, err := paginate(found, q.search, experimentSearch)
 	return struct {
 		Experiments []wireExperiment `json:"experiments"`
 		Next        string           `json:"next_page_token,omitempty"`

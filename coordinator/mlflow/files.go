@@ -16,28 +16,29 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// Files of runs and models are objects. The blob store also has a key for each, which says what the file is called and which object it is, so
-// that a list reads nothing else:
+// Artifacts are content-addressed objects. Each also has an empty key that encodes its path, digest and size, so a
+// listing needs no reads:
 //
 //	artifacts/OWNER/PATH/==DIGEST-BYTES
 //
-// OWNER is the id of a run or of a logged model. In PATH, bytes that a key cannot have are "=" and two hexadecimal digits.
+// OWNER is the id of a run, a logged model or a trace. In PATH, bytes that are invalid in a key are escaped as "=" and
+// two hex digits.
 
 const (
-	// FilesFolder has these keys.
+	// ArtifactsPrefix is the prefix of these keys.
 	FilesFolder = "artifacts/"
-	leaf        = "=="
-	// filesRoot begins addresses that clients turn into those of this service.
+	leafPrefix  = "=="
+	// filesRoot is the URI scheme that clients resolve against this server.
 	filesRoot = "mlflow-artifacts:/"
 )
 
-// File is one of a run or a model.
+// File is an artifact of a run or a logged model.
 type File struct {
 	Path string
 	cas.Ref
 }
 
-// filesOfRun returns the address of the files of a run.
+// filesOfRun returns the artifact URI of a run.
 func filesOfRun(experiment, run string) string {
 	return filesRoot + experiment + "/" + run + "/artifacts"
 }
@@ -46,31 +47,31 @@ func filesOfModel(experiment, model string) string {
 	return filesRoot + experiment + "/models/" + model + "/artifacts"
 }
 
-// ownerOf returns whose files an address is about, and the path among them: EXPERIMENT/RUN/artifacts/PATH or EXPERIMENT/models/MODEL/artifacts/PATH.
+// ownerOf splits EXPERIMENT/RUN/artifacts/PATH or EXPERIMENT/models/MODEL/artifacts/PATH into the owner's id and PATH.
 func ownerOf(address string) (owner, path string, err error) {
 	parts := strings.Split(strings.Trim(address, "/"), "/")
 	if len(parts) > 1 && (parts[1] == "models" || parts[1] == "traces") {
 		parts = slices.Delete(parts, 1, 2)
 	}
 	if len(parts) < 3 || parts[2] != "artifacts" {
-		return "", "", failf(invalidValue, "invalid artifact location %q: artifacts must belong to a run or a logged model", address)
+		return "", "", failf(codeInvalidValue, "invalid artifact location %q: artifacts must belong to a run or a logged model", address)
 	}
 	return ReadID(parts[1]), strings.Join(parts[3:], "/"), nil
 }
 
-// keyOf returns the folder of the keys for a path, which ends with a slash.
+// keyOf returns the key prefix of an artifact path, with a trailing slash.
 func keyOf(owner, path string) (string, error) {
 	key := FilesFolder + owner + "/"
 	if path != "" {
 		for segment := range strings.SplitSeq(path, "/") {
 			if segment == "" || segment == "." || segment == ".." {
-				return "", failf(invalidValue, "invalid artifact path %q", path)
+				return "", failf(codeInvalidValue, "invalid artifact path %q", path)
 			}
 			key += escape(segment) + "/"
 		}
 	}
-	if err := blob.CheckKey(key + leaf + strings.Repeat("0", 80)); err != nil {
-		return "", failf(invalidValue, "the path %.100q is too long", path)
+	if err := blob.CheckKey(key + leafPrefix + strings.Repeat("0", 80)); err != nil {
+		return "", failf(codeInvalidValue, "the path %.100q is too long", path)
 	}
 	return key, nil
 }
@@ -102,9 +103,9 @@ func unescape(key string) string {
 	return b.String()
 }
 
-// readLeaf returns the file that a key names.
-func readLeaf(folder, key string) (File, bool) {
-	path, name, ok := cutLast(strings.TrimPrefix(key, folder), leaf)
+// parseKey decodes an artifact key below prefix.
+func parseKey(prefix, key string) (File, bool) {
+	path, name, ok := cutLast(strings.TrimPrefix(key, prefix), leafPrefix)
 	digest, size, _ := strings.Cut(name, "-")
 	bytes, err := strconv.ParseInt(size, 10, 64)
 	return File{unescape(strings.TrimSuffix(path, "/")), cas.Ref{Digest: digest, Bytes: bytes}}, ok && err == nil
@@ -117,20 +118,20 @@ func cutLast(s, separator string) (before, after string, found bool) {
 	return s, "", false
 }
 
-// Files returns the files of a run or a model below a path, in their order.
+// Files returns the artifacts of a run or a model below a path, sorted by path.
 func Files(ctx context.Context, store blob.Store, owner, path string) ([]File, error) {
-	folder, err := keyOf(owner, path)
+	prefix, err := keyOf(owner, path)
 	if err != nil {
 		return nil, err
 	}
-	objects, err := store.List(ctx, folder)
+	objects, err := store.List(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(objects, func(a, b blob.Object) int { return a.Modified.Compare(b.Modified) })
 	newest := make(map[string]File)
 	for _, o := range objects {
-		if f, ok := readLeaf(folder, o.Key); ok {
+		if f, ok := parseKey(prefix, o.Key); ok {
 			newest[f.Path] = f
 		}
 	}
@@ -142,7 +143,7 @@ func Files(ctx context.Context, store blob.Store, owner, path string) ([]File, e
 	return files, nil
 }
 
-// Find returns the file with a path.
+// Find returns the artifact at a path.
 func Find(ctx context.Context, store blob.Store, owner, path string) (File, error) {
 	files, err := Files(ctx, store, owner, path)
 	if err == nil && (len(files) == 0 || files[0].Path != "") {
@@ -154,20 +155,20 @@ func Find(ctx context.Context, store blob.Store, owner, path string) (File, erro
 	return File{path, files[0].Ref}, nil
 }
 
-// keep gives an object a path among the files of somebody.
-func keep(ctx context.Context, store blob.Store, owner, path string, ref cas.Ref) error {
-	folder, err := keyOf(owner, path)
+// putArtifact links an object to an artifact path, replacing any previous one.
+func putArtifact(ctx context.Context, store blob.Store, owner, path string, ref cas.Ref) error {
+	prefix, err := keyOf(owner, path)
 	if err != nil {
 		return err
 	}
 	if path == "" {
-		return failf(invalidValue, "artifact path: must not be empty")
+		return failf(codeInvalidValue, "artifact path: must not be empty")
 	}
-	before, err := store.List(ctx, folder+leaf)
+	before, err := store.List(ctx, prefix+leafPrefix)
 	if err != nil {
 		return err
 	}
-	key := fmt.Sprintf("%s%s%s-%d", folder, leaf, ref.Digest, ref.Bytes)
+	key := fmt.Sprintf("%s%s%s-%d", prefix, leafPrefix, ref.Digest, ref.Bytes)
 	if _, err := store.Create(ctx, key, nil); err != nil {
 		return err
 	}
@@ -179,26 +180,26 @@ func keep(ctx context.Context, store blob.Store, owner, path string, ref cas.Ref
 	return err
 }
 
-// Headers by which a Door tells the service what it has stored.
+// Headers that describe the content that the proxy has stored for an upload.
 const (
 	digestHeader = "Weir-Digest"
 	bytesHeader  = "Weir-Bytes"
 )
 
-func (s *Service) keepFile(_ http.ResponseWriter, r *http.Request) (any, error) {
-	owner, path, err := s.openFiles(r.Context(), r.PathValue("path"))
+func (s *Service) putFile(_ http.ResponseWriter, r *http.Request) (any, error) {
+	owner, path, err := s.resolveOwner(r.Context(), r.PathValue("path"))
 	if err != nil {
 		return nil, err
 	}
 	ref := cas.Ref{Digest: r.Header.Get(digestHeader)}
 	if ref.Bytes, err = strconv.ParseInt(r.Header.Get(bytesHeader), 10, 64); err != nil || cas.CheckDigest(ref.Digest) != nil {
-		return nil, failf(invalidValue, "the content of %q was not stored", path)
+		return nil, failf(codeInvalidValue, "the content of %q was not stored", path)
 	}
-	return nothing{}, keep(r.Context(), s.store, owner, path, ref)
+	return empty{}, putArtifact(r.Context(), s.store, owner, path, ref)
 }
 
-// openFiles checks that the owner of files is there, for those who change them.
-func (s *Service) openFiles(ctx context.Context, address string) (owner, path string, err error) {
+// resolveOwner is ownerOf, and also checks that the owner exists.
+func (s *Service) resolveOwner(ctx context.Context, address string) (owner, path string, err error) {
 	owner, path, err = ownerOf(address)
 	if err == nil {
 		err = s.checkOwner(ctx, owner)
@@ -206,7 +207,7 @@ func (s *Service) openFiles(ctx context.Context, address string) (owner, path st
 	return owner, path, err
 }
 
-// checkOwner returns an error unless this team has the run, model or trace to which files belong.
+// checkOwner returns an error unless the run, model or trace belongs to this team.
 func (s *Service) checkOwner(ctx context.Context, owner string) (err error) {
 	switch {
 	case strings.HasPrefix(owner, modelPrefix):
@@ -215,14 +216,14 @@ func (s *Service) checkOwner(ctx context.Context, owner string) (err error) {
 		_, err = s.getTrace(ctx, &traceRequest{ID: owner})
 	default:
 		var run *weirv1.Run
-		if run, err = s.run(ctx, byRun{ID: owner}); err == nil && run.Id != owner { // Whoever reads them goes by the id alone.
-			err = failf(notThere, "artifacts of run %s must be addressed by run id, not by %q", writeID(run.Id), owner)
+		if run, err = s.run(ctx, runRef{ID: owner}); err == nil && run.Id != owner { // Readers look up artifacts only by id.
+			err = failf(codeNotFound, "artifacts of run %s must be addressed by run id, not by %q", formatID(run.Id), owner)
 		}
 	}
 	return err
 }
 
-// HasFiles reports whether a logged model or a trace of this team has files under an id.
+// HasFiles reports whether owner is a logged model or a trace of this team.
 func (s *Service) HasFiles(ctx context.Context, owner string) bool {
 	if !strings.HasPrefix(owner, modelPrefix) && !strings.HasPrefix(owner, tracePrefix) {
 		return false
@@ -231,15 +232,15 @@ func (s *Service) HasFiles(ctx context.Context, owner string) bool {
 }
 
 func (s *Service) deleteFiles(ctx context.Context, address string) error {
-	owner, path, err := s.openFiles(ctx, address)
+	owner, path, err := s.resolveOwner(ctx, address)
 	if err != nil {
 		return err
 	}
-	folder, err := keyOf(owner, path)
+	prefix, err := keyOf(owner, path)
 	if err != nil {
 		return err
 	}
-	objects, err := s.store.List(ctx, folder)
+	objects, err := s.store.List(ctx, prefix)
 	for _, o := range objects {
 		err = errors.Join(err, s.store.Delete(ctx, o.Key))
 	}
@@ -252,14 +253,14 @@ type wireFile struct {
 	Bytes  *int64 `json:"file_size,omitempty"`
 }
 
-// listFolder returns what is in a folder, with paths that begin with a prefix.
-func listFolder(ctx context.Context, store blob.Store, owner, path, prefix string) ([]wireFile, error) {
+// listDir returns the entries of an artifact directory, with prefix prepended to their paths.
+func listDir(ctx context.Context, store blob.Store, owner, path, prefix string) ([]wireFile, error) {
 	files, err := Files(ctx, store, owner, path)
 	list := []wireFile{}
 	for _, f := range files {
 		name, _, nested := strings.Cut(f.Path, "/")
 		switch {
-		case f.Path == "": // The path is that of a file.
+		case f.Path == "": // path is a file.
 		case nested:
 			if len(list) == 0 || list[len(list)-1].Path != prefix+name || !list[len(list)-1].Folder {
 				list = append(list, wireFile{Path: prefix + name, Folder: true})
@@ -273,7 +274,7 @@ func listFolder(ctx context.Context, store blob.Store, owner, path, prefix strin
 }
 
 type listFiles struct {
-	byRun
+	runRef
 	Path string `json:"path"`
 }
 
@@ -282,7 +283,7 @@ func (s *Service) listFiles(ctx context.Context, q *listFiles) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, err := listFolder(ctx, s.store, owner, path, "")
+	list, err := listDir(ctx, s.store, owner, path, "")
 	if err == nil && len(list) > 0 {
 		err = s.checkOwner(ctx, owner)
 	}
@@ -290,7 +291,7 @@ func (s *Service) listFiles(ctx context.Context, q *listFiles) (any, error) {
 }
 
 func (s *Service) listRunFiles(ctx context.Context, q *listFiles) (any, error) {
-	run, err := s.run(ctx, q.byRun)
+	run, err := s.run(ctx, q.runRef)
 	if err != nil {
 		return nil, err
 	}
@@ -298,16 +299,16 @@ func (s *Service) listRunFiles(ctx context.Context, q *listFiles) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.listBelow(ctx, filesOfRun(experimentOf(run.Workflow, all), writeID(run.Id)), run.Id, q.Path)
+	return s.listBelow(ctx, filesOfRun(experimentOf(run.Workflow, all), formatID(run.Id)), run.Id, q.Path)
 }
 
-// listBelow answers with what is in a folder of somebody's files, whose address is given. All paths begin at that.
+// listBelow returns the response for a directory listing, with paths relative to the artifact root at address.
 func (s *Service) listBelow(ctx context.Context, address, owner, path string) (any, error) {
 	prefix := ""
 	if path = strings.Trim(path, "/"); path != "" {
 		prefix = path + "/"
 	}
-	list, err := listFolder(ctx, s.store, owner, path, prefix)
+	list, err := listDir(ctx, s.store, owner, path, prefix)
 	return struct {
 		Root  string     `json:"root_uri"`
 		Files []wireFile `json:"files"`

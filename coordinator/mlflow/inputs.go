@@ -8,8 +8,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// maxAboutData is the size from which on the schema or the profile of data is left out: the record of a run is small.
-const maxAboutData = 16 << 10
+// maxDatasetFieldBytes is the size above which a dataset's source, schema or profile is dropped, to keep run records
+// small.
+const maxDatasetFieldBytes = 16 << 10
 
 type wireInputs struct {
 	Data   []wireDataInput `json:"dataset_inputs,omitempty"`
@@ -39,7 +40,7 @@ type wireModelUse struct {
 	Step integer `json:"step,omitempty"`
 }
 
-func writeInputs(logged *weirv1.Logged) (in wireInputs, out wireOutputs) {
+func inputsToWire(logged *weirv1.Logged) (in wireInputs, out wireOutputs) {
 	for _, d := range logged.GetData() {
 		in.Data = append(in.Data, wireDataInput{pairs(d.Tags), wireDataset{d.Name, d.Digest, d.SourceType, d.Source, d.Schema, d.Profile}})
 	}
@@ -55,7 +56,7 @@ func writeInputs(logged *weirv1.Logged) (in wireInputs, out wireOutputs) {
 }
 
 type logInputs struct {
-	byRun
+	runRef
 	Data   []wireDataInput `json:"datasets"`
 	Models []wireModelUse  `json:"models"`
 }
@@ -63,7 +64,7 @@ type logInputs struct {
 func (s *Service) logInputs(ctx context.Context, q *logInputs) (any, error) {
 	log := new(weirv1.RunLog)
 	short := func(text string) string {
-		if len(text) > maxAboutData {
+		if len(text) > maxDatasetFieldBytes {
 			return ""
 		}
 		return text
@@ -81,8 +82,8 @@ func (s *Service) logInputs(ctx context.Context, q *logInputs) (any, error) {
 	for _, m := range q.Models {
 		log.Models = append(log.Models, &weirv1.LoggedModel{Id: m.ID, Step: int64(m.Step)})
 	}
-	_, err := s.change(ctx, q.byRun, log)
-	return nothing{}, err
+	_, err := s.changeRun(ctx, q.runRef, log)
+	return empty{}, err
 }
 
 func (s *Service) logOutputs(ctx context.Context, q *logInputs) (any, error) {
@@ -90,8 +91,8 @@ func (s *Service) logOutputs(ctx context.Context, q *logInputs) (any, error) {
 	for _, m := range q.Models {
 		log.Models = append(log.Models, &weirv1.LoggedModel{Id: m.ID, Step: int64(m.Step), Made: true})
 	}
-	_, err := s.change(ctx, q.byRun, log)
-	return nothing{}, err
+	_, err := s.changeRun(ctx, q.runRef, log)
+	return empty{}, err
 }
 
 type dataSummary struct {
@@ -101,7 +102,7 @@ type dataSummary struct {
 	Context    string `json:"context,omitempty"`
 }
 
-// searchData returns what data the newest runs of some experiments have read.
+// searchData lists the datasets that the newest runs of the experiments used.
 func (s *Service) searchData(ctx context.Context, q *searchRuns) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
@@ -113,7 +114,7 @@ func (s *Service) searchData(ctx context.Context, q *searchRuns) (any, error) {
 			continue
 		}
 		query := Query{Limit: 1000}
-		if query.Filter, err = readRunFilter("", nil); err != nil {
+		if query.Filter, err = parseRunFilter("", nil); err != nil {
 			return nil, err
 		}
 		query.Filter.Conditions = append(query.Filter.Conditions, ofWorkflows(all[id].Names))
@@ -130,11 +131,11 @@ func (s *Service) searchData(ctx context.Context, q *searchRuns) (any, error) {
 	return map[string][]dataSummary{"dataset_summaries": slices.Collect(maps.Keys(found))}, nil
 }
 
-// logModel takes what clients of MLflow 2 say of a model that they have put among the files of a run.
+// logModel records the metadata of a model that an MLflow 2 client logged as run artifacts.
 func (s *Service) logModel(ctx context.Context, q *struct {
-	byRun
+	runRef
 	Model string `json:"model_json"`
 },
 ) (any, error) {
-	return s.setTag(ctx, &keyOfRun{q.byRun, pair{"mlflow.log-model.history", "[" + q.Model + "]"}})
+	return s.setTag(ctx, &runKeyValue{q.runRef, pair{"mlflow.log-model.history", "[" + q.Model + "]"}})
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/weir-ml/weir/internal/series/history"
 )
 
-// What a client may log at once.
+// Limits of one batch.
 const (
 	maxMetrics, maxParams, maxTags = 1000, 100, 100
 	maxItems                       = 1000
-	// maxKeyBytes bounds the name of a metric, and maxSourceBytes those of the model and the data that it was measured on.
+	// maxKeyBytes limits a metric name, and maxSourceBytes the model id, dataset name and digest of a metric.
 	maxKeyBytes, maxSourceBytes = 250, 500
 )
 
@@ -33,14 +33,14 @@ type wireMetric struct {
 	Run    string  `json:"run_id,omitempty"`
 }
 
-func (m wireMetric) told() history.Told {
+func (m wireMetric) toSample() history.Told {
 	return history.Told{
 		Key:   history.Key{Metric: m.Key, Model: m.Model, Data: m.Data, Digest: m.Digest},
 		Value: history.Value{Step: int64(m.Step), Time: int64(m.Time), Value: float64(m.Value)},
 	}
 }
 
-func writeMetrics(metrics map[string]*weirv1.LoggedMetric) []wireMetric {
+func metricsToWire(metrics map[string]*weirv1.LoggedMetric) []wireMetric {
 	var list []wireMetric
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		m := metrics[name]
@@ -52,33 +52,33 @@ func writeMetrics(metrics map[string]*weirv1.LoggedMetric) []wireMetric {
 func checkMetrics(metrics []wireMetric) error {
 	for _, m := range metrics {
 		if m.Key == "" || len(m.Key) > maxKeyBytes {
-			return failf(invalidValue, "metric %.50q: the name must have 1 to %d bytes", m.Key, maxKeyBytes)
+			return failf(codeInvalidValue, "metric %.50q: the name must have 1 to %d bytes", m.Key, maxKeyBytes)
 		}
 		if max(len(m.Model), len(m.Data), len(m.Digest)) > maxSourceBytes {
-			return failf(invalidValue, "metric %q: the model id, dataset name or digest exceeds %d bytes", m.Key, maxSourceBytes)
+			return failf(codeInvalidValue, "metric %q: the model id, dataset name or digest exceeds %d bytes", m.Key, maxSourceBytes)
 		}
 	}
 	return nil
 }
 
-// tell adds values to a run, and to the models that they were measured on.
-func (s *Service) tell(ctx context.Context, run *weirv1.Run, metrics []wireMetric) error {
-	told := make([]history.Told, len(metrics))
+// logMetrics adds metric values to a run, and to the logged models that they refer to.
+func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wireMetric) error {
+	samples := make([]history.Told, len(metrics))
 	ofModels := make(map[string][]wireMetric)
 	for i, m := range metrics {
-		if told[i] = m.told(); m.Model != "" {
-			m.Run = writeID(run.Id)
+		if samples[i] = m.toSample(); m.Model != "" {
+			m.Run = formatID(run.Id)
 			ofModels[m.Model] = append(ofModels[m.Model], m)
 		}
 	}
-	if len(told) == 0 {
+	if len(samples) == 0 {
 		return nil
 	}
-	if err := s.cluster.Tell(ctx, run, told); err != nil {
+	if err := s.cluster.Tell(ctx, run, samples); err != nil {
 		return err
 	}
 	for id, measured := range ofModels {
-		if err := s.measure(ctx, id, measured); err != nil {
+		if err := s.updateModelMetrics(ctx, id, measured); err != nil {
 			return err
 		}
 	}
@@ -94,15 +94,15 @@ func (s *Service) logMetric(ctx context.Context, q *logMetric) (any, error) {
 	if err := checkMetrics([]wireMetric{q.wireMetric}); err != nil {
 		return nil, err
 	}
-	run, err := s.activeRun(ctx, byRun{q.Run, q.UUID})
+	run, err := s.activeRun(ctx, runRef{q.Run, q.UUID})
 	if err != nil {
 		return nil, err
 	}
-	return nothing{}, s.tell(ctx, run, []wireMetric{q.wireMetric})
+	return empty{}, s.logMetrics(ctx, run, []wireMetric{q.wireMetric})
 }
 
 type logBatch struct {
-	byRun
+	runRef
 	Metrics []wireMetric `json:"metrics"`
 	Params  []pair       `json:"params"`
 	Tags    []pair       `json:"tags"`
@@ -119,7 +119,7 @@ func (s *Service) logBatch(ctx context.Context, q *logBatch) (any, error) {
 		{"metrics, params and tags", len(q.Metrics) + len(q.Params) + len(q.Tags), maxItems},
 	} {
 		if limit.has > limit.may {
-			return nil, failf(invalidValue, "batch too large: the limit is %d %s, got %d", limit.may, limit.what, limit.has)
+			return nil, failf(codeInvalidValue, "batch too large: the limit is %d %s, got %d", limit.may, limit.what, limit.has)
 		}
 	}
 	if err := checkMetrics(q.Metrics); err != nil {
@@ -127,50 +127,50 @@ func (s *Service) logBatch(ctx context.Context, q *logBatch) (any, error) {
 	}
 	var run *weirv1.Run
 	var err error
-	if len(q.Params)+len(q.Tags) > 0 { // They can be refused, so they go first.
+	if len(q.Params)+len(q.Tags) > 0 { // These can be rejected, so they go first.
 		log := &weirv1.RunLog{Settings: make(map[string]string)}
 		addTags(log, q.Tags)
 		for _, param := range q.Params {
-			value := writeSetting(param.Value)
+			value := paramToSetting(param.Value)
 			if before, has := log.Settings[param.Key]; has && before != value {
-				return nil, failf(invalidValue, "param %q has two different values in this batch", param.Key)
+				return nil, failf(codeInvalidValue, "param %q has two different values in this batch", param.Key)
 			}
 			log.Settings[param.Key] = value
 		}
-		run, err = s.change(ctx, q.byRun, log)
+		run, err = s.changeRun(ctx, q.runRef, log)
 	} else {
-		run, err = s.activeRun(ctx, q.byRun)
+		run, err = s.activeRun(ctx, q.runRef)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return nothing{}, s.tell(ctx, run, q.Metrics)
+	return empty{}, s.logMetrics(ctx, run, q.Metrics)
 }
 
 type getHistory struct {
-	byRun
+	runRef
 	Key   string  `json:"metric_key"`
 	Token string  `json:"page_token"`
 	Most  integer `json:"max_results"`
 }
 
-// maxHistory is how many values an answer has at most: more come by pages.
+// maxHistory is the maximum page size of a metric history.
 const maxHistory = 25_000
 
 func (s *Service) getHistory(ctx context.Context, q *getHistory) (any, error) {
-	run, err := s.run(ctx, q.byRun)
+	run, err := s.run(ctx, q.runRef)
 	if err != nil {
 		return nil, err
 	}
-	skip, err := readToken(q.Token)
+	skip, err := parsePageToken(q.Token)
 	if err != nil {
 		return nil, err
 	}
-	most := maxHistory
+	limit := maxHistory
 	if q.Most > 0 {
-		most = min(int(q.Most), most)
+		limit = min(int(q.Most), limit)
 	}
-	found, more, err := s.history(ctx, run, q.Key, skip, most)
+	found, more, err := s.history(ctx, run, q.Key, skip, limit)
 	next := ""
 	if more {
 		next = strconv.Itoa(skip + len(found))
@@ -181,22 +181,22 @@ func (s *Service) getHistory(ctx context.Context, q *getHistory) (any, error) {
 	}{found, next}, err
 }
 
-// history returns values of a metric in the order in which they were told: at most so many behind the first ones, and whether there are more.
-func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, skip, most int) (found []wireMetric, more bool, err error) {
+// history returns up to limit values of a metric in logging order, after the first skip, and whether there are more.
+func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, skip, limit int) (found []wireMetric, more bool, err error) {
 	found = []wireMetric{}
 	page := func(total int) (first, end int) {
 		first = min(skip, total)
-		end = min(first+most, total)
+		end = min(first+limit, total)
 		more = end < total
 		return first, end
 	}
 	if !run.GetLogged().GetAlone() {
-		err := s.cluster.ReadSteps(ctx, run, func(step string, told *series.Series) {
+		err := s.cluster.ReadSteps(ctx, run, func(step string, metrics *series.Series) {
 			name, ofStep := strings.CutPrefix(metric, step+".")
 			if !ofStep {
 				return
 			}
-			c := told.Column(name)
+			c := metrics.Column(name)
 			for first, end := page(len(c.Values)); first < end; first++ {
 				found = append(found, wireMetric{Key: metric, Value: number(c.Values[first]), Time: integer(c.Times[first]), Step: integer(c.Steps[first])})
 			}
@@ -207,17 +207,17 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 	}
 	return found, more, s.cluster.ReadHistory(ctx, run.Id, func(h *history.History) error {
 		keys := slices.DeleteFunc(h.Keys(), func(key history.Key) bool { return key.Metric != metric })
-		if len(keys) == 1 { // as nearly always
+		if len(keys) == 1 { // the common case
 			values := h.Of(keys[0])
 			first, end := page(len(values))
 			for _, v := range values[first:end] {
-				found = append(found, writeTold(history.Told{Key: keys[0], Value: v}))
+				found = append(found, sampleToWire(history.Told{Key: keys[0], Value: v}))
 			}
 			return nil
 		}
 		for _, key := range keys {
 			for _, v := range h.Of(key) {
-				found = append(found, writeTold(history.Told{Key: key, Value: v}))
+				found = append(found, sampleToWire(history.Told{Key: key, Value: v}))
 			}
 		}
 		slices.SortStableFunc(found, func(a, b wireMetric) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Step, b.Step)) })
@@ -227,13 +227,13 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 	})
 }
 
-func writeTold(t history.Told) wireMetric {
+func sampleToWire(t history.Told) wireMetric {
 	return wireMetric{Key: t.Metric, Model: t.Model, Data: t.Data, Digest: t.Digest, Value: number(t.Value.Value), Time: integer(t.Time), Step: integer(t.Step)}
 }
 
 type getHistories struct {
 	Runs []string `json:"run_ids"`
-	// One is what some clients send.
+	// RunID is the alternative field name that some clients use.
 	One   []string `json:"run_id"`
 	Key   string   `json:"metric_key"`
 	Start *integer `json:"start_step"`
@@ -241,13 +241,13 @@ type getHistories struct {
 	Most  integer  `json:"max_results"`
 }
 
-// getHistories returns values of several runs, evenly thinned out if there are many.
+// getHistories returns the values of a metric for several runs, evenly downsampled.
 func (s *Service) getHistories(ctx context.Context, q *getHistories) (any, error) {
 	all := []wireMetric{}
 	runs := slices.Concat(q.Runs, q.One)
-	most := cmp.Or(int(q.Most), 2500)
+	limit := cmp.Or(int(q.Most), 2500)
 	for _, id := range runs {
-		run, err := s.run(ctx, byRun{ID: id})
+		run, err := s.run(ctx, runRef{ID: id})
 		if err != nil {
 			return nil, err
 		}
@@ -256,7 +256,7 @@ func (s *Service) getHistories(ctx context.Context, q *getHistories) (any, error
 			return nil, err
 		}
 		found = slices.DeleteFunc(found, func(m wireMetric) bool { return q.Start != nil && m.Step < *q.Start || q.End != nil && m.Step > *q.End })
-		every := max(1, (len(found)+most-1)/most)
+		every := max(1, (len(found)+limit-1)/limit)
 		for i, m := range found {
 			if i%every == 0 || i == len(found)-1 {
 				m.Run = id

@@ -1,19 +1,18 @@
 // Package mlflow implements the MLflow server API, so that MLflow clients can log to and read from a cluster. Start
-// with Door and Service.
+// with NewProxy and Service.
 //
-// A Door is on every coordinator. It takes HTTP requests, passes those about runs and models to the leader, and moves content of files
-// itself. The Service of the leader answers them.
+// The proxy runs on every coordinator. It transfers artifact content, and forwards all other requests to the Service on
+// the leader.
 //
-// There is no second list of anything. A run that a client logs is a run of the cluster, an experiment is the name of a workflow, and a
-// registered model is one of the cluster's own. So each side sees what the other one makes:
+// MLflow's entities are views of the cluster's own, not copies, so each side sees what the other creates:
 //
-//	MLflow                      here
-//	run id                      id of the run, in hexadecimal digits
-//	experiment                  all runs of a workflow. Its id follows from the name it was made with
-//	params, tags, metrics       Run.inputs, Run.tags, and a history in the blob store
-//	artifacts                   objects, under keys that name path and digest (files.go)
-//	registered model, alias     versions of models and their aliases
-//	all else                    records in the blob store (records.go)
+//	MLflow                    Weir
+//	run id                    run id, in hexadecimal
+//	experiment                all runs of a workflow; the id derives from the original name
+//	params, tags, metrics     Run.inputs, Run.tags, and a history in the blob store
+//	artifacts                 objects, with keys that encode path and digest (artifacts.go)
+//	registered model, alias   model versions and their aliases
+//	everything else           records in the blob store (records.go)
 package mlflow
 
 import (
@@ -36,40 +35,40 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Cluster is what a Service needs of the leader.
+// Cluster is the part of the leader that a Service uses.
 type Cluster interface {
 	// Run returns a run by its id, with the last value of each metric.
 	Run(ctx context.Context, id string) (*weirv1.Run, error)
-	// Known does so for those who log to it: quickly, and without these values.
+	// RunForLogging is a faster Run that omits the metric values.
 	Known(ctx context.Context, id string) (*weirv1.Run, error)
-	// Runs returns whole runs that fit a query, without their specs, and how many there are in all.
+	// Runs returns the runs that match a query, without their specs, and the total number of matches.
 	Runs(ctx context.Context, q Query) (found []*weirv1.Run, total int, err error)
-	// Workflows returns the names that runs have.
+	// Workflows returns the workflow names of all runs.
 	Workflows(ctx context.Context) ([]string, error)
-	// Begin makes a run that no workflow drives. A repeated request finds the run that the first one has made.
+	// CreateRun creates a run without a workflow. A retry with the same request key returns the same run.
 	Begin(ctx context.Context, run *weirv1.Run, request string) (*weirv1.Run, error)
-	// Log changes a run.
+	// Log updates a run.
 	Log(ctx context.Context, log *weirv1.RunLog) error
-	// Tell adds values of metrics to a run.
+	// LogMetrics adds metric values to a run.
 	Tell(ctx context.Context, run *weirv1.Run, told []history.Told) error
-	// ReadHistory calls f with all values of a run.
+	// ReadHistory calls f with all logged values of a run.
 	ReadHistory(ctx context.Context, run string, f func(*history.History) error) error
-	// ReadSteps calls f with what each step of a workflow has told.
+	// ReadSteps calls f with the metrics of each workflow step of a run.
 	ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *series.Series)) error
 	Registry
 }
 
-// Query asks for a part of all runs.
+// Query selects a page of runs.
 type Query struct {
 	Filter filter.Filter
-	// Deleted wants only runs that were deleted, All these too.
+	// Deleted selects only deleted runs, and All both active and deleted ones.
 	Deleted, All bool
 	Skip, Limit  int
-	// DeletedWorkflows are those of deleted experiments: all their runs count as deleted.
+	// DeletedWorkflows are the names of deleted experiments, all of whose runs count as deleted.
 	DeletedWorkflows []string
 }
 
-// Service answers on the leader.
+// Service serves the MLflow API on the leader.
 type Service struct {
 	cluster     Cluster
 	store       blob.Store
@@ -78,55 +77,55 @@ type Service struct {
 	models      *records[loggedModel]
 	registered  *records[registeredModel]
 	traces      *records[trace]
-	absences    absences
+	misses      missTracker
 }
 
-// New returns the service of a leader for a team. Each has its own experiments, logged models and traces.
+// New returns the service for a team. Each team has separate experiments, logged models and traces.
 func New(cluster Cluster, store blob.Store, team string) *Service {
-	folder := "mlflow/"
+	prefix := "mlflow/"
 	if team != rbac.DefaultTeam {
-		folder += "teams/" + team + "/"
+		prefix += "teams/" + team + "/"
 	}
 	s := &Service{
 		cluster: cluster, store: store, mux: http.NewServeMux(),
-		experiments: newRecords[experiment](store, folder+"experiments/"), models: newRecords[loggedModel](store, folder+"models/"),
-		registered: newRecords[registeredModel](store, folder+"registered/"), traces: newRecords[trace](store, folder+"traces/"),
+		experiments: newRecords[experiment](store, prefix+"experiments/"), models: newRecords[loggedModel](store, prefix+"models/"),
+		registered: newRecords[registeredModel](store, prefix+"registered/"), traces: newRecords[trace](store, prefix+"traces/"),
 	}
-	for pattern, answer := range s.endpoints() {
+	for pattern, response := range s.endpoints() {
 		method, path, _ := strings.Cut(pattern, " ")
-		s.mux.Handle(method+" /api/"+path, answer)
+		s.mux.Handle(method+" /api/"+path, response)
 	}
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, failf(endpointNotFound, "%s %s: Weir does not implement this MLflow endpoint", r.Method, r.URL.Path))
+		writeError(w, failf(codeEndpointNotFound, "%s %s: Weir does not implement this MLflow endpoint", r.Method, r.URL.Path))
 	})
 	return s
 }
 
-// ServeHTTP answers a request with JSON.
+// ServeHTTP implements http.Handler.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.mux.ServeHTTP(w, r) }
 
-// endpoint answers requests of one kind.
+// endpoint handles a request and returns the value to send as JSON.
 type endpoint func(w http.ResponseWriter, r *http.Request) (any, error)
 
 func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer, err := e(w, r)
+	response, err := e(w, r)
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	writeJSON(w, http.StatusOK, answer)
+	writeJSON(w, http.StatusOK, response)
 }
 
 func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	encoder := json.NewEncoder(w)
-	encoder.SetEscapeHTML(false) // No browser shows it.
-	_ = encoder.Encode(value)    // whoever has gone needs no answer
+	encoder.SetEscapeHTML(false) // never rendered as HTML
+	_ = encoder.Encode(value)    // fails only if the client disconnected
 }
 
-// on makes an endpoint of a function that takes what a request says.
-func on[Q any](f func(ctx context.Context, q *Q) (any, error)) endpoint {
+// handler adapts a function that takes a decoded request to an endpoint.
+func handler[Q any](f func(ctx context.Context, q *Q) (any, error)) endpoint {
 	return func(_ http.ResponseWriter, r *http.Request) (any, error) {
 		q := new(Q)
 		if err := readRequest(r, q); err != nil {
@@ -136,7 +135,7 @@ func on[Q any](f func(ctx context.Context, q *Q) (any, error)) endpoint {
 	}
 }
 
-// caller is what a request says beside its body.
+// caller holds the idempotency key and user name of a request.
 type caller struct{ request, user string }
 
 type callerKey struct{}
@@ -146,12 +145,12 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-type nothing struct{}
+type empty struct{}
 
-// maxRequestBytes is what a message to the leader may have.
+// maxRequestBytes keeps a forwarded request below the gRPC message limit.
 const maxRequestBytes = 15 << 20
 
-// readRequest reads the body, what the query says, and what the path names.
+// readRequest decodes the JSON body, query parameters and path parameters of r into q.
 func readRequest(r *http.Request, q any) error {
 	if r.Body != nil && r.Method != http.MethodGet {
 		body, err := io.ReadAll(io.LimitReader(r.Body, maxRequestBytes+1))
@@ -160,13 +159,13 @@ func readRequest(r *http.Request, q any) error {
 		}
 		if len(strings.TrimSpace(string(body))) > 0 {
 			if err := json.Unmarshal(body, q); err != nil {
-				return failf(invalidValue, "invalid request: %v", err)
+				return failf(codeInvalidValue, "invalid request: %v", err)
 			}
 		}
 	}
 	fields := make(map[string]any)
 	for name, values := range r.URL.Query() {
-		if fields[name] = values[0]; lists[name] {
+		if fields[name] = values[0]; repeatedParams[name] {
 			fields[name] = values
 		}
 	}
@@ -183,49 +182,49 @@ func readRequest(r *http.Request, q any) error {
 		err = json.Unmarshal(text, q)
 	}
 	if err != nil {
-		return failf(invalidValue, "invalid request: %v", err)
+		return failf(codeInvalidValue, "invalid request: %v", err)
 	}
 	return nil
 }
 
-// lists are the fields of which a query may have several.
-var lists = map[string]bool{"order_by": true, "stages": true, "run_ids": true, "experiment_ids": true, "trace_ids": true}
+// repeatedParams are the query parameters that may occur more than once.
+var repeatedParams = map[string]bool{"order_by": true, "stages": true, "run_ids": true, "experiment_ids": true, "trace_ids": true}
 
-// Codes of errors, as MLflow's client knows them.
+// MLflow's error codes.
 const (
-	notThere         = "RESOURCE_DOES_NOT_EXIST"
-	alreadyThere     = "RESOURCE_ALREADY_EXISTS"
-	invalidValue     = "INVALID_PARAMETER_VALUE"
-	invalidState     = "INVALID_STATE"
-	endpointNotFound = "ENDPOINT_NOT_FOUND"
-	notImplemented   = "NOT_IMPLEMENTED"
-	unauthenticated  = "UNAUTHENTICATED"
-	denied           = "PERMISSION_DENIED"
-	unavailable      = "TEMPORARILY_UNAVAILABLE"
-	internalError    = "INTERNAL_ERROR"
+	codeNotFound         = "RESOURCE_DOES_NOT_EXIST"
+	codeAlreadyExists    = "RESOURCE_ALREADY_EXISTS"
+	codeInvalidValue     = "INVALID_PARAMETER_VALUE"
+	codeInvalidState     = "INVALID_STATE"
+	codeEndpointNotFound = "ENDPOINT_NOT_FOUND"
+	codeNotImplemented   = "NOT_IMPLEMENTED"
+	codeUnauthenticated  = "UNAUTHENTICATED"
+	codeDenied           = "PERMISSION_DENIED"
+	codeUnavailable      = "TEMPORARILY_UNAVAILABLE"
+	codeInternal         = "INTERNAL_ERROR"
 )
 
 var statusOf = map[string]int{
-	notThere: http.StatusNotFound, alreadyThere: http.StatusBadRequest, invalidValue: http.StatusBadRequest, endpointNotFound: http.StatusNotFound,
-	notImplemented: http.StatusNotImplemented, unauthenticated: http.StatusUnauthorized, denied: http.StatusForbidden,
-	unavailable: http.StatusServiceUnavailable, internalError: http.StatusInternalServerError, invalidState: http.StatusBadRequest,
+	codeNotFound: http.StatusNotFound, codeAlreadyExists: http.StatusBadRequest, codeInvalidValue: http.StatusBadRequest, codeEndpointNotFound: http.StatusNotFound,
+	codeNotImplemented: http.StatusNotImplemented, codeUnauthenticated: http.StatusUnauthorized, codeDenied: http.StatusForbidden,
+	codeUnavailable: http.StatusServiceUnavailable, codeInternal: http.StatusInternalServerError, codeInvalidState: http.StatusBadRequest,
 }
 
-// failure is an answer that is no success.
-type failure struct {
+// apiError is an MLflow error response.
+type apiError struct {
 	Code    string `json:"error_code"`
 	Message string `json:"message"`
 }
 
-func (f *failure) Error() string { return f.Message }
+func (f *apiError) Error() string { return f.Message }
 
 func failf(code, format string, args ...any) error {
-	return &failure{code, fmt.Sprintf(format, args...)}
+	return &apiError{code, fmt.Sprintf(format, args...)}
 }
 
-// failureOf says in MLflow's words what went wrong.
-func failureOf(err error) *failure {
-	var f *failure
+// toAPIError converts an error to an MLflow error.
+func toAPIError(err error) *apiError {
+	var f *apiError
 	if errors.As(err, &f) {
 		return f
 	}
@@ -234,31 +233,31 @@ func failureOf(err error) *failure {
 		message = s.Message()
 		switch s.Code() {
 		case codes.NotFound:
-			return &failure{notThere, message}
+			return &apiError{codeNotFound, message}
 		case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
-			return &failure{invalidValue, message}
+			return &apiError{codeInvalidValue, message}
 		case codes.AlreadyExists:
-			return &failure{alreadyThere, message}
+			return &apiError{codeAlreadyExists, message}
 		case codes.Unauthenticated:
-			return &failure{unauthenticated, message}
+			return &apiError{codeUnauthenticated, message}
 		case codes.PermissionDenied:
-			return &failure{denied, message}
+			return &apiError{codeDenied, message}
 		case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Canceled:
-			return &failure{unavailable, message}
+			return &apiError{codeUnavailable, message}
 		}
 	}
 	switch {
 	case errors.Is(err, state.ErrNotFound):
-		return &failure{notThere, message}
+		return &apiError{codeNotFound, message}
 	case errors.Is(err, state.ErrInvalid):
-		return &failure{invalidValue, strings.TrimPrefix(message, state.ErrInvalid.Error()+": ")}
+		return &apiError{codeInvalidValue, strings.TrimPrefix(message, state.ErrInvalid.Error()+": ")}
 	case errors.Is(err, state.ErrStale), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return &failure{unavailable, message}
+		return &apiError{codeUnavailable, message}
 	}
-	return &failure{internalError, message}
+	return &apiError{codeInternal, message}
 }
 
-func refuse(w http.ResponseWriter, err error) {
-	f := failureOf(err)
+func writeError(w http.ResponseWriter, err error) {
+	f := toAPIError(err)
 	writeJSON(w, statusOf[f.Code], f)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-// A logged model is what a program has saved: files with an id of their own, which may be registered later under a name.
-
+// loggedModel is the record of an MLflow logged model: artifacts with their own id, which can later be registered under
+// a name.
 type loggedModel struct {
 	Name       string            `json:"name"`
 	Experiment string            `json:"experiment"`
@@ -25,12 +25,12 @@ type loggedModel struct {
 	Updated    int64             `json:"updated"`
 	Params     map[string]string `json:"params,omitempty"`
 	Tags       map[string]string `json:"tags,omitempty"`
-	// Metrics has the last value of each, by name and data.
+	// Metrics holds the last value for each metric name and dataset.
 	Metrics []wireMetric `json:"metrics,omitempty"`
 	Deleted bool         `json:"deleted,omitempty"`
 }
 
-// modelPrefix begins the ids of logged models: clients tell them from other names by it.
+// modelPrefix is the prefix by which clients recognize the id of a logged model.
 const modelPrefix = "m-"
 
 // States of a logged model.
@@ -40,15 +40,15 @@ const (
 )
 
 func (s *Service) modelEndpoints(e map[string]endpoint) {
-	e["POST 2.0/mlflow/logged-models"] = on(s.createModel)
-	e["POST 2.0/mlflow/logged-models/search"] = on(s.searchModels)
-	e["GET 2.0/mlflow/logged-models/{model_id}"] = on(s.getModel)
-	e["PATCH 2.0/mlflow/logged-models/{model_id}"] = on(s.finalizeModel)
-	e["DELETE 2.0/mlflow/logged-models/{model_id}"] = on(s.deleteModel)
-	e["POST 2.0/mlflow/logged-models/{model_id}/params"] = on(s.addModelParams)
-	e["PATCH 2.0/mlflow/logged-models/{model_id}/tags"] = on(s.tagModel)
-	e["DELETE 2.0/mlflow/logged-models/{model_id}/tags/{tag_key}"] = on(s.untagModel)
-	e["GET 2.0/mlflow/logged-models/{model_id}/artifacts/directories"] = on(s.listModelFiles)
+	e["POST 2.0/mlflow/logged-models"] = handler(s.createModel)
+	e["POST 2.0/mlflow/logged-models/search"] = handler(s.searchModels)
+	e["GET 2.0/mlflow/logged-models/{model_id}"] = handler(s.getModel)
+	e["PATCH 2.0/mlflow/logged-models/{model_id}"] = handler(s.finalizeModel)
+	e["DELETE 2.0/mlflow/logged-models/{model_id}"] = handler(s.deleteModel)
+	e["POST 2.0/mlflow/logged-models/{model_id}/params"] = handler(s.addModelParams)
+	e["PATCH 2.0/mlflow/logged-models/{model_id}/tags"] = handler(s.tagModel)
+	e["DELETE 2.0/mlflow/logged-models/{model_id}/tags/{tag_key}"] = handler(s.untagModel)
+	e["GET 2.0/mlflow/logged-models/{model_id}/artifacts/directories"] = handler(s.listModelFiles)
 }
 
 type wireModel struct {
@@ -76,7 +76,7 @@ type wireRegistration struct {
 	Version string `json:"version"`
 }
 
-func (m *loggedModel) write(id string) wireModel {
+func (m *loggedModel) toWire(id string) wireModel {
 	var w wireModel
 	i := &w.Info
 	i.ID, i.Experiment, i.Name, i.Created, i.Updated = id, m.Experiment, m.Name, m.Created, m.Updated
@@ -85,7 +85,7 @@ func (m *loggedModel) write(id string) wireModel {
 	return w
 }
 
-type modelAnswer struct {
+type modelResponse struct {
 	Model wireModel `json:"model"`
 }
 
@@ -103,7 +103,7 @@ type modelRequest struct {
 	Path       string      `json:"artifact_directory_path"`
 }
 
-// modelStatus is a word, or the number that stands for it.
+// modelStatus is a status name, which clients may also send as its enum number.
 type modelStatus string
 
 func (m *modelStatus) UnmarshalJSON(text []byte) error {
@@ -129,15 +129,15 @@ func (s *Service) createModel(ctx context.Context, q *modelRequest) (any, error)
 	experiment := cmp.Or(q.Experiment, defaultID)
 	e, err := s.experiment(ctx, experiment)
 	if err == nil {
-		err = e.checkActive(invalidValue)
+		err = e.checkActive(codeInvalidValue)
 	}
 	if err != nil {
 		return nil, err
 	}
 	var random [16]byte
-	_, _ = rand.Read(random[:]) // It never fails.
+	_, _ = rand.Read(random[:]) // never fails
 	id := modelPrefix + hex.EncodeToString(random[:])
-	m, err := s.models.change(ctx, id, func(*loggedModel) (*loggedModel, error) {
+	m, err := s.models.update(ctx, id, func(*loggedModel) (*loggedModel, error) {
 		now := time.Now().UnixMilli()
 		return &loggedModel{
 			Name: cmp.Or(q.Name, "model-"+id[len(modelPrefix):][:8]), Experiment: experiment, Run: q.Run, Type: q.Type, Status: modelPending, Created: now, Updated: now,
@@ -147,14 +147,14 @@ func (s *Service) createModel(ctx context.Context, q *modelRequest) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	return modelAnswer{m.write(id)}, nil
+	return modelResponse{m.toWire(id)}, nil
 }
 
-// model returns a logged model that is there.
+// model returns a logged model, or an error if it does not exist.
 func (s *Service) model(ctx context.Context, id string) (*loggedModel, error) {
 	m, err := s.models.get(ctx, id)
 	if err == nil && m == nil {
-		err = failf(notThere, "logged model %q not found", id)
+		err = failf(codeNotFound, "logged model %q not found", id)
 	}
 	return m, err
 }
@@ -162,27 +162,27 @@ func (s *Service) model(ctx context.Context, id string) (*loggedModel, error) {
 func (s *Service) getModel(ctx context.Context, q *modelRequest) (any, error) {
 	m, err := s.model(ctx, q.ID)
 	if err == nil && m.Deleted && !bool(q.Deleted) {
-		err = failf(notThere, "the logged model %q was deleted", q.ID)
+		err = failf(codeNotFound, "the logged model %q was deleted", q.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	w := m.write(q.ID)
+	w := m.toWire(q.ID)
 	w.Info.Registrations, err = s.registrations(ctx, q.ID)
-	return modelAnswer{w}, err
+	return modelResponse{w}, err
 }
 
 func (s *Service) changeModel(ctx context.Context, id string, f func(m *loggedModel) error) (any, error) {
-	m, err := s.models.change(ctx, id, func(m *loggedModel) (*loggedModel, error) {
+	m, err := s.models.update(ctx, id, func(m *loggedModel) (*loggedModel, error) {
 		if m == nil {
-			return nil, failf(notThere, "logged model %q not found", id)
+			return nil, failf(codeNotFound, "logged model %q not found", id)
 		}
 		return m, f(m)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return modelAnswer{m.write(id)}, nil
+	return modelResponse{m.toWire(id)}, nil
 }
 
 func (s *Service) finalizeModel(ctx context.Context, q *modelRequest) (any, error) {
@@ -197,20 +197,20 @@ func (s *Service) deleteModel(ctx context.Context, q *modelRequest) (any, error)
 		m.Deleted, m.Updated = true, time.Now().UnixMilli()
 		return nil
 	})
-	return nothing{}, err
+	return empty{}, err
 }
 
 func (s *Service) addModelParams(ctx context.Context, q *modelRequest) (any, error) {
 	_, err := s.changeModel(ctx, q.ID, func(m *loggedModel) error {
 		for _, p := range q.Params {
 			if before, has := m.Params[p.Key]; has && before != p.Value {
-				return failf(invalidValue, "param %q: already set to %.200q; params of a logged model cannot change", p.Key, before)
+				return failf(codeInvalidValue, "param %q: already set to %.200q; params of a logged model cannot change", p.Key, before)
 			}
 		}
 		m.Params = addPairs(m.Params, q.Params)
 		return nil
 	})
-	return nothing{}, err
+	return empty{}, err
 }
 
 func (s *Service) tagModel(ctx context.Context, q *modelRequest) (any, error) {
@@ -220,16 +220,16 @@ func (s *Service) tagModel(ctx context.Context, q *modelRequest) (any, error) {
 func (s *Service) untagModel(ctx context.Context, q *modelRequest) (any, error) {
 	_, err := s.changeModel(ctx, q.ID, func(m *loggedModel) error {
 		if _, has := m.Tags[q.Tag]; !has {
-			return failf(notThere, "the logged model %q has no tag %q", q.ID, q.Tag)
+			return failf(codeNotFound, "the logged model %q has no tag %q", q.ID, q.Tag)
 		}
 		delete(m.Tags, q.Tag)
 		return nil
 	})
-	return nothing{}, err
+	return empty{}, err
 }
 
-// measure notes the last values of metrics that were measured on a model.
-func (s *Service) measure(ctx context.Context, id string, metrics []wireMetric) error {
+// updateModelMetrics records the latest metric values of a logged model.
+func (s *Service) updateModelMetrics(ctx context.Context, id string, metrics []wireMetric) error {
 	_, err := s.changeModel(ctx, id, func(m *loggedModel) error {
 		for _, metric := range metrics {
 			metric.Model = id
@@ -245,7 +245,7 @@ func (s *Service) measure(ctx context.Context, id string, metrics []wireMetric) 
 		}
 		return nil
 	})
-	if err != nil && failureOf(err).Code == notThere { // It was deleted, or never was here: the run has its values all the same.
+	if err != nil && toAPIError(err).Code == codeNotFound { // The model is deleted or unknown. The run still has the values.
 		return nil
 	}
 	return err
@@ -282,12 +282,12 @@ type searchModels struct {
 	} `json:"order_by"`
 }
 
-var modelListing = listing{
+var modelSearch = searchSpec{
 	attributes: []string{"creation_time", "creation_timestamp", "last_updated_timestamp", "model_id", "model_type", "name", "source_run_id", "status"},
-	order:      "creation_timestamp DESC", ties: "creation_timestamp DESC, model_id", usual: 100,
+	order:      "creation_timestamp DESC", ties: "creation_timestamp DESC, model_id", defaultLimit: 100,
 }
 
-// orderKey names the metric of an order, which may select another dataset than the filter does.
+// orderKey returns a synthetic metric name for sort key i, which may select a different dataset than the filter.
 func orderKey(i int) string { return "order by " + strconv.Itoa(i) }
 
 // metricsOf returns the newest value of each metric of a model on the datasets that a search selects.
@@ -322,7 +322,7 @@ func (s *Service) searchModels(ctx context.Context, q *searchModels) (any, error
 		if len(q.Datasets) > 0 && len(metrics) == 0 {
 			continue
 		}
-		found = append(found, item[wireModel]{wire: m.write(id), tags: m.Tags, params: m.Params, metrics: metrics, attributes: map[string]any{
+		found = append(found, item[wireModel]{wire: m.toWire(id), tags: m.Tags, params: m.Params, metrics: metrics, attributes: map[string]any{
 			"name": m.Name, "model_id": id, "model_type": optional(m.Type), "status": strings.TrimPrefix(m.Status, "LOGGED_MODEL_"), "source_run_id": optional(m.Run),
 			"creation_timestamp": m.Created, "creation_time": m.Created, "last_updated_timestamp": m.Updated,
 		}})
@@ -337,7 +337,7 @@ func (s *Service) searchModels(ctx context.Context, q *searchModels) (any, error
 		}
 		order = append(order, o.Field)
 	}
-	page, next, err := choose(found, search{Filter: q.Filter, Most: q.Most, Order: order, Token: q.Token}, modelListing)
+	page, next, err := paginate(found, search{Filter: q.Filter, Most: q.Most, Order: order, Token: q.Token}, modelSearch)
 	return struct {
 		Models []wireModel `json:"models"`
 		Next   string      `json:"next_page_token,omitempty"`

@@ -14,53 +14,54 @@ import (
 )
 
 const (
-	// maxRecordBytes is what readers take, so nobody may write more.
+	// maxRecordBytes is the read limit, and therefore also the write limit.
 	maxRecordBytes = 16 << 20
-	// readAtOnce is how many records are read at the same time.
-	readAtOnce = 16
+	// maxConcurrentReads limits the records that are read concurrently.
+	maxConcurrentReads = 16
 )
 
-// records keeps small values of one kind in the blob store, each under an id:
+// records stores small versioned JSON values of one type in the blob store:
 //
-//	FOLDER/ID/NUMBER    JSON
+//	PREFIX/ID/NUMBER
 //
-// A change is the next number, which only one can write. So none is lost, whoever leads. What was read stays in memory.
+// An update creates the next number with a conditional write, so no update is lost even if two leaders overlap. Values
+// are cached in memory.
 type records[T any] struct {
 	store  blob.Store
-	folder string
+	prefix string
 
-	mu     sync.Mutex // guards known and listed
-	known  map[string]record[T]
+	mu     sync.Mutex // guards cache and listed
+	cache  map[string]record[T]
 	listed bool // all records have been read once
 }
 
-// record is a value, which nobody changes, and its number.
+// record is an immutable value and its version number.
 type record[T any] struct {
 	number int
 	value  *T
 }
 
-func newRecords[T any](store blob.Store, folder string) *records[T] {
-	return &records[T]{store: store, folder: folder, known: make(map[string]record[T])}
+func newRecords[T any](store blob.Store, prefix string) *records[T] {
+	return &records[T]{store: store, prefix: prefix, cache: make(map[string]record[T])}
 }
 
-// get returns a value, or nil if there is none. Nobody may change it.
+// get returns a value, or nil if there is none. The caller must not modify it.
 func (r *records[T]) get(ctx context.Context, id string) (*T, error) {
-	found, err := r.look(ctx, id)
+	found, err := r.load(ctx, id)
 	return found.value, err
 }
 
-func (r *records[T]) look(ctx context.Context, id string) (record[T], error) {
-	if strings.Contains(id, "/") || blob.CheckKey(r.folder+id) != nil {
+func (r *records[T]) load(ctx context.Context, id string) (record[T], error) {
+	if strings.Contains(id, "/") || blob.CheckKey(r.prefix+id) != nil {
 		return record[T]{}, nil
 	}
 	for {
-		objects, err := r.store.List(ctx, r.folder+id+"/")
+		objects, err := r.store.List(ctx, r.prefix+id+"/")
 		if err != nil || len(objects) == 0 {
 			return record[T]{}, err
 		}
 		found, err := r.read(ctx, objects[len(objects)-1].Key)
-		if !errors.Is(err, blob.ErrNotFound) { // There is a newer one.
+		if !errors.Is(err, blob.ErrNotFound) { // Not found means that it was just superseded; retry.
 			return found, err
 		}
 	}
@@ -68,13 +69,13 @@ func (r *records[T]) look(ctx context.Context, id string) (record[T], error) {
 
 // read returns the record with a key.
 func (r *records[T]) read(ctx context.Context, key string) (record[T], error) {
-	id, n, _ := strings.Cut(strings.TrimPrefix(key, r.folder), "/")
+	id, n, _ := strings.Cut(strings.TrimPrefix(key, r.prefix), "/")
 	number, err := strconv.Atoi(n)
 	if err != nil {
 		return record[T]{}, fmt.Errorf("%s is not a valid record", key)
 	}
 	r.mu.Lock()
-	known := r.known[id]
+	known := r.cache[id]
 	r.mu.Unlock()
 	if known.number == number {
 		return known, nil
@@ -84,48 +85,48 @@ func (r *records[T]) read(ctx context.Context, key string) (record[T], error) {
 		return record[T]{}, err
 	}
 	read := record[T]{number: number}
-	if err := json.Unmarshal(content, &read.value); err != nil { // null for one that was removed
+	if err := json.Unmarshal(content, &read.value); err != nil { // null if it was removed
 		return record[T]{}, fmt.Errorf("%s: %w", key, err)
 	}
-	r.keep(id, read)
+	r.remember(id, read)
 	return read, nil
 }
 
-func (r *records[T]) keep(id string, found record[T]) {
+func (r *records[T]) remember(id string, found record[T]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if found.number > r.known[id].number {
-		r.known[id] = found
+	if found.number > r.cache[id].number {
+		r.cache[id] = found
 	}
 }
 
-// all returns every value by its id.
+// all returns all values by id.
 func (r *records[T]) all(ctx context.Context) (map[string]*T, error) {
-	objects, err := r.store.List(ctx, r.folder)
+	objects, err := r.store.List(ctx, r.prefix)
 	if err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex // guards found
 	found := make(map[string]*T)
-	group, reading := errgroup.WithContext(ctx)
-	group.SetLimit(readAtOnce)
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentReads)
 	idOf := func(o blob.Object) string {
-		id, _, _ := strings.Cut(strings.TrimPrefix(o.Key, r.folder), "/")
+		id, _, _ := strings.Cut(strings.TrimPrefix(o.Key, r.prefix), "/")
 		return id
 	}
 	for i, object := range objects {
 		if i+1 < len(objects) && idOf(objects[i+1]) == idOf(object) {
-			continue // The next one takes its place.
+			continue // superseded by the next key
 		}
 		group.Go(func() error {
-			one, err := r.read(reading, object.Key)
+			rec, err := r.read(groupCtx, object.Key)
 			if errors.Is(err, blob.ErrNotFound) {
-				one, err = r.look(reading, idOf(object))
+				rec, err = r.load(groupCtx, idOf(object))
 			}
-			if one.value != nil {
+			if rec.value != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				found[idOf(object)] = one.value
+				found[idOf(object)] = rec.value
 			}
 			return err
 		})
@@ -133,8 +134,8 @@ func (r *records[T]) all(ctx context.Context) (map[string]*T, error) {
 	return found, group.Wait()
 }
 
-// exists reports whether a value matches. Only its first call reads the store, so it is cheap enough for every request
-// that logs a value. Later it knows what this leader has written or read.
+// exists reports whether any value matches. Only its first call reads the store, so it is cheap enough for every
+// request that logs a value. Later calls see only what this leader has written or read.
 func (r *records[T]) exists(ctx context.Context, matches func(*T) bool) (bool, error) {
 	r.mu.Lock()
 	listed := r.listed
@@ -147,7 +148,7 @@ func (r *records[T]) exists(ctx context.Context, matches func(*T) bool) (bool, e
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.listed = true
-	for _, known := range r.known {
+	for _, known := range r.cache {
 		if known.value != nil && matches(known.value) {
 			return true, nil
 		}
@@ -155,13 +156,14 @@ func (r *records[T]) exists(ctx context.Context, matches func(*T) bool) (bool, e
 	return false, nil
 }
 
-// change replaces a value by what f makes of a copy of it. Of an id that is new f gets nil.
-func (r *records[T]) change(ctx context.Context, id string, f func(*T) (*T, error)) (*T, error) {
-	if err := blob.CheckKey(r.folder + id); err != nil || strings.Contains(id, "/") {
-		return nil, failf(invalidValue, "invalid id %.100q", id)
+// update replaces a value with the result of f, which receives a copy, or nil for a new id. It calls f again after a
+// conflict.
+func (r *records[T]) update(ctx context.Context, id string, f func(*T) (*T, error)) (*T, error) {
+	if err := blob.CheckKey(r.prefix + id); err != nil || strings.Contains(id, "/") {
+		return nil, failf(codeInvalidValue, "invalid id %.100q", id)
 	}
 	for {
-		before, err := r.look(ctx, id)
+		before, err := r.load(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -177,17 +179,17 @@ func (r *records[T]) change(ctx context.Context, id string, f func(*T) (*T, erro
 			return nil, err
 		}
 		if len(content) > maxRecordBytes {
-			return nil, failf(invalidValue, "%s: metadata would take %d bytes, but the limit is %d; log long strings as artifacts", id, len(content), maxRecordBytes)
+			return nil, failf(codeInvalidValue, "%s: metadata would take %d bytes, but the limit is %d; log long strings as artifacts", id, len(content), maxRecordBytes)
 		}
-		key := func(number int) string { return fmt.Sprintf("%s%s/%09d", r.folder, id, number) }
+		key := func(number int) string { return fmt.Sprintf("%s%s/%09d", r.prefix, id, number) }
 		created, err := r.store.Create(ctx, key(before.number+1), content)
 		if err != nil {
 			return nil, err
 		}
-		if !created { // Somebody else has changed it: f sees what they have made.
+		if !created { // Conflict: retry with the new value.
 			continue
 		}
-		r.keep(id, record[T]{before.number + 1, value})
+		r.remember(id, record[T]{before.number + 1, value})
 		if before.number > 0 {
 			err = r.store.Delete(ctx, key(before.number))
 		}
@@ -207,8 +209,9 @@ func copyOf[T any](value *T) (*T, error) {
 	return copied, json.Unmarshal(text, copied)
 }
 
-// remove takes a value away. Its number stays, so that nobody takes what comes under the id later for what was there before.
+// remove replaces a value with a tombstone. Keeping the version number prevents a later value under the same id from
+// matching a stale cache entry.
 func (r *records[T]) remove(ctx context.Context, id string) error {
-	_, err := r.change(ctx, id, func(*T) (*T, error) { return nil, nil })
+	_, err := r.update(ctx, id, func(*T) (*T, error) { return nil, nil })
 	return err
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// A record that nobody could read would be in the way of all others.
-func TestRecordsCanBeReadByTheNextLeader(t *testing.T) {
+// One record over the read limit would make listing all records fail.
+func TestOversizedRecordIsRejected(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
 	write := func(key string) error {
-		_, err := newRecords[experiment](store, "e/").change(t.Context(), "1", func(e *experiment) (*experiment, error) {
+		_, err := newRecords[experiment](store, "e/").update(t.Context(), "1", func(e *experiment) (*experiment, error) {
 			if e == nil {
 				e = &experiment{Names: []string{"fraud"}}
 			}
@@ -26,7 +26,7 @@ func TestRecordsCanBeReadByTheNextLeader(t *testing.T) {
 	if err := write("a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := write("b"); err == nil || failureOf(err).Code != invalidValue {
+	if err := write("b"); err == nil || toAPIError(err).Code != codeInvalidValue {
 		t.Errorf("a second large tag: %v", err)
 	}
 	if all, err := newRecords[experiment](store, "e/").all(t.Context()); err != nil || len(all["1"].Tags) != 1 {

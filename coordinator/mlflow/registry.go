@@ -13,53 +13,53 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Registry has the cluster's own models, which a client sees as registered ones.
+// Registry is the cluster's model registry, whose models clients see as registered models.
 type Registry interface {
-	// Models returns the versions of a model, or of all if the name is empty.
+	// Models returns the versions of a model, or of all models if name is empty.
 	Models(ctx context.Context, name string) ([]*weirv1.ModelVersion, error)
 	// AddModel makes a new version of a model from files, and returns its number. A call with the files and the source of the newest
 	// version returns that version.
 	AddModel(ctx context.Context, name string, files []File, source string) (uint64, error)
-	// SetAlias lets an alias name a version, in small letters; 0 takes it away.
+	// SetAlias points the lowercased alias at a version. Version 0 removes it.
 	SetAlias(ctx context.Context, name, alias string, version uint64) error
-	// RemoveModels removes versions with their aliases: none of them if something needs one.
+	// RemoveModels removes versions and their aliases, unless any of the versions is in use.
 	RemoveModels(ctx context.Context, versions []*weirv1.ModelVersion) error
-	// CheckName reports what is wrong with the name of a model, if anything.
+	// CheckName returns an error if name is not a valid model name.
 	CheckName(name string) error
 }
 
-// registeredModel is what clients say of a model beyond what the cluster keeps.
+// registeredModel holds the MLflow metadata of a model that the cluster's registry does not store.
 type registeredModel struct {
 	Created     int64                       `json:"created"`
 	Updated     int64                       `json:"updated"`
 	Description string                      `json:"description,omitempty"`
 	Tags        map[string]string           `json:"tags,omitempty"`
-	Versions    map[uint64]*registeredState `json:"versions,omitempty"`
+	Versions    map[uint64]*versionMetadata `json:"versions,omitempty"`
 }
 
 func (s *Service) registryEndpoints(e map[string]endpoint) {
-	e["POST 2.0/mlflow/registered-models/create"] = on(s.createRegistered)
-	e["POST 2.0/mlflow/registered-models/rename"] = on(s.renameRegistered)
-	e["PATCH 2.0/mlflow/registered-models/update"] = on(s.updateRegistered)
-	e["DELETE 2.0/mlflow/registered-models/delete"] = on(s.deleteRegistered)
-	e["GET 2.0/mlflow/registered-models/get"] = on(s.getRegistered)
-	e["GET 2.0/mlflow/registered-models/search"] = on(s.searchRegistered)
-	e["POST 2.0/mlflow/registered-models/get-latest-versions"] = on(s.latestVersions)
-	e["GET 2.0/mlflow/registered-models/get-latest-versions"] = on(s.latestVersions)
-	e["POST 2.0/mlflow/registered-models/set-tag"] = on(s.tagRegistered)
-	e["DELETE 2.0/mlflow/registered-models/delete-tag"] = on(s.untagRegistered)
-	e["POST 2.0/mlflow/registered-models/alias"] = on(s.setAlias)
-	e["DELETE 2.0/mlflow/registered-models/alias"] = on(s.deleteAlias)
-	e["GET 2.0/mlflow/registered-models/alias"] = on(s.versionByAlias)
-	e["POST 2.0/mlflow/model-versions/create"] = on(s.createVersion)
-	e["PATCH 2.0/mlflow/model-versions/update"] = on(s.updateVersion)
-	e["POST 2.0/mlflow/model-versions/transition-stage"] = on(s.stageVersion)
-	e["DELETE 2.0/mlflow/model-versions/delete"] = on(s.deleteVersion)
-	e["GET 2.0/mlflow/model-versions/get"] = on(s.getVersion)
-	e["GET 2.0/mlflow/model-versions/search"] = on(s.searchVersions)
-	e["GET 2.0/mlflow/model-versions/get-download-uri"] = on(s.versionFiles)
-	e["POST 2.0/mlflow/model-versions/set-tag"] = on(s.tagVersion)
-	e["DELETE 2.0/mlflow/model-versions/delete-tag"] = on(s.untagVersion)
+	e["POST 2.0/mlflow/registered-models/create"] = handler(s.createRegistered)
+	e["POST 2.0/mlflow/registered-models/rename"] = handler(s.renameRegistered)
+	e["PATCH 2.0/mlflow/registered-models/update"] = handler(s.updateRegistered)
+	e["DELETE 2.0/mlflow/registered-models/delete"] = handler(s.deleteRegistered)
+	e["GET 2.0/mlflow/registered-models/get"] = handler(s.getRegistered)
+	e["GET 2.0/mlflow/registered-models/search"] = handler(s.searchRegistered)
+	e["POST 2.0/mlflow/registered-models/get-latest-versions"] = handler(s.latestVersions)
+	e["GET 2.0/mlflow/registered-models/get-latest-versions"] = handler(s.latestVersions)
+	e["POST 2.0/mlflow/registered-models/set-tag"] = handler(s.tagRegistered)
+	e["DELETE 2.0/mlflow/registered-models/delete-tag"] = handler(s.untagRegistered)
+	e["POST 2.0/mlflow/registered-models/alias"] = handler(s.setAlias)
+	e["DELETE 2.0/mlflow/registered-models/alias"] = handler(s.deleteAlias)
+	e["GET 2.0/mlflow/registered-models/alias"] = handler(s.versionByAlias)
+	e["POST 2.0/mlflow/model-versions/create"] = handler(s.createVersion)
+	e["PATCH 2.0/mlflow/model-versions/update"] = handler(s.updateVersion)
+	e["POST 2.0/mlflow/model-versions/transition-stage"] = handler(s.stageVersion)
+	e["DELETE 2.0/mlflow/model-versions/delete"] = handler(s.deleteVersion)
+	e["GET 2.0/mlflow/model-versions/get"] = handler(s.getVersion)
+	e["GET 2.0/mlflow/model-versions/search"] = handler(s.searchVersions)
+	e["GET 2.0/mlflow/model-versions/get-download-uri"] = handler(s.versionFiles)
+	e["POST 2.0/mlflow/model-versions/set-tag"] = handler(s.tagVersion)
+	e["DELETE 2.0/mlflow/model-versions/delete-tag"] = handler(s.untagVersion)
 }
 
 type wireRegistered struct {
@@ -77,26 +77,26 @@ type wireAlias struct {
 	Version string `json:"version"`
 }
 
-// registeredOne returns what is said of a model, and its versions, oldest first. There may be one of both alone.
-func (s *Service) registeredOne(ctx context.Context, name string) (*registeredModel, []*weirv1.ModelVersion, error) {
+// findRegistered returns the metadata of a model and its versions, oldest first. Either may be absent, but not both.
+func (s *Service) findRegistered(ctx context.Context, name string) (*registeredModel, []*weirv1.ModelVersion, error) {
 	if name == "" {
-		return nil, nil, failf(invalidValue, "model name: must not be empty")
+		return nil, nil, failf(codeInvalidValue, "model name: must not be empty")
 	}
 	if strings.ContainsAny(name, "/:") {
 		return nil, nil, s.cluster.CheckName(name)
 	}
-	about, err := s.registered.get(ctx, name)
+	meta, err := s.registered.get(ctx, name)
 	if err != nil {
 		return nil, nil, err
 	}
 	versions, err := s.cluster.Models(ctx, name)
-	if err == nil && about == nil && len(versions) == 0 {
-		err = failf(notThere, "registered model %q not found", name)
+	if err == nil && meta == nil && len(versions) == 0 {
+		err = failf(codeNotFound, "registered model %q not found", name)
 	}
-	return about, versions, err
+	return meta, versions, err
 }
 
-func writeRegistered(name string, about *registeredModel, versions []*weirv1.ModelVersion) wireRegistered {
+func registeredToWire(name string, meta *registeredModel, versions []*weirv1.ModelVersion) wireRegistered {
 	w := wireRegistered{Name: name}
 	for _, v := range versions {
 		w.Created = cmp.Or(w.Created, milliseconds(v.CreatedAt))
@@ -105,18 +105,18 @@ func writeRegistered(name string, about *registeredModel, versions []*weirv1.Mod
 			w.Aliases = append(w.Aliases, wireAlias{alias, strconv.FormatUint(v.Version, 10)})
 		}
 	}
-	if about != nil {
-		w.Created, w.Updated, w.Description, w.Tags = cmp.Or(about.Created, w.Created), max(about.Updated, w.Updated), about.Description, pairs(about.Tags)
+	if meta != nil {
+		w.Created, w.Updated, w.Description, w.Tags = cmp.Or(meta.Created, w.Created), max(meta.Updated, w.Updated), meta.Description, pairs(meta.Tags)
 	}
-	w.Latest = latest(versions, about, nil)
+	w.Latest = latest(versions, meta, nil)
 	return w
 }
 
 // latest returns the newest version of each stage.
-func latest(versions []*weirv1.ModelVersion, about *registeredModel, stages []string) []wireVersion {
+func latest(versions []*weirv1.ModelVersion, meta *registeredModel, stages []string) []wireVersion {
 	newest := make(map[string]wireVersion)
 	for _, v := range versions {
-		w := writeVersion(v, about)
+		w := versionToWire(v, meta)
 		if len(stages) == 0 || slices.ContainsFunc(stages, func(stage string) bool { return strings.EqualFold(stage, w.Stage) }) {
 			newest[w.Stage] = w
 		}
@@ -124,7 +124,7 @@ func latest(versions []*weirv1.ModelVersion, about *registeredModel, stages []st
 	return slices.SortedFunc(maps.Values(newest), func(a, b wireVersion) int { return strings.Compare(a.Stage, b.Stage) })
 }
 
-// registeredRequest has what all requests about registered models say.
+// registeredRequest is the union of the fields of all registry requests.
 type registeredRequest struct {
 	Name        string   `json:"name"`
 	New         string   `json:"new_name"`
@@ -143,7 +143,7 @@ type registeredRequest struct {
 	Archive     flag     `json:"archive_existing_versions"`
 }
 
-type registeredAnswer struct {
+type registeredResponse struct {
 	Model wireRegistered `json:"registered_model"`
 }
 
@@ -155,9 +155,9 @@ func (s *Service) createRegistered(ctx context.Context, q *registeredRequest) (a
 	if err != nil {
 		return nil, err
 	}
-	about, err := s.registered.change(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
+	meta, err := s.registered.update(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
 		if m != nil || len(versions) > 0 {
-			return nil, failf(alreadyThere, "registered model %q already exists", q.Name)
+			return nil, failf(codeAlreadyExists, "registered model %q already exists", q.Name)
 		}
 		now := time.Now().UnixMilli()
 		return &registeredModel{Created: now, Updated: now, Description: q.Description, Tags: addPairs(nil, q.Tags)}, nil
@@ -165,21 +165,21 @@ func (s *Service) createRegistered(ctx context.Context, q *registeredRequest) (a
 	if err != nil {
 		return nil, err
 	}
-	return registeredAnswer{writeRegistered(q.Name, about, nil)}, nil
+	return registeredResponse{registeredToWire(q.Name, meta, nil)}, nil
 }
 
 func (s *Service) renameRegistered(context.Context, *registeredRequest) (any, error) {
-	return nil, failf(invalidValue, "registered models cannot be renamed, because workflows and deployments refer "+
+	return nil, failf(codeInvalidValue, "registered models cannot be renamed, because workflows and deployments refer "+
 		"to them by name; register the version under the new name")
 }
 
-// changeRegistered lets f change what is said of a model.
+// changeRegistered applies f to the metadata of a model.
 func (s *Service) changeRegistered(ctx context.Context, name string, f func(m *registeredModel) error) (any, error) {
-	_, versions, err := s.registeredOne(ctx, name)
+	_, versions, err := s.findRegistered(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	about, err := s.registered.change(ctx, name, func(m *registeredModel) (*registeredModel, error) {
+	meta, err := s.registered.update(ctx, name, func(m *registeredModel) (*registeredModel, error) {
 		if m == nil {
 			m = new(registeredModel)
 		}
@@ -188,7 +188,7 @@ func (s *Service) changeRegistered(ctx context.Context, name string, f func(m *r
 	if err != nil {
 		return nil, err
 	}
-	return registeredAnswer{writeRegistered(name, about, versions)}, nil
+	return registeredResponse{registeredToWire(name, meta, versions)}, nil
 }
 
 func (s *Service) updateRegistered(ctx context.Context, q *registeredRequest) (any, error) {
@@ -210,61 +210,62 @@ func (s *Service) untagRegistered(ctx context.Context, q *registeredRequest) (an
 }
 
 func (s *Service) deleteRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	_, versions, err := s.registeredOne(ctx, q.Name)
+	_, versions, err := s.findRegistered(ctx, q.Name)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.cluster.RemoveModels(ctx, versions); err != nil {
 		return nil, err
 	}
-	return nothing{}, s.registered.remove(ctx, q.Name)
+	return empty{}, s.registered.remove(ctx, q.Name)
 }
 
 func (s *Service) getRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	about, versions, err := s.registeredOne(ctx, q.Name)
-	return registeredAnswer{writeRegistered(q.Name, about, versions)}, err
+	meta, versions, err := s.findRegistered(ctx, q.Name)
+	return registeredResponse{registeredToWire(q.Name, meta, versions)}, err
 }
 
-// allRegistered returns every model: what is said of it, and its versions.
+// allRegistered returns the metadata and the versions of all models, by name.
 func (s *Service) allRegistered(ctx context.Context) (map[string]*registeredModel, map[string][]*weirv1.ModelVersion, error) {
-	abouts, err := s.registered.all(ctx)
+	metas, err := s.registered.all(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	all, err := s.cluster.Models(ctx, "")
 	versions := make(map[string][]*weirv1.ModelVersion)
-	for name := range abouts {
+	for name := range metas {
 		versions[name] = nil
 	}
 	for _, v := range all {
 		versions[v.Model] = append(versions[v.Model], v)
 	}
-	return abouts, versions, err
+	return metas, versions, err
 }
 
-var registeredListing = listing{
+var registeredSearch = searchSpec{
 	attributes: []string{"creation_timestamp", "last_updated_timestamp", "name", "timestamp"},
-	order:      "name", ties: "name", usual: 100,
+	order:      "name", ties: "name", defaultLimit: 100,
 }
 
-// noPrompt returns tags for a filter. Clients leave out prompts, which they keep as models of a kind, by a tag that others do not have.
-func noPrompt(tags []pair) map[string]string {
+// searchTags returns tags for filtering, with is_prompt defaulting to false. MLflow stores prompts as registered
+// models, and clients filter them out by that tag.
+func searchTags(tags []pair) map[string]string {
 	return addPairs(map[string]string{"mlflow.prompt.is_prompt": "false"}, tags)
 }
 
 func (s *Service) searchRegistered(ctx context.Context, q *search) (any, error) {
-	abouts, versions, err := s.allRegistered(ctx)
+	metas, versions, err := s.allRegistered(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var found []item[wireRegistered]
 	for name, list := range versions {
-		w := writeRegistered(name, abouts[name], list)
-		found = append(found, item[wireRegistered]{wire: w, tags: noPrompt(w.Tags), attributes: map[string]any{
+		w := registeredToWire(name, metas[name], list)
+		found = append(found, item[wireRegistered]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
 			"name": name, "creation_timestamp": w.Created, "last_updated_timestamp": w.Updated, "timestamp": w.Updated,
 		}})
 	}
-	page, next, err := choose(found, *q, registeredListing)
+	page, next, err := paginate(found, *q, registeredSearch)
 	return struct {
 		Models []wireRegistered `json:"registered_models"`
 		Next   string           `json:"next_page_token,omitempty"`
@@ -272,51 +273,51 @@ func (s *Service) searchRegistered(ctx context.Context, q *search) (any, error) 
 }
 
 func (s *Service) latestVersions(ctx context.Context, q *registeredRequest) (any, error) {
-	about, versions, err := s.registeredOne(ctx, q.Name)
+	meta, versions, err := s.findRegistered(ctx, q.Name)
 	if err != nil {
 		return nil, err
 	}
 	for _, stage := range q.Stages {
-		if _, err := readStage(stage); err != nil {
+		if _, err := parseStage(stage); err != nil {
 			return nil, err
 		}
 	}
-	return map[string][]wireVersion{"model_versions": latest(versions, about, q.Stages)}, nil
+	return map[string][]wireVersion{"model_versions": latest(versions, meta, q.Stages)}, nil
 }
 
 func (s *Service) setAlias(ctx context.Context, q *registeredRequest) (any, error) {
 	if problem := workflow.CheckAlias(strings.ToLower(q.Alias)); problem != "" {
-		return nil, failf(invalidValue, "%q: %s", q.Alias, problem)
+		return nil, failf(codeInvalidValue, "%q: %s", q.Alias, problem)
 	}
 	v, _, err := s.findVersion(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	return nothing{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, v.Version)
+	return empty{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, v.Version)
 }
 
 func (s *Service) deleteAlias(ctx context.Context, q *registeredRequest) (any, error) {
-	if _, _, err := s.registeredOne(ctx, q.Name); err != nil {
+	if _, _, err := s.findRegistered(ctx, q.Name); err != nil {
 		return nil, err
 	}
-	return nothing{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, 0)
+	return empty{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, 0)
 }
 
 func (s *Service) versionByAlias(ctx context.Context, q *registeredRequest) (any, error) {
-	about, versions, err := s.registeredOne(ctx, q.Name)
+	meta, versions, err := s.findRegistered(ctx, q.Name)
 	if err != nil {
 		return nil, err
 	}
 	if strings.EqualFold(q.Alias, workflow.Latest) {
 		if len(versions) == 0 {
-			return nil, failf(notThere, "the registered model %q has no versions", q.Name)
+			return nil, failf(codeNotFound, "the registered model %q has no versions", q.Name)
 		}
-		return versionAnswer{writeVersion(versions[len(versions)-1], about)}, nil
+		return versionResponse{versionToWire(versions[len(versions)-1], meta)}, nil
 	}
 	for _, v := range versions {
-		if slices.Contains(v.Aliases, strings.ToLower(q.Alias)) { // SetAlias keeps them so.
-			return versionAnswer{writeVersion(v, about)}, nil
+		if slices.Contains(v.Aliases, strings.ToLower(q.Alias)) { // SetAlias stores them in lowercase.
+			return versionResponse{versionToWire(v, meta)}, nil
 		}
 	}
-	return nil, failf(invalidValue, "the registered model %q has no alias %q", q.Name, q.Alias)
+	return nil, failf(codeInvalidValue, "the registered model %q has no alias %q", q.Name, q.Alias)
 }

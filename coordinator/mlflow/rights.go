@@ -7,99 +7,100 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// Need is what an endpoint takes.
+// Permission is what an endpoint requires of the caller.
 type Need struct {
 	Right rbac.Right
-	// Makes is set where something new comes of it, which belongs to the team for which the caller works.
+	// Creates is set if the endpoint creates a resource, which requires the role in the caller's current team.
 	Makes bool
 }
 
 var (
-	looks   = Need{Right: rbac.Viewer}
-	makes   = Need{Right: rbac.Submitter, Makes: true}
-	changes = Need{Right: rbac.Submitter}
-	decides = Need{Right: rbac.Operator} // which model others use
+	permRead   = Need{Right: rbac.Viewer}
+	permCreate = Need{Right: rbac.Submitter, Makes: true}
+	permWrite  = Need{Right: rbac.Submitter}
+	permManage = Need{Right: rbac.Operator} // affects what other users see or use
 )
 
-// needs has every endpoint. What is not here is denied.
-var needs = map[string]Need{
-	"POST 2.0/mlflow/experiments/create":                makes,
-	"GET 2.0/mlflow/experiments/get":                    looks,
-	"GET 2.0/mlflow/experiments/get-by-name":            looks,
-	"POST 2.0/mlflow/experiments/search":                looks,
-	"GET 2.0/mlflow/experiments/search":                 looks,
-	"POST 2.0/mlflow/experiments/update":                decides,
-	"POST 2.0/mlflow/experiments/delete":                decides,
-	"POST 2.0/mlflow/experiments/restore":               decides,
-	"POST 2.0/mlflow/experiments/set-experiment-tag":    changes,
-	"POST 2.0/mlflow/experiments/delete-experiment-tag": changes,
-	"POST 2.0/mlflow/experiments/search-datasets":       looks,
+// permissions lists every endpoint. Any other is denied.
+var permissions = map[string]Need{
+	"POST 2.0/mlflow/experiments/create":                permCreate,
+	"GET 2.0/mlflow/experiments/get":                    permRead,
+	"GET 2.0/mlflow/experiments/get-by-name":            permRead,
+	"POST 2.0/mlflow/experiments/search":                permRead,
+	"GET 2.0/mlflow/experiments/search":                 permRead,
+	"POST 2.0/mlflow/experiments/update":                permManage,
+	"POST 2.0/mlflow/experiments/delete":                permManage,
+	"POST 2.0/mlflow/experiments/restore":               permManage,
+	"POST 2.0/mlflow/experiments/set-experiment-tag":    permWrite,
+	"POST 2.0/mlflow/experiments/delete-experiment-tag": permWrite,
+	"POST 2.0/mlflow/experiments/search-datasets":       permRead,
 
-	"POST 2.0/mlflow/runs/create":        makes,
-	"GET 2.0/mlflow/runs/get":            looks,
-	"POST 2.0/mlflow/runs/update":        changes,
-	"POST 2.0/mlflow/runs/delete":        changes,
-	"POST 2.0/mlflow/runs/restore":       changes,
-	"POST 2.0/mlflow/runs/search":        looks,
-	"POST 2.0/mlflow/runs/log-metric":    changes,
-	"POST 2.0/mlflow/runs/log-parameter": changes,
-	"POST 2.0/mlflow/runs/log-batch":     changes,
-	"POST 2.0/mlflow/runs/set-tag":       changes,
-	"POST 2.0/mlflow/runs/delete-tag":    changes,
-	"POST 2.0/mlflow/runs/log-inputs":    changes,
-	"POST 2.0/mlflow/runs/outputs":       changes,
-	"POST 2.0/mlflow/runs/log-model":     changes,
+	"POST 2.0/mlflow/runs/create":        permCreate,
+	"GET 2.0/mlflow/runs/get":            permRead,
+	"POST 2.0/mlflow/runs/update":        permWrite,
+	"POST 2.0/mlflow/runs/delete":        permWrite,
+	"POST 2.0/mlflow/runs/restore":       permWrite,
+	"POST 2.0/mlflow/runs/search":        permRead,
+	"POST 2.0/mlflow/runs/log-metric":    permWrite,
+	"POST 2.0/mlflow/runs/log-parameter": permWrite,
+	"POST 2.0/mlflow/runs/log-batch":     permWrite,
+	"POST 2.0/mlflow/runs/set-tag":       permWrite,
+	"POST 2.0/mlflow/runs/delete-tag":    permWrite,
+	"POST 2.0/mlflow/runs/log-inputs":    permWrite,
+	"POST 2.0/mlflow/runs/outputs":       permWrite,
+	"POST 2.0/mlflow/runs/log-model":     permWrite,
 
-	"GET 2.0/mlflow/metrics/get-history":               looks,
-	"GET 2.0/mlflow/metrics/get-history-bulk-interval": looks,
-	"GET 2.0/mlflow/metrics/get-history-bulk":          looks,
+	"GET 2.0/mlflow/metrics/get-history":               permRead,
+	"GET 2.0/mlflow/metrics/get-history-bulk-interval": permRead,
+	"GET 2.0/mlflow/metrics/get-history-bulk":          permRead,
 
-	"GET 2.0/mlflow/artifacts/list":                   looks,
-	"GET 2.0/mlflow-artifacts/artifacts":              looks,
-	"PUT 2.0/mlflow-artifacts/artifacts/{path...}":    changes,
-	"DELETE 2.0/mlflow-artifacts/artifacts/{path...}": changes,
-	"GET 3.0/mlflow/server-info":                      looks,
+	"GET 2.0/mlflow/artifacts/list":                   permRead,
+	"GET 2.0/mlflow-artifacts/artifacts":              permRead,
+	"PUT 2.0/mlflow-artifacts/artifacts/{path...}":    permWrite,
+	"DELETE 2.0/mlflow-artifacts/artifacts/{path...}": permWrite,
+	"GET 3.0/mlflow/server-info":                      permRead,
 
-	"POST 2.0/mlflow/logged-models":                                 makes,
-	"POST 2.0/mlflow/logged-models/search":                          looks,
-	"GET 2.0/mlflow/logged-models/{model_id}":                       looks,
-	"PATCH 2.0/mlflow/logged-models/{model_id}":                     changes,
-	"DELETE 2.0/mlflow/logged-models/{model_id}":                    changes,
-	"POST 2.0/mlflow/logged-models/{model_id}/params":               changes,
-	"PATCH 2.0/mlflow/logged-models/{model_id}/tags":                changes,
-	"DELETE 2.0/mlflow/logged-models/{model_id}/tags/{tag_key}":     changes,
-	"GET 2.0/mlflow/logged-models/{model_id}/artifacts/directories": looks,
+	"POST 2.0/mlflow/logged-models":                                 permCreate,
+	"POST 2.0/mlflow/logged-models/search":                          permRead,
+	"GET 2.0/mlflow/logged-models/{model_id}":                       permRead,
+	"PATCH 2.0/mlflow/logged-models/{model_id}":                     permWrite,
+	"DELETE 2.0/mlflow/logged-models/{model_id}":                    permWrite,
+	"POST 2.0/mlflow/logged-models/{model_id}/params":               permWrite,
+	"PATCH 2.0/mlflow/logged-models/{model_id}/tags":                permWrite,
+	"DELETE 2.0/mlflow/logged-models/{model_id}/tags/{tag_key}":     permWrite,
+	"GET 2.0/mlflow/logged-models/{model_id}/artifacts/directories": permRead,
 
-	"POST 2.0/mlflow/registered-models/create":              makes,
-	"POST 2.0/mlflow/registered-models/rename":              decides,
-	"PATCH 2.0/mlflow/registered-models/update":             changes,
-	"DELETE 2.0/mlflow/registered-models/delete":            decides,
-	"GET 2.0/mlflow/registered-models/get":                  looks,
-	"GET 2.0/mlflow/registered-models/search":               looks,
-	"POST 2.0/mlflow/registered-models/get-latest-versions": looks,
-	"GET 2.0/mlflow/registered-models/get-latest-versions":  looks,
-	"POST 2.0/mlflow/registered-models/set-tag":             changes,
-	"DELETE 2.0/mlflow/registered-models/delete-tag":        changes,
-	"POST 2.0/mlflow/registered-models/alias":               decides,
-	"DELETE 2.0/mlflow/registered-models/alias":             decides,
-	"GET 2.0/mlflow/registered-models/alias":                looks,
-	"POST 2.0/mlflow/model-versions/create":                 makes,
-	"PATCH 2.0/mlflow/model-versions/update":                changes,
-	"POST 2.0/mlflow/model-versions/transition-stage":       decides,
-	"DELETE 2.0/mlflow/model-versions/delete":               decides,
-	"GET 2.0/mlflow/model-versions/get":                     looks,
-	"GET 2.0/mlflow/model-versions/search":                  looks,
-	"GET 2.0/mlflow/model-versions/get-download-uri":        looks,
-	"POST 2.0/mlflow/model-versions/set-tag":                changes,
-	"DELETE 2.0/mlflow/model-versions/delete-tag":           changes,
+	"POST 2.0/mlflow/registered-models/create":              permCreate,
+	"POST 2.0/mlflow/registered-models/rename":              permManage,
+	"PATCH 2.0/mlflow/registered-models/update":             permWrite,
+	"DELETE 2.0/mlflow/registered-models/delete":            permManage,
+	"GET 2.0/mlflow/registered-models/get":                  permRead,
+	"GET 2.0/mlflow/registered-models/search":               permRead,
+	"POST 2.0/mlflow/registered-models/get-latest-versions": permRead,
+	"GET 2.0/mlflow/registered-models/get-latest-versions":  permRead,
+	"POST 2.0/mlflow/registered-models/set-tag":             permWrite,
+	"DELETE 2.0/mlflow/registered-models/delete-tag":        permWrite,
+	"POST 2.0/mlflow/registered-models/alias":               permManage,
+	"DELETE 2.0/mlflow/registered-models/alias":             permManage,
+	"GET 2.0/mlflow/registered-models/alias":                permRead,
+	"POST 2.0/mlflow/model-versions/create":                 permCreate,
+	"PATCH 2.0/mlflow/model-versions/update":                permWrite,
+	"POST 2.0/mlflow/model-versions/transition-stage":       permManage,
+	"DELETE 2.0/mlflow/model-versions/delete":               permManage,
+	"GET 2.0/mlflow/model-versions/get":                     permRead,
+	"GET 2.0/mlflow/model-versions/search":                  permRead,
+	"GET 2.0/mlflow/model-versions/get-download-uri":        permRead,
+	"POST 2.0/mlflow/model-versions/set-tag":                permWrite,
+	"DELETE 2.0/mlflow/model-versions/delete-tag":           permWrite,
 
-	"POST 3.0/mlflow/traces":             changes,
-	"GET 3.0/mlflow/traces/{trace_id}":   looks,
-	"POST 3.0/mlflow/traces/search":      looks,
-	"POST 2.0/mlflow/traces/link-to-run": changes,
+	"POST 3.0/mlflow/traces":             permWrite,
+	"GET 3.0/mlflow/traces/{trace_id}":   permRead,
+	"POST 3.0/mlflow/traces/search":      permRead,
+	"POST 2.0/mlflow/traces/link-to-run": permWrite,
 }
 
-// Needs says what a request takes; path is that behind "/api/". The right is None for one that no endpoint answers.
+// PermissionFor returns the endpoint of a request and what it requires. path is the part after "/api/". The role is
+// None for an unknown endpoint.
 func (s *Service) Needs(method, path string) (endpoint string, need Need) {
 	request, err := http.NewRequest(method, "/api/"+path, nil)
 	if err != nil {
@@ -107,5 +108,5 @@ func (s *Service) Needs(method, path string) (endpoint string, need Need) {
 	}
 	_, pattern := s.mux.Handler(request)
 	endpoint = strings.Replace(pattern, " /api/", " ", 1)
-	return endpoint, needs[endpoint]
+	return endpoint, permissions[endpoint]
 }

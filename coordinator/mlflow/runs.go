@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Tags by which clients say what a run has a place of its own for. They are kept as tags too, for filters.
+// MLflow system tags that map to fields of a run. They are also stored as tags, for filters.
 const (
 	nameTag   = "mlflow.runName"
 	noteTag   = "mlflow.note.content"
@@ -24,16 +24,16 @@ const (
 	parentTag = summary.ParentTag
 )
 
-// NestedStep stands in Run.parent where a step would stand if that had started the run.
+// NestedStep is the pseudo-step in Run.parent of a nested MLflow run.
 const NestedStep = "nested"
 
-// statuses has MLflow's names of how a run is.
+// statuses maps run states to MLflow's status names.
 var statuses = map[weirv1.RunState]string{
 	weirv1.RunState_RUN_STATE_PENDING: "SCHEDULED", weirv1.RunState_RUN_STATE_RUNNING: "RUNNING", weirv1.RunState_RUN_STATE_SUCCEEDED: "FINISHED",
 	weirv1.RunState_RUN_STATE_FAILED: "FAILED", weirv1.RunState_RUN_STATE_CANCELLED: "KILLED",
 }
 
-func readStatus(status string) (weirv1.RunState, error) {
+func parseStatus(status string) (weirv1.RunState, error) {
 	for s, name := range statuses {
 		if name == status {
 			return s, nil
@@ -42,7 +42,7 @@ func readStatus(status string) (weirv1.RunState, error) {
 	if status == "" {
 		return weirv1.RunState_RUN_STATE_UNSPECIFIED, nil
 	}
-	return 0, failf(invalidValue, "invalid run status %q; use RUNNING, SCHEDULED, FINISHED, FAILED or KILLED", status)
+	return 0, failf(codeInvalidValue, "invalid run status %q; use RUNNING, SCHEDULED, FINISHED, FAILED or KILLED", status)
 }
 
 type wireRun struct {
@@ -71,9 +71,9 @@ type wireData struct {
 	Tags    []pair       `json:"tags,omitempty"`
 }
 
-// writeRun returns a run as a client sees it.
-func writeRun(run *weirv1.Run, all map[string]*experiment) wireRun {
-	id := writeID(run.Id)
+// runToWire converts a run to its MLflow representation.
+func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
+	id := formatID(run.Id)
 	logged := run.GetLogged()
 	experiment := experimentOf(run.Workflow, all)
 	name := cmp.Or(logged.GetName(), run.Workflow)
@@ -99,21 +99,21 @@ func writeRun(run *weirv1.Run, all map[string]*experiment) wireRun {
 	params, metrics := make(map[string]string), make(map[string]*weirv1.LoggedMetric)
 	if logged.GetAlone() {
 		for name, value := range run.Inputs {
-			params[name] = readSetting(value)
+			params[name] = settingToParam(value)
 		}
 	} else {
-		about := summary.Of(run)
-		for name, value := range about.Params {
-			params[name] = readSetting(value)
+		meta := summary.Of(run)
+		for name, value := range meta.Params {
+			params[name] = settingToParam(value)
 		}
-		for name, value := range about.Metrics {
+		for name, value := range meta.Metrics {
 			metrics[name] = &weirv1.LoggedMetric{Value: value, Time: milliseconds(cmp.Or(run.EndedAt, run.StartedAt, run.SubmittedAt))}
 		}
 	}
 	maps.Copy(metrics, logged.GetMetrics())
 	w.Data.Params = pairs(params)
-	w.Data.Metrics = writeMetrics(metrics)
-	w.Inputs, w.Outputs = writeInputs(logged)
+	w.Data.Metrics = metricsToWire(metrics)
+	w.Inputs, w.Outputs = inputsToWire(logged)
 	return w
 }
 
@@ -124,7 +124,7 @@ func milliseconds(t *timestamppb.Timestamp) int64 {
 	return t.AsTime().UnixMilli()
 }
 
-// timestamp returns a time, or nil for one that no calendar has: some programs count in microseconds.
+// timestamp converts Unix milliseconds. It returns nil if they are out of range, as when a program sends microseconds.
 func timestamp(milliseconds integer) *timestamppb.Timestamp {
 	if t := timestamppb.New(time.UnixMilli(int64(milliseconds))); milliseconds > 0 && t.IsValid() {
 		return t
@@ -146,7 +146,7 @@ func (s *Service) createRun(ctx context.Context, q *createRun) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := e.checkActive(invalidValue); err != nil {
+	if err := e.checkActive(codeInvalidValue); err != nil {
 		return nil, err
 	}
 	run := &weirv1.Run{
@@ -158,28 +158,28 @@ func (s *Service) createRun(ctx context.Context, q *createRun) (any, error) {
 	}
 	run.User, run.Note = cmp.Or(callerOf(ctx).user, run.Tags[userTag], run.User), run.Tags[noteTag]
 	if tag := run.Tags[nameTag]; tag != "" && q.Name != "" && tag != q.Name {
-		return nil, failf(invalidValue, "run_name %q conflicts with the %s tag (%q); set only one of them", q.Name, nameTag, tag)
+		return nil, failf(codeInvalidValue, "run_name %q conflicts with the %s tag (%q); set only one of them", q.Name, nameTag, tag)
 	}
 	run.Logged.Name = cmp.Or(run.Logged.Name, run.Tags[nameTag])
-	if run.Parent, err = s.nestIn(ctx, run.Tags[parentTag], math.MaxUint64); err != nil {
+	if run.Parent, err = s.resolveParent(ctx, run.Tags[parentTag], math.MaxUint64); err != nil {
 		return nil, err
 	}
-	made, err := s.cluster.Begin(ctx, run, callerOf(ctx).request)
+	created, err := s.cluster.Begin(ctx, run, callerOf(ctx).request)
 	if err != nil {
 		return nil, err
 	}
-	if made.Logged.Name == "" { // It has a number only now.
-		made.Logged.Name = fmt.Sprintf("run %d", made.Number)
-		if err := s.cluster.Log(ctx, &weirv1.RunLog{RunId: made.Id, Name: &made.Logged.Name}); err != nil {
+	if created.Logged.Name == "" { // The default name needs the run number, which was just assigned.
+		created.Logged.Name = fmt.Sprintf("run %d", created.Number)
+		if err := s.cluster.Log(ctx, &weirv1.RunLog{RunId: created.Id, Name: &created.Logged.Name}); err != nil {
 			return nil, err
 		}
 	}
-	return map[string]wireRun{"run": writeRun(made, map[string]*experiment{id: e})}, nil
+	return map[string]wireRun{"run": runToWire(created, map[string]*experiment{id: e})}, nil
 }
 
-// nestIn returns Run.parent for the run with a number whose tag names a parent. MLflow accepts any value of the tag,
-// but only an existing run that is older becomes the parent, so that parents never form a cycle.
-func (s *Service) nestIn(ctx context.Context, tag string, number uint64) (string, error) {
+// resolveParent returns Run.parent for the run with this number, given its parent tag. MLflow accepts any tag value,
+// but only an existing, older run becomes the parent, which rules out cycles.
+func (s *Service) resolveParent(ctx context.Context, tag string, number uint64) (string, error) {
 	if tag == "" {
 		return "", nil
 	}
@@ -187,42 +187,42 @@ func (s *Service) nestIn(ctx context.Context, tag string, number uint64) (string
 	switch {
 	case err == nil && parent.Number < number:
 		return parent.Id + "/" + NestedStep + "/0", nil
-	case err == nil, failureOf(err).Code == notThere, failureOf(err).Code == invalidValue:
+	case err == nil, toAPIError(err).Code == codeNotFound, toAPIError(err).Code == codeInvalidValue:
 		return "", nil
 	}
 	return "", err
 }
 
-// byRun names a run; older clients call its id differently.
-type byRun struct {
+// runRef identifies a run in a request. Older clients send run_uuid.
+type runRef struct {
 	ID   string `json:"run_id"`
 	UUID string `json:"run_uuid"`
 }
 
-func (q byRun) id() string { return ReadID(cmp.Or(q.ID, q.UUID)) }
+func (q runRef) id() string { return ReadID(cmp.Or(q.ID, q.UUID)) }
 
-// run returns the run that a request names.
-func (s *Service) run(ctx context.Context, q byRun) (*weirv1.Run, error) {
+// run returns the run that q refers to.
+func (s *Service) run(ctx context.Context, q runRef) (*weirv1.Run, error) {
 	if q.id() == "" {
-		return nil, failf(invalidValue, "run_id: must not be empty")
+		return nil, failf(codeInvalidValue, "run_id: must not be empty")
 	}
 	run, err := s.cluster.Known(ctx, q.id())
-	if err != nil && failureOf(err).Code == notThere {
-		err = failf(notThere, "run %q not found", cmp.Or(q.ID, q.UUID))
+	if err != nil && toAPIError(err).Code == codeNotFound {
+		err = failf(codeNotFound, "run %q not found", cmp.Or(q.ID, q.UUID))
 	}
 	return run, err
 }
 
-// activeRun returns the run that a request names, if it accepts changes.
-func (s *Service) activeRun(ctx context.Context, q byRun) (*weirv1.Run, error) {
+// activeRun is run, but fails if the run or its experiment is deleted.
+func (s *Service) activeRun(ctx context.Context, q runRef) (*weirv1.Run, error) {
 	run, err := s.run(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	if run.GetLogged().GetDeletedAt() != nil {
-		return nil, failf(invalidValue, "run %s was deleted; restore it first", writeID(run.Id))
+		return nil, failf(codeInvalidValue, "run %s was deleted; restore it first", formatID(run.Id))
 	}
-	if !run.GetLogged().GetAlone() { // The steps of a workflow log whatever happens to its experiment.
+	if !run.GetLogged().GetAlone() { // A workflow's steps can log even if its experiment is deleted.
 		return run, nil
 	}
 	return run, s.checkExperimentOf(ctx, run)
@@ -232,19 +232,19 @@ func (s *Service) activeRun(ctx context.Context, q byRun) (*weirv1.Run, error) {
 func (s *Service) checkExperimentOf(ctx context.Context, run *weirv1.Run) error {
 	deleted, err := s.experiments.exists(ctx, func(e *experiment) bool { return e.Deleted && slices.Contains(e.Names, run.Workflow) })
 	if err == nil && deleted {
-		err = failf(invalidValue, "run %s: its experiment was deleted; restore the experiment first", writeID(run.Id))
+		err = failf(codeInvalidValue, "run %s: its experiment was deleted; restore the experiment first", formatID(run.Id))
 	}
 	return err
 }
 
-// change checks that a run takes changes, and logs one.
-func (s *Service) change(ctx context.Context, q byRun, log *weirv1.RunLog) (*weirv1.Run, error) {
+// changeRun applies log to an active run.
+func (s *Service) changeRun(ctx context.Context, q runRef, log *weirv1.RunLog) (*weirv1.Run, error) {
 	run, err := s.activeRun(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	if tag, set := log.Tags[parentTag]; (set || slices.Contains(log.RemovedTags, parentTag)) && run.GetLogged().GetAlone() {
-		parent, err := s.nestIn(ctx, tag, run.Number)
+		parent, err := s.resolveParent(ctx, tag, run.Number)
 		if err != nil {
 			return nil, err
 		}
@@ -254,7 +254,7 @@ func (s *Service) change(ctx context.Context, q byRun, log *weirv1.RunLog) (*wei
 	return run, s.cluster.Log(ctx, log)
 }
 
-func (s *Service) getRun(ctx context.Context, q *byRun) (any, error) {
+func (s *Service) getRun(ctx context.Context, q *runRef) (any, error) {
 	run, err := s.run(ctx, *q)
 	if err != nil {
 		return nil, err
@@ -266,11 +266,11 @@ func (s *Service) getRun(ctx context.Context, q *byRun) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := writeRun(run, all)
+	w := runToWire(run, all)
 	if !run.GetLogged().GetAlone() {
-		err = s.cluster.ReadSteps(ctx, run, func(step string, told *series.Series) {
-			for _, metric := range told.Metrics() {
-				c := told.Column(metric)
+		err = s.cluster.ReadSteps(ctx, run, func(step string, metrics *series.Series) {
+			for _, metric := range metrics.Metrics() {
+				c := metrics.Column(metric)
 				last := len(c.Steps) - 1
 				w.Data.Metrics = append(w.Data.Metrics, wireMetric{
 					Key: step + "." + metric, Value: number(c.Values[last]), Time: integer(c.Times[last]), Step: integer(c.Steps[last]),
@@ -282,14 +282,14 @@ func (s *Service) getRun(ctx context.Context, q *byRun) (any, error) {
 }
 
 type updateRun struct {
-	byRun
+	runRef
 	Status string  `json:"status"`
 	End    integer `json:"end_time"`
 	Name   string  `json:"run_name"`
 }
 
 func (s *Service) updateRun(ctx context.Context, q *updateRun) (any, error) {
-	status, err := readStatus(q.Status)
+	status, err := parseStatus(q.Status)
 	if err != nil {
 		return nil, err
 	}
@@ -297,7 +297,7 @@ func (s *Service) updateRun(ctx context.Context, q *updateRun) (any, error) {
 	if q.Name != "" {
 		log.Name, log.Tags = &q.Name, map[string]string{nameTag: q.Name}
 	}
-	run, err := s.change(ctx, q.byRun, log)
+	run, err := s.changeRun(ctx, q.runRef, log)
 	if err != nil {
 		return nil, err
 	}
@@ -305,18 +305,18 @@ func (s *Service) updateRun(ctx context.Context, q *updateRun) (any, error) {
 		return nil, err
 	}
 	all, err := s.allExperiments(ctx)
-	return map[string]wireInfo{"run_info": writeRun(run, all).Info}, err
+	return map[string]wireInfo{"run_info": runToWire(run, all).Info}, err
 }
 
-func (s *Service) deleteRun(ctx context.Context, q *byRun) (any, error) {
+func (s *Service) deleteRun(ctx context.Context, q *runRef) (any, error) {
 	run, err := s.run(ctx, *q)
 	if err != nil {
 		return nil, err
 	}
-	return nothing{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(true)})
+	return empty{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(true)})
 }
 
-func (s *Service) restoreRun(ctx context.Context, q *byRun) (any, error) {
+func (s *Service) restoreRun(ctx context.Context, q *runRef) (any, error) {
 	run, err := s.run(ctx, *q)
 	if err == nil {
 		err = s.checkExperimentOf(ctx, run)
@@ -324,30 +324,30 @@ func (s *Service) restoreRun(ctx context.Context, q *byRun) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nothing{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
+	return empty{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
 }
 
-type keyOfRun struct {
-	byRun
+type runKeyValue struct {
+	runRef
 	pair
 }
 
-func (s *Service) logParam(ctx context.Context, q *keyOfRun) (any, error) {
+func (s *Service) logParam(ctx context.Context, q *runKeyValue) (any, error) {
 	if err := checkKey(q.Key); err != nil {
 		return nil, err
 	}
-	_, err := s.change(ctx, q.byRun, &weirv1.RunLog{Settings: map[string]string{q.Key: writeSetting(q.Value)}})
-	return nothing{}, err
+	_, err := s.changeRun(ctx, q.runRef, &weirv1.RunLog{Settings: map[string]string{q.Key: paramToSetting(q.Value)}})
+	return empty{}, err
 }
 
-func (s *Service) setTag(ctx context.Context, q *keyOfRun) (any, error) {
+func (s *Service) setTag(ctx context.Context, q *runKeyValue) (any, error) {
 	log := new(weirv1.RunLog)
 	addTags(log, []pair{q.pair})
-	_, err := s.change(ctx, q.byRun, log)
-	return nothing{}, err
+	_, err := s.changeRun(ctx, q.runRef, log)
+	return empty{}, err
 }
 
-// addTags sets tags, and what they stand for.
+// addTags adds tags to log, and sets the run fields that system tags map to.
 func addTags(log *weirv1.RunLog, tags []pair) {
 	log.Tags = make(map[string]string)
 	for _, tag := range tags {
@@ -360,18 +360,18 @@ func addTags(log *weirv1.RunLog, tags []pair) {
 	}
 }
 
-func (s *Service) deleteTag(ctx context.Context, q *keyOfRun) (any, error) {
-	run, err := s.activeRun(ctx, q.byRun)
+func (s *Service) deleteTag(ctx context.Context, q *runKeyValue) (any, error) {
+	run, err := s.activeRun(ctx, q.runRef)
 	if err != nil {
 		return nil, err
 	}
 	if _, has := run.Tags[q.Key]; !has {
-		return nil, failf(notThere, "run %s has no tag %q", writeID(run.Id), q.Key)
+		return nil, failf(codeNotFound, "run %s has no tag %q", formatID(run.Id), q.Key)
 	}
 	log := &weirv1.RunLog{RemovedTags: []string{q.Key}}
 	if q.Key == noteTag {
 		log.Note = proto.String("")
 	}
-	_, err = s.change(ctx, q.byRun, log)
-	return nothing{}, err
+	_, err = s.changeRun(ctx, q.runRef, log)
+	return empty{}, err
 }

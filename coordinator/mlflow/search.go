@@ -25,16 +25,16 @@ func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
 	query := Query{Limit: 1000, All: q.View == "ALL", Deleted: q.View == "DELETED_ONLY"}
 	if q.Most != nil {
 		if query.Limit = int(*q.Most); query.Limit < 1 || query.Limit > maxFoundRuns {
-			return nil, failf(invalidValue, "max_results must be between 1 and %d, got %d", maxFoundRuns, query.Limit)
+			return nil, failf(codeInvalidValue, "max_results must be between 1 and %d, got %d", maxFoundRuns, query.Limit)
 		}
 	}
-	if query.Skip, err = readToken(q.Token); err != nil {
+	if query.Skip, err = parsePageToken(q.Token); err != nil {
 		return nil, err
 	}
-	if query.Filter, err = readRunFilter(q.Filter, q.Order); err != nil {
+	if query.Filter, err = parseRunFilter(q.Filter, q.Order); err != nil {
 		return nil, err
 	}
-	answer := struct {
+	response := struct {
 		Runs []wireRun `json:"runs"`
 		Next string    `json:"next_page_token,omitempty"`
 	}{Runs: []wireRun{}}
@@ -52,7 +52,7 @@ func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
 		}
 	}
 	if len(workflows) == 0 {
-		return answer, nil
+		return response, nil
 	}
 	query.Filter.Conditions = append(query.Filter.Conditions, ofWorkflows(workflows))
 	found, total, err := s.cluster.Runs(ctx, query)
@@ -60,12 +60,12 @@ func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
 		return nil, err
 	}
 	for _, run := range found {
-		answer.Runs = append(answer.Runs, writeRun(run, all))
+		response.Runs = append(response.Runs, runToWire(run, all))
 	}
 	if next := query.Skip + len(found); next < total && len(found) > 0 {
-		answer.Next = strconv.Itoa(next)
+		response.Next = strconv.Itoa(next)
 	}
-	return answer, nil
+	return response, nil
 }
 
 // storedAs maps the tags that are not stored as tags to the fields of the index.
@@ -83,11 +83,11 @@ func indexField(f filter.Field) filter.Field {
 	return f
 }
 
-// readRunFilter reads a filter and an order of runs, and translates them to the fields and values of the index.
-func readRunFilter(text string, order []string) (filter.Filter, error) {
+// parseRunFilter parses an MLflow filter and sort order, and translates them to the fields and values of the index.
+func parseRunFilter(text string, order []string) (filter.Filter, error) {
 	f, err := filter.ParseMLflow(text, strings.Join(order, ", "))
 	if err != nil {
-		return f, failf(invalidValue, "%v", err)
+		return f, failf(codeInvalidValue, "%v", err)
 	}
 	for i := range f.Order {
 		f.Order[i].Field = indexField(f.Order[i].Field)
@@ -99,14 +99,14 @@ func readRunFilter(text string, order []string) (filter.Filter, error) {
 		switch c.Field = indexField(c.Field); c.Field {
 		case filter.Field{Kind: filter.Attribute, Name: filter.ID}:
 			if isPattern {
-				return f, failf(invalidValue, "filter %q: run_id cannot be matched with %s; use = or IN", text, strings.ToUpper(string(c.Operator)))
+				return f, failf(codeInvalidValue, "filter %q: run_id cannot be matched with %s; use = or IN", text, strings.ToUpper(string(c.Operator)))
 			}
 			for j, v := range c.Values {
 				c.Values[j] = filter.Value{Text: ReadID(v.Text), Quoted: true}
 			}
 		case filter.MLflowParent:
 			for j, v := range c.Values {
-				c.Values[j].Text = writeID(v.Text)
+				c.Values[j].Text = formatID(v.Text)
 			}
 		case filter.Field{Kind: filter.Attribute, Name: filter.State}:
 			if isPattern {
@@ -119,7 +119,7 @@ func readRunFilter(text string, order []string) (filter.Filter, error) {
 
 // statesLike returns the condition for the states whose name in MLflow matches a pattern in lower case.
 func statesLike(pattern filter.Condition) filter.Condition {
-	matching := []string{""} // A list must not be empty.
+	matching := []string{""} // The list must not be empty.
 	for state, name := range statuses {
 		if own := summary.State(state); pattern.Holds(strings.ToLower(name)) || pattern.Values[0].Text == own {
 			matching = append(matching, own)

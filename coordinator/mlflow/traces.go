@@ -6,21 +6,20 @@ import (
 	"encoding/json"
 )
 
-// Traces are what clients say of calls of language models. Their infos are kept, so that tracing programs work.
-
-// tracePrefix begins their ids.
+// tracePrefix is the prefix of trace ids.
 const tracePrefix = "tr-"
 
-// trace is the info of one, as its client wrote it.
+// trace holds the metadata of an MLflow trace of LLM calls, as the client sent it. It is stored only so that programs
+// that use tracing work.
 type trace struct {
 	Info json.RawMessage `json:"info"`
 }
 
 func (s *Service) traceEndpoints(e map[string]endpoint) {
-	e["POST 3.0/mlflow/traces"] = on(s.startTrace)
-	e["GET 3.0/mlflow/traces/{trace_id}"] = on(s.getTrace)
-	e["POST 3.0/mlflow/traces/search"] = on(s.searchTraces)
-	e["POST 2.0/mlflow/traces/link-to-run"] = on(func(context.Context, *nothing) (any, error) { return nothing{}, nil })
+	e["POST 3.0/mlflow/traces"] = handler(s.startTrace)
+	e["GET 3.0/mlflow/traces/{trace_id}"] = handler(s.getTrace)
+	e["POST 3.0/mlflow/traces/search"] = handler(s.searchTraces)
+	e["POST 2.0/mlflow/traces/link-to-run"] = handler(func(context.Context, *empty) (any, error) { return empty{}, nil })
 }
 
 type traceInfo struct {
@@ -34,7 +33,7 @@ type traceInfo struct {
 	} `json:"trace_location"`
 }
 
-// traceFilesTag tells clients where to put what a trace has beside its info.
+// traceFilesTag is the tag from which clients read where to upload a trace's data.
 const traceFilesTag = "mlflow.artifactLocation"
 
 type wireTrace struct {
@@ -49,30 +48,30 @@ type traceRequest struct {
 func (s *Service) startTrace(ctx context.Context, q *traceRequest) (any, error) {
 	var info traceInfo
 	if err := json.Unmarshal(q.Trace.Info, &info); err != nil || info.ID == "" {
-		return nil, failf(invalidValue, "the trace has no id")
+		return nil, failf(codeInvalidValue, "the trace has no id")
 	}
-	var whole map[string]any
-	if err := json.Unmarshal(q.Trace.Info, &whole); err != nil {
-		return nil, failf(invalidValue, "invalid trace: %v", err)
+	var fields map[string]any
+	if err := json.Unmarshal(q.Trace.Info, &fields); err != nil {
+		return nil, failf(codeInvalidValue, "invalid trace: %v", err)
 	}
-	tags, _ := whole["tags"].(map[string]any)
+	tags, _ := fields["tags"].(map[string]any)
 	if tags == nil {
 		tags = make(map[string]any)
-		whole["tags"] = tags
+		fields["tags"] = tags
 	}
 	tags[traceFilesTag] = filesRoot + cmp.Or(info.Location.Experiment.ID, defaultID) + "/traces/" + info.ID + "/artifacts"
-	text, err := json.Marshal(whole)
+	text, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.traces.change(ctx, info.ID, func(*trace) (*trace, error) { return &trace{text}, nil })
+	_, err = s.traces.update(ctx, info.ID, func(*trace) (*trace, error) { return &trace{text}, nil })
 	return map[string]wireTrace{"trace": {text}}, err
 }
 
 func (s *Service) getTrace(ctx context.Context, q *traceRequest) (any, error) {
 	t, err := s.traces.get(ctx, q.ID)
 	if err == nil && t == nil {
-		err = failf(notThere, "trace %q not found", q.ID)
+		err = failf(codeNotFound, "trace %q not found", q.ID)
 	}
 	if err != nil {
 		return nil, err
@@ -89,9 +88,9 @@ type searchTraces struct {
 	} `json:"locations"`
 }
 
-var traceListing = listing{
+var traceSearch = searchSpec{
 	attributes: []string{"status", "timestamp", "timestamp_ms", "trace_id"},
-	order:      "timestamp DESC", ties: "timestamp DESC, trace_id", usual: 100,
+	order:      "timestamp DESC", ties: "timestamp DESC, trace_id", defaultLimit: 100,
 }
 
 func (s *Service) searchTraces(ctx context.Context, q *searchTraces) (any, error) {
@@ -117,7 +116,7 @@ func (s *Service) searchTraces(ctx context.Context, q *searchTraces) (any, error
 	if len(found) == 0 { // Clients look for the traces of a run with filters that are not supported.
 		q.Filter, q.Order = "", nil
 	}
-	page, next, err := choose(found, q.search, traceListing)
+	page, next, err := paginate(found, q.search, traceSearch)
 	return struct {
 		Traces []json.RawMessage `json:"traces"`
 		Next   string            `json:"next_page_token,omitempty"`

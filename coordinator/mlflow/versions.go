@@ -13,8 +13,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// registeredState is what clients say of a version beyond what the cluster keeps.
-type registeredState struct {
+// versionMetadata holds the MLflow metadata of a version that the cluster's registry does not store.
+type versionMetadata struct {
 	Source string `json:"source,omitempty"`
 	// Location is where the files are, if Source names a logged model or another version.
 	Location    string            `json:"location,omitempty"`
@@ -45,34 +45,34 @@ type wireVersion struct {
 	Model       string   `json:"model_id,omitempty"`
 }
 
-func writeVersion(v *weirv1.ModelVersion, about *registeredModel) wireVersion {
+func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 	w := wireVersion{
 		Name: v.Model, Version: strconv.FormatUint(v.Version, 10), Created: milliseconds(v.CreatedAt), Updated: milliseconds(v.CreatedAt), Stage: "None",
 		Source: fmt.Sprintf("%sweir/models/%s/artifacts", filesRoot, versionPrefix+v.Model+"."+strconv.FormatUint(v.Version, 10)), Status: "READY", Aliases: v.Aliases,
 	}
 	if v.RunId != "" {
-		w.Run = writeID(v.RunId)
+		w.Run = formatID(v.RunId)
 	}
-	if about == nil || about.Versions[v.Version] == nil {
+	if meta == nil || meta.Versions[v.Version] == nil {
 		return w
 	}
-	known := about.Versions[v.Version]
+	known := meta.Versions[v.Version]
 	w.Updated, w.Source, w.Stage = cmp.Or(known.Updated, w.Updated), cmp.Or(known.Source, w.Source), cmp.Or(known.Stage, w.Stage)
 	w.Run, w.Model, w.User, w.Description, w.Tags = cmp.Or(known.Run, w.Run), known.Model, known.User, known.Description, pairs(known.Tags)
 	w.Link = known.Link
 	return w
 }
 
-// versionPrefix begins the owner in the address of a version that Weir has made itself, such as "version-digits.3". There are no files: MLflow's
-// client could not run them.
+// versionPrefix starts the owner in the artifact URI of a version that Weir trained, such as "version-digits.3". No
+// files are served there, because MLflow's client could not run them.
 const versionPrefix = "version-"
 
-type versionAnswer struct {
+type versionResponse struct {
 	Version wireVersion `json:"model_version"`
 }
 
-// locate returns the address of the files that a source refers to, and the run that logged them if it is a logged model.
-func (s *Service) locate(ctx context.Context, source string) (location, run string, err error) {
+// resolveSource returns the artifact URI that a source refers to, and for a logged model the run that logged it.
+func (s *Service) resolveSource(ctx context.Context, source string) (location, run string, err error) {
 	rest, ok := strings.CutPrefix(source, "models:/")
 	if !ok {
 		return source, "", nil
@@ -87,26 +87,26 @@ func (s *Service) locate(ctx context.Context, source string) (location, run stri
 		return strings.TrimSuffix(filesOfModel(m.Experiment, name)+"/"+below, "/"), m.Run, nil
 	}
 	if notNumber != nil {
-		return "", "", failf(notThere, "version %s of registered model %q not found", below, name)
+		return "", "", failf(codeNotFound, "version %s of registered model %q not found", below, name)
 	}
 	location, err = s.filesOfVersion(ctx, &registeredRequest{Name: name, Version: integer(number)})
 	return location, "", err
 }
 
-// filesOfVersion returns the address of the files of a version.
+// filesOfVersion returns the artifact URI of a version.
 func (s *Service) filesOfVersion(ctx context.Context, q *registeredRequest) (string, error) {
-	v, about, err := s.findVersion(ctx, q)
+	v, meta, err := s.findVersion(ctx, q)
 	if err != nil {
 		return "", err
 	}
-	if about != nil && about.Versions[v.Version] != nil && about.Versions[v.Version].Location != "" {
-		return about.Versions[v.Version].Location, nil
+	if meta != nil && meta.Versions[v.Version] != nil && meta.Versions[v.Version].Location != "" {
+		return meta.Versions[v.Version].Location, nil
 	}
-	return writeVersion(v, about).Source, nil
+	return versionToWire(v, meta).Source, nil
 }
 
-// ownerAt returns the owner of the files at a location, and their path. If the location is elsewhere, they are those of
-// the logged model, if there is one.
+// ownerAt returns the owner and path of the artifacts at a location. For an external location it falls back to the
+// logged model, if there is one.
 func ownerAt(location, model string) (owner, path string, err error) {
 	switch {
 	case strings.HasPrefix(location, filesRoot):
@@ -117,7 +117,7 @@ func ownerAt(location, model string) (owner, path string, err error) {
 	case model != "":
 		return model, "", nil
 	}
-	return "", "", failf(invalidValue, "source %q: not the location of artifacts logged to this server", location)
+	return "", "", failf(codeInvalidValue, "source %q: not the location of artifacts logged to this server", location)
 }
 
 // maxSourceLinks bounds a chain of versions that were copied from each other before their locations were recorded.
@@ -127,13 +127,13 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 	if err := s.cluster.CheckName(q.Name); err != nil {
 		return nil, err
 	}
-	if _, _, err := s.registeredOne(ctx, q.Name); err != nil {
+	if _, _, err := s.findRegistered(ctx, q.Name); err != nil {
 		return nil, err
 	}
-	state := &registeredState{Source: q.Source, Run: q.Run, Link: q.Link, Model: q.Model, Description: q.Description, Tags: addPairs(nil, q.Tags)}
+	state := &versionMetadata{Source: q.Source, Run: q.Run, Link: q.Link, Model: q.Model, Description: q.Description, Tags: addPairs(nil, q.Tags)}
 	location := q.Source
 	for i := 0; i < maxSourceLinks && strings.HasPrefix(location, "models:/"); i++ {
-		found, run, err := s.locate(ctx, location)
+		found, run, err := s.resolveSource(ctx, location)
 		if err != nil {
 			return nil, err
 		}
@@ -155,12 +155,12 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 		return nil, err
 	}
 	if len(files) == 0 {
-		return nil, failf(invalidValue, "no artifacts found under %q; log the model before registering it", q.Source)
+		return nil, failf(codeInvalidValue, "no artifacts found under %q; log the model before registering it", q.Source)
 	}
 	if err := s.checkOwner(ctx, owner); err != nil {
 		return nil, err
 	}
-	// Every request adds a version, even with the files of the newest one. Only its own repetition does not.
+	// Every request adds a version, even with identical files. The request key makes only retries idempotent.
 	number, err := s.cluster.AddModel(ctx, q.Name, files, q.Source+"#"+cmp.Or(callerOf(ctx).request, rand.Text()))
 	if err != nil {
 		return nil, err
@@ -179,41 +179,41 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 	return s.getVersion(ctx, &registeredRequest{Name: q.Name, Version: integer(number)})
 }
 
-// version returns the state of a version, which it adds if there is none.
-func (m *registeredModel) version(number uint64) *registeredState {
+// version returns the metadata of a version, creating it if needed.
+func (m *registeredModel) version(number uint64) *versionMetadata {
 	if m.Versions == nil {
-		m.Versions = make(map[uint64]*registeredState)
+		m.Versions = make(map[uint64]*versionMetadata)
 	}
 	if m.Versions[number] == nil {
-		m.Versions[number] = new(registeredState)
+		m.Versions[number] = new(versionMetadata)
 	}
 	return m.Versions[number]
 }
 
-// findVersion returns a version that is there, and what is said of its model.
+// findVersion returns an existing version and the metadata of its model.
 func (s *Service) findVersion(ctx context.Context, q *registeredRequest) (*weirv1.ModelVersion, *registeredModel, error) {
-	about, versions, err := s.registeredOne(ctx, q.Name)
+	meta, versions, err := s.findRegistered(ctx, q.Name)
 	if err != nil {
 		return nil, nil, err
 	}
 	i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool { return v.Version == uint64(q.Version) })
 	if i < 0 {
-		return nil, nil, failf(notThere, "version %d of registered model %q not found", q.Version, q.Name)
+		return nil, nil, failf(codeNotFound, "version %d of registered model %q not found", q.Version, q.Name)
 	}
-	return versions[i], about, nil
+	return versions[i], meta, nil
 }
 
 func (s *Service) version(ctx context.Context, q *registeredRequest) (wireVersion, error) {
-	v, about, err := s.findVersion(ctx, q)
+	v, meta, err := s.findVersion(ctx, q)
 	if err != nil {
 		return wireVersion{}, err
 	}
-	return writeVersion(v, about), nil
+	return versionToWire(v, meta), nil
 }
 
 func (s *Service) getVersion(ctx context.Context, q *registeredRequest) (any, error) {
 	v, err := s.version(ctx, q)
-	return versionAnswer{v}, err
+	return versionResponse{v}, err
 }
 
 func (s *Service) versionFiles(ctx context.Context, q *registeredRequest) (any, error) {
@@ -221,8 +221,8 @@ func (s *Service) versionFiles(ctx context.Context, q *registeredRequest) (any, 
 	return map[string]string{"artifact_uri": location}, err
 }
 
-// changeVersion lets f change an existing version and its model in one step.
-func (s *Service) changeVersion(ctx context.Context, q *registeredRequest, f func(m *registeredModel, v *registeredState)) (any, error) {
+// changeVersion applies f atomically to the metadata of an existing version and its model.
+func (s *Service) changeVersion(ctx context.Context, q *registeredRequest, f func(m *registeredModel, v *versionMetadata)) (any, error) {
 	if _, err := s.version(ctx, q); err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (s *Service) changeVersion(ctx context.Context, q *registeredRequest, f fun
 }
 
 func (s *Service) updateVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	return s.changeVersion(ctx, q, func(_ *registeredModel, v *registeredState) {
+	return s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) {
 		v.Description, v.Updated = q.Description, time.Now().UnixMilli()
 	})
 }
@@ -245,36 +245,36 @@ func (s *Service) tagVersion(ctx context.Context, q *registeredRequest) (any, er
 	if err := checkKey(q.Key); err != nil {
 		return nil, err
 	}
-	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *registeredState) { v.Tags = addPairs(v.Tags, []pair{{q.Key, q.Value}}) })
-	return nothing{}, err
+	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) { v.Tags = addPairs(v.Tags, []pair{{q.Key, q.Value}}) })
+	return empty{}, err
 }
 
 func (s *Service) untagVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *registeredState) { delete(v.Tags, q.Key) })
-	return nothing{}, err
+	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) { delete(v.Tags, q.Key) })
+	return empty{}, err
 }
 
-// stages are those that clients gave versions before there were aliases.
+// stages are MLflow's model stages, which predate aliases.
 var stages = []string{"None", "Staging", "Production", "Archived"}
 
-// readStage returns the canonical spelling of a stage.
-func readStage(name string) (string, error) {
+// parseStage returns the canonical spelling of a stage.
+func parseStage(name string) (string, error) {
 	i := slices.IndexFunc(stages, func(stage string) bool { return strings.EqualFold(stage, name) })
 	if i < 0 {
-		return "", failf(invalidValue, "invalid stage %q; use one of %s", name, strings.Join(stages, ", "))
+		return "", failf(codeInvalidValue, "invalid stage %q; use one of %s", name, strings.Join(stages, ", "))
 	}
 	return stages[i], nil
 }
 
 func (s *Service) stageVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	stage, err := readStage(q.Stage)
+	stage, err := parseStage(q.Stage)
 	if err != nil {
 		return nil, err
 	}
 	if q.Archive && stage != "Staging" && stage != "Production" {
-		return nil, failf(invalidValue, "archive_existing_versions: not valid for the stage %s; use it with Staging or Production", stage)
+		return nil, failf(codeInvalidValue, "archive_existing_versions: not valid for the stage %s; use it with Staging or Production", stage)
 	}
-	return s.changeVersion(ctx, q, func(m *registeredModel, v *registeredState) {
+	return s.changeVersion(ctx, q, func(m *registeredModel, v *versionMetadata) {
 		m.Updated = time.Now().UnixMilli()
 		for _, other := range m.Versions {
 			if bool(q.Archive) && other.Stage == stage {
@@ -293,48 +293,48 @@ func (s *Service) deleteVersion(ctx context.Context, q *registeredRequest) (any,
 	if err := s.cluster.RemoveModels(ctx, []*weirv1.ModelVersion{v}); err != nil {
 		return nil, err
 	}
-	_, err = s.registered.change(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
+	_, err = s.registered.update(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
 		if m != nil {
 			m.Updated = time.Now().UnixMilli()
 			delete(m.Versions, v.Version)
 		}
 		return m, nil
 	})
-	return nothing{}, err
+	return empty{}, err
 }
 
-var versionListing = listing{
+var versionSearch = searchSpec{
 	attributes: []string{"creation_timestamp", "last_updated_timestamp", "name", "run_id", "source", "source_path", "version", "version_number"},
-	order:      "last_updated_timestamp DESC", ties: "name, version_number DESC", usual: 10_000,
+	order:      "last_updated_timestamp DESC", ties: "name, version_number DESC", defaultLimit: 10_000,
 }
 
 func (s *Service) searchVersions(ctx context.Context, q *search) (any, error) {
-	abouts, versions, err := s.allRegistered(ctx)
+	metas, versions, err := s.allRegistered(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var found []item[wireVersion]
 	for name, list := range versions {
 		for _, v := range list {
-			w := writeVersion(v, abouts[name])
-			found = append(found, item[wireVersion]{wire: w, tags: noPrompt(w.Tags), attributes: map[string]any{
+			w := versionToWire(v, metas[name])
+			found = append(found, item[wireVersion]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
 				"name": name, "version_number": int64(v.Version), "version": int64(v.Version), "run_id": optional(w.Run), "source_path": w.Source, "source": w.Source,
 				"creation_timestamp": w.Created, "last_updated_timestamp": w.Updated,
 			}})
 		}
 	}
-	page, next, err := choose(found, *q, versionListing)
+	page, next, err := paginate(found, *q, versionSearch)
 	return struct {
 		Versions []wireVersion `json:"model_versions"`
 		Next     string        `json:"next_page_token,omitempty"`
 	}{page, next}, err
 }
 
-// registrations returns under which names a logged model is registered.
+// registrations returns the registered versions that were created from a logged model.
 func (s *Service) registrations(ctx context.Context, id string) (list []wireRegistration, err error) {
-	abouts, err := s.registered.all(ctx)
-	for name, about := range abouts {
-		for number, v := range about.Versions {
+	metas, err := s.registered.all(ctx)
+	for name, meta := range metas {
+		for number, v := range meta.Versions {
 			if v.Model == id {
 				list = append(list, wireRegistration{name, strconv.FormatUint(number, 10)})
 			}

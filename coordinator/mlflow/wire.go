@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
-// integer is a whole number, which clients write with or without quotes.
+// integer is an int64 that clients may send as a JSON number or string.
 type integer int64
 
 func (i *integer) UnmarshalJSON(text []byte) error {
@@ -33,7 +33,7 @@ func (i *integer) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// number is any number. Those that are not finite are texts.
+// number is a float64 whose non-finite values are JSON strings.
 type number float64
 
 func (x *number) UnmarshalJSON(text []byte) error {
@@ -62,7 +62,7 @@ func (x number) MarshalJSON() ([]byte, error) {
 	}
 }
 
-// flag is true or false, which a query has as a text.
+// flag is a bool that may be sent as a string, as in a query parameter.
 type flag bool
 
 func (b *flag) UnmarshalJSON(text []byte) error {
@@ -70,24 +70,24 @@ func (b *flag) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// pair is a tag, a param or whatever else has a key and a value.
+// pair is a key and value, such as a tag or a param.
 type pair struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 }
 
-// checkKey refuses an empty key. Other keys that MLflow refuses are accepted.
+// checkKey rejects an empty key. Other keys that MLflow rejects are accepted.
 func checkKey(key string) error {
 	if key == "" {
-		return failf(invalidValue, "key: must not be empty")
+		return failf(codeInvalidValue, "key: must not be empty")
 	}
 	return nil
 }
 
-// writeID returns the id of a run as MLflow has it.
-func writeID(id string) string { return summary.MLflowID(id) }
+// formatID converts a run id to MLflow's hexadecimal form.
+func formatID(id string) string { return summary.MLflowID(id) }
 
-// ReadID returns the id of a run by what MLflow calls it. Names that people use here work, too.
+// ParseID converts an MLflow run id to a Weir run id. Any other string, such as a run number, is returned unchanged.
 func ReadID(id string) string {
 	raw, err := hex.DecodeString(id)
 	if err != nil || len(raw) != len(ulid.ULID{}) {
@@ -96,8 +96,8 @@ func ReadID(id string) string {
 	return ulid.ULID(raw).String()
 }
 
-// writeSetting returns the value of a param as settings have it, which is JSON. Numbers stay as they were written.
-func writeSetting(value string) string {
+// paramToSetting converts a param value to a JSON setting. Numbers keep their original spelling.
+func paramToSetting(value string) string {
 	if value == "true" || value == "false" {
 		return value
 	}
@@ -105,12 +105,12 @@ func writeSetting(value string) string {
 	if json.Unmarshal([]byte(value), &n) == nil && n.String() == value {
 		return value
 	}
-	text, _ := json.Marshal(value) // a string always can be
+	text, _ := json.Marshal(value) // cannot fail for a string
 	return string(text)
 }
 
-// readSetting returns a setting as a param.
-func readSetting(value string) string {
+// settingToParam is the inverse of paramToSetting.
+func settingToParam(value string) string {
 	var text string
 	if json.Unmarshal([]byte(value), &text) == nil && strings.HasPrefix(value, `"`) {
 		return text

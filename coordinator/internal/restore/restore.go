@@ -57,7 +57,7 @@ type Result struct {
 	// ID is the id of the restored coordinator, and Before lists all former coordinators.
 	ID     string
 	Before []string
-	// Counts of the objects in the state. ActiveRuns have not finished.
+	// Counts of the objects in the state. Going counts the unfinished runs.
 	Runs, Going, Models, Deployments, Schedules int
 	// Missing lists the model versions whose files are not in the store.
 	Missing []string

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// targetsAtOnce is how many jobs one entry changes.
-	targetsAtOnce = 500
-	// maxChangedJobs bounds the ids of a request.
+	// maxTargetsPerEntry limits the jobs that one log entry changes.
+	maxTargetsPerEntry = 500
+	// maxChangedJobs limits the job ids in a request.
 	maxChangedJobs = 1000
 )
 
-// refusalMessages are Slurm's.
+// refusalMessages match Slurm's error messages.
 var refusalMessages = map[weirv1.JobRefusal_Cause]string{
 	weirv1.JobRefusal_CAUSE_UNKNOWN_JOB:   "Invalid job id specified",
 	weirv1.JobRefusal_CAUSE_DENIED:        "Access/permission denied",
@@ -39,16 +39,16 @@ var refusalMessages = map[weirv1.JobRefusal_Cause]string{
 	weirv1.JobRefusal_CAUSE_DEPENDENCY:    batch.BadDependency,
 }
 
-// jobChanges turns a request into entries and refusals.
+// jobChanges resolves a request into the jobs to change and the refusals.
 type jobChanges struct {
 	*call
 	change *weirv1.JobChange
-	// targets are by team, since an entry is made for one.
+	// targets are grouped by team, because each entry applies to one team.
 	targets  map[string][]*weirv1.JobTarget
 	refusals []*weirv1.JobRefusal
 }
 
-// ChangeJobs changes the jobs that the change fits, and says why the others stay.
+// ChangeJobs applies a change to each job that permits it, and returns a refusal for each of the others.
 func (h Handler) ChangeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest) (*weirv1.ChangeJobsResponse, error) {
 	refusals, err := h.newCall(ctx).changeJobs(ctx, request)
 	return &weirv1.ChangeJobsResponse{Refusals: refusals}, err
@@ -68,13 +68,13 @@ func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 		return nil, err
 	}
 	changes := &jobChanges{call: c, change: request.Change, targets: make(map[string][]*weirv1.JobTarget)}
-	whole := make(map[uint64]bool) // An id without indices may stand for many tasks, so it counts once.
+	resolved := make(map[uint64]bool) // An id without indexes may cover many array tasks, so it is resolved only once.
 	for _, id := range request.GetJobs() {
-		if whole[id.GetId()] {
+		if resolved[id.GetId()] {
 			continue
 		}
-		whole[id.GetId()] = len(id.GetIndices()) == 0
-		if err := changes.find(ctx, id); err != nil {
+		resolved[id.GetId()] = len(id.GetIndices()) == 0
+		if err := changes.resolve(ctx, id); err != nil {
 			return nil, err
 		}
 	}
@@ -84,10 +84,10 @@ func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 		if entry.Dependencies, entry.AnyDependency, err = c.readDependency(ctx, changes.change.GetDependency(), team); err != nil {
 			return nil, err
 		}
-		for i, some := range slices.Collect(slices.Chunk(targets, targetsAtOnce)) {
+		for i, chunk := range slices.Collect(slices.Chunk(targets, maxTargetsPerEntry)) {
 			requestID := ""
-			if entry.Targets = some; request.GetRequestId() != "" {
-				requestID = fmt.Sprintf("%s/%s/%d", request.RequestId, some[0].RunId, i) // An array may be the first of several chunks.
+			if entry.Targets = chunk; request.GetRequestId() != "" {
+				requestID = fmt.Sprintf("%s/%s/%d", request.RequestId, chunk[0].RunId, i) // One array may start several chunks, hence the index.
 			}
 			if err := c.commitJobs(ctx, requestID, entry); err != nil {
 				return nil, err
@@ -98,12 +98,12 @@ func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 }
 
 func checkJobChange(change *weirv1.JobChange) error {
-	switch most := maxJobTime.Milliseconds(); {
+	switch limit := maxJobTime.Milliseconds(); {
 	case weirv1.JobChange_Verb_name[int32(change.GetVerb())] == "" || change.GetVerb() == 0:
 		return errors.New("the 'verb' field of the job change is missing or invalid")
 	case change.Verb == weirv1.JobChange_VERB_SIGNAL && slurm.SignalNumber(change.Signal.GetName()) == 0:
 		return fmt.Errorf("invalid signal %q; use a name such as SIGUSR1", change.Signal.GetName())
-	case change.GetTimeLimitMs() > uint64(most) || change.MoreTimeMs > most || change.MoreTimeMs < -most:
+	case change.GetTimeLimitMs() > uint64(limit) || change.MoreTimeMs > limit || change.MoreTimeMs < -limit:
 		return errors.New("the time limit must be at most 100 years")
 	case change.Name != nil && (*change.Name == "" || len(*change.Name) > maxJobNameBytes):
 		return fmt.Errorf("the job name must be 1 to %d bytes long", maxJobNameBytes)
@@ -125,10 +125,10 @@ func (c *jobChanges) requeues() bool {
 	return c.change.Verb == weirv1.JobChange_VERB_REQUEUE || c.change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 }
 
-// find notes what an id stands for.
-func (c *jobChanges) find(ctx context.Context, id *weirv1.JobID) error {
+// resolve adds the targets and refusals for one job id.
+func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 	var arrayID, team string
-	var indices []uint32 // of the tasks that are changed one by one
+	var indices []uint32 // array tasks to change individually
 	var waiting batch.Indices
 	found, err := c.runs().VisitNumber(ctx, id.GetId(), func(m *state.Machine, run *weirv1.Run) {
 		array := run.Job.GetArray()
@@ -137,7 +137,7 @@ func (c *jobChanges) find(ctx context.Context, id *weirv1.JobID) error {
 			return
 		}
 		if array == nil || len(id.Indices) == 0 && !c.requeues() || !c.Caller().MayChange(run.Team, run.User) || state.Refusal(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
-			c.consider(m, id, run)
+			c.addTarget(m, id, run)
 			return
 		}
 		arrayID, team, waiting = run.Id, cmp.Or(run.Team, rbac.DefaultTeam), slices.Clone(array.Waiting)
@@ -154,11 +154,11 @@ func (c *jobChanges) find(ctx context.Context, id *weirv1.JobID) error {
 	if err != nil || len(indices) == 0 {
 		return err
 	}
-	return c.findTasks(ctx, id.Id, arrayID, team, indices, waiting)
+	return c.resolveTasks(ctx, id.Id, arrayID, team, indices, waiting)
 }
 
-// findTasks notes single tasks of an array. Those without a run are changed in the array.
-func (c *jobChanges) findTasks(ctx context.Context, number uint64, arrayID, team string, indices []uint32, waiting batch.Indices) error {
+// resolveTasks is resolve for individual tasks of an array. Tasks that have no run are changed through the array's run.
+func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, team string, indices []uint32, waiting batch.Indices) error {
 	var ids []string
 	for _, index := range indices {
 		if !waiting.Has(index) {
@@ -169,7 +169,7 @@ func (c *jobChanges) findTasks(ctx context.Context, number uint64, arrayID, team
 	if err := c.runs().Visit(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
 		index := run.Job.GetTask().GetIndex()
 		withRun = withRun.With(index)
-		c.consider(m, &weirv1.JobID{Id: number, Indices: []uint32{index}}, run)
+		c.addTarget(m, &weirv1.JobID{Id: number, Indices: []uint32{index}}, run)
 	}); err != nil {
 		return err
 	}
@@ -191,15 +191,15 @@ func (c *jobChanges) findTasks(ctx context.Context, number uint64, arrayID, team
 	return nil
 }
 
-// consider makes a run a target, or refuses it.
-func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Run) {
+// addTarget adds a run to the targets, or records why it is refused.
+func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.Run) {
 	cause := state.Refusal(run, c.change)
-	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A mistake in it ends the whole call.
+	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A syntax error fails the whole call later.
 	switch {
 	case !c.Caller().MayChange(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().May(rbac.Operator, run.Team):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
 	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && state.IsRequeuing(run):
-		// Already done. A preempted job requeues itself from its signal handler, and must not take that for a failure.
+		// Already done. A preempted job requeues itself from its signal handler, and must not see that as a failure.
 	case cause != 0:
 		c.refuse(id, cause)
 	case m.WaitsFor(dependencies, run.Number):
@@ -210,15 +210,16 @@ func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Ru
 	}
 }
 
-// delaysOthers reports whether a change lets a job keep its nodes for longer than the queue was told. As in Slurm, that takes an operator.
+// delaysOthers reports whether a change lets a job hold its nodes longer than the scheduler planned. As in Slurm, that
+// requires the operator role.
 func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	before, after := state.TimeLimit(run), state.LimitAfter(run, change)
 	longer := before > 0 && (after == 0 || after > before)
-	stays := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (longer || stays)
+	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (longer || disablesRequeue)
 }
 
-// commitJobs commits a change. Jobs that have left the state come back to be requeued, and so do their arrays.
+// commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.
 func (c *call) commitJobs(ctx context.Context, requestID string, change *weirv1.JobsChange) error {
 	entry := &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeJobs{ChangeJobs: change}}
 	if verb := change.Change.Verb; verb != weirv1.JobChange_VERB_REQUEUE && verb != weirv1.JobChange_VERB_REQUEUE_HOLD {
@@ -233,7 +234,8 @@ func (c *call) commitJobs(ctx context.Context, requestID string, change *weirv1.
 	return err
 }
 
-// RetryJob is RetryRun for a batch job: it is requeued. Of an array, the tasks are that have not succeeded.
+// RetryJob implements RetryRun for a batch job by requeueing it. For an array, it requeues the tasks that have not
+// succeeded.
 func (h Handler) RetryJob(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest) (*weirv1.RetryRunResponse, error) {
 	c := h.newCall(ctx)
 	id, array := &weirv1.JobID{Id: run.Number}, run.Job.Array

@@ -25,19 +25,19 @@ import (
 )
 
 const (
-	// maxJobUsers bounds those of a request.
+	// maxJobUsers limits the users in a request.
 	maxJobUsers = 1000
-	// maxListedJobs bounds the ids of a request. No argument of a command has room for so many.
+	// maxListedJobs limits the job ids in a request. It exceeds what fits into a command-line argument.
 	maxListedJobs = 100_000
 )
 
-// jobPage collects the answer to a request for jobs.
+// jobPage accumulates one page of ListJobs.
 type jobPage struct {
 	*weirv1.ListJobsRequest
 	now time.Time
-	// byRun has the lines of each run, by its number.
+	// byRun holds the jobs of each run, by run number.
 	byRun map[uint64][]*weirv1.Job
-	// complete is the number up to which no run is missing.
+	// complete is the run number up to which the page has no gaps.
 	complete uint64
 }
 
@@ -52,7 +52,7 @@ func (p *jobPage) allows(run *weirv1.Run) bool {
 		(p.GetSubmittedUntil() == nil || !run.SubmittedAt.AsTime().After(p.SubmittedUntil.AsTime()))
 }
 
-// ListJobs shows runs as jobs.
+// ListJobs lists runs as Slurm jobs.
 func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) (*weirv1.ListJobsResponse, error) {
 	c := h.newCall(ctx)
 	if len(request.GetUsers()) > maxJobUsers {
@@ -92,11 +92,11 @@ func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) 
 			response.Jobs, bytes = append(response.Jobs, job), bytes+proto.Size(job)
 		}
 	}
-	h.addQueue(ctx, response.Jobs)
+	h.addQueueStatus(ctx, response.Jobs)
 	return response, nil
 }
 
-// withScript gives a spec its script, or takes it away.
+// withScript loads the script into spec if wanted is set, and removes it otherwise.
 func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool) (err error) {
 	if !wanted {
 		spec.Script = nil
@@ -108,7 +108,7 @@ func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool
 	return nil
 }
 
-// collectJobs finds the runs that are not over, and those that have ended in the time that is asked for.
+// collectJobs adds the unfinished runs, and those that finished in the requested period.
 func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	since := page.GetEndedSince()
 	var head runs.Head
@@ -125,7 +125,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 		})
 	})
 	if since == nil {
-		for number, jobs := range page.byRun { // The tasks that an array has dropped have ended.
+		for number, jobs := range page.byRun { // Canceled array tasks count as finished.
 			page.byRun[number] = slices.DeleteFunc(jobs, func(job *weirv1.Job) bool { return job.State == weirv1.JobState_JOB_STATE_CANCELLED })
 		}
 	}
@@ -150,7 +150,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	})
 }
 
-// collectNamedJobs finds the jobs that a request names, and the tasks of those that are arrays.
+// collectNamedJobs adds the jobs that the request lists, with the tasks of arrays.
 func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 	wanted := make(map[uint64][]uint32) // empty for all tasks
 	for _, id := range page.Jobs {
@@ -192,7 +192,7 @@ func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 	return c.runs().Visit(ctx, tasks, page.add)
 }
 
-// waitReasons are Slurm's for the causes of the queue.
+// waitReasons maps wait causes to Slurm's reason codes.
 var waitReasons = map[weirv1.WaitCause]string{
 	weirv1.WaitCause_WAIT_CAUSE_RESERVATION: "Resources", weirv1.WaitCause_WAIT_CAUSE_PREEMPTION: "Resources",
 	weirv1.WaitCause_WAIT_CAUSE_ROOM: "Priority", weirv1.WaitCause_WAIT_CAUSE_TURN: "Priority",
@@ -201,11 +201,11 @@ var waitReasons = map[weirv1.WaitCause]string{
 	weirv1.WaitCause_WAIT_CAUSE_PAUSE: "BeginTime",
 }
 
-// queueDepth is for how many gangs a list of jobs has the words of the queue. Those behind them wait for their turn.
+// queueDepth is how many gangs at the front of the queue get a specific reason. The rest are reported as "Priority".
 const queueDepth = 5000
 
-// addQueue says of jobs that wait in the queue why they do, and until when.
-func (h Handler) addQueue(ctx context.Context, jobs []*weirv1.Job) {
+// addQueueStatus fills in the reason, position and expected start of queued jobs.
+func (h Handler) addQueueStatus(ctx context.Context, jobs []*weirv1.Job) {
 	queued := make(map[uint64]*weirv1.Job)
 	h.newCall(ctx).View(func(m *state.Machine) {
 		for _, job := range jobs {
@@ -217,7 +217,7 @@ func (h Handler) addQueue(ctx context.Context, jobs []*weirv1.Job) {
 	if len(queued) == 0 {
 		return
 	}
-	queue, _ := h.ListQueue(ctx, &weirv1.ListQueueRequest{Limit: queueDepth}) // Without it, the jobs have no reasons.
+	queue, _ := h.ListQueue(ctx, &weirv1.ListQueueRequest{Limit: queueDepth}) // On an error, the jobs get no reasons.
 	for _, gang := range queue.GetGangs() {
 		if job := queued[gang.Run]; job != nil {
 			job.Reason, job.Detail, job.ExpectedAt, job.Position = cmp.Or(waitReasons[gang.Cause], job.Reason), gang.Reason, gang.Expected, gang.Position
@@ -231,7 +231,7 @@ func (h Handler) addQueue(ctx context.Context, jobs []*weirv1.Job) {
 	}
 }
 
-// WatchJob sends a job whenever its state changes. Its owner also learns how to reach its nodes.
+// WatchJob streams a job's state changes. The job's owner also gets the address and key to reach its nodes.
 func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control_WatchJobServer) error {
 	ctx := stream.Context()
 	c := h.newCall(ctx)
@@ -242,31 +242,31 @@ func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control
 	if found, err := c.runs().VisitNumber(ctx, request.GetId(), func(_ *state.Machine, run *weirv1.Run) { id = run.Id }); err != nil || !found {
 		return cmp.Or(err, status.Error(codes.NotFound, refusalMessages[weirv1.JobRefusal_CAUSE_UNKNOWN_JOB]))
 	}
-	for told := new(weirv1.WatchJobResponse); ; {
-		var now *weirv1.WatchJobResponse
-		over, task := false, ""
+	for sent := new(weirv1.WatchJobResponse); ; {
+		var current *weirv1.WatchJobResponse
+		done, task := false, ""
 		changed := c.Watch(fsm.RunTopic(id), func(*state.Machine) {})
 		if err := c.runs().Visit(ctx, []string{id}, func(_ *state.Machine, run *weirv1.Run) {
-			now, over = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsOver(run)
-			if who := auth.CallOf(ctx); (who.HasClusterSecret || who.User == run.User) && who.Caller.MayChange(run.Team, run.User) {
-				task, now.Address = state.JobDoor(run)
+			current, done = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsOver(run)
+			if caller := auth.CallOf(ctx); (caller.HasClusterSecret || caller.User == run.User) && caller.Caller.MayChange(run.Team, run.User) {
+				task, current.Address = state.JobDoor(run)
 			}
-		}); err != nil || now == nil {
+		}); err != nil || current == nil {
 			return cmp.Or(err, fmt.Errorf("%w: job %d", state.ErrNotFound, request.GetId()))
 		}
-		if now.Address != "" {
+		if current.Address != "" {
 			key, err := c.Keyring().JobsKey(c.ViewAll)
 			if err != nil {
 				return err
 			}
-			now.Key = keyring.StepKey(key, task)
+			current.Key = keyring.StepKey(key, task)
 		}
-		if now.Job.State != told.Job.GetState() || now.Job.Reason != told.Job.GetReason() || now.Address != told.Address {
-			if err := stream.Send(now); err != nil {
+		if current.Job.State != sent.Job.GetState() || current.Job.Reason != sent.Job.GetReason() || current.Address != sent.Address {
+			if err := stream.Send(current); err != nil {
 				return err
 			}
 		}
-		if told = now; over {
+		if sent = current; done {
 			return nil
 		}
 		select {

@@ -41,7 +41,7 @@ type Service struct {
 	retention *retention.Manager
 	scheduler *scheduler.Scheduler
 
-	jobFiles jobFiles
+	blobs blobCache
 }
 
 // New returns the service for a term.
@@ -51,7 +51,7 @@ func New(
 	return &Service{finder: finder, owners: owners, retention: cleanup, scheduler: queue}
 }
 
-// call is the service as one caller sees it.
+// call is the Service bound to one caller's team-scoped term.
 type call struct {
 	*leader.Term
 	*Service
@@ -66,13 +66,13 @@ func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
 func (c *call) content() ownership.View { return c.owners.For(c.Term) }
 
 const (
-	// maxListed is how many gangs an answer has at most.
+	// maxListed limits the gangs in a response.
 	maxListed = 5000
-	// maxGrounded is the number of gangs of a run whose queue position is explained.
-	maxGrounded = 5
+	// maxExplained is the number of gangs of a run whose queue position is explained.
+	maxExplained = 5
 )
 
-// ListQueue tells what waits, in order.
+// ListQueue lists the waiting gangs in scheduling order.
 func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest) (*weirv1.ListQueueResponse, error) {
 	c := h.newCall(ctx)
 	var run *weirv1.Run
@@ -118,14 +118,14 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 		if i < len(expected) && !expected[i].IsZero() {
 			gang.Expected = timestamppb.New(expected[i])
 		}
-		if run != nil && n < maxGrounded {
+		if run != nil && n < maxExplained {
 			gang.Grounds, gang.Advice = plan.Grounds(i, view.Shares), plan.Advice(&plan.Waiting[i])
 		}
 	}
 	return response, nil
 }
 
-// ShowShares tells what teams and people may have, and what they use.
+// ShowShares returns the queue settings and the fair-share usage of teams and users.
 func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*weirv1.ShowSharesResponse, error) {
 	c := h.newCall(ctx)
 	view, err := c.scheduler.FreshSnapshot(ctx)
@@ -134,22 +134,22 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 	}
 	response := &weirv1.ShowSharesResponse{Settings: new(weirv1.QueueSettings)}
 	c.View(func(m *state.Machine) { proto.Merge(response.Settings, m.QueueSettings()) })
-	people := map[string]bool{schedule.Everybody: true, c.Caller().Name: true}
+	users := map[string]bool{schedule.Everybody: true, c.Caller().Name: true}
 	for _, share := range view.Shares {
 		if c.Teams().Has(share.Team) {
-			response.Shares, people[share.Person] = append(response.Shares, share), true
+			response.Shares, users[share.Person] = append(response.Shares, share), true
 		}
 	}
 	if c.Teams() != nil {
 		maps.DeleteFunc(response.Settings.Teams, func(name string, _ *weirv1.Allowance) bool {
 			return name != schedule.Everybody && !c.Teams().Has(name)
 		})
-		maps.DeleteFunc(response.Settings.People, func(name string, _ *weirv1.Allowance) bool { return !people[name] })
+		maps.DeleteFunc(response.Settings.People, func(name string, _ *weirv1.Allowance) bool { return !users[name] })
 	}
 	return response, nil
 }
 
-// SetQueueSettings says how the cluster is shared.
+// SetQueueSettings replaces the weights, quotas and limits of the queue.
 func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueSettingsRequest) (*weirv1.SetQueueSettingsResponse, error) {
 	c, settings := h.newCall(ctx), cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
 	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {
@@ -180,7 +180,7 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 	return response, nil
 }
 
-// SetPriority moves a run in the queue.
+// SetPriority changes the priority of a run.
 func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityRequest) (*weirv1.SetPriorityResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {

@@ -31,23 +31,24 @@ import (
 )
 
 const (
-	// maxJobSpecBytes bounds a job without its script: each of its tasks that runs has a copy in the state.
+	// maxJobSpecBytes limits a job without its script, because each running array task has a copy in the state.
 	maxJobSpecBytes = 256 << 10
-	// maxEnvironmentBytes is as much as Linux lets a program start with.
+	// maxEnvironmentBytes matches Linux's limit for exec.
 	maxEnvironmentBytes = 2 << 20
 	maxJobNameBytes     = 1024
 	// maxJobTime bounds time limits, so that sums of them fit a Duration.
 	maxJobTime = 100 * 365 * 24 * time.Hour
 )
 
-// rejected is the error for a job that the cluster does not take.
+// rejected converts a validation error of a job to a gRPC status.
 func rejected(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
 
 func rejectedFor(reason, format string, args ...any) error {
 	return rejected(batch.Rejection{Reason: reason, Detail: fmt.Sprintf(format, args...)})
 }
 
-// SubmitJob makes a run of a batch script or an allocation. It takes one entry, and stores nothing if the job is like the one before.
+// SubmitJob creates a run for a batch script or an allocation. It commits one entry, and writes no blobs if a recent
+// job had the same script and environment.
 func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest) (*weirv1.SubmitJobResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
@@ -58,14 +59,14 @@ func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest
 		return &weirv1.SubmitJobResponse{Job: wholeJob(run)}, err
 	}
 	response := new(weirv1.SubmitJobResponse)
-	if run, response.Warnings, err = c.jobRun(ctx, request); err != nil {
+	if run, response.Warnings, err = c.buildRun(ctx, request); err != nil {
 		return nil, err
 	}
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
 		return nil, err
 	}
 	if request.GetTestOnly() {
-		response.Job = c.tryJob(run)
+		response.Job = c.dryRun(run)
 		return response, nil
 	}
 	if err := c.storeJob(ctx, run.Steps[0].Job, request.GetEnvironment()); err != nil {
@@ -76,14 +77,14 @@ func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest
 		return nil, err
 	}
 	c.View(func(m *state.Machine) { response.Job = wholeJob(m.Identified(result.RunID)) })
-	if response.Job == nil { // A repeated request, whose run has just left the state.
+	if response.Job == nil { // A retried request whose run was just archived.
 		run, err = c.runs().Reload(result.RunID)
 		response.Job = wholeJob(run)
 	}
 	return response, err
 }
 
-// wholeJob returns a run as one job, without its script; nil for none.
+// wholeJob returns a run as a single job without its script, or nil if run is nil.
 func wholeJob(run *weirv1.Run) *weirv1.Job {
 	if run == nil {
 		return nil
@@ -93,19 +94,19 @@ func wholeJob(run *weirv1.Run) *weirv1.Job {
 	return job
 }
 
-// jobRun returns the run that a request asks for.
-func (c *call) jobRun(ctx context.Context, request *weirv1.SubmitJobRequest) (run *weirv1.Run, warnings []string, err error) {
-	spec, who := proto.CloneOf(request.GetSpec()), auth.CallOf(ctx)
+// buildRun validates a request and returns its run.
+func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (run *weirv1.Run, warnings []string, err error) {
+	spec, caller := proto.CloneOf(request.GetSpec()), auth.CallOf(ctx)
 	if err := checkJob(spec, request.GetEnvironment()); err != nil {
 		return nil, nil, rejected(err)
 	}
-	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, who.HasClusterSecret || who.Vouched
+	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, caller.HasClusterSecret || caller.Vouched
 	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
 	if c.View(func(m *state.Machine) { known = m.HasTeam(c.Team()) }); !known && c.Team() != "" {
 		return nil, nil, rejectedFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
 	}
-	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: who.User, Note: spec.Comment, RequestId: request.GetRequestId()}
+	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: caller.User, Note: spec.Comment, RequestId: request.GetRequestId()}
 	if request.GetPriority() != "" {
 		if run.Priority, err = workflow.ParsePriority(request.Priority); err != nil {
 			return nil, nil, rejectedFor(batch.BadQOS, "%v", err)
@@ -128,7 +129,7 @@ func (c *call) jobRun(ctx context.Context, request *weirv1.SubmitJobRequest) (ru
 	return run, warnings, err
 }
 
-// checkJob refuses a spec that no node could run, or that is too large to be kept.
+// checkJob rejects a spec that is invalid or too large.
 func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
 	bytes := 0
 	for _, variable := range environment {
@@ -159,7 +160,7 @@ func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
 	return batch.CheckScript(spec.Script)
 }
 
-// fitJob returns the step that runs a job on some of these nodes.
+// fitJob returns the step that runs a job, shaped to fit the given nodes.
 func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warnings []string, err error) {
 	labels := []map[string]string{}
 	if spec.Partition != "" || spec.Constraint != "" || len(spec.RequiredNodes)+len(spec.ExcludedNodes) > 0 {
@@ -200,8 +201,8 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 
 var notOnlyServing = []*weirv1.Where{{Label: "only", Values: []string{"serving"}, Not: true}}
 
-// tryJob returns a job as it would be, on the nodes that have room for it now.
-func (c *call) tryJob(run *weirv1.Run) (job *weirv1.Job) {
+// dryRun returns the job that a submission would create, with the nodes that could start it now.
+func (c *call) dryRun(run *weirv1.Run) (job *weirv1.Job) {
 	step := run.Steps[0]
 	where := schedule.WhereOf(step)
 	c.View(func(m *state.Machine) {
@@ -221,7 +222,7 @@ func (c *call) tryJob(run *weirv1.Run) (job *weirv1.Job) {
 	return job
 }
 
-// JobControl returns what the state keeps of the terms of a new job.
+// JobControl converts the terms of a new job to their form in the state.
 func (h Handler) JobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
 	return h.newCall(ctx).jobControl(ctx, kind, terms)
 }
@@ -242,10 +243,10 @@ func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv
 	return control, err
 }
 
-// readDependency returns the dependencies of a job of a team. Those on jobs that are over are judged here: these may leave the state before
-// the entry comes.
-func (c *call) readDependency(ctx context.Context, text, team string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
-	if list, oneIsEnough, err = batch.ParseDependency(text); err != nil {
+// readDependency parses and validates the dependencies of a team's job. Dependencies on finished jobs are evaluated
+// here, because those jobs may be archived before the entry is applied.
+func (c *call) readDependency(ctx context.Context, text, team string) (list []*weirv1.JobDependency, anyOf bool, err error) {
+	if list, anyOf, err = batch.ParseDependency(text); err != nil {
 		return nil, false, rejected(err)
 	}
 	for _, d := range list {
@@ -266,32 +267,31 @@ func (c *call) readDependency(ctx context.Context, text, team string) (list []*w
 			return nil, false, rejectedFor(batch.BadDependency, "%s", problem)
 		}
 	}
-	return list, oneIsEnough, nil
+	return list, anyOf, nil
 }
 
-// All keys of jobs follow from one secret, which the state has sealed like those of teams. So they outlast a change of the cluster's own.
-
 const (
-	// inlineScriptBytes is the longest script that stays in the state, as for other values.
+	// inlineScriptBytes is the size up to which a script is kept in the state, as for other values.
 	inlineScriptBytes = 4 << 10
-	// A leader remembers maxJobFiles objects that it has stored, for rememberedFor. That is far less than the collector leaves them alone.
-	maxJobFiles, rememberedFor = 4096, time.Hour
+	// blobCache remembers up to maxCachedBlobs objects for blobCacheTTL, which is far below the garbage collector's
+	// grace period.
+	maxCachedBlobs, blobCacheTTL = 4096, time.Hour
 )
 
-// jobFiles remembers what a leader has stored for jobs: most of them come with the variables and the script of the one before. The zero value
-// knows nothing.
-type jobFiles struct {
+// blobCache skips repeated writes: most jobs have the same environment and script as the previous one. The zero value
+// is empty.
+type blobCache struct {
 	mu     sync.Mutex // guards stored
 	stored map[string]time.Time
 }
 
-// keep stores content, and returns its digest.
-func (f *jobFiles) keep(ctx context.Context, objects cas.Store, content []byte) (string, error) {
+// put stores content unless it was stored recently, and returns its digest.
+func (f *blobCache) put(ctx context.Context, objects cas.Store, content []byte) (string, error) {
 	digest := cas.Digest(content)
 	f.mu.Lock()
 	at := f.stored[digest]
 	f.mu.Unlock()
-	if time.Since(at) < rememberedFor {
+	if time.Since(at) < blobCacheTTL {
 		return digest, nil
 	}
 	if _, err := objects.Put(ctx, content); err != nil {
@@ -299,14 +299,14 @@ func (f *jobFiles) keep(ctx context.Context, objects cas.Store, content []byte) 
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stored == nil || len(f.stored) >= maxJobFiles {
+	if f.stored == nil || len(f.stored) >= maxCachedBlobs {
 		f.stored = make(map[string]time.Time)
 	}
 	f.stored[digest] = time.Now()
 	return digest, nil
 }
 
-// storeJob puts the variables of a job into the blob store, encrypted, and its script if that is long.
+// storeJob writes a job's environment to the blob store, encrypted, and its script if that is too long for the state.
 func (c *call) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][]byte) (err error) {
 	key, err := secrets.EnsureJobsKey(ctx, c.Term)
 	if err != nil {
@@ -317,7 +317,7 @@ func (c *call) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 		spec.EnvironmentSalt = keyring.MAC(key, "salt:"+auth.CallerTeam(ctx)+"/"+auth.CallOf(ctx).User+"\x00"+content)
 		wrapped, err := vault.Wrap(keyring.EnvironmentKey(key, spec.EnvironmentSalt), []byte(content))
 		if err == nil {
-			spec.EnvironmentDigest, err = c.jobFiles.keep(ctx, objects, wrapped)
+			spec.EnvironmentDigest, err = c.blobs.put(ctx, objects, wrapped)
 		}
 		if err != nil {
 			return fmt.Errorf("store the job's environment: %w", err)
@@ -332,12 +332,12 @@ func (c *call) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 	return nil
 }
 
-// storeScript stores a script as content that the team of the caller has brought, and returns its digest.
+// storeScript stores a script as content owned by the caller's team, and returns its digest.
 func (c *call) storeScript(ctx context.Context, script []byte) (string, error) {
 	if ownership.HasSeveralTeams(c.Term) && !c.owners.IsKnownOwner(cas.Digest(script), auth.CallerTeam(ctx)) {
 		if err := c.content().StoreOwned(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{script}}); err != nil {
 			return "", err
 		}
 	}
-	return c.jobFiles.keep(ctx, cas.In(c.Blobs()), script)
+	return c.blobs.put(ctx, cas.In(c.Blobs()), script)
 }

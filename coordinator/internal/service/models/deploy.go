@@ -21,10 +21,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// deployAttempts is how often a deploy is compared anew when others deploy to the same names.
+// deployAttempts limits the retries of a deploy that races with others for the same names.
 const deployAttempts = 5
 
-// Deploy lets registered versions answer, without a run.
+// Deploy deploys registered versions directly, without a run.
 func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*weirv1.DeployResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
@@ -38,7 +38,7 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 		deploys.User = auth.CallOf(ctx).User
 		result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Deploys{Deploys: deploys}})
 		if errors.Is(err, state.ErrStale) && attempt < deployAttempts {
-			continue // Another version has taken the place of the one that was compared.
+			continue // The current version changed after the compatibility check.
 		}
 		if err != nil {
 			return nil, leader.UserError(err)
@@ -47,20 +47,21 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 	}
 }
 
-// changeOf returns the number of a change of deployments.
+// changeOf returns the number of a deployment change, which the state machine returns in result.RunID.
 func changeOf(result state.Result) uint64 {
-	number, _ := strconv.ParseUint(result.RunID, 10, 64) // The state wrote it.
+	number, _ := strconv.ParseUint(result.RunID, 10, 64) // always valid
 	return number
 }
 
-// compileDeployments checks settings of the operator deploy, and compares each version with the one whose place it takes.
+// compileDeployments validates settings of the deploy operator, and checks each version against the one that it
+// replaces.
 func (c *call) compileDeployments(ctx context.Context, settings []string) (deploys *weirv1.Deploys, names []string, err error) {
 	if len(settings) == 0 {
 		return nil, nil, status.Error(codes.InvalidArgument, `deployments: specify what to deploy, such as {"deployments": [{"model": "digits@3"}]}`)
 	}
 	deploys = new(weirv1.Deploys)
 	var problems []string
-	var questions []state.Question
+	var checks []state.Question
 	known := make(map[string]int)
 	trainings := make([]string, len(settings))
 	settings = slices.Clone(settings)
@@ -76,7 +77,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			alias := ""
 			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
 				if trainings[i] != "" {
-					return freshest(m, trainings[i], name.Base)
+					return latestCheckpoint(m, trainings[i], name.Base)
 				}
 				if name.Number() == 0 {
 					alias = name.Version
@@ -98,30 +99,30 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			q.Config.Training, q.Config.Keep = trainings[i], workflow.UnnamedSettings(config)
 			m.KeepSettings(&q.Config)
 			name := cmp.Or(q.Config.Name, q.Config.Model.Name)
-			if other, twice := known[name]; twice {
+			if other, duplicate := known[name]; duplicate {
 				problems = append(problems, fmt.Sprintf("%sdeployment %d has the same name; rename one of them", messagePrefix(i, len(settings), name), other+1))
 				continue
 			}
 			known[name] = i
 			q.Before = m.Replaces(&q.Config)
-			questions, names = append(questions, q), append(names, name)
+			checks, names = append(checks, q), append(names, name)
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Alias: alias})
 		}
 	})
 	if len(problems) == 0 {
-		rollout.CheckDeployments(ctx, c.Term, questions, deploys.Deployments)
+		rollout.CheckDeployments(ctx, c.Term, checks, deploys.Deployments)
 		for i, d := range deploys.Deployments {
-			if !keeps { // The entry has the values that were read above. Otherwise they are read again when it is applied.
-				questions[i].Config.Keep = nil
+			if !keeps { // Without the rule, the entry carries the values read above. With it, they are read again on apply.
+				checks[i].Config.Keep = nil
 			}
-			d.Config = rollout.EncodeConfig(questions[i].Config)
+			d.Config = rollout.EncodeConfig(checks[i].Config)
 			if d.Problem != "" {
 				problems = append(problems, messagePrefix(i, len(settings), names[i])+d.Problem)
 			}
 		}
 	}
-	if most := 10; len(problems) > most {
-		problems = append(problems[:most], fmt.Sprintf("and %d more", len(problems)-most))
+	if limit := 10; len(problems) > limit {
+		problems = append(problems[:limit], fmt.Sprintf("and %d more", len(problems)-limit))
 	}
 	if len(problems) > 0 {
 		return nil, nil, status.Error(codes.InvalidArgument, strings.Join(problems, "\n"))
@@ -129,10 +130,10 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	return deploys, names, nil
 }
 
-// messagePrefix begins a message about one of several deployments.
-func messagePrefix(i, of int, name string) string {
+// messagePrefix returns the prefix for an error about deployment i of total.
+func messagePrefix(i, total int, name string) string {
 	switch {
-	case of == 1:
+	case total == 1:
 		return ""
 	case name != "":
 		return fmt.Sprintf("deployment %d, %s: ", i+1, name)
@@ -140,7 +141,7 @@ func messagePrefix(i, of int, name string) string {
 	return fmt.Sprintf("deployment %d: ", i+1)
 }
 
-// ChangeDeployment carries out what people decide about a deployment.
+// ChangeDeployment scales a deployment, changes its traffic split, or promotes or rolls back a version.
 func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDeploymentRequest) (*weirv1.ChangeDeploymentResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
@@ -173,7 +174,7 @@ func changeEntry(request *weirv1.ChangeDeploymentRequest, user string) (*weirv1.
 		entry.Command = &weirv1.Entry_ChangeDeployments{ChangeDeployments: &weirv1.DeploymentChanges{Changes: []*weirv1.ChangeDeploymentRequest{request}, User: user}}
 		return entry, nil
 	}
-	replicas, err := workflow.ParseReplicas(strings.Trim(request.GetReplicas(), `"`)) // It may be JSON: a number, or a text.
+	replicas, err := workflow.ParseReplicas(strings.Trim(request.GetReplicas(), `"`)) // It may be a JSON number or string.
 	if err != nil {
 		return nil, fmt.Errorf("replicas must be %w, got %q", err, request.GetReplicas())
 	}
@@ -182,11 +183,12 @@ func changeEntry(request *weirv1.ChangeDeploymentRequest, user string) (*weirv1.
 	return entry, nil
 }
 
-// settingFollowRun names a run whose training a deployment follows: 17, "last", or "17/train" if it has several trainings.
+// settingFollowRun selects a run whose checkpoints a deployment serves: 17, "last", or "17/train" if the run has
+// several training jobs.
 const settingFollowRun = "follow_run"
 
-// followedTraining finds the training that a deployment shall follow, "<run>/<step>", and returns the settings as if it were a model. Those of
-// other deployments stay as they are.
+// followedTraining resolves the follow_run setting to a training job, "<run>/<step>", and replaces it with a model
+// setting. Settings without follow_run are returned unchanged.
 func (c *call) followedTraining(ctx context.Context, text string) (settings, training string, err error) {
 	var given map[string]json.RawMessage
 	if !strings.Contains(text, settingFollowRun) || json.Unmarshal([]byte(text), &given) != nil || given[settingFollowRun] == nil {
@@ -234,8 +236,8 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 	return string(content), run.Id + "/" + steps[0], err
 }
 
-// freshest returns the newest checkpoint of a training as a model.
-func freshest(m *state.Machine, training, name string) (value string, err error) {
+// latestCheckpoint returns the newest checkpoint of a training job as a model value.
+func latestCheckpoint(m *state.Machine, training, name string) (value string, err error) {
 	found, ok := m.Freshest(training, name)
 	if !ok {
 		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; deploy its exported model, or specify a checkpoint by name in each prediction request")

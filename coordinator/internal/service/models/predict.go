@@ -36,7 +36,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// DescribeModel says what a model takes and answers, with a record that it has not learned from.
+// DescribeModel returns the inputs and outputs of a model, with an example record, preferably from the test set.
 func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeModelRequest) (*weirv1.DescribeModelResponse, error) {
 	c := h.newCall(ctx)
 	found, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*resolvedModel, error) { return resolveModel(m, request.GetModel()) })
@@ -66,16 +66,16 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	return response, nil
 }
 
-// resolvedModel is the version that a name means.
+// resolvedModel is the model version that a name refers to.
 type resolvedModel struct {
 	model       string
 	version     uint64
 	prefix, run string
 }
 
-// resolveModel looks up "digits@3", or a deployment or model by its name alone.
-func resolveModel(m *state.Machine, written string) (*resolvedModel, error) {
-	base, _, hasVersion := strings.Cut(written, "@")
+// resolveModel resolves "digits@3", or a bare name: the current version of that deployment, or else the model's latest.
+func resolveModel(m *state.Machine, ref string) (*resolvedModel, error) {
+	base, _, hasVersion := strings.Cut(ref, "@")
 	if d, err := m.FindDeployment(base); err == nil && !hasVersion && state.InPlace(d) != nil {
 		v := state.InPlace(d)
 		found := &resolvedModel{model: v.Model, version: v.Version, prefix: v.Prefix}
@@ -83,11 +83,11 @@ func resolveModel(m *state.Machine, written string) (*resolvedModel, error) {
 		return found, nil
 	}
 	if !hasVersion {
-		written += "@" + workflow.Latest
+		ref += "@" + workflow.Latest
 	}
-	name, ok := workflow.ParseName(written)
+	name, ok := workflow.ParseName(ref)
 	if !ok {
-		return nil, status.Errorf(codes.InvalidArgument, "invalid model %q; expected a name such as digits, digits@3 or digits@champion", written)
+		return nil, status.Errorf(codes.InvalidArgument, "invalid model %q; expected a name such as digits, digits@3 or digits@champion", ref)
 	}
 	use, err := m.Find(state.KindModel, name)
 	if err != nil {
@@ -102,18 +102,18 @@ func resolveModel(m *state.Machine, written string) (*resolvedModel, error) {
 	return found, nil
 }
 
-// runOf returns the id of the run that has made a version, or "".
-func runOf(m *state.Machine, of *resolvedModel) string {
-	for _, v := range m.Models(of.model) {
-		if v.Version == of.version {
+// runOf returns the id of the run that created a version, or "".
+func runOf(m *state.Machine, resolved *resolvedModel) string {
+	for _, v := range m.Models(resolved.model) {
+		if v.Version == resolved.version {
 			return v.RunId
 		}
 	}
 	return ""
 }
 
-// describe reads what a registered version takes and gives, its settings, and the schema of its data; these two are nil for a model from
-// elsewhere.
+// describe reads the signature, spec and data schema of a registered version. The last two are nil for an imported
+// model.
 func (c *call) describe(ctx context.Context, prefix string) (*model.Signature, *model.Spec, *model.Schema, error) {
 	content, err := c.Blobs().Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
@@ -138,29 +138,29 @@ func (c *call) describe(ctx context.Context, prefix string) (*model.Signature, *
 }
 
 const (
-	// exampleRecords is how many records of the data can be seen, and exampleTime bounds the search for them.
+	// exampleRecords is how many records can be chosen as examples, and exampleTimeout bounds the search for them.
 	exampleRecords = 100
-	exampleTime    = 2 * time.Second
+	exampleTimeout = 2 * time.Second
 )
 
-// errEnoughRecords ends the reading of a file.
+// errEnoughRecords stops reading a file early.
 var errEnoughRecords = errors.New("enough records")
 
-// exampleRecord returns a record of the data that the run of a model had, with the label, and says in a sentence where it is from. What
-// cannot be read from here is replaced by usual values.
+// exampleRecord returns a labeled record from the data of a model's run, and a sentence about its origin. The record is
+// nil if none can be read, and the caller then shows typical values.
 func (c *call) exampleRecord(ctx context.Context, runID string, signature *model.Signature, schema *model.Schema, wanted int) (record map[string]string, from string) {
 	if schema == nil {
 		return nil, "Synthetic values: an imported model has no information about its training data."
 	}
-	const usual = "Typical values: the coordinator cannot read a record of the dataset."
-	ctx, cancel := context.WithTimeout(ctx, exampleTime)
+	const fallback = "Typical values: the coordinator cannot read a record of the dataset."
+	ctx, cancel := context.WithTimeout(ctx, exampleTimeout)
 	defer cancel()
 	if runID == "" {
-		return nil, usual
+		return nil, fallback
 	}
 	run, err := c.runs().Load(ctx, runID)
 	if err != nil {
-		return nil, usual
+		return nil, fallback
 	}
 	columns := []string{schema.Label}
 	for _, port := range signature.Inputs {
@@ -168,13 +168,13 @@ func (c *call) exampleRecord(ctx context.Context, runID string, signature *model
 	}
 	listed, err := cas.In(c.Blobs()).Files(ctx, run)
 	if err != nil {
-		return nil, usual
+		return nil, fallback
 	}
 	store := ownership.StoreOfRun(c.Term, run)
 	store.AllowFiles(listed)
 	files := source.New(store, listed).Within(ownership.AccessOfRun(c.Term, run))
 	for _, data := range c.dataOf(ctx, run, schema.Label) {
-		data.BadRecords = 0 // Else they would be counted first.
+		data.BadRecords = 0 // A tolerance would require counting the records first.
 		var records [][]string
 		err := dataloader.ReadTexts(ctx, files.Of(data), data, columns, func(fields []string) error {
 			if records = append(records, append([]string(nil), fields...)); len(records) == wanted%exampleRecords+1 {
@@ -195,10 +195,10 @@ func (c *call) exampleRecord(ctx context.Context, runID string, signature *model
 		}
 		return record, "This example is a record that was not used for training."
 	}
-	return nil, usual
+	return nil, fallback
 }
 
-// dataOf returns the data sets with a label that the steps of a run have read: those first on which a model was scored.
+// dataOf returns the datasets with this label that a run's steps read, evaluation data first.
 func (c *call) dataOf(ctx context.Context, run *weirv1.Run, label string) (found []dataloader.Dataset) {
 	for _, matches := range []func(workflow.Traits) bool{
 		func(traits workflow.Traits) bool { return traits.Scores && !traits.Compares },
@@ -218,7 +218,7 @@ func (c *call) dataOf(ctx context.Context, run *weirv1.Run, label string) (found
 				continue
 			}
 			if s := settings.Data.Selection; s != nil && s.Test && s.From > 0 {
-				continue // Its records come behind all others, and a large file takes long.
+				continue // Its records are at the end, which is slow for a large file.
 			}
 			found = append(found, settings.Data)
 		}
@@ -226,7 +226,7 @@ func (c *call) dataOf(ctx context.Context, run *weirv1.Run, label string) (found
 	return found
 }
 
-// Predict asks a gateway about a few records.
+// Predict forwards a small prediction request to a gateway.
 func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*weirv1.PredictResponse, error) {
 	c := h.newCall(ctx)
 	found, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*resolvedModel, error) { return resolveModel(m, request.GetModel()) })
@@ -249,27 +249,27 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if !strings.Contains(request.GetModel(), "@") {
 		deployed := false
 		c.View(func(m *state.Machine) { deployed = len(m.Deployments(request.Model)) > 0 })
-		if !deployed { // The newest version answers, whether it is deployed or not.
+		if !deployed { // Use the latest version, which is served without a deployment.
 			address = modelPath(found.model + "@" + strconv.FormatUint(found.version, 10))
 		}
 	}
 	shadowed := false
 	c.View(func(m *state.Machine) { shadowed = m.Shadowed(request.GetModel()) })
-	if shadowed { // Gateways see all teams in a coordinator's request, so that deployment's model would answer.
+	if shadowed { // A coordinator's request sees all teams, so the gateway would pick the other team's deployment.
 		return nil, status.Errorf(codes.FailedPrecondition, "%s: another team has a deployment with this name; "+
 			"use 'weir predict' or a gateway, or deploy the model under another name", found.model)
 	}
-	began := time.Now()
-	a, err := c.callGateway(ctx, http.MethodPost, address+"/infer", header, body)
+	start := time.Now()
+	resp, err := c.callGateway(ctx, http.MethodPost, address+"/infer", header, body)
 	if err != nil {
 		return nil, err
 	}
-	if a.code != http.StatusOK {
-		return nil, status.Error(grpcCode(a.code), sample.Refusal(a.body))
+	if resp.code != http.StatusOK {
+		return nil, status.Error(grpcCode(resp.code), sample.Refusal(resp.body))
 	}
-	took := time.Since(began)
-	// In a trial another version may have answered. Its classes are its own.
-	if version, err := strconv.ParseUint(a.header.Get("Weir-Version"), 10, 64); err == nil && version != found.version {
+	took := time.Since(start)
+	// During a rollout another version may have responded, with different classes.
+	if version, err := strconv.ParseUint(resp.header.Get("Weir-Version"), 10, 64); err == nil && version != found.version {
 		c.View(func(m *state.Machine) {
 			if other, err := resolveModel(m, found.model+"@"+strconv.FormatUint(version, 10)); err == nil {
 				found = other
@@ -279,7 +279,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 			return nil, err
 		}
 	}
-	response, err := sample.Answer(signature, a.body)
+	response, err := sample.Answer(signature, resp.body)
 	if err != nil {
 		return nil, err
 	}
@@ -288,31 +288,32 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 }
 
 const (
-	// gatewayTimeout bounds a question to a gateway. Callers of the leader give up a second later, see package control, and come back: a model
-	// that nobody has asked for long may take several questions to load.
+	// gatewayTimeout bounds a gateway request. Clients time out a second later and retry (see package control), so
+	// loading a cold model may span several requests.
 	gatewayTimeout = 4 * time.Second
-	// maxAnswerBytes bounds what is read of an answer.
-	maxAnswerBytes = 32 << 20
-	// maxGatewayAttempts is how many are tried one after the other.
+	// maxResponseBytes limits the size of a gateway response.
+	maxResponseBytes = 32 << 20
+	// maxGatewayAttempts is how many gateways are tried in turn.
 	maxGatewayAttempts = 3
 )
 
-// gatewayResponse is what a gateway has said.
+// gatewayResponse is a buffered HTTP response from a gateway.
 type gatewayResponse struct {
 	code   int
 	header http.Header
 	body   []byte
 }
 
-// errTooLong says that an answer is no use.
-var errTooLong = status.Errorf(codes.OutOfRange, "the response exceeds %d bytes; send fewer records, or send the request directly to a gateway", maxAnswerBytes)
+// errTooLong reports a response over maxResponseBytes.
+var errTooLong = status.Errorf(codes.OutOfRange, "the response exceeds %d bytes; send fewer records, or send the request directly to a gateway", maxResponseBytes)
 
-// callGateway sends a request to a gateway of the cluster, as any client would, and to the next one if a connection fails. Predictions have no
-// effects, so they may be asked twice. Its errors never have the code Unavailable alone: that means that another coordinator leads.
+// callGateway sends a request to a gateway, and fails over to the next on a connection error, which is safe because
+// predictions are idempotent. An Unavailable error always names this coordinator as the leader, or clients would look
+// for another.
 func (c *call) callGateway(ctx context.Context, method, path string, header http.Header, body []byte) (*gatewayResponse, error) {
 	var addresses []string
-	closed := false
-	c.View(func(m *state.Machine) { addresses, closed = m.Gateways(maxGatewayAttempts), m.Access().GetTlsOnly() })
+	tlsOnly := false
+	c.View(func(m *state.Machine) { addresses, tlsOnly = m.Gateways(maxGatewayAttempts), m.Access().GetTlsOnly() })
 	if len(addresses) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "no connected node runs a gateway; start one with 'weir agent'")
 	}
@@ -320,13 +321,13 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 	defer cancel()
 	dialer := pki.Dialer{
 		Keys: pki.KeyringOf(c.Keyring().Current()), Roles: []pki.Role{pki.Node}, Dial: c.Config().Dial,
-		Older: func() bool { return !closed }, // Nodes of such a cluster may have no certificates.
+		Older: func() bool { return !tlsOnly }, // Without mandatory TLS, nodes may have no certificates.
 	}
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },
 	}}
-	if closed {
+	if tlsOnly {
 		if header = header.Clone(); header == nil {
 			header = make(http.Header)
 		}
@@ -334,9 +335,9 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 	}
 	var problem error
 	for _, address := range addresses {
-		a, err := roundTrip(ctx, &client, method, "http://"+address+path, header, body)
+		resp, err := roundTrip(ctx, &client, method, "http://"+address+path, header, body)
 		if err == nil || errors.Is(err, errTooLong) {
-			return a, err
+			return resp, err
 		}
 		problem = err
 	}
@@ -359,14 +360,14 @@ func roundTrip(ctx context.Context, client *http.Client, method, address string,
 		return nil, err
 	}
 	defer response.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes+1))
-	if len(content) > maxAnswerBytes {
+	content, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
+	if len(content) > maxResponseBytes {
 		return nil, errTooLong
 	}
 	return &gatewayResponse{response.StatusCode, response.Header, content}, err
 }
 
-// modelPath returns where gateways answer for a model: "digits", "digits@3" or "digits@champion".
+// modelPath returns the gateway URL path of a model: "digits", "digits@3" or "digits@champion".
 func modelPath(name string) string {
 	name, version, hasVersion := strings.Cut(name, "@")
 	if !hasVersion {
@@ -375,13 +376,13 @@ func modelPath(name string) string {
 	return "/v2/models/" + url.PathEscape(name) + "/versions/" + url.PathEscape(version)
 }
 
-// grpcCode translates what a gateway says into a code of gRPC.
+// grpcCode maps a gateway's HTTP status to a gRPC code.
 func grpcCode(code int) codes.Code {
 	switch code {
 	case http.StatusNotFound:
 		return codes.NotFound
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		return codes.ResourceExhausted // Unavailable would say that this coordinator does not lead.
+		return codes.ResourceExhausted // Clients would take Unavailable as a lost leadership.
 	}
 	if code >= http.StatusInternalServerError {
 		return codes.Internal
@@ -389,7 +390,7 @@ func grpcCode(code int) codes.Code {
 	return codes.InvalidArgument
 }
 
-// gatewayStats are what a gateway tells of a version, see package serve.
+// gatewayStats is the response of a gateway's statistics endpoint for one version. See package serve.
 type gatewayStats struct {
 	Count   uint64 `json:"inference_count"`
 	Details struct {
@@ -413,7 +414,7 @@ type gatewayStats struct {
 	} `json:"weir"`
 }
 
-// ShowRecords asks the processes of a deployment, by way of a gateway, what they know of the records.
+// ShowRecords fetches the input and prediction statistics of a deployment through a gateway.
 func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsRequest) (*weirv1.ShowRecordsResponse, error) {
 	c := h.newCall(ctx)
 	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
@@ -427,19 +428,19 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 		if v == nil || v.Point != "" {
 			continue
 		}
-		a, err := c.callGateway(ctx, http.MethodGet, modelPath(d.Name+"@"+strconv.FormatUint(v.Version, 10))+"/stats", nil, nil)
+		resp, err := c.callGateway(ctx, http.MethodGet, modelPath(d.Name+"@"+strconv.FormatUint(v.Version, 10))+"/stats", nil, nil)
 		if err != nil {
 			return nil, err
 		}
-		var told struct {
+		var stats struct {
 			Models []gatewayStats `json:"model_stats"`
 		}
-		if a.code != http.StatusOK || json.Unmarshal(a.body, &told) != nil || len(told.Models) == 0 {
-			continue // A version that does not answer knows nothing.
+		if resp.code != http.StatusOK || json.Unmarshal(resp.body, &stats) != nil || len(stats.Models) == 0 {
+			continue // The version is not being served.
 		}
-		response.Versions = append(response.Versions, figuresOf(v, &told.Models[0]))
+		response.Versions = append(response.Versions, statsToProto(v, &stats.Models[0]))
 		if i == 0 {
-			current, since = response.Versions[0], told.Models[0].Details.Since
+			current, since = response.Versions[0], stats.Models[0].Details.Since
 		}
 	}
 	response.Drift, response.Summary = driftsummary.Of(current, since, d.Runtime != "")
@@ -449,25 +450,25 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 	return response, nil
 }
 
-func figuresOf(v *weirv1.ServedVersion, told *gatewayStats) *weirv1.RecordFigures {
+func statsToProto(v *weirv1.ServedVersion, stats *gatewayStats) *weirv1.RecordFigures {
 	f := &weirv1.RecordFigures{
-		Model: v.Model, Version: v.Version, Records: told.Count, PredictionDrift: told.Details.Prediction,
-		Missing: told.Details.Missing, Unknown: told.Details.Unknown, Metrics: make(map[string]*weirv1.RecordMean),
-		DriftRecords: told.Details.Records, MeasuredInputs: told.Details.Measured, UnmeasuredInputs: told.Details.Unmeasured,
+		Model: v.Model, Version: v.Version, Records: stats.Count, PredictionDrift: stats.Details.Prediction,
+		Missing: stats.Details.Missing, Unknown: stats.Details.Unknown, Metrics: make(map[string]*weirv1.RecordMean),
+		DriftRecords: stats.Details.Records, MeasuredInputs: stats.Details.Measured, UnmeasuredInputs: stats.Details.Unmeasured,
 	}
-	for _, d := range told.Details.Drifted {
+	for _, d := range stats.Details.Drifted {
 		f.Drifted = append(f.Drifted, &weirv1.InputDrift{Name: d.Input, Psi: d.PSI, Detail: d.Detail})
 	}
-	for _, s := range told.Details.Scores {
+	for _, s := range stats.Details.Scores {
 		f.Scores = append(f.Scores, &weirv1.ScoreCount{UpTo: s.UpTo, Records: s.Count})
 	}
-	for name, m := range told.Details.Metrics {
+	for name, m := range stats.Details.Metrics {
 		f.Metrics[name] = meanOf(m)
 	}
-	for _, column := range slices.Sorted(maps.Keys(told.Details.Slices)) {
-		values := told.Details.Slices[column]
-		for _, value := range slices.SortedFunc(maps.Keys(values), func(a, b string) int {
-			return cmp.Or(cmp.Compare(values[b].Records, values[a].Records), cmp.Compare(a, b))
+	for _, column := range slices.Sorted(maps.Keys(stats.Details.Slices)) {
+		values := stats.Details.Slices[column]
+		for _, value := range slices.SortedFunc(maps.Keys(values), func(resp, b string) int {
+			return cmp.Or(cmp.Compare(values[b].Records, values[resp].Records), cmp.Compare(resp, b))
 		}) {
 			s := values[value]
 			slice := &weirv1.RecordSlice{Column: column, Value: value, Records: s.Records, Prediction: meanOf(s.Score), Metrics: make(map[string]*weirv1.RecordMean)}

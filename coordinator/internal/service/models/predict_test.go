@@ -22,17 +22,17 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// TestWhyAGatewayDoesNotAnswer: a caller that hears Unavailable asks other coordinators, unless this one is named as the leader.
-func TestWhyAGatewayDoesNotAnswer(t *testing.T) {
+// A client that gets Unavailable tries other coordinators, unless the error names this one as the leader.
+func TestGatewayErrorsNameTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		store := fsm.New(changefeed.New(), nil)
 		cfg := leader.Config{ID: "c1", Address: "c1:1", Dial: network.Dial}
 		c := &call{Term: leader.New(t.Context(), cfg, leader.Deps{Store: store, Keyring: keyring.New("s")})}
-		ask := func() (*gatewayResponse, error) {
+		request := func() (*gatewayResponse, error) {
 			return c.callGateway(t.Context(), http.MethodPost, "/v2/models/digits/infer", nil, nil)
 		}
-		if _, err := ask(); status.Code(err) != codes.FailedPrecondition {
+		if _, err := request(); status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("without a gateway: %v", err)
 		}
 		node := &weirv1.Node{Name: "n1", Gateway: "n1:8000", Capacity: &weirv1.Resources{CpuMillis: 1000}}
@@ -41,15 +41,15 @@ func TestWhyAGatewayDoesNotAnswer(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		comesBack := func(err error, want string) {
+		wantRedirect := func(err error, want string) {
 			t.Helper()
 			details := status.Convert(err).Details()
 			if len(details) != 1 || details[0].(*weirv1.LeaderHint).Address != "c1:1" || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v with %v, want %q", err, details, want)
 			}
 		}
-		_, err := ask()
-		comesBack(err, "no gateway is reachable")
+		_, err := request()
+		wantRedirect(err, "no gateway is reachable")
 
 		listener, err := network.Listen("n1:8000")
 		if err != nil {
@@ -65,11 +65,11 @@ func TestWhyAGatewayDoesNotAnswer(t *testing.T) {
 		})}
 		go server.Serve(listener)
 		defer server.Shutdown(context.WithoutCancel(t.Context()))
-		_, err = ask()
-		comesBack(err, "must be loaded first")
+		_, err = request()
+		wantRedirect(err, "must be loaded first")
 		time.Sleep(time.Until(ready))
-		if a, err := ask(); err != nil || string(a.body) != "/v2/models/digits/infer" {
-			t.Errorf("a model that is loaded: %v, %v", a, err)
+		if resp, err := request(); err != nil || string(resp.body) != "/v2/models/digits/infer" {
+			t.Errorf("with the model loaded: %v, %v", resp, err)
 		}
 	})
 }

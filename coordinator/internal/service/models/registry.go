@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// ListModels lists the versions of models, or a line about each model.
+// ListModels lists model versions, or one summary per model.
 func (h Handler) ListModels(ctx context.Context, request *weirv1.ListModelsRequest) (*weirv1.ListModelsResponse, error) {
 	c := h.newCall(ctx)
 	response := new(weirv1.ListModelsResponse)
@@ -44,27 +44,28 @@ func (h Handler) ListModels(ctx context.Context, request *weirv1.ListModelsReque
 	return response, err
 }
 
-// scores are what is known of the runs that have made models, by id. A run that has ended keeps its score.
-type scores struct {
+// scoreCache caches the metrics of the finished runs that created models, by run id.
+type scoreCache struct {
 	mu    sync.Mutex // guards byRun
 	byRun map[string]*score
 }
 
 type score struct {
 	run       uint64
-	main      string // the metric by which the run is judged
+	main      string // name of the run's main metric
 	metrics   map[string]float64
 	direction summary.Direction // of main
 }
 
 const (
-	// maxScores is how many runs are remembered, and mostScored how many versions get a score in one answer, the newest ones.
-	maxScores  = 10_000
-	mostScored = 500
+	// maxScores limits the size of scoreCache, and maxScoredVersions the versions in a response that get a score,
+	// newest first.
+	maxScores         = 10_000
+	maxScoredVersions = 500
 )
 
-// of returns the scores that are known, and the runs that have none yet.
-func (s *scores) of(versions []*weirv1.ModelVersion) (known map[string]*score, others []string) {
+// get returns the cached scores of the versions' runs, and the ids of the runs that are not cached.
+func (s *scoreCache) get(versions []*weirv1.ModelVersion) (known map[string]*score, others []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known = make(map[string]*score)
@@ -78,19 +79,19 @@ func (s *scores) of(versions []*weirv1.ModelVersion) (known map[string]*score, o
 	return known, others
 }
 
-func (s *scores) keep(id string, of *score) {
+func (s *scoreCache) put(id string, sc *score) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byRun == nil || len(s.byRun) >= maxScores {
 		s.byRun = make(map[string]*score)
 	}
-	s.byRun[id] = of
+	s.byRun[id] = sc
 }
 
-// addScores tells by which metric the runs of versions are judged. Of those that cannot be read it tells nothing.
+// addScores sets the main metric of each version from its run. It skips runs that cannot be read.
 func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
-	versions = versions[max(len(versions)-mostScored, 0):]
-	known, others := c.scores.of(versions)
+	versions = versions[max(len(versions)-maxScoredVersions, 0):]
+	known, others := c.scores.get(versions)
 	var runs []*weirv1.Run
 	var ended []string
 	c.View(func(m *state.Machine) {
@@ -113,30 +114,30 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 		s := summary.Of(run)
 		known[run.Id] = &score{s.Number, s.MainMetric, s.Metrics, summary.DirectionOf(run, s.MainMetric)}
 		if workflow.RunEnded(run.State) {
-			c.scores.keep(run.Id, known[run.Id])
+			c.scores.put(run.Id, known[run.Id])
 		}
 	}
-	// Versions of one model are compared by what the run of the newest one is judged by, as far as the others have it.
+	// To be comparable, all versions of a model use the main metric of the newest, if they have it.
 	common := make(map[string]string)
 	for _, v := range versions {
-		if of := known[v.RunId]; of != nil && of.main != "" {
-			common[v.Model] = of.main
+		if sc := known[v.RunId]; sc != nil && sc.main != "" {
+			common[v.Model] = sc.main
 		}
 	}
 	for _, v := range versions {
-		of := known[v.RunId]
-		if of == nil {
+		sc := known[v.RunId]
+		if sc == nil {
 			continue
 		}
-		v.Run, v.Metric = of.run, of.main
-		if _, has := of.metrics[common[v.Model]]; has {
+		v.Run, v.Metric = sc.run, sc.main
+		if _, has := sc.metrics[common[v.Model]]; has {
 			v.Metric = common[v.Model]
 		}
-		direction := of.direction
-		if v.Metric != of.main {
+		direction := sc.direction
+		if v.Metric != sc.main {
 			direction = summary.DirectionOf(nil, v.Metric)
 		}
-		v.Score, v.LowerIsBetter = of.metrics[v.Metric], direction == summary.Lowest
+		v.Score, v.LowerIsBetter = sc.metrics[v.Metric], direction == summary.Lowest
 		v.DirectionUnknown = v.Metric != "" && direction == summary.Unknown
 	}
 }
@@ -155,7 +156,7 @@ func hideForeignUses[V interface {
 	hidden := make(map[uint64]bool)
 	isHidden := func(number uint64) bool {
 		if _, known := hidden[number]; !known {
-			hidden[number] = !c.seesRunNumber(ctx, number)
+			hidden[number] = !c.isRunVisible(ctx, number)
 		}
 		return hidden[number]
 	}
@@ -172,8 +173,8 @@ func hideForeignUses[V interface {
 	}
 }
 
-// seesRunNumber reports whether a live or archived run is visible to the caller.
-func (c *call) seesRunNumber(ctx context.Context, number uint64) (seen bool) {
+// isRunVisible reports whether a live or archived run is visible to the caller.
+func (c *call) isRunVisible(ctx context.Context, number uint64) (seen bool) {
 	c.View(func(m *state.Machine) {
 		run, err := m.FindRun(strconv.FormatUint(number, 10))
 		seen = err == nil && run.Number == number
@@ -225,10 +226,11 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	return response, nil
 }
 
-// addImported registers a version of a model that Weir has not trained. Its value is a foreign.Description, whose files are stored.
+// addImported registers a version of an imported model. The value is a foreign.Description whose files are already
+// stored.
 func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionRequest) (*weirv1.AddVersionResponse, error) {
 	name := request.GetVersion().GetName()
-	if problem := workflow.CheckBase(name); problem != "" { // before it becomes a key of the store
+	if problem := workflow.CheckBase(name); problem != "" { // The name becomes part of a blob key.
 		return nil, status.Errorf(codes.InvalidArgument, "%q: %s", name, problem)
 	}
 	description, err := foreign.Parse([]byte(request.GetVersion().GetValue()))
@@ -257,10 +259,10 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 	return &weirv1.AddVersionResponse{Version: added}, nil
 }
 
-// checkReadable refuses the value of a version that no run could read: text that is no JSON, and files that nobody has stored.
+// checkReadable rejects a version value that is not JSON or references files that are not stored.
 func (c *call) checkReadable(ctx context.Context, value string) error {
 	if value == "" {
-		return nil // The state says what is missing.
+		return nil // The state machine reports the missing value.
 	}
 	digests, err := cas.References(value)
 	if !json.Valid([]byte(value)) || err != nil {
@@ -305,20 +307,20 @@ func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) 
 	}
 	response := new(weirv1.SetAliasResponse)
 	var err error
-	known := c.Read(ctx, func(m *state.Machine) {
+	readErr := c.Read(ctx, func(m *state.Machine) {
 		response.Previous = m.Alias(request.GetKind(), request.GetName(), request.GetAlias())
-		if request.GetVersion() > 0 { // for a message that says what there is instead
+		if request.GetVersion() > 0 { // Find's error lists the existing versions.
 			_, err = m.Find(request.GetKind(), workflow.Name{Base: request.GetName(), Version: fmt.Sprint(request.GetVersion())})
 		}
 	})
-	if err = errors.Join(known, err); err != nil {
+	if err = errors.Join(readErr, err); err != nil {
 		return nil, err
 	}
 	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetAlias{SetAlias: request}})
 	return response, err
 }
 
-// ShareName lets another team use a name.
+// ShareName grants or revokes another team's use of a registry name.
 func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest) (*weirv1.ShareNameResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleTeams); err != nil {

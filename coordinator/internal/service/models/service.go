@@ -34,22 +34,22 @@ type Service struct {
 	routing   *routing.Manager
 	rollout   *rollout.Controller
 	liveness  *liveness.Monitor
-	obstacles *progress.Obstacles
+	blocked   *progress.Obstacles
 
-	scores scores
+	scores scoreCache
 }
 
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, cleanup *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
-	monitor *liveness.Monitor, obstacles *progress.Obstacles,
+	monitor *liveness.Monitor, blocked *progress.Obstacles,
 ) *Service {
 	return &Service{
-		finder: finder, retention: cleanup, routing: routes, rollout: rollouts, liveness: monitor, obstacles: obstacles,
+		finder: finder, retention: cleanup, routing: routes, rollout: rollouts, liveness: monitor, blocked: blocked,
 	}
 }
 
-// call is the service as one caller sees it.
+// call is the Service bound to one caller's team-scoped term.
 type call struct {
 	*leader.Term
 	*Service
@@ -88,7 +88,7 @@ func (h Handler) ListDeployments(
 	return response, err
 }
 
-// maxShownDeployments is how many deployments are told about at once, with all that is known of their trials.
+// maxShownDeployments limits the deployments in a response that includes full rollout status.
 const maxShownDeployments = 100
 
 func (h Handler) DeleteDeployment(
@@ -100,7 +100,7 @@ func (h Handler) DeleteDeployment(
 	return &weirv1.DeleteDeploymentResponse{}, leader.UserError(err)
 }
 
-// ShowDeployment tells how a deployment goes.
+// ShowDeployment returns the status of a deployment.
 func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploymentRequest) (*weirv1.ShowDeploymentResponse, error) {
 	c := h.newCall(ctx)
 	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
@@ -111,28 +111,28 @@ func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploym
 	return c.rollout.Describe(ctx, d, time.Now()), nil
 }
 
-// shownGateways is how many addresses are shown: one is enough to ask, and others are there if it is not.
+// shownGateways is how many gateway addresses are listed: one to use, and fallbacks.
 const shownGateways = 3
 
-// fillDeployments adds to deployments what the state does not have.
+// fillDeployments adds the leader's in-memory information to deployments.
 func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
-	obstacles := c.obstacles.Current()
+	blocked := c.blocked.Current()
 	c.View(func(m *state.Machine) {
 		gateways := m.Gateways(shownGateways)
 		for _, d := range deployments {
-			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), m.ExplainDeployment(d, obstacles)
+			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), m.ExplainDeployment(d, blocked)
 		}
 	})
 	for _, d := range deployments {
 		c.routing.FillReplicas(d)
 		c.liveness.Sessions().MarkUnreachable(d)
 		if d.Trial != nil {
-			d.Trial.Secret = nil // It would let anybody sign feedback.
+			d.Trial.Secret = nil // It would let the caller forge feedback.
 		}
 	}
 }
 
-// ListLoad returns the curves of a deployment.
+// ListLoad returns the load history of a deployment.
 func (h Handler) ListLoad(ctx context.Context, request *weirv1.ListLoadRequest) (*weirv1.ListLoadResponse, error) {
 	c := h.newCall(ctx)
 	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })

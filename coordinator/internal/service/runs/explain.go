@@ -22,19 +22,19 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// ExplainRun collects what package cause needs. What cannot be had, such as a log that was deleted, is left out.
+// ExplainRun gathers the facts about a run for package explain. It omits what is unavailable, such as a deleted log.
 func (h Handler) ExplainRun(ctx context.Context, request *weirv1.ExplainRunRequest) (*weirv1.ExplainRunResponse, error) {
 	c := h.newCall(ctx)
 	run, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err
 	}
-	explained, _ := c.explain(ctx, run, request.GetBrief()) // What cannot be read is left out.
+	explained, _ := c.explain(ctx, run, request.GetBrief()) // best effort
 	return explained, nil
 }
 
-// explain says in a sentence how a run is; unless that is to be brief, also with what tells it. Its error is about a log that could not be
-// read: without that the sentence says less.
+// explain summarizes a run in one sentence, with the evidence unless brief is set. If a log cannot be read, it returns
+// the error along with a less specific explanation.
 func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (response *weirv1.ExplainRunResponse, err error) {
 	facts := explain.Facts{Run: run, Guilty: -1, Now: time.Now()}
 	facts.Progress = c.progress.Reports(run.Id)
@@ -43,7 +43,7 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 		err = c.addLog(ctx, &facts, brief)
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
-		facts.Models = c.madeModels(run)
+		facts.Models = c.registeredModels(run)
 	}
 	if !brief {
 		c.addEarlier(ctx, &facts)
@@ -55,7 +55,8 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 	return response, err
 }
 
-// originOfFailure returns the run in which it went wrong first: this one, or one that its steps have started, and the steps on the way there.
+// originOfFailure returns the run that failed first, which is run or one of its descendants, and the steps that lead to
+// it.
 func (c *call) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *weirv1.Run, path []string) {
 	for {
 		child := explain.Child(run)
@@ -64,14 +65,15 @@ func (c *call) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *we
 		}
 		next, err := c.runs().Load(ctx, child.RunId)
 		if err != nil || next.Failure == nil {
-			return run, path // It was tried again meanwhile, or is gone.
+			return run, path // The child was retried or removed in the meantime.
 		}
 		path = append(path, run.Failure.Step)
 		run = next
 	}
 }
 
-// addLog adds the last lines of the process that tells why the run failed. Without their numbers it does not look at the whole log.
+// addLog adds the last log lines of the process that caused the failure. If brief is set it omits line numbers, which
+// would require indexing the whole log.
 func (c *call) addLog(ctx context.Context, facts *explain.Facts, brief bool) error {
 	task := explain.Speaker(facts.Failed)
 	if task == nil {
@@ -103,7 +105,7 @@ func addExcerpt(facts *explain.Facts, g failureExcerpt, number func(i int) uint6
 	facts.Guilty = g.Guilty
 }
 
-// addEarlier looks for the last run before this one that is like it and has succeeded.
+// addEarlier adds the last earlier successful run of the same workflow.
 func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	run := facts.Run
 	if run.Number <= 1 {
@@ -132,8 +134,8 @@ func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	}
 }
 
-// madeModels returns the versions that a run has registered.
-func (c *call) madeModels(run *weirv1.Run) (made []*weirv1.MadeModel) {
+// registeredModels returns the model versions that a run registered.
+func (c *call) registeredModels(run *weirv1.Run) (models []*weirv1.MadeModel) {
 	for _, step := range run.Steps {
 		var model struct {
 			Name    string
@@ -148,24 +150,24 @@ func (c *call) madeModels(run *weirv1.Run) (made []*weirv1.MadeModel) {
 		c.View(func(m *state.Machine) {
 			for _, version := range m.Models(model.Name) {
 				if version.Version == model.Version {
-					made = append(made, &weirv1.MadeModel{Model: model.Name, Version: model.Version, Aliases: version.Aliases, Deployments: version.Deployments})
+					models = append(models, &weirv1.MadeModel{Model: model.Name, Version: model.Version, Aliases: version.Aliases, Deployments: version.Deployments})
 				}
 			}
 		})
 	}
-	return made
+	return models
 }
 
-// maxCompared is how many runs may be compared at once.
+// maxCompared limits the runs in one comparison.
 const maxCompared = 1000
 
-// CompareRuns says in what runs differ, and what came of it.
+// CompareRuns compares the parameters and metrics of runs.
 func (h Handler) CompareRuns(ctx context.Context, request *weirv1.CompareRunsRequest) (*weirv1.CompareRunsResponse, error) {
 	if len(request.GetRuns()) == 0 {
 		return nil, status.Error(codes.InvalidArgument, "no runs specified; specify the runs to compare")
 	}
 	c := h.newCall(ctx)
-	runs, err := c.compared(ctx, request.GetRuns())
+	runs, err := c.runsToCompare(ctx, request.GetRuns())
 	if err != nil {
 		return nil, err
 	}
@@ -198,16 +200,16 @@ func (c *call) parentsOf(ctx context.Context, runs []*weirv1.Run) ([]*weirv1.Run
 	return slices.DeleteFunc(parents, func(run *weirv1.Run) bool { return run == nil }), err
 }
 
-// compared returns the runs that are meant: one that has started others by a loop, or whose program has nested others in it, stands for those if
-// it is alone or has nothing to compare by itself.
-func (c *call) compared(ctx context.Context, names []string) ([]*weirv1.Run, error) {
-	named, err := c.allRuns(ctx, names)
+// runsToCompare resolves the names in a comparison. A run with loop children or nested MLflow runs is replaced by those
+// if it is the only run named, or has no main metric of its own.
+func (c *call) runsToCompare(ctx context.Context, names []string) ([]*weirv1.Run, error) {
+	named, err := c.findRuns(ctx, names)
 	if err != nil {
 		return nil, err
 	}
 	var runs []*weirv1.Run
 	for _, run := range named {
-		children, err := c.nested(ctx, run)
+		children, err := c.nestedRuns(ctx, run)
 		if err != nil {
 			return nil, err
 		}
@@ -225,7 +227,7 @@ func (c *call) compared(ctx context.Context, names []string) ([]*weirv1.Run, err
 		if len(runs)+len(children) > maxCompared {
 			return nil, tooManyCompared(len(runs) + len(children))
 		}
-		started, err := c.allRuns(ctx, children)
+		started, err := c.findRuns(ctx, children)
 		if err != nil {
 			return nil, err
 		}
@@ -234,8 +236,8 @@ func (c *call) compared(ctx context.Context, names []string) ([]*weirv1.Run, err
 	return runs, nil
 }
 
-// nested returns the runs that a program has logged as parts of another one, in the order of their start.
-func (c *call) nested(ctx context.Context, run *weirv1.Run) ([]string, error) {
+// nestedRuns returns the ids of the MLflow runs nested in a run, oldest first.
+func (c *call) nestedRuns(ctx context.Context, run *weirv1.Run) ([]string, error) {
 	if run.GetLogged() == nil {
 		return nil, nil
 	}
@@ -264,8 +266,8 @@ func tooManyCompared(runs int) error {
 	return status.Errorf(codes.InvalidArgument, "at most %d runs can be compared, got %d or more; select fewer runs", maxCompared, runs)
 }
 
-// allRuns is FindAll for callers who need all of them.
-func (c *call) allRuns(ctx context.Context, names []string) ([]*weirv1.Run, error) {
+// findRuns is lookup.View.FindAll, but fails if any run is not found.
+func (c *call) findRuns(ctx context.Context, names []string) ([]*weirv1.Run, error) {
 	if len(names) > maxCompared {
 		return nil, tooManyCompared(len(names))
 	}

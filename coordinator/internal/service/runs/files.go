@@ -30,10 +30,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// sentAtOnce is how much of a file travels in one message.
-const sentAtOnce = 1 << 20
+// fileChunkBytes is the maximum file content in one message.
+const fileChunkBytes = 1 << 20
 
-// ReadFile sends what a step has handed on. People have no key to the blob store.
+// ReadFile streams a run's output file, a model or a request log, because clients have no credentials for the blob
+// store.
 func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
 	if request.GetModel() != "" {
@@ -46,9 +47,9 @@ func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control
 	if err != nil {
 		return err
 	}
-	defer content.Close() // was only read
+	defer content.Close() // read only
 	message := &weirv1.ReadFileResponse{Name: file.Name, Bytes: uint64(file.Bytes), Folder: file.Folder, Executable: file.Executable}
-	for buffer := make([]byte, sentAtOnce); ; {
+	for buffer := make([]byte, fileChunkBytes); ; {
 		if err := stream.Send(message); err != nil {
 			return err
 		}
@@ -63,7 +64,7 @@ func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control
 	}
 }
 
-// openOutput opens a file of a run, or else an output that is a value, as JSON.
+// openOutput opens an output file of a run, or else an output value as JSON.
 func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, io.ReadCloser, error) {
 	c := h.newCall(ctx)
 	file, notFound := h.findFile(ctx, request)
@@ -87,7 +88,7 @@ func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest
 }
 
 // valueOfOutput returns an output of the workflow or of a command, or one in the blob store; "" if there is none. Other
-// operators are left out: a user who fetches train.model expects the model, and not its description.
+// operators are left out: a user who fetches train.model expects the model, not its description.
 func valueOfOutput(run *weirv1.Run, name string) string {
 	for _, step := range run.GetSteps() {
 		output, ok := strings.CutPrefix(name, step.Name+".")
@@ -98,7 +99,7 @@ func valueOfOutput(run *weirv1.Run, name string) string {
 	return run.GetOutputs()[name]
 }
 
-// findFile finds what a step has handed on, or a program has logged.
+// findFile finds an output file of a step, or a logged artifact.
 func (h Handler) findFile(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, error) {
 	c := h.newCall(ctx)
 	if owner, name, logged := strings.Cut(request.GetArtifact(), "/"); logged {
@@ -124,8 +125,8 @@ func (h Handler) findFile(ctx context.Context, request *weirv1.ReadFileRequest) 
 	return file, err
 }
 
-// fileOf finds an output that is a file: of a step, such as clean.table, or of the workflow, such as table. Where a loop has made a list of
-// them, table[0] is the first one.
+// fileOf finds a file output of a step, such as clean.table, or of the workflow, such as table. Files in a list from a
+// loop are addressed as table[0].
 func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 	files := make(map[string]cas.File)
 	add := func(name, value string) {
@@ -158,12 +159,12 @@ func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 	return cas.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; available files: %s", run.GetNumber(), name, strings.Join(slices.Sorted(maps.Keys(files)), ", "))
 }
 
-// readModel sends the files of a model version as a folder.
-func (h Handler) readModel(written string, stream weirv1.Control_ReadFileServer) error {
+// readModel streams the files of a model version as a tar archive.
+func (h Handler) readModel(ref string, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
-	name, ok := workflow.ParseName(written)
+	name, ok := workflow.ParseName(ref)
 	if !ok {
-		return status.Errorf(codes.InvalidArgument, "invalid model version %q; use a form such as digits@3, digits@latest or digits@champion", written)
+		return status.Errorf(codes.InvalidArgument, "invalid model version %q; use a form such as digits@3, digits@latest or digits@champion", ref)
 	}
 	var use *weirv1.NameUse
 	var version *weirv1.ModelVersion
@@ -181,18 +182,18 @@ func (h Handler) readModel(written string, stream weirv1.Control_ReadFileServer)
 	if err = errors.Join(err, missing); err != nil {
 		return err
 	}
-	folder := fmt.Sprintf("%s-%d", version.GetModel(), version.GetVersion())
-	if err := stream.Send(&weirv1.ReadFileResponse{Name: folder, Folder: true}); err != nil {
+	dir := fmt.Sprintf("%s-%d", version.GetModel(), version.GetVersion())
+	if err := stream.Send(&weirv1.ReadFileResponse{Name: dir, Folder: true}); err != nil {
 		return err
 	}
-	archive := tar.NewWriter(sentContent{stream})
+	archive := tar.NewWriter(streamWriter{stream})
 	if err := writeModel(ctx, h.newCall(ctx).Blobs(), version, archive); err != nil {
 		return fmt.Errorf("read %s: %w", version.GetPrefix(), err)
 	}
 	return archive.Close()
 }
 
-// writeModel writes the files of a version: those in its folder, and those that the description of a model from elsewhere lists.
+// writeModel archives the directory of a version, and for an imported model the files that its description lists.
 func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
 	add := func(name string, size int64, content io.Reader) error {
 		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
@@ -234,12 +235,12 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 	return nil
 }
 
-// sentContent sends what is written to it, some of it at a time.
-type sentContent struct{ stream weirv1.Control_ReadFileServer }
+// streamWriter is an io.Writer that sends its input in messages of at most fileChunkBytes.
+type streamWriter struct{ stream weirv1.Control_ReadFileServer }
 
-func (s sentContent) Write(p []byte) (int, error) {
+func (s streamWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
-		n := min(len(rest), sentAtOnce)
+		n := min(len(rest), fileChunkBytes)
 		if err := s.stream.Send(&weirv1.ReadFileResponse{Content: rest[:n]}); err != nil {
 			return 0, err
 		}
@@ -248,14 +249,14 @@ func (s sentContent) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// maxKeptFileBytes is more than a table of kept requests has.
-const maxKeptFileBytes = 1 << 30
+// maxRequestLogBytes is an upper bound on the size of a request log file.
+const maxRequestLogBytes = 1 << 30
 
-// readRequests sends the tables of requests that a deployment has kept, as a folder. Those of one that was removed are still there.
+// readRequests streams the request log of a deployment as a tar archive. The log outlives the deployment.
 func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
-	folder := route.KeptRequests(deployment) + "/"
-	if err := blob.CheckPrefix(folder); err != nil {
+	dir := route.KeptRequests(deployment) + "/"
+	if err := blob.CheckPrefix(dir); err != nil {
 		return status.Errorf(codes.InvalidArgument, "invalid deployment name %q", deployment)
 	}
 	if c := h.newCall(ctx); c.Teams() != nil { // Another team may have had the name before.
@@ -266,12 +267,12 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 		}
 		since = wait.Later(since, d.CreatedAt.AsTime())
 	}
-	objects, err := h.newCall(ctx).Blobs().List(ctx, folder)
+	objects, err := h.newCall(ctx).Blobs().List(ctx, dir)
 	if err != nil {
 		return err
 	}
 	sent := false
-	archive := tar.NewWriter(sentContent{stream})
+	archive := tar.NewWriter(streamWriter{stream})
 	for _, found := range objects {
 		if found.Modified.Before(since) {
 			continue
@@ -282,7 +283,7 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 			}
 			sent = true
 		}
-		content, err := h.newCall(ctx).Blobs().Get(ctx, found.Key, maxKeptFileBytes)
+		content, err := h.newCall(ctx).Blobs().Get(ctx, found.Key, maxRequestLogBytes)
 		if err != nil {
 			return err
 		}
@@ -295,13 +296,13 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 		}
 	}
 	if !sent {
-		return status.Errorf(codes.NotFound, "no logged requests for %s in that period: %s", deployment, whyNoRequests(h.newCall(ctx), deployment))
+		return status.Errorf(codes.NotFound, "no logged requests for %s in that period: %s", deployment, noRequestsReason(h.newCall(ctx), deployment))
 	}
 	return archive.Close()
 }
 
-// whyNoRequests explains an empty request log.
-func whyNoRequests(c *call, deployment string) string {
+// noRequestsReason explains an empty request log.
+func noRequestsReason(c *call, deployment string) string {
 	var d *weirv1.Deployment
 	c.View(func(m *state.Machine) { d, _ = m.FindDeployment(deployment) }) // It may have been removed.
 	if d.GetSettings().GetLog() > 0 {

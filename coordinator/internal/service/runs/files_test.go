@@ -38,21 +38,21 @@ func TestFilesAreFoundByTheirOutputs(t *testing.T) {
 		}
 	}
 	if _, err := fileOf(run, "all[1]"); err == nil || !strings.Contains(err.Error(), "available files: all[0], all[2], best, clean.table") {
-		t.Errorf("what is not there: %v", err)
+		t.Errorf("missing file: %v", err)
 	}
 }
 
-// receiver takes what a stream sends.
-type receiver struct {
+// fakeStream records what a ReadFile handler sends.
+type fakeStream struct {
 	grpc.ServerStream
 	ctx     context.Context
 	name    string
 	content bytes.Buffer
 }
 
-func (r *receiver) Context() context.Context { return r.ctx }
+func (r *fakeStream) Context() context.Context { return r.ctx }
 
-func (r *receiver) Send(m *weirv1.ReadFileResponse) error {
+func (r *fakeStream) Send(m *weirv1.ReadFileResponse) error {
 	if m.GetFolder() {
 		r.name = m.GetName()
 	}
@@ -60,7 +60,7 @@ func (r *receiver) Send(m *weirv1.ReadFileResponse) error {
 	return nil
 }
 
-func TestKeptRequestsAreSentAndForgotten(t *testing.T) {
+func TestReadRequestLog(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestKeptRequestsAreSentAndForgotten(t *testing.T) {
 	ctx := auth.WithCall(t.Context(), auth.Call{Term: leader.New(t.Context(), leader.Config{}, deps)})
 	s := Handler{ServiceOf: func(context.Context) *Service { return new(Service) }}
 	read := func(deployment string, since time.Time) (names []string, err error) {
-		r := &receiver{ctx: ctx}
+		r := &fakeStream{ctx: ctx}
 		if err := s.readRequests(deployment, since, r); err != nil {
 			return nil, err
 		}
@@ -93,9 +93,9 @@ func TestKeptRequestsAreSentAndForgotten(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if _, err := read("flats", time.Now().Add(time.Hour)); status.Code(err) != codes.NotFound {
-		t.Errorf("requests of the future: %v", err)
+		t.Errorf("since a future time: %v", err)
 	}
 	if _, err := read("../models", time.Time{}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("another folder: %v", err)
+		t.Errorf("path traversal: %v", err)
 	}
 }

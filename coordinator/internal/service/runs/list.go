@@ -23,18 +23,18 @@ const (
 	maxListLimit     = 10000
 )
 
-// ListRuns answers with summaries, a page at a time. Clients of the first release ask for runs, and get the newest ones whole.
+// ListRuns returns a page of run summaries. Clients of the first release get the newest runs in full instead.
 func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) (*weirv1.ListRunsResponse, error) {
 	c := h.newCall(ctx)
-	query, err := readQuery(request)
+	query, err := parseQuery(request)
 	var columns []filter.Field
 	if err == nil {
-		columns, err = readColumns(request.GetColumns())
+		columns, err = parseColumns(request.GetColumns())
 	}
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	behind, err := c.runs().SyncIndex(ctx)
+	warning, err := c.runs().SyncIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,17 +42,17 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 	if err != nil {
 		return nil, err
 	}
-	response := &weirv1.ListRunsResponse{Total: uint64(page.Total), Hint: behind}
+	response := &weirv1.ListRunsResponse{Total: uint64(page.Total), Hint: warning}
 	if len(page.Unknown) > 0 {
 		response.Hint = "no run has " + listFields(page.Unknown)
 	}
 	if !request.GetSummaries() {
 		response.Runs, err = c.runs().Expand(ctx, page.Runs)
-		whole := lookup.CountFitting(response.Runs)
-		for _, run := range response.Runs[whole:] {
+		numFull := lookup.CountFitting(response.Runs)
+		for _, run := range response.Runs[numFull:] {
 			shorten(run)
 		}
-		response.Runs = response.Runs[:whole+lookup.CountFitting(response.Runs[whole:])]
+		response.Runs = response.Runs[:numFull+lookup.CountFitting(response.Runs[numFull:])]
 		return response, err
 	}
 	if request.GetWhole() {
@@ -81,8 +81,8 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 	return response, nil
 }
 
-// readColumns reads the fields that summaries shall have.
-func readColumns(names []string) ([]filter.Field, error) {
+// parseColumns parses the fields that summaries must include.
+func parseColumns(names []string) ([]filter.Field, error) {
 	fields := make([]filter.Field, len(names))
 	for i, name := range names {
 		var err error
@@ -101,8 +101,8 @@ func listFields(fields []filter.Field) string {
 	return strings.Join(names, ", ")
 }
 
-// readQuery returns what a request asks for.
-func readQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
+// parseQuery converts a request to an index query.
+func parseQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
 	query = runs.Query{
 		Limit: int(min(request.GetLimit(), maxListLimit)), Bytes: lookup.PageBytes, Children: request.GetChildren(),
 		Skip: int(request.GetSkip()), After: request.GetAfter(), Newest: request.GetNewest(),
@@ -129,7 +129,7 @@ func readQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
 	return query, nil
 }
 
-// shorten leaves of a run what a list shows.
+// shorten clears the fields of a run that lists do not show.
 func shorten(run *weirv1.Run) {
 	run.Files, run.Failure, run.Inputs = nil, nil, nil
 	for _, step := range run.Steps {
@@ -137,55 +137,56 @@ func shorten(run *weirv1.Run) {
 	}
 }
 
-// WatchChanges tells what is new in the state, and in what this leader knows beside it.
+// WatchChanges streams the change feed, filtered for the caller's teams.
 func (h Handler) WatchChanges(_ *weirv1.WatchChangesRequest, stream weirv1.Control_WatchChangesServer) error {
 	ctx := stream.Context()
 	c := h.newCall(ctx)
-	seen, leave := c.feed.Subscribe()
-	defer leave()
+	seen, unsubscribe := c.feed.Subscribe()
+	defer unsubscribe()
 	if err := stream.Send(&weirv1.WatchChangesResponse{All: true, Leader: c.Config().ID}); err != nil {
 		return err
 	}
 	for {
-		news, count, told := c.feed.Since(seen)
-		for _, bulletin := range news {
-			if err := stream.Send(c.visibleChanges(bulletin)); err != nil {
+		updates, count, published := c.feed.Since(seen)
+		for _, update := range updates {
+			if err := stream.Send(c.visibleChanges(update)); err != nil {
 				return err
 			}
 		}
-		if seen = count; len(news) > 0 {
+		if seen = count; len(updates) > 0 {
 			continue
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-told:
+		case <-published:
 		}
 	}
 }
 
-// visibleChanges returns what a bulletin tells of the teams of a caller. What is gone has no name there, since nobody knows any more whose it was.
-func (c *call) visibleChanges(whole *weirv1.WatchChangesResponse) *weirv1.WatchChangesResponse {
+// visibleChanges filters an update for the caller's teams. A deleted resource gets an empty name, because its team is
+// no longer known.
+func (c *call) visibleChanges(update *weirv1.WatchChangesResponse) *weirv1.WatchChangesResponse {
 	if c.Teams() == nil {
-		return whole
+		return update
 	}
-	own := proto.CloneOf(whole)
-	own.Runs = slices.DeleteFunc(own.Runs, func(run *weirv1.RunSummary) bool { return !c.Teams().Has(run.Team) })
+	visible := proto.CloneOf(update)
+	visible.Runs = slices.DeleteFunc(visible.Runs, func(run *weirv1.RunSummary) bool { return !c.Teams().Has(run.Team) })
 	c.ViewAll(func(all *state.Machine) {
-		mine := c.Scope(all)
-		own.Progressed = slices.DeleteFunc(own.Progressed, func(run *weirv1.RunProgress) bool { return mine.RunNumber(run.Id) == 0 })
+		scoped := c.Scope(all)
+		visible.Progressed = slices.DeleteFunc(visible.Progressed, func(run *weirv1.RunProgress) bool { return scoped.RunNumber(run.Id) == 0 })
 		names := func(kind string, list []string) (seen []string) {
 			for _, name := range list {
 				switch owner := all.Owner(state.Thing{Kind: kind, Name: name}, nil).Team; {
 				case owner == "":
 					seen = append(seen, "")
-				case mine.Sees(kind, name):
+				case scoped.Sees(kind, name):
 					seen = append(seen, name)
 				}
 			}
 			return slices.Compact(seen)
 		}
-		own.Deployments, own.Models = names(state.KindDeployment, own.Deployments), names(state.KindModel, own.Models)
+		visible.Deployments, visible.Models = names(state.KindDeployment, visible.Deployments), names(state.KindModel, visible.Models)
 	})
-	return own
+	return visible
 }

@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	// usualLines and mostLines are how many lines an answer has by default and at most.
-	usualLines, mostLines = 200, 2000
-	// mostHits is how many positions of a search are told.
-	mostHits = 10_000
-	// LogIndexBytes is about how much memory the indices of logs take.
+	// defaultLines and maxLines are the default and maximum number of lines in a response.
+	defaultLines, maxLines = 200, 2000
+	// maxHits limits the match positions in a search response.
+	maxHits = 10_000
+	// LogIndexBytes is the approximate memory budget of the log indexes.
 	LogIndexBytes = 64 << 20
 )
 
-// ReadLogLines reads a part of a run's log.
+// ReadLogLines reads a range of lines from a run's log.
 func (h Handler) ReadLogLines(ctx context.Context, request *weirv1.ReadLogLinesRequest) (*weirv1.ReadLogLinesResponse, error) {
 	c := h.newCall(ctx)
 	response := new(weirv1.ReadLogLinesResponse)
 	return response, c.withLog(ctx, request, func(l *runLog) error {
-		limit := uint64(min(max(request.GetLimit(), 0), mostLines))
+		limit := uint64(min(max(request.GetLimit(), 0), maxLines))
 		if limit == 0 {
-			limit = usualLines
+			limit = defaultLines
 		}
 		from := request.GetFrom()
 		switch {
@@ -50,7 +50,7 @@ func (h Handler) ReadLogLines(ctx context.Context, request *weirv1.ReadLogLinesR
 		if err != nil {
 			return err
 		}
-		*response = weirv1.ReadLogLinesResponse{From: from, Total: l.Total, Settled: l.Settled, Over: l.over, FirstError: l.firstError(ctx)}
+		*response = weirv1.ReadLogLinesResponse{From: from, Total: l.Total, Settled: l.Settled, Over: l.complete, FirstError: l.firstError(ctx)}
 		for _, line := range lines {
 			response.Lines = append(response.Lines, l.message(line))
 		}
@@ -61,19 +61,19 @@ func (h Handler) ReadLogLines(ctx context.Context, request *weirv1.ReadLogLinesR
 	})
 }
 
-// SearchLog looks for a text in the lines that ReadLogLines has.
+// SearchLog searches the lines that ReadLogLines returns for a string.
 func (h Handler) SearchLog(ctx context.Context, request *weirv1.SearchLogRequest) (response *weirv1.SearchLogResponse, err error) {
 	if request.GetText() == "" {
 		return nil, status.Error(codes.InvalidArgument, "'text' must not be empty; specify the string to search for")
 	}
 	response = new(weirv1.SearchLogResponse)
 	return response, h.newCall(ctx).withLog(ctx, request, func(l *runLog) (err error) {
-		response.Total, response.Positions, err = l.Search(ctx, request.Text, mostHits)
+		response.Total, response.Positions, err = l.Search(ctx, request.Text, maxHits)
 		if err != nil {
 			return err
 		}
-		response.Lines = nil // those of a look before
-		lines, err := l.ReadAt(ctx, response.Positions[:min(len(response.Positions), int(request.Lines), mostLines)])
+		response.Lines = nil // withLog may call this function twice.
+		lines, err := l.ReadAt(ctx, response.Positions[:min(len(response.Positions), int(request.Lines), maxLines)])
 		for _, line := range lines {
 			response.Lines = append(response.Lines, l.message(line))
 		}
@@ -81,7 +81,7 @@ func (h Handler) SearchLog(ctx context.Context, request *weirv1.SearchLogRequest
 	})
 }
 
-// logPart says which lines of the log of a run are meant.
+// logPart selects part of a run's log.
 type logPart interface {
 	GetRun() string
 	GetStep() string
@@ -89,38 +89,39 @@ type logPart interface {
 	GetTaskId() string
 }
 
-// runLog is a part of the log of a run.
+// runLog is the selected part of a run's log.
 type runLog struct {
 	*runlog.Selection
-	call    *call
-	run     *weirv1.Run
-	numbers map[string]uint64 // of the runs that its steps have started, by id
-	over    bool
+	call     *call
+	run      *weirv1.Run
+	numbers  map[string]uint64 // run numbers of the descendant runs, by id
+	complete bool
 }
 
-// withLog calls use with the lines that are meant. If some were deleted since somebody looked, it does so again without them.
+// withLog calls use with the selected lines. If a chunk was deleted after it was indexed, it reindexes and calls use
+// once more.
 func (c *call) withLog(ctx context.Context, part logPart, use func(*runLog) error) error {
 	run, err := c.runs().Find(ctx, part.GetRun())
 	if err != nil {
 		return err
 	}
-	if err := hasPart(run, part); err != nil {
+	if err := checkPart(run, part); err != nil {
 		return err
 	}
-	for again := false; ; again = true {
+	for retried := false; ; retried = true {
 		l, err := c.openLog(ctx, run, part)
 		if err == nil {
 			err = use(l)
 		}
-		if !errors.Is(err, blob.ErrNotFound) || again {
+		if !errors.Is(err, blob.ErrNotFound) || retried {
 			return err
 		}
 		c.logs.Forget(run.Id)
 	}
 }
 
-// hasPart says what is wrong with a request for a part that a run does not have.
-func hasPart(run *weirv1.Run, part logPart) error {
+// checkPart returns an error if the selection does not exist in the run.
+func checkPart(run *weirv1.Run, part logPart) error {
 	if step := part.GetStep(); step != "" && !slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.Name == step }) {
 		return status.Errorf(codes.NotFound, "run %d has no step %q", run.Number, step)
 	}
@@ -131,41 +132,41 @@ func hasPart(run *weirv1.Run, part logPart) error {
 }
 
 func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*runLog, error) {
-	// Whether the run is over is asked before the look, so that the last look misses nothing.
+	// Check for completion before listing, so that the final listing misses nothing.
 	var ended time.Time
 	if c.logsComplete(run.Id) {
 		ended = run.EndedAt.AsTime()
 	}
-	numbers := c.startedBy(ctx, run.Id, "")
+	numbers := c.descendantRuns(ctx, run.Id, "")
 	from := runlog.Source{Run: run.Id, Prefixes: []string{"logs/" + run.Id + "/"}, Ended: ended}
-	for _, id := range slices.Sorted(maps.Keys(numbers)) { // Lines of one moment have the same order again.
+	for _, id := range slices.Sorted(maps.Keys(numbers)) { // Sorting keeps the order of lines with equal timestamps stable.
 		from.Prefixes = append(from.Prefixes, "logs/"+id+"/")
 	}
 	view, err := c.logs.Look(ctx, from)
 	if err != nil {
 		return nil, err
 	}
-	l := &runLog{call: c, run: run, numbers: numbers, over: !ended.IsZero()}
+	l := &runLog{call: c, run: run, numbers: numbers, complete: !ended.IsZero()}
 	l.Selection = view.Select(c.taskFilter(ctx, run, part))
 	return l, nil
 }
 
-// logsComplete reports whether a run has ended and none of its processes is left to write anything.
-func (c *call) logsComplete(runID string) (silent bool) {
+// logsComplete reports whether a run has finished and all its processes have exited.
+func (c *call) logsComplete(runID string) (complete bool) {
 	c.View(func(m *state.Machine) {
 		run, err := m.FindRun(runID)
-		silent = err != nil || workflow.RunEnded(run.State) && !m.Busy(runID)
+		complete = err != nil || workflow.RunEnded(run.State) && !m.Busy(runID)
 	})
-	return silent
+	return complete
 }
 
-// taskFilter returns what tells the tasks of a part from others; nil for the whole log.
+// taskFilter returns a predicate for the tasks in the selection, or nil for the whole log.
 func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) func(taskID string) bool {
 	switch {
 	case part.GetTaskId() != "":
 		return func(taskID string) bool { return taskID == part.GetTaskId() }
 	case part.GetStep() != "":
-		below := c.startedBy(ctx, run.Id, part.GetStep())
+		below := c.descendantRuns(ctx, run.Id, part.GetStep())
 		return func(taskID string) bool {
 			id, err := state.ParseTaskID(taskID)
 			if err != nil {
@@ -178,10 +179,10 @@ func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) fu
 	return nil
 }
 
-// message returns a line as others get it.
+// message converts a line to its API form.
 func (l *runLog) message(line runlog.Placed) *weirv1.NumberedLine {
 	message := numbered(line.Line)
-	message.Number, message.TaskId, message.Run, message.Process = line.Number, line.TaskID, l.startedRun(line.TaskID), uint32(line.Process)
+	message.Number, message.TaskId, message.Run, message.Process = line.Number, line.TaskID, l.childRunNumber(line.TaskID), uint32(line.Process)
 	return message
 }
 
@@ -189,8 +190,8 @@ func numbered(line runlog.Line) *weirv1.NumberedLine {
 	return &weirv1.NumberedLine{Time: timestamppb.New(line.Time), Stream: line.Stream, Text: line.Text}
 }
 
-// startedRun returns the number of the run of a task if a step of this one has started it.
-func (l *runLog) startedRun(taskID string) uint64 {
+// childRunNumber returns the number of a task's run if that is a descendant, and 0 otherwise.
+func (l *runLog) childRunNumber(taskID string) uint64 {
 	id, _, _ := strings.Cut(taskID, "/")
 	return l.numbers[id]
 }
@@ -198,8 +199,8 @@ func (l *runLog) startedRun(taskID string) uint64 {
 func (l *runLog) processes() []*weirv1.LogProcess {
 	var list []*weirv1.LogProcess
 	for _, p := range l.Processes() {
-		process := &weirv1.LogProcess{TaskId: p.TaskID, Name: p.TaskID, Run: l.startedRun(p.TaskID), Lines: p.Lines}
-		if id, err := state.ParseTaskID(p.TaskID); err == nil { // else it is somebody else's file
+		process := &weirv1.LogProcess{TaskId: p.TaskID, Name: p.TaskID, Run: l.childRunNumber(p.TaskID), Lines: p.Lines}
+		if id, err := state.ParseTaskID(p.TaskID); err == nil { // Other files keep their raw name.
 			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, explain.Process(id.Role, id.Index)
 			if id.Incarnation > 1 {
 				process.Name += fmt.Sprintf(" #%d", id.Incarnation)
@@ -210,7 +211,8 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 	return list
 }
 
-// firstError returns the position of the line that tells why the run failed, or else of the first that looks like an error.
+// firstError returns the position of the line that explains the run's failure, or else of the first that looks like an
+// error.
 func (l *runLog) firstError(ctx context.Context) uint64 {
 	if l.run.State == weirv1.RunState_RUN_STATE_FAILED {
 		failed, _ := l.call.originOfFailure(ctx, l.run)
@@ -223,23 +225,23 @@ func (l *runLog) firstError(ctx context.Context) uint64 {
 	return l.FirstAlarm()
 }
 
-// failureExcerpt is what the last lines of a failed process tell.
+// failureExcerpt is the relevant part of the last lines of a failed process.
 type failureExcerpt struct {
 	explain.Excerpt
 	task  string
 	lines []runlog.Line
-	first uint64 // the first of them among those of the process
+	first uint64 // index of lines[0] in the log of the process
 }
 
 const (
-	// excerptLines is how many of the last lines of a process may tell why it failed: what it had printed before can reach its log behind its
-	// last words, as much as a pipe holds.
+	// excerptLines is how many final lines are searched for the cause. Up to a pipe buffer of earlier output can reach
+	// the log after the error message.
 	excerptLines = 4000
-	// explainedLines is how many of them people see.
+	// explainedLines is how many of them are shown.
 	explainedLines = 12
 )
 
-// failureExcerpt looks into the log of the process that made a run fail.
+// failureExcerpt reads the excerpt of the process that caused a run to fail.
 func (l *runLog) failureExcerpt(ctx context.Context, failed *weirv1.Run) (failureExcerpt, error) {
 	task := explain.Speaker(failed)
 	lines, first, err := l.Last(ctx, task.GetId(), excerptLines)

@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// maxLinesPerMessage keeps a message below the limit of the connection.
+	// maxLinesPerMessage keeps a message below the gRPC size limit.
 	maxLinesPerMessage = 100
-	// Two looks for new lines are a pause apart, which doubles from the first to the last while there are none.
-	firstFollowPause = 250 * time.Millisecond
-	lastFollowPause  = 2 * time.Second
+	// The polling interval backs off from minPollInterval to maxPollInterval while there are no new lines.
+	minPollInterval = 250 * time.Millisecond
+	maxPollInterval = 2 * time.Second
 )
 
-// ReadLogs merges what tasks wrote by time. The logs lie in the blob store, below "logs/<task id>/".
+// ReadLogs streams the logs of tasks, merged by time. They are stored below "logs/<task id>/" in the blob store.
 func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control_ReadLogsServer) error {
 	ctx := stream.Context()
 	c := h.newCall(ctx)
@@ -39,15 +39,15 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 	}
 	logs := newLogMerge(c.Blobs(), prefix)
 	if runID == "" && c.Teams() != nil {
-		logs.shows = c.isOfOwnDeployment
+		logs.include = c.isVisibleServingLine
 	}
-	var numbers map[string]uint64 // of the runs that its steps have started, by id
-	pause := firstFollowPause
+	var numbers map[string]uint64 // run numbers of the descendant runs, by id
+	pause := minPollInterval
 	for first := true; ; first = false {
-		// Whether the run is over is asked before the look, so that the last look misses nothing.
-		over, busy, changed := c.logState(runID)
+		// Check for completion before listing, so that the final listing misses nothing.
+		complete, busy, changed := c.logState(runID)
 		if request.GetTaskId() == "" {
-			numbers = c.startedBy(ctx, runID, request.GetStep())
+			numbers = c.descendantRuns(ctx, runID, request.GetStep())
 			logs.prefixes = logs.prefixes[:1]
 			for id := range numbers {
 				logs.prefixes = append(logs.prefixes, "logs/"+id+"/")
@@ -61,24 +61,24 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 				return err
 			}
 		}
-		news, err := sendLines(ctx, logs, numbers, stream)
+		sent, err := sendLines(ctx, logs, numbers, stream)
 		if err != nil {
 			return err
 		}
-		if over || !request.GetFollow() {
+		if complete || !request.GetFollow() {
 			return nil
 		}
-		if news {
-			pause = firstFollowPause
+		if sent {
+			pause = minPollInterval
 		}
 		next := time.Now().Add(pause)
 		if !busy {
-			next = time.Time{} // nobody writes before the run changes
+			next = time.Time{} // Nothing can be written until the run changes.
 		}
 		if wait.Until(ctx, changed, next) {
-			pause = min(2*pause, lastFollowPause)
+			pause = min(2*pause, maxPollInterval)
 		} else {
-			pause = firstFollowPause
+			pause = minPollInterval
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -86,8 +86,8 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 	}
 }
 
-// locateLogs returns the folder that a request means, and the run that writes there: none for replicas of a deployment,
-// which have no end.
+// locateLogs returns the key prefix of the requested logs and their run. runID is empty for a serving process, whose
+// log never completes.
 func (c *call) locateLogs(ctx context.Context, request *weirv1.ReadLogsRequest) (runID, prefix string, err error) {
 	taskID := request.GetTaskId()
 	if taskID != "" {
@@ -118,18 +118,19 @@ func (c *call) locateLogs(ctx context.Context, request *weirv1.ReadLogsRequest) 
 	return run.Id, prefix, nil
 }
 
-// aDeployment is how a serving process names the deployment that a line is about, as text and as JSON.
-var aDeployment = regexp.MustCompile(`\bdeployment(?:=|":")([^\s"]+)`)
+// deploymentAttr matches the deployment attribute in a serving process's log line, in text or JSON format.
+var deploymentAttr = regexp.MustCompile(`\bdeployment(?:=|":")([^\s"]+)`)
 
-// isOfOwnDeployment reports whether a line of a serving process is about something that the caller's teams have: teams share such processes.
-func (c *call) isOfOwnDeployment(line *weirv1.LogLine) bool {
+// isVisibleServingLine reports whether a line of a serving process concerns a deployment of the caller's teams. Teams
+// share these processes.
+func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 	id, err := state.ParseTaskID(line.TaskId)
 	if err != nil {
 		return false
 	}
 	name := id.Deployment()
 	if name == "" {
-		if named := aDeployment.FindStringSubmatch(line.Text); named != nil {
+		if named := deploymentAttr.FindStringSubmatch(line.Text); named != nil {
 			name = named[1]
 		}
 	}
@@ -138,16 +139,15 @@ func (c *call) isOfOwnDeployment(line *weirv1.LogLine) bool {
 	return own
 }
 
-// startedBy returns the runs that a step of a run has started, or all of its steps, with their numbers by id, and those that these have
-// started.
-func (c *call) startedBy(ctx context.Context, runID, step string) map[string]uint64 {
+// descendantRuns returns the run numbers, by id, of all descendants of a step, or of all steps if step is empty.
+func (c *call) descendantRuns(ctx context.Context, runID, step string) map[string]uint64 {
 	numbers := make(map[string]uint64)
 	if runID == "" {
 		return numbers
 	}
 	run, err := c.runs().Find(ctx, runID)
 	if err != nil {
-		return numbers // whoever waits for it hears of that elsewhere
+		return numbers // The caller's own lookup reports the error.
 	}
 	var add func(run *weirv1.Run, step string)
 	add = func(run *weirv1.Run, step string) {
@@ -163,9 +163,9 @@ func (c *call) startedBy(ctx context.Context, runID, step string) map[string]uin
 				}
 				inner, err := c.runs().Load(ctx, child.RunId)
 				if err != nil {
-					continue // It is gone, and its log with it.
+					continue // It was removed with its log.
 				}
-				// The runs of a step have one workflow. If the first one starts none, the others need no look.
+				// The children of a step share one workflow, so if the first has no children, neither do the others.
 				deeper = slices.ContainsFunc(inner.Steps, func(s *weirv1.Step) bool { return s.Children != nil })
 				add(inner, "")
 			}
@@ -175,32 +175,32 @@ func (c *call) startedBy(ctx context.Context, runID, step string) map[string]uin
 	return numbers
 }
 
-// logState reports whether a run has ended and none of its processes is left to write anything, and whether it has processes
-// now. The channel is closed when that has to be asked again. Replicas, which belong to no run, write for ever.
-func (c *call) logState(runID string) (over, busy bool, changed <-chan struct{}) {
+// logState reports whether a run's log is complete, and whether it has processes that may be writing. The channel is
+// closed when that may have changed. The log of a serving process (empty runID) is never complete.
+func (c *call) logState(runID string) (complete, busy bool, changed <-chan struct{}) {
 	if runID == "" {
 		return false, true, nil
 	}
 	changed = c.Watch(fsm.RunTopic(runID), func(m *state.Machine) {
 		if busy = m.Busy(runID); !busy {
 			run, err := m.FindRun(runID)
-			over = err != nil || workflow.RunEnded(run.State)
-			busy = !over && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })
+			complete = err != nil || workflow.RunEnded(run.State)
+			busy = !complete && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })
 		}
 	})
-	return over, busy, changed
+	return complete, busy, changed
 }
 
-// sendLines sends all lines that are there, and reports whether there were any.
-func sendLines(ctx context.Context, logs *logMerge, numbers map[string]uint64, stream weirv1.Control_ReadLogsServer) (any bool, err error) {
+// sendLines sends all available lines, and reports whether there were any.
+func sendLines(ctx context.Context, logs *logMerge, numbers map[string]uint64, stream weirv1.Control_ReadLogsServer) (sent bool, err error) {
 	var lines []*weirv1.LogLine
 	for {
 		line, err := logs.next(ctx)
 		if err != nil {
-			return any, fmt.Errorf("read logs: %w", err)
+			return sent, fmt.Errorf("read logs: %w", err)
 		}
 		if line != nil {
-			any = true
+			sent = true
 			if id, _, _ := strings.Cut(line.TaskId, "/"); numbers[id] > 0 {
 				line.Run = numbers[id]
 			}
@@ -208,32 +208,32 @@ func sendLines(ctx context.Context, logs *logMerge, numbers map[string]uint64, s
 		}
 		if len(lines) == maxLinesPerMessage || line == nil && len(lines) > 0 {
 			if err := stream.Send(&weirv1.ReadLogsResponse{Lines: slices.Clone(lines)}); err != nil {
-				return any, err
+				return sent, err
 			}
 			lines = lines[:0]
 		}
 		if line == nil {
-			return any, nil
+			return sent, nil
 		}
 	}
 }
 
-// maxLogChunkBytes bounds a chunk that is read; agents write smaller ones.
+// maxLogChunkBytes limits the size of a chunk. Agents write smaller ones.
 const maxLogChunkBytes = 8 << 20
 
-// logMerge reads the logs of several tasks as one, by time. It holds one chunk of each task in memory.
+// logMerge merges the logs of several tasks by time. It holds one chunk of each task in memory.
 type logMerge struct {
 	store blob.Store
-	// prefixes are the folders to look in. There can be more from one look to the next.
+	// prefixes are the key prefixes to list. More may be added between calls of refresh.
 	prefixes []string
-	known    map[string]bool // keys of all chunks that were found
-	tasks    []*taskLog      // in the order in which they were found, which decides between equal times
+	known    map[string]bool // keys of all chunks listed so far
+	tasks    []*taskLog      // in discovery order, which breaks timestamp ties
 	byID     map[string]*taskLog
-	// shows chooses lines; nil for all.
-	shows func(*weirv1.LogLine) bool
+	// include filters lines; nil includes all.
+	include func(*weirv1.LogLine) bool
 }
 
-// taskLog is what is left to read of one task.
+// taskLog is the unread part of one task's log.
 type taskLog struct {
 	id     string
 	chunks []string // keys, oldest first
@@ -244,7 +244,7 @@ func newLogMerge(store blob.Store, prefixes ...string) *logMerge {
 	return &logMerge{store: store, prefixes: prefixes, known: make(map[string]bool), byID: make(map[string]*taskLog)}
 }
 
-// refresh looks for new chunks.
+// refresh lists new chunks.
 func (l *logMerge) refresh(ctx context.Context) error {
 	var objects []blob.Object
 	for _, prefix := range l.prefixes {
@@ -271,7 +271,7 @@ func (l *logMerge) refresh(ctx context.Context) error {
 	return nil
 }
 
-// next returns the oldest line that was not read yet, nil if there is none.
+// next returns the oldest unread line, or nil if there is none.
 func (l *logMerge) next(ctx context.Context) (*weirv1.LogLine, error) {
 	var oldest *taskLog
 	for _, task := range l.tasks {
@@ -294,7 +294,7 @@ func (l *logMerge) next(ctx context.Context) (*weirv1.LogLine, error) {
 	return line, nil
 }
 
-// skipTo leaves only the last n lines to read.
+// skipTo discards all but the last n lines.
 func (l *logMerge) skipTo(ctx context.Context, n int) error {
 	total := 0
 	for _, task := range l.tasks {
@@ -325,8 +325,8 @@ func (l *logMerge) read(ctx context.Context, taskID, key string) ([]*weirv1.LogL
 		return nil, err
 	}
 	lines := decodeLog(taskID, content)
-	if l.shows != nil {
-		lines = slices.DeleteFunc(lines, func(line *weirv1.LogLine) bool { return !l.shows(line) })
+	if l.include != nil {
+		lines = slices.DeleteFunc(lines, func(line *weirv1.LogLine) bool { return !l.include(line) })
 	}
 	return lines, nil
 }

@@ -80,7 +80,8 @@ func TestLogsAreMergedByTime(t *testing.T) {
 	}
 }
 
-// FuzzLog reads anything as a chunk of a log. No line is lost, all can be sent, and what was read is read again.
+// FuzzLog decodes arbitrary bytes as a log chunk. No line may be lost, and each must be valid protobuf and survive a
+// round trip.
 func FuzzLog(f *testing.F) {
 	f.Add([]byte(`{"t": "2026-01-01T00:00:01Z", "s": "stdout", "m": "a"}` + "\n" + `{"t": "2026-01-01`))
 	f.Add([]byte("{\"t\": \"0000-01-01T00:00:00Z\", \"m\": \"\xff\"}\n\xff\n\n"))
@@ -103,7 +104,7 @@ func FuzzLog(f *testing.F) {
 		}
 		for i, line := range decodeLog("r/a/1/worker/0/1", again) {
 			if !proto.Equal(line, lines[i]) {
-				t.Errorf("%v came back as %v", lines[i], line)
+				t.Errorf("%v round-tripped as %v", lines[i], line)
 			}
 		}
 	})

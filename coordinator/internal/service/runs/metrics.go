@@ -26,18 +26,18 @@ import (
 )
 
 const (
-	// maxCurveRuns may be drawn at once, and readAtOnce of them are read at the same time.
-	maxCurveRuns = 200
-	readAtOnce   = 8
-	// curveWidth is that of curves whose width was not said, in pixels.
+	// maxCurveRuns limits the runs in one plot, and maxConcurrentReads how many are read concurrently.
+	maxCurveRuns       = 200
+	maxConcurrentReads = 8
+	// curveWidth is the default plot width in pixels.
 	curveWidth = 800
-	// maxCurveParts bounds those of all curves of an answer, which is then well below what a connection takes.
+	// maxCurveParts limits the buckets of all curves in a response, to stay well below the message size limit.
 	maxCurveParts = 100_000
-	// maxCurveMarks bounds those of a run.
+	// maxCurveMarks limits the event markers of a run.
 	maxCurveMarks = 200
 )
 
-// ListCurves sends how steps of several runs go, as it is drawn.
+// ListCurves returns the metric curves of several runs, downsampled for plotting.
 func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesRequest) (*weirv1.ListCurvesResponse, error) {
 	if n := len(request.GetRuns()); n == 0 || n > maxCurveRuns {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid number of runs: expected 1 to %d, got %d", maxCurveRuns, n)
@@ -50,19 +50,19 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 	if err != nil {
 		return nil, err
 	}
-	drawings := make([]*drawing, len(runs))
+	plots := make([]*runPlot, len(runs))
 	response := new(weirv1.ListCurvesResponse)
 	for i, run := range runs {
-		drawings[i] = &drawing{call: c, run: run, response: new(weirv1.RunCurves)}
-		if response.Runs = append(response.Runs, drawings[i].response); errs[i] != nil {
-			drawings[i].response.Problem = status.Convert(c.statusOf(ctx, errs[i])).Message()
+		plots[i] = &runPlot{call: c, run: run, response: new(weirv1.RunCurves)}
+		if response.Runs = append(response.Runs, plots[i].response); errs[i] != nil {
+			plots[i].response.Problem = status.Convert(c.statusOf(ctx, errs[i])).Message()
 		}
 	}
-	if err := drawAll(ctx, drawings, func(ctx context.Context, d *drawing) error { return d.open(ctx, request) }); err != nil {
+	if err := forEachPlot(ctx, plots, func(ctx context.Context, d *runPlot) error { return d.open(ctx, request) }); err != nil {
 		return nil, err
 	}
 	longest, curves := uint64(0), 0
-	for _, d := range drawings {
+	for _, d := range plots {
 		longest = max(longest, d.response.Last)
 		curves += len(d.metrics)
 	}
@@ -75,14 +75,14 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 	if frame.To == 0 {
 		frame.To = longest
 	}
-	return response, drawAll(ctx, drawings, func(ctx context.Context, d *drawing) error { return d.draw(ctx, frame) })
+	return response, forEachPlot(ctx, plots, func(ctx context.Context, d *runPlot) error { return d.draw(ctx, frame) })
 }
 
-// drawAll does something for each run of which there are curves, some at a time.
-func drawAll(ctx context.Context, drawings []*drawing, do func(ctx context.Context, d *drawing) error) error {
+// forEachPlot calls do concurrently for each run that has curves.
+func forEachPlot(ctx context.Context, plots []*runPlot, do func(ctx context.Context, d *runPlot) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(readAtOnce)
-	for _, d := range drawings {
+	group.SetLimit(maxConcurrentReads)
+	for _, d := range plots {
 		if d.response.Problem == "" {
 			group.Go(func() error { return do(ctx, d) })
 		}
@@ -90,8 +90,8 @@ func drawAll(ctx context.Context, drawings []*drawing, do func(ctx context.Conte
 	return group.Wait()
 }
 
-// drawing is what is done for one run of an answer.
-type drawing struct {
+// runPlot builds the curves of one run in a response.
+type runPlot struct {
 	*call
 	run      *weirv1.Run
 	source   lookup.MetricSource
@@ -99,40 +99,40 @@ type drawing struct {
 	response *weirv1.RunCurves
 }
 
-// open finds the step that is drawn, and its metrics.
-func (d *drawing) open(ctx context.Context, request *weirv1.ListCurvesRequest) error {
-	a := d.response
-	// The state was read first: what is told before a run ends is read after it.
-	a.RunId, a.Number, a.Over = d.run.GetId(), d.run.GetNumber(), workflow.RunEnded(d.run.GetState())
-	tellers, err := d.runs().MetricSources(ctx, d.run)
+// open selects the step to plot and its metrics.
+func (d *runPlot) open(ctx context.Context, request *weirv1.ListCurvesRequest) error {
+	curves := d.response
+	// The run was read before its metrics, so if it had finished, they are complete.
+	curves.RunId, curves.Number, curves.Over = d.run.GetId(), d.run.GetNumber(), workflow.RunEnded(d.run.GetState())
+	sources, err := d.runs().MetricSources(ctx, d.run)
 	if err != nil {
 		return err
 	}
-	for _, step := range d.run.GetSteps() { // in the order of the workflow
-		if _, tells := tellers[step.GetName()]; !tells {
+	for _, step := range d.run.GetSteps() { // in workflow order
+		if _, hasMetrics := sources[step.GetName()]; !hasMetrics {
 			continue
 		}
-		a.Steps = append(a.Steps, step.GetName())
-		if a.Step == "" || workflow.TraitsOf(step.GetOperator()).Trains && !d.isTraining(a.Step) {
-			a.Step = step.GetName()
+		curves.Steps = append(curves.Steps, step.GetName())
+		if curves.Step == "" || workflow.TraitsOf(step.GetOperator()).Trains && !d.isTraining(curves.Step) {
+			curves.Step = step.GetName()
 		}
 	}
-	if _, logs := tellers[lookup.LoggedStep]; logs {
-		if a.Steps = append(a.Steps, lookup.LoggedStep); a.Step == "" {
-			a.Step = lookup.LoggedStep
+	if _, logs := sources[lookup.LoggedStep]; logs {
+		if curves.Steps = append(curves.Steps, lookup.LoggedStep); curves.Step == "" {
+			curves.Step = lookup.LoggedStep
 		}
 	}
 	if step := request.GetStep(); step != "" {
-		a.Step = step
+		curves.Step = step
 	}
-	from, tells := tellers[a.Step]
-	if !tells {
-		a.Problem = noMetricsReason(d.run, a.Step)
+	from, hasMetrics := sources[curves.Step]
+	if !hasMetrics {
+		curves.Problem = noMetricsReason(d.run, curves.Step)
 		return nil
 	}
 	d.source = from
 	return d.runs().ReadSeries(ctx, from, func(s *series.Series) error {
-		a.First, a.Last = s.First(), s.Last()
+		curves.First, curves.Last = s.First(), s.Last()
 		d.metrics = slices.DeleteFunc(s.Metrics(), func(name string) bool {
 			return len(request.GetMetrics()) > 0 && !slices.Contains(request.GetMetrics(), name)
 		})
@@ -141,31 +141,31 @@ func (d *drawing) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 	})
 }
 
-func (d *drawing) isTraining(step string) bool {
+func (d *runPlot) isTraining(step string) bool {
 	return slices.ContainsFunc(d.run.GetSteps(), func(s *weirv1.Step) bool { return s.GetName() == step && workflow.TraitsOf(s.GetOperator()).Trains })
 }
 
-// noMetricsReason says why there are no curves of a step, or of a whole run if it is empty.
+// noMetricsReason explains why a step has no curves, or the whole run if step is empty.
 func noMetricsReason(run *weirv1.Run, step string) string {
-	who := fmt.Sprintf("run %d", run.GetNumber())
+	subject := fmt.Sprintf("run %d", run.GetNumber())
 	if step != "" {
-		who = fmt.Sprintf("step %s of run %d", step, run.GetNumber())
+		subject = fmt.Sprintf("step %s of run %d", step, run.GetNumber())
 	}
 	for _, s := range run.GetSteps() {
 		if step == "" && len(s.GetChildren().GetList()) > 0 {
-			return fmt.Sprintf("%s has child runs in step %s; see those runs for metrics", who, s.GetName())
+			return fmt.Sprintf("%s has child runs in step %s; see those runs for metrics", subject, s.GetName())
 		}
 	}
 	if outputs := summary.NumericOutputs(run, step); outputs != "" {
-		return who + " has no metric curves; its outputs are " + outputs
+		return subject + " has no metric curves; its outputs are " + outputs
 	}
 	if workflow.RunEnded(run.GetState()) {
-		return who + " logged no metrics; training jobs log metrics automatically, and commands can write them to $WEIR_METRICS"
+		return subject + " logged no metrics; training jobs log metrics automatically, and commands can write them to $WEIR_METRICS"
 	}
-	return who + " has not logged any metrics yet"
+	return subject + " has not logged any metrics yet"
 }
 
-func (d *drawing) draw(ctx context.Context, frame series.Frame) error {
+func (d *runPlot) draw(ctx context.Context, frame series.Frame) error {
 	return d.runs().ReadSeries(ctx, d.source, func(s *series.Series) error {
 		for _, name := range d.metrics {
 			c := s.Curve(name, frame)
@@ -179,7 +179,7 @@ func (d *drawing) draw(ctx context.Context, frame series.Frame) error {
 	})
 }
 
-// marksOf says what happened to a step between two training steps, by training step ascending.
+// marksOf returns markers for the rollbacks, lost tasks and checkpoints between two training steps, in ascending order.
 func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*weirv1.CurveMark {
 	var marks []*weirv1.CurveMark
 	add := func(step uint64, kind, message string) {
@@ -208,7 +208,7 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 	}
 	slices.SortStableFunc(marks, func(a, b *weirv1.CurveMark) int { return int(int64(a.Step) - int64(b.Step)) })
 	isCheckpoint := func(m *weirv1.CurveMark) bool { return m.Kind == "checkpoint" }
-	for len(marks) > maxCurveMarks && slices.ContainsFunc(marks, isCheckpoint) { // Losses count for more, and are fewer.
+	for len(marks) > maxCurveMarks && slices.ContainsFunc(marks, isCheckpoint) { // Thin out checkpoints first; failures are rarer and matter more.
 		odd := false
 		marks = slices.DeleteFunc(marks, func(m *weirv1.CurveMark) bool {
 			odd = odd != isCheckpoint(m)
@@ -218,23 +218,23 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 	return marks[:min(len(marks), maxCurveMarks)]
 }
 
-// maxPoints is how many points are in a page: together they stay below the limit of a message.
+// maxPoints limits the points in a page, to stay below the message size limit.
 const maxPoints = 5000
 
-// ListPoints reads from the blob store what workers and agents have written there.
+// ListPoints returns a page of the raw metric points of a step.
 func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsRequest) (*weirv1.ListPointsResponse, error) {
 	c := h.newCall(ctx)
 	run, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err
 	}
-	// The state comes first: what is told before a run ends is read after it.
+	// Read the run before its metrics, so that Over implies they are complete.
 	response := &weirv1.ListPointsResponse{Over: workflow.RunEnded(run.State), Step: request.GetStep()}
-	tellers, err := c.runs().MetricSources(ctx, run)
+	sources, err := c.runs().MetricSources(ctx, run)
 	if err != nil {
 		return nil, err
 	}
-	response.Steps = slices.Sorted(maps.Keys(tellers))
+	response.Steps = slices.Sorted(maps.Keys(sources))
 	isStep := func(step *weirv1.Step) bool { return step.Name == response.Step }
 	switch {
 	case response.Step == lookup.LoggedStep && run.GetLogged() != nil:
@@ -248,9 +248,9 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 		response.Step = response.Steps[0]
 	}
 	if !slices.Contains(response.Steps, response.Step) {
-		return response, nil // It has told nothing yet.
+		return response, nil // no metrics yet
 	}
-	from := tellers[response.Step]
+	from := sources[response.Step]
 	limit := maxPoints
 	if n := int(request.GetLimit()); n > 0 {
 		limit = min(n, limit)
@@ -273,26 +273,27 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 	})
 }
 
-// eventCursor says what somebody has of the event files of a run.
+// eventCursor records how much of a run's TensorBoard event files a client has received.
 type eventCursor struct {
-	// Files are by the names of steps.
-	Files map[string]eventPlace `json:"files,omitempty"`
-	Over  bool                  `json:"over,omitempty"`
+	// Files is keyed by step name.
+	Files map[string]eventPosition `json:"files,omitempty"`
+	Over  bool                     `json:"over,omitempty"`
 }
 
-// eventPlace is the end of a file: its size, and the last training step in it.
-type eventPlace struct {
+// eventPosition is the end of an event file: its size and its last training step.
+type eventPosition struct {
 	Offset uint64 `json:"offset"`
 	Step   uint64 `json:"step"`
 }
 
-// ReadEvents writes event files from the points of a run. Nothing is kept of them: the same points give the same bytes.
+// ReadEvents generates TensorBoard event files from a run's metrics. Nothing is stored, because the output is
+// deterministic.
 func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsRequest) (*weirv1.ReadEventsResponse, error) {
-	var known eventCursor
-	if next := request.GetNext(); next != "" && json.Unmarshal([]byte(next), &known) != nil {
+	var cursor eventCursor
+	if next := request.GetNext(); next != "" && json.Unmarshal([]byte(next), &cursor) != nil {
 		return nil, status.Error(codes.InvalidArgument, "invalid cursor in 'next'; pass the value from the previous response")
 	}
-	if known.Over {
+	if cursor.Over {
 		return &weirv1.ReadEventsResponse{Next: request.GetNext(), Over: true}, nil
 	}
 	c := h.newCall(ctx)
@@ -300,69 +301,70 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 	if err != nil {
 		return nil, err
 	}
-	ended := workflow.RunEnded(run.State) // This comes first: what is told before a run ends is read after it.
-	tellers, err := c.runs().MetricSources(ctx, run)
+	ended := workflow.RunEnded(run.State) // Read before the metrics, so that it implies they are complete.
+	sources, err := c.runs().MetricSources(ctx, run)
 	if err != nil {
 		return nil, err
 	}
-	about, began := summary.Of(run), beganAt(run)
-	if known.Files == nil {
-		known.Files = make(map[string]eventPlace)
+	runSummary, start := summary.Of(run), startTime(run)
+	if cursor.Files == nil {
+		cursor.Files = make(map[string]eventPosition)
 	}
-	response, left := new(weirv1.ReadEventsResponse), maxPoints
+	response, remaining := new(weirv1.ReadEventsResponse), maxPoints
 	add := func(step string, content []byte) {
-		place := known.Files[step]
+		pos := cursor.Files[step]
 		if len(content) > 0 {
-			response.Files = append(response.Files, &weirv1.EventFile{Path: eventPath(run, step, began), Offset: place.Offset, Content: base64.StdEncoding.EncodeToString(content)})
-			place.Offset += uint64(len(content))
-			known.Files[step] = place
+			response.Files = append(response.Files, &weirv1.EventFile{Path: eventPath(run, step, start), Offset: pos.Offset, Content: base64.StdEncoding.EncodeToString(content)})
+			pos.Offset += uint64(len(content))
+			cursor.Files[step] = pos
 		}
 	}
-	names := slices.Sorted(maps.Keys(tellers))
+	names := slices.Sorted(maps.Keys(sources))
 	for _, name := range names {
-		if left == 0 {
+		if remaining == 0 {
 			break
 		}
-		content, place := []byte(nil), known.Files[name]
-		first := place.Step + 1
-		if place.Offset == 0 {
-			content, first = tensorboard.Begin(began, fmt.Sprintf("%s-%d", run.Workflow, run.Number), about.Params), 0
+		content, pos := []byte(nil), cursor.Files[name]
+		first := pos.Step + 1
+		if pos.Offset == 0 {
+			content, first = tensorboard.Begin(start, fmt.Sprintf("%s-%d", run.Workflow, run.Number), runSummary.Params), 0
 		}
-		err := c.runs().ReadSeries(ctx, tellers[name], func(series *series.Series) error {
-			page, _ := series.Points(first, left)
+		err := c.runs().ReadSeries(ctx, sources[name], func(series *series.Series) error {
+			page, _ := series.Points(first, remaining)
 			for _, p := range page {
 				at := p.Time
 				if at.IsZero() {
-					at = began
+					at = start
 				}
-				content, place.Step = tensorboard.AppendPoint(content, at, p.Step, p.Values), p.Step
+				content, pos.Step = tensorboard.AppendPoint(content, at, p.Step, p.Values), p.Step
 			}
-			left -= len(page)
+			remaining -= len(page)
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		known.Files[name] = place
+		cursor.Files[name] = pos
 		add(name, content)
 	}
-	if ended && left > 0 { // No page was cut short.
-		results := resultsOf(run, about)
+	if ended && remaining > 0 { // All points were sent.
+		results := resultsOf(run, runSummary)
 		for _, name := range names {
-			add(name, tensorboard.End(run.EndedAt.AsTime(), known.Files[name].Step, results, run.State == weirv1.RunState_RUN_STATE_SUCCEEDED))
+			add(name, tensorboard.End(run.EndedAt.AsTime(), cursor.Files[name].Step, results, run.State == weirv1.RunState_RUN_STATE_SUCCEEDED))
 		}
-		known.Over, response.Over = true, true
+		cursor.Over, response.Over = true, true
 	}
-	next, err := json.Marshal(known)
+	next, err := json.Marshal(cursor)
 	response.Next = string(next)
 	return response, err
 }
 
-// resultsOf returns what a run was for: scores, and what its commands hand on. People compare no numbers of records or versions.
-func resultsOf(run *weirv1.Run, about *weirv1.RunSummary) map[string]float64 {
+// resultsOf returns the metrics worth comparing in TensorBoard: the main metric, scores and command outputs, but no
+// record counts or version numbers.
+func resultsOf(run *weirv1.Run, runSummary *weirv1.RunSummary) map[string]float64 {
 	results := make(map[string]float64)
-	for name, value := range about.Metrics {
-		isResult := name == about.MainMetric
+	for name, value := range runSummary.Metrics {
+		isResult := name == runSummary.MainMetric
 		for _, step := range run.Steps {
 			output, ofStep := strings.CutPrefix(name, step.Name+".")
 			traits := workflow.TraitsOf(step.Operator)
@@ -375,14 +377,14 @@ func resultsOf(run *weirv1.Run, about *weirv1.RunSummary) map[string]float64 {
 	return results
 }
 
-func beganAt(run *weirv1.Run) time.Time {
+func startTime(run *weirv1.Run) time.Time {
 	return cmp.Or(run.GetStartedAt(), run.GetSubmittedAt(), new(timestamppb.Timestamp)).AsTime()
 }
 
-var notInPaths = regexp.MustCompile(`[^\w.-]+`)
+var unsafePathChars = regexp.MustCompile(`[^\w.-]+`)
 
-// eventPath returns where the file of a step belongs. TensorBoard calls it by its folder.
-func eventPath(run *weirv1.Run, step string, began time.Time) string {
-	plain := func(name string) string { return notInPaths.ReplaceAllString(name, "-") }
-	return fmt.Sprintf("%s-%d/%s/events.out.tfevents.%010d.weir", plain(run.Workflow), run.Number, plain(step), began.Unix())
+// eventPath returns the path of a step's event file. TensorBoard names a run after its directory.
+func eventPath(run *weirv1.Run, step string, start time.Time) string {
+	plain := func(name string) string { return unsafePathChars.ReplaceAllString(name, "-") }
+	return fmt.Sprintf("%s-%d/%s/events.out.tfevents.%010d.weir", plain(run.Workflow), run.Number, plain(step), start.Unix())
 }

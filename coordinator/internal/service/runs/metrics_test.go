@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-// toldOf returns the series of a step that told a loss each second from 0:00:01 on, and went back once.
-func toldOf(t *testing.T) *series.Series {
+// lossSeries returns the series of a step that reports a loss every second from 0:00:01 and rolls back once.
+func lossSeries(t *testing.T) *series.Series {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -37,7 +37,7 @@ func toldOf(t *testing.T) *series.Series {
 	return series
 }
 
-func TestMarksOfACurve(t *testing.T) {
+func TestCurveMarks(t *testing.T) {
 	event := func(kind weirv1.EventKind, step string, seconds int64, version uint64) *weirv1.Event {
 		return &weirv1.Event{Kind: kind, Step: step, Time: timestamppb.New(time.Unix(seconds, 0)), Version: version, Message: fmt.Sprintf("at %d", seconds)}
 	}
@@ -48,7 +48,7 @@ func TestMarksOfACurve(t *testing.T) {
 		event(weirv1.EventKind_EVENT_KIND_TASK_LOST, "train", 99, 0),
 	}}
 	var got []string
-	for _, mark := range marksOf(lookup.MetricSource{run, "train"}, toldOf(t), 1, 90) {
+	for _, mark := range marksOf(lookup.MetricSource{run, "train"}, lossSeries(t), 1, 90) {
 		got = append(got, fmt.Sprintf("%d %s", mark.Step, mark.Kind))
 	}
 	if want := "50 checkpoint, 60 back, 70 lost"; strings.Join(got, ", ") != want {
@@ -56,14 +56,14 @@ func TestMarksOfACurve(t *testing.T) {
 	}
 }
 
-func TestLossesAreMarkedBeforeCheckpoints(t *testing.T) {
+func TestLostTaskMarksSurviveThinning(t *testing.T) {
 	run := &weirv1.Run{Events: []*weirv1.Event{{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: "train", Time: timestamppb.New(time.Unix(100, 0))}}}
 	for i := range 999 {
 		run.Events = append(run.Events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: "train", Version: uint64(i/10 + 1)})
 	}
-	marks := marksOf(lookup.MetricSource{run, "train"}, toldOf(t), 1, 100)
+	marks := marksOf(lookup.MetricSource{run, "train"}, lossSeries(t), 1, 100)
 	isLost := func(m *weirv1.CurveMark) bool { return m.Kind == "lost" }
 	if n := len(marks); n > maxCurveMarks || n < maxCurveMarks/4 || !slices.ContainsFunc(marks, isLost) {
-		t.Errorf("%d marks, with the loss: %v", n, slices.ContainsFunc(marks, isLost))
+		t.Errorf("%d marks, lost task included: %v", n, slices.ContainsFunc(marks, isLost))
 	}
 }

@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	// defaultNews and maxNews are how long each list is by default and at most.
-	defaultNews, maxNews = 10, 100
-	// newsFor is how long a failure is told, and newsSince how far back success is, if nobody says since when.
-	newsFor   = 7 * 24 * time.Hour
-	newsSince = 24 * time.Hour
+	// defaultOverviewLimit and maxOverviewLimit are the default and maximum length of each list.
+	defaultOverviewLimit, maxOverviewLimit = 10, 100
+	// failedWindow is how long failed runs are listed, and succeededWindow the default for successful ones.
+	failedWindow    = 7 * 24 * time.Hour
+	succeededWindow = 24 * time.Hour
 )
 
-// GetOverview lists what somebody wants to know who looks in: what has failed, what goes on, and what is done.
+// GetOverview lists the recently failed, active and recently successful runs.
 func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewRequest) (*weirv1.GetOverviewResponse, error) {
 	c := h.newCall(ctx)
 	if _, err := c.runs().SyncIndex(ctx); err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	since := now.Add(-newsSince)
+	since := now.Add(-succeededWindow)
 	if request.GetSince() != nil {
 		since = request.Since.AsTime()
 	}
-	limit := int(cmp.Or(min(request.GetLimit(), maxNews), defaultNews))
+	limit := int(cmp.Or(min(request.GetLimit(), maxOverviewLimit), defaultOverviewLimit))
 	response := new(weirv1.GetOverviewResponse)
-	list := func(conditions []filter.Condition, order string, newest bool) (news []*weirv1.RunNews, total uint64, err error) {
+	list := func(conditions []filter.Condition, order string, newest bool) (items []*weirv1.RunNews, total uint64, err error) {
 		wanted := filter.Filter{Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newest}}}
 		if request.GetUser() != "" {
 			wanted.Conditions = append(wanted.Conditions, filter.Is(filter.User, request.User))
@@ -46,15 +46,15 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 		page, err := c.Archive().List(ctx, runs.Query{Filter: wanted, Limit: limit, Bytes: lookup.PageBytes})
 		for _, run := range page.Runs {
 			summary.Trim(run, nil)
-			news = append(news, &weirv1.RunNews{Run: run})
+			items = append(items, &weirv1.RunNews{Run: run})
 		}
-		return news, uint64(page.Total), err
+		return items, uint64(page.Total), err
 	}
 	var err error
 	if response.Failed, response.TotalFailed, err = list([]filter.Condition{
-		filter.Is(filter.State, "failed"), filter.Since(filter.Ended, now.Add(-newsFor)),
+		filter.Is(filter.State, "failed"), filter.Since(filter.Ended, now.Add(-failedWindow)),
 	}, filter.Ended, true); err == nil {
-		// The oldest ones have machines while the newer ones wait for some.
+		// Oldest first, because those are running while newer ones wait.
 		response.Running, response.TotalRunning, err = list([]filter.Condition{filter.IsAny(filter.State, "running", "pending")}, filter.Number, false)
 	}
 	if err == nil {
@@ -71,19 +71,19 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 	return response, err
 }
 
-// ReadFilter says what a filter of runs means that somebody types, and how it can go on.
+// ReadFilter parses a partially typed run filter and suggests completions.
 func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterRequest) (*weirv1.ReadFilterResponse, error) {
 	response := new(weirv1.ReadFilterResponse)
-	understood, mistake := filter.Understood(request.GetText() + request.GetRest())
-	for i, condition := range understood.Conditions {
-		response.Parts = append(response.Parts, &weirv1.FilterPart{Text: condition.String(), Without: understood.Without(i).String()})
+	parsed, parseErr := filter.Understood(request.GetText() + request.GetRest())
+	for i, condition := range parsed.Conditions {
+		response.Parts = append(response.Parts, &weirv1.FilterPart{Text: condition.String(), Without: parsed.Without(i).String()})
 	}
-	if len(understood.Order) > 0 {
+	if len(parsed.Order) > 0 {
 		response.Parts = append(response.Parts, &weirv1.FilterPart{
-			Text: filter.Filter{Order: understood.Order}.String(), Without: filter.Filter{Conditions: understood.Conditions}.String(),
+			Text: filter.Filter{Order: parsed.Order}.String(), Without: filter.Filter{Conditions: parsed.Conditions}.String(),
 		})
 	}
-	if problem, ok := mistake.(*filter.Error); ok {
+	if problem, ok := parseErr.(*filter.Error); ok {
 		response.Error, response.Column = problem.Message, uint32(problem.Column)
 	}
 	c := h.newCall(ctx)
@@ -94,84 +94,85 @@ func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterReque
 	return response, err
 }
 
-// explanationCache remembers what overviews tell of runs that have ended: every browser asks for the same ones whenever something has changed. The
-// zero value knows nothing.
+// explanationCache caches the explanations of finished runs, which every browser requests again after each change. The
+// zero value is empty.
 type explanationCache struct {
 	mu   sync.Mutex // guards byID
 	byID map[string]cachedExplanation
 }
 
 type cachedExplanation struct {
-	ended int64 // in milliseconds since 1970, as the index has it
-	// explained is all that is needed of a run that has failed. One that has succeeded is kept itself, since others may deploy its models.
+	ended int64 // Unix milliseconds, the precision of the index
+	// explained is set for a failed run. A successful run is cached itself, because its explanation changes when its
+	// models are deployed.
 	explained *weirv1.ExplainRunResponse
 	run       *weirv1.Run
 }
 
 const (
-	// maxPastRuns is how many are remembered.
-	maxPastRuns = 500
-	// logSettleTime is how long it may take until all that a process wrote is stored.
+	// maxCachedExplanations limits the size of explanationCache.
+	maxCachedExplanations = 500
+	// logSettleTime is how long a process's last output may take to reach the store.
 	logSettleTime = 10 * time.Second
-	// explainedAtOnce is how many runs are explained at the same time: their logs may come from a distant store.
-	explainedAtOnce = 8
+	// maxConcurrentExplanations limits concurrent log reads, which may go to a remote store.
+	maxConcurrentExplanations = 8
 )
 
-// of returns what is known of a run, as it was when it ended last.
-func (p *explanationCache) of(run *weirv1.RunSummary) (known cachedExplanation, ok bool) {
+// get returns the cached entry of a run, unless the run has been retried since.
+func (p *explanationCache) get(run *weirv1.RunSummary) (known cachedExplanation, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	known, ok = p.byID[run.GetId()]
 	return known, ok && run.GetEndedAt() != nil && known.ended == run.EndedAt.AsTime().UnixMilli()
 }
 
-// keep remembers a run that has ended for good. The caller does not need the run any more.
-func (p *explanationCache) keep(run *weirv1.Run, explained *weirv1.ExplainRunResponse, now time.Time) {
+// put caches a finished run once its log has settled. It takes ownership of run.
+func (p *explanationCache) put(run *weirv1.Run, explained *weirv1.ExplainRunResponse, now time.Time) {
 	if !workflow.RunEnded(run.State) || now.Sub(run.EndedAt.AsTime()) < logSettleTime {
 		return
 	}
-	past := cachedExplanation{ended: run.EndedAt.AsTime().UnixMilli(), explained: explained}
+	cached := cachedExplanation{ended: run.EndedAt.AsTime().UnixMilli(), explained: explained}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 		run.Spec, run.Workflows, run.Files, run.Events = "", nil, nil, nil
-		past.explained, past.run = nil, run
+		cached.explained, cached.run = nil, run
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.byID == nil || len(p.byID) >= maxPastRuns {
+	if p.byID == nil || len(p.byID) >= maxCachedExplanations {
 		p.byID = make(map[string]cachedExplanation)
 	}
-	p.byID[run.Id] = past
+	p.byID[run.Id] = cached
 }
 
-// addExplanations adds a sentence to each run. One that cannot be read now has none.
-func (c *call) addExplanations(ctx context.Context, news []*weirv1.RunNews, now time.Time) {
-	past, ids := make([]cachedExplanation, len(news)), make([]string, len(news))
-	for i, one := range news {
+// addExplanations adds a one-sentence explanation to each run that can be read.
+func (c *call) addExplanations(ctx context.Context, items []*weirv1.RunNews, now time.Time) {
+	cached, ids := make([]cachedExplanation, len(items)), make([]string, len(items))
+	for i, item := range items {
 		known := false
-		if past[i], known = c.explanations.of(one.Run); !known {
-			past[i], ids[i] = cachedExplanation{}, one.Run.Id
+		if cached[i], known = c.explanations.get(item.Run); !known {
+			cached[i], ids[i] = cachedExplanation{}, item.Run.Id
 		}
 	}
 	found, err := c.runs().LoadAll(ctx, ids, make([]error, len(ids)))
 	if err != nil {
 		c.Logger().Debug("cannot explain runs for the overview", "error", err)
-		found = make([]*weirv1.Run, len(news))
+		found = make([]*weirv1.Run, len(items))
 	}
-	var explaining errgroup.Group
-	explaining.SetLimit(explainedAtOnce)
-	for i, one := range news {
-		one.Explanation = past[i].explained
-		run := cmp.Or(past[i].run, found[i])
-		if one.Explanation != nil || run == nil {
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentExplanations)
+	for i, item := range items {
+		item.Explanation = cached[i].explained
+		run := cmp.Or(cached[i].run, found[i])
+		if item.Explanation != nil || run == nil {
 			continue
 		}
-		explaining.Go(func() error {
+		group.Go(func() error {
 			var err error
-			if one.Explanation, err = c.explain(ctx, run, true); err == nil && found[i] != nil {
-				c.explanations.keep(run, one.Explanation, now)
+			if item.Explanation, err = c.explain(ctx, run, true); err == nil && found[i] != nil {
+				c.explanations.put(run, item.Explanation, now)
 			}
 			return nil
 		})
 	}
-	_ = explaining.Wait() // It has no errors.
+	_ = group.Wait() // The goroutines return no errors.
 }

@@ -9,30 +9,30 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestEndedRunsAreExplainedOnce(t *testing.T) {
+func TestExplanationCache(t *testing.T) {
 	ended := time.Unix(1000, 0)
 	explained := &weirv1.ExplainRunResponse{Sentence: "train failed"}
 	var p explanationCache
-	knows := func(id string, ended time.Time) bool {
-		_, ok := p.of(&weirv1.RunSummary{Id: id, EndedAt: timestamppb.New(ended)})
+	isCached := func(id string, ended time.Time) bool {
+		_, ok := p.get(&weirv1.RunSummary{Id: id, EndedAt: timestamppb.New(ended)})
 		return ok
 	}
 	failed := &weirv1.Run{Id: "a", State: weirv1.RunState_RUN_STATE_FAILED, EndedAt: timestamppb.New(ended)}
-	if p.keep(failed, explained, ended.Add(time.Second)); knows("a", ended) {
-		t.Error("its last words may still come")
+	if p.put(failed, explained, ended.Add(time.Second)); isCached("a", ended) {
+		t.Error("cached a run whose log may be incomplete")
 	}
-	if p.keep(failed, explained, ended.Add(time.Minute)); !knows("a", ended) {
-		t.Error("a run that has ended is not remembered")
+	if p.put(failed, explained, ended.Add(time.Minute)); !isCached("a", ended) {
+		t.Error("a finished run is not cached")
 	}
-	if knows("a", ended.Add(time.Hour)) {
-		t.Error("it was tried again since")
+	if isCached("a", ended.Add(time.Hour)) {
+		t.Error("cache hit for a run that was retried")
 	}
-	if _, ok := p.of(&weirv1.RunSummary{Id: "a"}); ok {
-		t.Error("it goes on again")
+	if _, ok := p.get(&weirv1.RunSummary{Id: "a"}); ok {
+		t.Error("cache hit for a run that is active again")
 	}
 	succeeded := &weirv1.Run{Id: "b", State: weirv1.RunState_RUN_STATE_SUCCEEDED, EndedAt: timestamppb.New(ended), Spec: "name: b"}
-	p.keep(succeeded, explained, ended.Add(time.Minute))
-	if known, ok := p.of(&weirv1.RunSummary{Id: "b", EndedAt: timestamppb.New(ended)}); !ok || known.explained != nil || known.run.Spec != "" {
-		t.Errorf("of a run that has succeeded there is %+v", known)
+	p.put(succeeded, explained, ended.Add(time.Minute))
+	if known, ok := p.get(&weirv1.RunSummary{Id: "b", EndedAt: timestamppb.New(ended)}); !ok || known.explained != nil || known.run.Spec != "" {
+		t.Errorf("entry of a successful run = %+v", known)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// RemoveRun removes an ended run and its child runs. purgeRemoved deletes their files.
+// RemoveRun removes a finished run and its child runs. Package retention deletes their files later.
 func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest) (*weirv1.RemoveRunResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
@@ -39,14 +39,14 @@ func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest
 }
 
 func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) (numbers []uint64, err error) {
-	// The entry is refused if this is no longer the last batch, so everything that is read below is still current.
+	// The entry is rejected if the archive has advanced past head, so the reads below cannot be stale.
 	var head runs.Head
 	c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })
 	run, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err
 	}
-	if err := c.mayRemove(run); err != nil {
+	if err := c.checkRemovable(run); err != nil {
 		return nil, err
 	}
 	if err := gc.Probe(ctx, c.Blobs()); err != nil {
@@ -58,7 +58,7 @@ func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) 
 	}
 	var blockers map[string]string
 	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tombstones) })
-	models, err := c.retention.ModelsBySource(ctx, c.Term, run) // second, so that a run that exports and ends meanwhile is in one of the two
+	models, err := c.retention.ModelsBySource(ctx, c.Term, run) // Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
 	if err != nil {
 		return nil, err
 	}
@@ -93,11 +93,11 @@ func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) 
 	if _, err := c.Execute(ctx, entry); err != nil {
 		return nil, err
 	}
-	return numbers, c.runs().AwaitIndex(ctx, head) // The next list must not have the runs.
+	return numbers, c.runs().AwaitIndex(ctx, head) // The next list must not show the runs.
 }
 
-// storedCheckpointUsers returns, by run id, why a run is needed whose checkpoint is named by a stored value among the
-// inputs of a running run or a schedule.
+// storedCheckpointUsers finds the runs whose checkpoints are referenced by a stored input of an active run or a
+// schedule. It returns the reason to keep each, by run id.
 func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, error) {
 	var users []state.InputUser
 	c.View(func(m *state.Machine) { users = m.InputUsers() })
@@ -120,9 +120,8 @@ func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, er
 	return reasons, nil
 }
 
-// mayRemove checks the caller's permission, which is that for cancelling, and refuses child runs: retrying their parent
-// needs them.
-func (c *call) mayRemove(run *weirv1.Run) error {
+// checkRemovable requires the same permission as canceling. It rejects child runs, which a retry of their parent needs.
+func (c *call) checkRemovable(run *weirv1.Run) error {
 	if c.Caller() != nil {
 		owner := state.OwnerOfRun(run)
 		if err := c.MayChange(state.Thing{Kind: state.KindRun, Name: run.Id}, owner); err != nil {
@@ -142,7 +141,7 @@ func (c *call) mayRemove(run *weirv1.Run) error {
 		"run %d cannot be removed separately: it is part of run %d; remove the whole run with 'weir run rm %[2]d'", run.Number, origin.Number)
 }
 
-// tombstones returns those of a run and of all its descendants, the run first.
+// tombstones returns the tombstones of a run and all its descendants, the run first.
 func (c *call) tombstones(ctx context.Context, head runs.Head, id string) (tombstones []*weirv1.RemovedRun, err error) {
 	if err := c.runs().AwaitIndex(ctx, head); err != nil {
 		return nil, err
@@ -159,10 +158,10 @@ func (c *call) tombstones(ctx context.Context, head runs.Head, id string) (tombs
 		slices.Sort(children)
 		ids = append(ids, slices.Compact(children)...)
 	}
-	const loadedAtOnce = 500
-	for some := range slices.Chunk(ids, loadedAtOnce) {
-		errs := make([]error, len(some))
-		found, err := c.runs().LoadAll(ctx, some, errs)
+	const batchSize = 500
+	for batch := range slices.Chunk(ids, batchSize) {
+		errs := make([]error, len(batch))
+		found, err := c.runs().LoadAll(ctx, batch, errs)
 		if err = errors.Join(append(errs, err)...); err != nil {
 			return nil, err
 		}

@@ -70,7 +70,7 @@ func New(
 	}
 }
 
-// call is the service as one caller sees it.
+// call is the Service bound to one caller's team-scoped term.
 type call struct {
 	*leader.Term
 	*Service
@@ -101,7 +101,7 @@ func (h Handler) GetRun(ctx context.Context, request *weirv1.GetRunRequest) (*we
 	return response, c.addLoggedFiles(ctx, response)
 }
 
-// progressInterval bounds how often a watcher hears of progress. Changes of state are told at once.
+// progressInterval rate-limits progress updates to a watcher. State changes are sent immediately.
 const progressInterval = 100 * time.Millisecond
 
 func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control_WatchRunServer) error {
@@ -113,9 +113,9 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 	}
 	id := run.Id
 	for {
-		steps, progressed := c.progress.Watch(id) // first, so that nothing comes in between unnoticed
+		steps, progressed := c.progress.Watch(id) // Subscribe before reading, so that no change is missed.
 		changed := c.Watch(fsm.RunTopic(id), func(m *state.Machine) { run, err = c.runs().WithReasons(m, id) })
-		if errors.Is(err, state.ErrNotFound) { // it has ended and left the state
+		if errors.Is(err, state.ErrNotFound) { // It was archived.
 			run, err = c.runs().Load(ctx, id)
 		}
 		if err == nil {
@@ -136,22 +136,22 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 	}
 }
 
-// awaitUpdate returns when the run has changed, or, after a pause, when there is progress.
+// awaitUpdate returns when the run changes, or when there is progress and progressInterval has passed.
 func awaitUpdate(ctx context.Context, changed, progressed <-chan struct{}) error {
 	pause := time.NewTimer(progressInterval)
 	defer pause.Stop()
 	paused := false
 	for {
-		told := progressed
+		progressCh := progressed
 		if !paused {
-			told = nil
+			progressCh = nil
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-pause.C:
 			paused = true
-		case <-told:
+		case <-progressCh:
 			return nil
 		case <-changed:
 			return nil
@@ -166,7 +166,7 @@ func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest
 		return nil, err
 	}
 	if workflow.RunEnded(run.State) {
-		return &weirv1.CancelRunResponse{Run: run}, nil // the wish is fulfilled
+		return &weirv1.CancelRunResponse{Run: run}, nil // Canceling is idempotent.
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Cancel{Cancel: run.Id}}
 	if _, err := c.Execute(ctx, entry); err != nil {
@@ -176,7 +176,7 @@ func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest
 	return &weirv1.CancelRunResponse{Run: run}, err
 }
 
-// ShowTimes says where the time of a run went.
+// ShowTimes returns the timeline of a run.
 func (h Handler) ShowTimes(ctx context.Context, request *weirv1.ShowTimesRequest) (*weirv1.ShowTimesResponse, error) {
 	run, err := h.newCall(ctx).runs().Find(ctx, request.GetRun())
 	if err != nil {
@@ -185,7 +185,7 @@ func (h Handler) ShowTimes(ctx context.Context, request *weirv1.ShowTimesRequest
 	return timeline.Of(run, time.Now()), nil
 }
 
-// ScaleRun gives a training of the run more or fewer processes.
+// ScaleRun changes the number of workers or parameter servers of a training job.
 func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) (*weirv1.ScaleRunResponse, error) {
 	c := h.newCall(ctx)
 	run, err := c.runs().Find(ctx, request.GetRun())
@@ -203,7 +203,7 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 	return &weirv1.ScaleRunResponse{Run: run}, err
 }
 
-// LabelRun changes tags and the note of a run.
+// LabelRun changes the tags and the note of a run.
 func (h Handler) LabelRun(ctx context.Context, request *weirv1.LabelRunRequest) (*weirv1.LabelRunResponse, error) {
 	c := h.newCall(ctx)
 	if !c.Has(state.RuleArchive) {
@@ -221,13 +221,14 @@ func (h Handler) LabelRun(ctx context.Context, request *weirv1.LabelRunRequest) 
 	return &weirv1.LabelRunResponse{Run: summary.Of(run)}, err
 }
 
-// addTimeBreakdowns says where the time of the trainings of a run went: by what their workers have just told, or have stored last.
-func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, told []*weirv1.Progress) {
+// addTimeBreakdowns adds the goodput ledger of each training job, from its latest progress report or else from the
+// store.
+func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, reports []*weirv1.Progress) {
 	for _, step := range run.GetSteps() {
 		if !workflow.TraitsOf(step.GetOperator()).Trains || step.GetStartedAt() == nil || step.GetReusedFrom() != "" {
 			continue
 		}
-		for _, p := range told {
+		for _, p := range reports {
 			if p.GetStep() == step.GetName() && (step.GetEndedAt() == nil || p.GetVersion() == p.GetTotalVersions()) {
 				step.Ledger = p.GetLedger()
 			}
@@ -266,7 +267,7 @@ func (c *call) addPackages(ctx context.Context, runs ...*weirv1.Run) {
 				continue
 			}
 			if _, known := loaded[s.Digest]; !known {
-				record, _ := software.Load(ctx, cas.In(c.Blobs()), s.Digest) // See above.
+				record, _ := software.Load(ctx, cas.In(c.Blobs()), s.Digest) // best effort
 				loaded[s.Digest] = record.Packages
 			}
 			s.Packages = loaded[s.Digest]
@@ -274,23 +275,23 @@ func (c *call) addPackages(ctx context.Context, runs ...*weirv1.Run) {
 	}
 }
 
-// listedFiles is how many files of a run an answer has.
-const listedFiles = 1000
+// maxListedFiles limits the logged files in a GetRun response.
+const maxListedFiles = 1000
 
-// addLoggedFiles lists what programs have logged to a run.
+// addLoggedFiles lists the artifacts that were logged to a run.
 func (c *call) addLoggedFiles(ctx context.Context, response *weirv1.GetRunResponse) error {
 	if response.Run.GetLogged() == nil || c.Blobs().Store == nil {
 		return nil
 	}
 	files, err := mlflow.Files(ctx, c.Blobs(), response.Run.Id, "")
-	for _, f := range files[:min(len(files), listedFiles)] {
+	for _, f := range files[:min(len(files), maxListedFiles)] {
 		response.Files = append(response.Files, &weirv1.LoggedFile{Path: f.Path, Bytes: uint64(f.Bytes)})
 	}
 	response.TotalFiles = uint64(len(files))
 	return err
 }
 
-// fillSpec gives a run that a step has started the text in which its workflow stands.
+// fillSpec sets a child run's spec to the file of its top-level run that defines its workflow.
 func fillSpec(run, origin *weirv1.Run) {
 	if run.Spec = origin.Spec; run.Body != "" && !strings.HasPrefix(run.Body, "#") {
 		file, _, _ := strings.Cut(run.Body, "#")
@@ -300,7 +301,7 @@ func fillSpec(run, origin *weirv1.Run) {
 	run.SpecSha256 = hex.EncodeToString(sum[:])
 }
 
-// PlanFaults lets processes of a training that goes on fail on purpose.
+// PlanFaults injects faults into the processes of a running training job.
 func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsRequest) (*weirv1.PlanFaultsResponse, error) {
 	c := h.newCall(ctx)
 	run, err := c.runs().Find(ctx, request.GetRun())
@@ -329,7 +330,7 @@ func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsReque
 	return response, nil
 }
 
-// targetTask returns the task that a fault is for, whether it is there or will be; "" if there is no such place.
+// targetTask returns the id of the current or future task that a fault targets, or "" if there is no such slot.
 func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 	for _, step := range run.Steps {
 		if f.GetStep() != "" && step.Name != f.GetStep() {
@@ -348,7 +349,7 @@ func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 	return ""
 }
 
-// Track answers MLflow's client.
+// Track handles a request of the MLflow client.
 func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	c := h.newCall(ctx)
 	if !c.AwaitRule(ctx, state.RuleLogged) {

@@ -24,12 +24,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A workflow is often written from another one, by somebody who has neither its files nor its code at hand: in a page, or in a notebook.
-// Then these come from a run, or from a registered workflow.
-
-// completeBase fills in what a request leaves to the run or the workflow that it was made from. It returns the names behind
-// that, for inheritNames.
-func (c *call) completeBase(ctx context.Context, request *weirv1.SubmitRunRequest) ([]*weirv1.NameUse, error) {
+// applyBase fills in the spec, inputs, files and code that a request omits from its base, a run or a registered
+// workflow. This lets the console or a notebook derive a workflow without having the original files. It returns the
+// base's resolved names, for inheritNames.
+func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) ([]*weirv1.NameUse, error) {
 	if request.GetBase() == "" {
 		return nil, nil
 	}
@@ -63,8 +61,8 @@ func (c *call) inheritNames(run *weirv1.Run, inherited []*weirv1.NameUse) {
 	c.forTeam(c.Team()).View(func(m *state.Machine) { run.Names = m.InheritNames(run.Names, inherited, run.Inputs) })
 }
 
-// writeSettings puts the settings of a request into its spec.
-func writeSettings(request *weirv1.SubmitRunRequest) error {
+// applySettings writes the setting overrides of a request into its spec.
+func applySettings(request *weirv1.SubmitRunRequest) error {
 	if len(request.GetSettings()) == 0 {
 		return nil
 	}
@@ -80,26 +78,26 @@ func writeSettings(request *weirv1.SubmitRunRequest) error {
 	return nil
 }
 
-// keptFiles returns the values of a base that a changed spec cannot have itself: the files of inputs whose defaults have not changed, and
-// those of other workflows.
+// keptFiles returns the input values that a changed spec inherits from its base: file inputs whose default is
+// unchanged, and the inputs of nested workflows.
 func keptFiles(base *weirv1.SubmitRunRequest, spec string) map[string]string {
 	kept := make(map[string]string)
 	before, _ := workflow.ParseInputs("", base.Spec)
-	after, _ := workflow.ParseInputs("", spec) // Mistakes are told by whoever compiles it.
+	after, _ := workflow.ParseInputs("", spec) // Compiling reports errors.
 	for name, value := range base.Inputs {
 		named := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
-		was, is := slices.IndexFunc(before, named), slices.IndexFunc(after, named)
-		if strings.Contains(name, "#") || was >= 0 && is >= 0 && before[was].Default == after[is].Default {
+		oldIndex, newIndex := slices.IndexFunc(before, named), slices.IndexFunc(after, named)
+		if strings.Contains(name, "#") || oldIndex >= 0 && newIndex >= 0 && before[oldIndex].Default == after[newIndex].Default {
 			kept[name] = value
 		}
 	}
 	return kept
 }
 
-// baseOf returns the request that would run again what a base names, and the names behind it. The caller owns its maps.
+// baseOf returns a request that would rerun base, and the names that base resolved. The caller owns its maps.
 func (c *call) baseOf(ctx context.Context, base string) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
 	if name, ok := workflow.ParseName(base); ok {
-		return c.registered(ctx, name)
+		return c.loadRegistered(ctx, name)
 	}
 	run, err := c.runs().Find(ctx, base)
 	if err != nil {
@@ -122,7 +120,7 @@ func (c *call) baseOf(ctx context.Context, base string) (*weirv1.SubmitRunReques
 	}, run.Names, nil
 }
 
-// asWritten returns the name of what an input of a run means, with the version that the run has used.
+// asWritten converts a resolved input value back to NAME@VERSION, if it came from a registry name.
 func asWritten(value string, names []*weirv1.NameUse) string {
 	i := slices.IndexFunc(names, func(use *weirv1.NameUse) bool { return use.Value == value && use.Version > 0 })
 	if i < 0 {
@@ -131,7 +129,7 @@ func asWritten(value string, names []*weirv1.NameUse) string {
 	return strconv.Quote(fmt.Sprintf("%s@%d", names[i].Name, names[i].Version))
 }
 
-func (c *call) registered(ctx context.Context, name workflow.Name) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
+func (c *call) loadRegistered(ctx context.Context, name workflow.Name) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
 	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(state.KindWorkflow, name) })
 	if err != nil {
 		return nil, nil, err
@@ -150,55 +148,53 @@ func (c *call) registered(ctx context.Context, name workflow.Name) (*weirv1.Subm
 	for input, value := range found.Inputs {
 		request.Inputs[strings.TrimPrefix(input, "#")] = string(value)
 	}
-	for _, folder := range slices.Sorted(maps.Keys(found.Code)) {
+	for _, dir := range slices.Sorted(maps.Keys(found.Code)) {
 		var file cas.File
-		if err := json.Unmarshal(found.Code[folder], &file); err != nil {
+		if err := json.Unmarshal(found.Code[dir], &file); err != nil {
 			return nil, nil, err
 		}
-		request.Code = append(request.Code, &weirv1.CodeFolder{Name: folder, Content: &weirv1.Content{Digest: file.Digest, Bytes: uint64(file.Bytes)}})
+		request.Code = append(request.Code, &weirv1.CodeFolder{Name: dir, Content: &weirv1.Content{Digest: file.Digest, Bytes: uint64(file.Bytes)}})
 	}
 	return request, []*weirv1.NameUse{use}, nil
 }
 
-// A run can be submitted like another one: with its spec, and its inputs but for some. Then steps that would do the same again take the
-// outputs that they had there.
-
-// completeRequest fills in what a request leaves to the run that it names, and returns that one; nil if it names none.
-func (c *call) completeRequest(ctx context.Context, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
+// applyFromRun fills in the spec and inputs that a request omits from the run in request.Like (--from-run). It returns
+// that run, or nil if there is none.
+func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
 	if request.GetLike() == "" {
 		return nil, nil
 	}
-	like, err := c.runs().Find(ctx, request.Like)
+	fromRun, err := c.runs().Find(ctx, request.Like)
 	if err != nil {
 		return nil, err
 	}
-	if like.Parent != "" {
-		return nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", like.Number)
+	if fromRun.Parent != "" {
+		return nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", fromRun.Number)
 	}
 	if request.Spec != "" {
-		return like, c.inheritInputs(ctx, request, like)
+		return fromRun, c.inheritInputs(ctx, request, fromRun)
 	}
-	if like.GetLogged().GetAlone() {
-		return nil, status.Errorf(codes.InvalidArgument, "run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", like.Number)
+	if fromRun.GetLogged().GetAlone() {
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", fromRun.Number)
 	}
-	request.Spec, request.SpecName, request.Workflows = like.Spec, fmt.Sprintf("spec of run %d", like.Number), like.Workflows
-	request.OwnFolders, request.Code = like.OwnFolders, like.Code
-	inputs := maps.Clone(like.Inputs)
+	request.Spec, request.SpecName, request.Workflows = fromRun.Spec, fmt.Sprintf("spec of run %d", fromRun.Number), fromRun.Workflows
+	request.OwnFolders, request.Code = fromRun.OwnFolders, fromRun.Code
+	inputs := maps.Clone(fromRun.Inputs)
 	if inputs == nil {
 		inputs = make(map[string]string)
 	}
 	maps.Copy(inputs, request.Inputs)
 	request.Inputs = inputs
-	files, err := cas.In(c.Blobs()).Files(ctx, like)
-	request.Files = filesOf(inputs, like.Inputs, files, request.Files)
-	return like, err
+	files, err := cas.In(c.Blobs()).Files(ctx, fromRun)
+	request.Files = filesOf(inputs, fromRun.Inputs, files, request.Files)
+	return fromRun, err
 }
 
-// inheritInputs gives a request with its own spec the inputs that it lacks, and their files, from the run that it is like.
-func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunRequest, like *weirv1.Run) error {
-	declared, _ := workflow.ParseInputs("", request.Spec) // compile reports mistakes.
+// inheritInputs adds to a request with its own spec the inputs that it lacks, and their files, from the source run.
+func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run) error {
+	declared, _ := workflow.ParseInputs("", request.Spec) // compile reports errors.
 	inputs := make(map[string]string)
-	for _, input := range workflow.InheritedInputs(declared, request.Inputs, like) {
+	for _, input := range workflow.InheritedInputs(declared, request.Inputs, fromRun) {
 		inputs[input.Name] = input.Value
 	}
 	if len(inputs) == 0 {
@@ -211,7 +207,7 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 	for _, file := range request.Files {
 		sent[file.GetPath()] = true
 	}
-	files, err := cas.In(c.Blobs()).Files(ctx, like)
+	files, err := cas.In(c.Blobs()).Files(ctx, fromRun)
 	for _, file := range files {
 		if !sent[file.GetPath()] && slices.ContainsFunc(names, func(name string) bool { return source.Means(name, file.GetPath()) }) {
 			request.Files = append(request.Files, file)
@@ -220,43 +216,44 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 	return err
 }
 
-// reuseOutputs gives a run the outputs of steps that would do the same again, or, if it shall do all anew, of exports and deployments.
-func (c *call) reuseOutputs(run, like *weirv1.Run, anew bool) error {
+// reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only those
+// of exports and deployments.
+func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if !c.AwaitRule(c.Context(), state.RuleChildren) {
 		return errors.New("reusing the results of another run is not supported until all coordinators are upgraded")
 	}
-	if anew {
-		workflow.Reproduce(run, like)
+	if rerun {
+		workflow.Reproduce(run, fromRun)
 		return nil
 	}
-	before, _, err := c.recompile(like)
+	before, _, err := c.recompile(fromRun)
 	if err != nil {
-		return nil // Its spec is not valid any more, so nothing of it is the same.
+		return nil // The old spec no longer compiles, so nothing is reused.
 	}
 	after, _, err := c.recompile(run)
 	if err != nil {
 		return err
 	}
-	otherTeam := cmp.Or(like.Team, rbac.DefaultTeam) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
-	if otherTeam || like.Edition != run.Edition || like.Numerics != run.Numerics {
+	otherTeam := cmp.Or(fromRun.Team, rbac.DefaultTeam) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
+	if otherTeam || fromRun.Edition != run.Edition || fromRun.Numerics != run.Numerics {
 		return nil
 	}
-	was, err := cas.In(c.Blobs()).Files(c.Context(), like)
+	oldFiles, err := cas.In(c.Blobs()).Files(c.Context(), fromRun)
 	if err != nil {
 		return err
 	}
-	is, err := cas.In(c.Blobs()).Files(c.Context(), run)
+	newFiles, err := cas.In(c.Blobs()).Files(c.Context(), run)
 	if err != nil {
 		return err
 	}
-	changed := append(workflow.Changed(before, after, was, is), workflow.ChangedCode(run, like)...)
-	for _, step := range unverifiedReaders(after, is) { // Their data may have changed.
+	changed := append(workflow.Changed(before, after, oldFiles, newFiles), workflow.ChangedCode(run, fromRun)...)
+	for _, step := range unverifiedReaders(after, newFiles) { // Their data may have changed.
 		changed = append(changed, step.Name)
 	}
 	for submitted := run.Steps; ; { // A step that is computed again may need another lost checkpoint.
 		run.Steps = slices.Clone(submitted)
-		workflow.TakeOver(run, like, changed)
-		lost, err := c.lostSteps(c.Context(), run, like)
+		workflow.TakeOver(run, fromRun, changed)
+		lost, err := c.lostSteps(c.Context(), run, fromRun)
 		if err != nil || len(lost) == 0 {
 			return err
 		}
@@ -264,8 +261,8 @@ func (c *call) reuseOutputs(run, like *weirv1.Run, anew bool) error {
 	}
 }
 
-// filesOf returns the files of a run that is made from another one: those that came with its inputs, and of the earlier ones all but those
-// that an input has named and none names now. Else its record would tell of data that it has never read.
+// filesOf returns the input files of a derived run: the new files, and the earlier ones except those that are replaced
+// or that no input references anymore. Otherwise the run's record would list data that it never read.
 func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.InputFile) []*weirv1.InputFile {
 	names, earlierNames := stringInputs(inputs), stringInputs(earlierInputs)
 	replaced := make(map[string]bool, len(more))
@@ -273,13 +270,13 @@ func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.In
 		replaced[file.GetPath()] = true
 	}
 	kept := slices.DeleteFunc(slices.Clone(earlier), func(file *weirv1.InputFile) bool {
-		means := func(name string) bool { return source.Means(name, file.GetPath()) }
-		return replaced[file.GetPath()] || !slices.ContainsFunc(names, means) && slices.ContainsFunc(earlierNames, means)
+		matches := func(name string) bool { return source.Means(name, file.GetPath()) }
+		return replaced[file.GetPath()] || !slices.ContainsFunc(names, matches) && slices.ContainsFunc(earlierNames, matches)
 	})
 	return append(kept, more...)
 }
 
-// stringInputs returns those of the inputs that can name a file.
+// stringInputs returns the input values that are strings, and so may be file paths.
 func stringInputs(inputs map[string]string) (texts []string) {
 	for _, value := range inputs {
 		var text string

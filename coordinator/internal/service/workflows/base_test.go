@@ -27,7 +27,7 @@ func TestInputsAreNamedWithTheirVersion(t *testing.T) {
 	}
 }
 
-func TestNeedInWords(t *testing.T) {
+func TestDescribeNeed(t *testing.T) {
 	groups := []*weirv1.TaskGroup{{Role: weirv1.Role_ROLE_WORKER, Count: 2}, {Role: weirv1.Role_ROLE_PS, Count: 1}}
 	if got := listProcesses(groups); got != "2 workers and 1 parameter server" {
 		t.Error(got)
@@ -39,11 +39,11 @@ func TestNeedInWords(t *testing.T) {
 	}
 }
 
-func TestTimeOfARunIsToldByThoseThatTrainedAsLong(t *testing.T) {
+func TestSameEpochs(t *testing.T) {
 	planned := map[string]string{"train.epochs": "12", "train.optimizer.rate": "0.1"}
 	for epochs, want := range map[string]bool{"12": true, "800": false, "": false} {
-		if got := trainAlike(planned, map[string]string{"train.epochs": epochs, "train.optimizer.rate": "0.2"}); got != want {
-			t.Errorf("12 epochs tell the time of %q: %v", epochs, got)
+		if got := sameEpochs(planned, map[string]string{"train.epochs": epochs, "train.optimizer.rate": "0.2"}); got != want {
+			t.Errorf("sameEpochs(12, %q) = %v", epochs, got)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func TestRunHasOnlyFilesThatItsInputsName(t *testing.T) {
 		more   []*weirv1.InputFile
 		want   []string
 	}{
-		"the same inputs":     {before, nil, []string{"/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
-		"another file":        {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, files("/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/tuesday.csv"}},
-		"one that lies there": {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, nil, []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
-		"one file of a glob":  {map[string]string{"data": `"/d/monday.csv"`, "days": `"/days/2.csv"`}, nil, []string{"/d/monday.csv", "/days/2.csv", "/other/zones.csv"}},
-		"its folder":          {map[string]string{"data": `"/d"`, "days": `"/days"`}, files("/d/monday.csv", "/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/monday.csv", "/d/tuesday.csv"}},
+		"the same inputs":    {before, nil, []string{"/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
+		"another file":       {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, files("/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/tuesday.csv"}},
+		"file on the nodes":  {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, nil, []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
+		"one file of a glob": {map[string]string{"data": `"/d/monday.csv"`, "days": `"/days/2.csv"`}, nil, []string{"/d/monday.csv", "/days/2.csv", "/other/zones.csv"}},
+		"directory":          {map[string]string{"data": `"/d"`, "days": `"/days"`}, files("/d/monday.csv", "/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/monday.csv", "/d/tuesday.csv"}},
 	} {
 		var got []string
 		for _, file := range filesOf(c.inputs, before, earlier, c.more) {

@@ -20,7 +20,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// CheckWorkflow says what SubmitRun would find wrong, and what a form and an editor show beside it.
+// CheckWorkflow validates a workflow without running it, and returns the details that the console's form and editor
+// show.
 func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflowRequest) (*weirv1.CheckWorkflowResponse, error) {
 	c := h.newCall(ctx)
 	if err := checkSize(request); err != nil {
@@ -30,18 +31,18 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 		SpecName: request.GetSpecName(), Spec: request.GetSpec(), Inputs: request.GetInputs(), Files: request.GetFiles(),
 		Workflows: request.GetWorkflows(), Base: request.GetBase(), Settings: request.GetSettings(),
 	}
-	inherited, err := c.completeBase(ctx, run)
+	inherited, err := c.applyBase(ctx, run)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeSettings(run); err != nil {
+	if err := applySettings(run); err != nil {
 		return nil, err
 	}
 	run.Spec = workflow.WriteValues(run.Spec, writtenInputs(run))
 	names := &nameResolver{call: c.forTeam(c.Team())}
 	options := workflow.Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names.find, Secrets: c.secretChecker(ctx)}
 	draft := workflow.Check("", run.Spec, options)
-	if draft.Workflow != nil && len(draft.Workflow.Starts) > 0 { // What starts it may have no version yet.
+	if draft.Workflow != nil && len(draft.Workflow.Starts) > 0 { // A trigger may name something that has no version yet.
 		names.awaited = draft.Workflow.Starts
 		draft = workflow.Check("", run.Spec, options)
 	}
@@ -55,7 +56,7 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 	for _, step := range draft.Units {
 		response.Steps = append(response.Steps, &weirv1.DraftStep{Name: step.Name, Operator: step.Operator, Makes: step.Outputs})
 	}
-	mistakes, warnings := draft.Mistakes, draft.Warnings
+	errs, warnings := draft.Mistakes, draft.Warnings
 	reader := &weirv1.Run{Team: c.Team(), Inputs: run.Inputs, Files: run.Files, Names: names.used}
 	c.inheritNames(reader, inherited)
 	tables := c.tablesOf(ctx, draft.Inputs, reader)
@@ -64,26 +65,26 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 	}
 	if w := draft.Workflow; w != nil {
 		response.Starts = workflow.DescribeStarts(w.Starts)
-		never, notYet := c.findInfeasible(w, draft.Units)
-		mistakes, warnings = append(append(mistakes, checkColumns(w, tables)...), never...), append(warnings, notYet...)
+		infeasible, delayed := c.findInfeasible(w, draft.Units)
+		errs, warnings = append(append(errs, checkColumns(w, tables)...), infeasible...), append(warnings, delayed...)
 		for _, step := range w.Steps() {
 			if i := slices.IndexFunc(response.Steps, func(known *weirv1.DraftStep) bool { return known.Name == step.Name }); i >= 0 {
 				response.Steps[i].Needs, response.Steps[i].Processes = step.Needs, listProcesses(step.Groups)
 			}
 		}
-		response.Seconds = c.usualSeconds(ctx, w)
+		response.Seconds = c.estimateSeconds(ctx, w)
 		most := workflow.Processes(w.Steps())
-		response.Takes = describeNeed(listProcesses(most[:min(len(most), 1)]), response.Seconds) // Servers go without saying.
+		response.Takes = describeNeed(listProcesses(most[:min(len(most), 1)]), response.Seconds) // Omit the parameter servers.
 	}
-	response.Problems = append(draftProblems(mistakes, false), draftProblems(warnings, true)...)
+	response.Problems = append(draftProblems(errs, false), draftProblems(warnings, true)...)
 	return response, nil
 }
 
-// writtenInputs returns the values that a person would write into a spec as defaults: all but the paths of files, which mean something on
-// one machine only.
+// writtenInputs returns the input values that can be written into a spec as defaults: all but file paths, which are
+// specific to one machine.
 func writtenInputs(run *weirv1.SubmitRunRequest) map[string]string {
 	written := make(map[string]string)
-	declared, _ := workflow.ParseInputs("", run.Spec) // Mistakes are told below.
+	declared, _ := workflow.ParseInputs("", run.Spec) // Check reports errors later.
 	for _, in := range declared {
 		value, given := run.Inputs[in.Name]
 		if !given {
@@ -91,7 +92,7 @@ func writtenInputs(run *weirv1.SubmitRunRequest) map[string]string {
 		}
 		if in.Kind == workflow.File {
 			var text string
-			_ = json.Unmarshal([]byte(value), &text) // Else it is a stored file.
+			_ = json.Unmarshal([]byte(value), &text) // An error means that it is a stored file.
 			if _, isName := workflow.ParseName(text); !isName && !bucket.IsURL(text) {
 				continue
 			}
@@ -103,7 +104,7 @@ func writtenInputs(run *weirv1.SubmitRunRequest) map[string]string {
 
 func draftInput(in workflow.DraftInput, run *weirv1.SubmitRunRequest) *weirv1.DraftInput {
 	d := &weirv1.DraftInput{Name: in.Name, Type: string(in.Kind), Description: in.Description, Choices: in.Choices, Form: in.Form}
-	value, given := run.Inputs[in.Name] // A name as it is written, and not what it means.
+	value, given := run.Inputs[in.Name] // A registry name is shown unresolved.
 	if !given {
 		value = cmp.Or(in.Default, in.Value)
 	}
@@ -122,8 +123,8 @@ func draftProblems(problems workflow.Problems, warning bool) (all []*weirv1.Draf
 	return all
 }
 
-// findInfeasible finds steps that no node could ever hold, and those that wait for nodes with other labels.
-func (c *call) findInfeasible(w *workflow.Workflow, units []workflow.DraftStep) (never, notYet workflow.Problems) {
+// findInfeasible returns errors for steps that no node could ever run, and warnings for those that would have to wait.
+func (c *call) findInfeasible(w *workflow.Workflow, units []workflow.DraftStep) (infeasible, delayed workflow.Problems) {
 	run := new(weirv1.Run)
 	w.Fill(run)
 	for _, step := range run.Steps {
@@ -132,20 +133,20 @@ func (c *call) findInfeasible(w *workflow.Workflow, units []workflow.DraftStep) 
 		if i < 0 {
 			continue
 		}
-		place := workflow.Problem{Line: units[i].Line, Column: units[i].Column, Width: len(step.Name)}
+		problem := workflow.Problem{Line: units[i].Line, Column: units[i].Column, Width: len(step.Name)}
 		if err != nil {
-			place.Message = err.Error()
-			never = append(never, place)
+			problem.Message = err.Error()
+			infeasible = append(infeasible, problem)
 		}
 		for _, warning := range warnings {
-			place.Message = warning
-			notYet = append(notYet, place)
+			problem.Message = warning
+			delayed = append(delayed, problem)
 		}
 	}
-	return never, notYet
+	return infeasible, delayed
 }
 
-// tablesOf returns the columns of the tables that inputs name, by path, as far as they are stored.
+// tablesOf returns the column names of the stored input tables, by path.
 func (c *call) tablesOf(ctx context.Context, inputs []workflow.DraftInput, run *weirv1.Run) map[string][]string {
 	tables := make(map[string][]string)
 	opener := source.New(ownership.StoreOfRun(c.Term, run), run.Files).Within(source.Access{StoredOnly: true})
@@ -155,14 +156,14 @@ func (c *call) tablesOf(ctx context.Context, inputs []workflow.DraftInput, run *
 			continue
 		}
 		profile, err := dataloader.Look{Records: 1}.Inspect(ctx, opener.Open, []string{path})
-		if err == nil { // Else its step says more about it.
+		if err == nil { // The step that reads it reports the error.
 			tables[path] = profile.Names()
 		}
 	}
 	return tables
 }
 
-// pathOf returns the path that a step reads where an input has this value.
+// pathOf returns the path that a step would read for an input value.
 func pathOf(value string) (path string) {
 	value, err := cas.Localize(value, func(f cas.File) (string, error) { return source.PathOf(f), nil })
 	if err != nil || json.Unmarshal([]byte(value), &path) != nil {
@@ -171,7 +172,7 @@ func pathOf(value string) (path string) {
 	return path
 }
 
-// checkColumns compares the columns that a workflow names with those of its tables.
+// checkColumns checks that the columns that a workflow references exist in its tables.
 func checkColumns(w *workflow.Workflow, tables map[string][]string) workflow.Problems {
 	for _, step := range w.Steps() {
 		localized, err := cas.Localize(step.Config, func(f cas.File) (string, error) { return source.PathOf(f), nil })
@@ -183,7 +184,7 @@ func checkColumns(w *workflow.Workflow, tables map[string][]string) workflow.Pro
 	return problems
 }
 
-// isStored reports whether a file is read from the store: a leader does not look at the disk of its machine for others.
+// isStored reports whether a file is in the blob store. The leader never reads its local disk for a client.
 func isStored(name string, files []*weirv1.InputFile) bool {
 	if _, stored := source.StoredFile(name); stored {
 		return true
@@ -191,56 +192,56 @@ func isStored(name string, files []*weirv1.InputFile) bool {
 	return slices.ContainsFunc(files, func(f *weirv1.InputFile) bool { return f.GetPath() == name && f.GetStored() })
 }
 
-// roleNames are what people call processes.
+// roleNames are the display names of task roles.
 var roleNames = map[weirv1.Role]string{
 	weirv1.Role_ROLE_WORKER: "worker", weirv1.Role_ROLE_PS: "parameter server", weirv1.Role_ROLE_SERVE: "replica", weirv1.Role_ROLE_COMMAND: "command",
 }
 
 func listProcesses(groups []*weirv1.TaskGroup) string {
-	var texts []string
+	var parts []string
 	for _, group := range groups {
 		if n := workflow.CountOf(group); n.Most == 1 {
-			texts = append(texts, "1 "+roleNames[group.GetRole()])
+			parts = append(parts, "1 "+roleNames[group.GetRole()])
 		} else if n.Most > 1 {
-			texts = append(texts, fmt.Sprintf("%v %ss", n, roleNames[group.GetRole()]))
+			parts = append(parts, fmt.Sprintf("%v %ss", n, roleNames[group.GetRole()]))
 		}
 	}
-	return strings.Join(texts, " and ")
+	return strings.Join(parts, " and ")
 }
 
-// describeNeed says what a run will take.
+// describeNeed formats the processes and the estimated duration of a run.
 func describeNeed(processes string, seconds float64) string {
-	var texts []string
+	var parts []string
 	if processes != "" {
-		texts = append(texts, processes)
+		parts = append(parts, processes)
 	}
 	switch {
 	case seconds <= 0:
 	case seconds < 90:
-		texts = append(texts, fmt.Sprintf("about %.0f s", math.Ceil(seconds)))
+		parts = append(parts, fmt.Sprintf("about %.0f s", math.Ceil(seconds)))
 	case seconds < 90*60:
-		texts = append(texts, fmt.Sprintf("about %.0f min", seconds/60))
+		parts = append(parts, fmt.Sprintf("about %.0f min", seconds/60))
 	default:
-		texts = append(texts, fmt.Sprintf("about %.0f h", seconds/3600))
+		parts = append(parts, fmt.Sprintf("about %.0f h", seconds/3600))
 	}
-	return strings.Join(texts, ", ")
+	return strings.Join(parts, ", ")
 }
 
-// usualRuns is how many of the last runs tell how long the next one takes.
-const usualRuns = 9
+// estimateSampleSize is how many recent runs the duration estimate uses.
+const estimateSampleSize = 9
 
-// usualSeconds returns the median time of the last runs of a workflow that succeeded and trained as long as it will, or 0.
-func (c *call) usualSeconds(ctx context.Context, w *workflow.Workflow) float64 {
+// estimateSeconds returns the median duration of the workflow's recent successful runs with the same epochs, or 0.
+func (c *call) estimateSeconds(ctx context.Context, w *workflow.Workflow) float64 {
 	response, err := c.lister.ListRuns(ctx, &weirv1.ListRunsRequest{
-		Summaries: true, Limit: usualRuns, Filter: fmt.Sprintf("workflow = '%s' and state = 'succeeded' order by number desc", w.Name),
+		Summaries: true, Limit: estimateSampleSize, Filter: fmt.Sprintf("workflow = '%s' and state = 'succeeded' order by number desc", w.Name),
 	})
 	if err != nil || len(response.GetSummaries()) == 0 {
-		return 0 // It is a hint.
+		return 0 // The estimate is optional.
 	}
 	var times []time.Duration
 	planned := summary.Of(&weirv1.Run{Steps: w.Steps()}).GetParams()
 	for _, run := range response.GetSummaries() {
-		if trainAlike(planned, run.GetParams()) {
+		if sameEpochs(planned, run.GetParams()) {
 			times = append(times, run.GetEndedAt().AsTime().Sub(run.GetStartedAt().AsTime()))
 		}
 	}
@@ -251,8 +252,8 @@ func (c *call) usualSeconds(ctx context.Context, w *workflow.Workflow) float64 {
 	return times[len(times)/2].Seconds()
 }
 
-// trainAlike reports whether two runs of a workflow, told by their settings, go through their data equally often.
-func trainAlike(settings, others map[string]string) bool {
+// sameEpochs reports whether two sets of parameters train for the same number of epochs.
+func sameEpochs(settings, others map[string]string) bool {
 	for name, value := range settings {
 		if strings.HasSuffix(name, ".epochs") && others[name] != value {
 			return false

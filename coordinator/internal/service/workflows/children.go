@@ -20,10 +20,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxChildren bounds the runs that one entry begins.
+// maxChildren limits the child runs that one entry starts.
 const maxChildren = 50
 
-// startChildren compiles and proposes the runs of steps that consist of runs, as soon as they may begin, until ctx ends.
+// startChildren compiles and commits child runs as their steps become ready, until ctx is canceled.
 func (c *call) startChildren(ctx context.Context) {
 	for ctx.Err() == nil {
 		var open []state.OpenStep
@@ -32,21 +32,20 @@ func (c *call) startChildren(ctx context.Context) {
 			wait.Until(ctx, changed, time.Time{})
 			continue
 		}
-		begin := new(weirv1.ChildRuns)
+		children := new(weirv1.ChildRuns)
 		for _, step := range open {
-			for _, place := range step.Places {
-				begin.Runs = append(begin.Runs, c.child(step, place))
+			for _, slot := range step.Places {
+				children.Runs = append(children.Runs, c.child(step, slot))
 			}
 		}
-		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}}); err != nil {
+		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: children}}); err != nil {
 			c.Logger().Debug("child runs rejected", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
 		}
 	}
 }
 
-// child returns what begins in an open place. A workflow that cannot be compiled with the values that it has now is a failure of its
-// run, and nobody else's.
+// child returns the new run or the retry for one open slot of a step. A compile error fails only that child.
 func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 	step := open.Parent.Steps[0]
 	for _, step = range open.Parent.Steps {
@@ -60,7 +59,7 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: compiled.Steps()}
 			if earlier.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
-				retry.Step = workflow.TrainingOf(retry.Steps) // It has done what an earlier round wanted.
+				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
 			child.Begin = &weirv1.ChildRun_Retry{Retry: retry}
 			return child
@@ -99,7 +98,8 @@ func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 	return run, nil
 }
 
-// enforceTimeouts lets runs notice that a time limit has passed, until ctx ends.
+// enforceTimeouts commits a tick whenever a run's deadline passes, until ctx is canceled. The state machine has no
+// clock of its own.
 func (c *call) enforceTimeouts(ctx context.Context) {
 	for ctx.Err() == nil {
 		var id string
@@ -115,13 +115,13 @@ func (c *call) enforceTimeouts(ctx context.Context) {
 	}
 }
 
-// inheritFiles gives a run that a step has started what its parent was submitted with.
+// inheritFiles gives a child run the files and code of its parent.
 func inheritFiles(run, parent *weirv1.Run) {
 	run.Files, run.FileList, run.Packs = parent.Files, parent.FileList, parent.Packs
 	run.OwnFolders, run.Code = parent.OwnFolders, parent.Code
 }
 
-// passFaults gives a run those faults of the step that started it which are meant for it.
+// passFaults copies to a child run the injected faults of its step that are addressed to it.
 func passFaults(step *weirv1.Step, index int, child *weirv1.Run) {
 	for _, fault := range step.Faults {
 		name, ok := strings.CutPrefix(fault.Step, fmt.Sprintf("%s/%d/", step.Name, index))

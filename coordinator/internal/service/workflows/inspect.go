@@ -31,29 +31,28 @@ import (
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
-// What a table holds is found out once for each content, by reading it as 'weir data inspect' does, and kept in the blob store. It may be lost
-// at any time. The folder has a number that grows when the same content is looked at in another way.
-
 const (
-	profilesFolder = "profiles/3/"
-	// maxProfiledValues bounds how long the leader reads: a second or two.
+	// profilesPrefix is where table profiles are cached by content digest. An entry may be lost at any time. Increment
+	// the number when the profile of the same content changes.
+	profilesPrefix = "profiles/3/"
+	// maxProfiledValues limits profiling to a second or two.
 	maxProfiledValues = 5_000_000
-	// maxProfileBytes is more than the widest table needs.
+	// maxProfileBytes exceeds the profile of the widest table.
 	maxProfileBytes = 64 << 20
 )
 
-// tableProfile is what is kept of a table.
+// tableProfile is the cached form of a table's profile.
 type tableProfile struct {
 	*dataloader.Profile
-	// Share of the content that was read.
+	// Share is the fraction of the content that was read.
 	Share float64 `json:"share"`
-	// Samples are those of the columns, four bytes for each record.
+	// Samples holds the sampled hashes of each column, four bytes per record.
 	Samples [][]byte `json:"samples"`
-	// SampleNumbers are those of the columns, eight bytes for each record.
+	// SampleNumbers holds the sampled numeric values of each column, eight bytes per record.
 	SampleNumbers [][]byte `json:"sample_numbers"`
 }
 
-// InspectData answers for tables in the blob store.
+// InspectData returns the profile of a table in the blob store.
 func (h Handler) InspectData(ctx context.Context, request *weirv1.InspectDataRequest) (*weirv1.InspectDataResponse, error) {
 	c := h.newCall(ctx)
 	data, file, err := c.storedData(ctx, request.GetData())
@@ -65,7 +64,7 @@ func (h Handler) InspectData(ctx context.Context, request *weirv1.InspectDataReq
 		return nil, context.Cause(ctx)
 	}
 	if err != nil {
-		return nil, aboutTable(data, err)
+		return nil, tableError(data, err)
 	}
 	response := describeProfile(profile)
 	response.Data = data
@@ -79,14 +78,14 @@ func (h Handler) InspectData(ctx context.Context, request *weirv1.InspectDataReq
 	return response, nil
 }
 
-// nameOfData returns what a workflow for some data is called.
+// nameOfData derives a workflow name from a dataset name or path.
 func nameOfData(data string) string {
 	base, _, _ := strings.Cut(path.Base(data), "@")
 	base, _, _ = strings.Cut(base, ".")
 	return proposal.NameOf(base)
 }
 
-// ProposeWorkflow writes a workflow for a table in the blob store.
+// ProposeWorkflow generates a starter workflow for a table in the blob store.
 func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWorkflowRequest) (*weirv1.ProposeWorkflowResponse, error) {
 	c := h.newCall(ctx)
 	data, file, err := c.storedData(ctx, request.GetData())
@@ -99,47 +98,49 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	}
 	name := cmp.Or(request.GetPath(), data)
 	if err != nil {
-		return nil, aboutTable(name, err)
+		return nil, tableError(name, err)
 	}
 	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
 	p, err := options.New(name, profile.Profile)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	wishes := proposal.Wishes{
+	prefs := proposal.Wishes{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
 	}
-	text, err := p.WorkflowFor(wishes)
+	text, err := p.WorkflowFor(prefs)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	response := &weirv1.ProposeWorkflowResponse{Workflow: text, Label: p.Label, Notes: slices.Concat(profile.Notes, p.Warnings)}
-	response.Notes = append(response.Notes, p.ColumnWarnings(wishes.Settings)...)
+	response.Notes = append(response.Notes, p.ColumnWarnings(prefs.Settings)...)
 	if p.Deviation == 0 {
 		response.Classes = uint32(p.Classes)
 	}
-	if doubt := proposal.Doubt(profile.Profile); doubt != "" {
-		response.Notes = append(response.Notes, doubt)
+	if warning := proposal.Doubt(profile.Profile); warning != "" {
+		response.Notes = append(response.Notes, warning)
 	}
 	return response, nil
 }
 
-// aboutTable says which table cannot be read. What keeps a leader from reading it stays what it is, so that callers come back.
-func aboutTable(data string, err error) error {
+// tableError reports an unreadable table as an invalid argument. gRPC errors and cancellations pass through, so that
+// clients retry.
+func tableError(data string, err error) error {
 	if _, isStatus := status.FromError(err); isStatus || errors.Is(err, context.Canceled) {
 		return err
 	}
 	return status.Errorf(codes.InvalidArgument, "%s: %v", data, err)
 }
 
-// uploaded matches the path that PUT /api/v1/files/{name} has answered. A trailing slash marks a tar archive of a directory.
-var uploaded = sync.OnceValue(func() *regexp.Regexp {
+// uploadPath matches a path that PUT /api/v1/files/{name} returned. A trailing slash marks a tar archive of a
+// directory.
+var uploadPath = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^/stored/([0-9a-f]{64})/([^/]+)(/?)$`)
 })
 
-// storedData finds what a data set consists of. data is how a workflow names it.
+// storedData resolves a dataset name or upload path to its file. data is the reference to use in a workflow.
 func (c *call) storedData(ctx context.Context, name string) (data string, file cas.File, err error) {
-	if parts := uploaded().FindStringSubmatch(name); parts != nil {
+	if parts := uploadPath().FindStringSubmatch(name); parts != nil {
 		return name, cas.File{Name: parts[2], Digest: parts[1], Folder: parts[3] != ""}, nil
 	}
 	parsed, ok := workflow.ParseName(name)
@@ -162,16 +163,16 @@ func (c *call) storedData(ctx context.Context, name string) (data string, file c
 	return fmt.Sprintf("%s@%d", use.Name, use.Version), file, nil
 }
 
-// profileOf returns what a table holds.
+// profileOf returns the profile of a table, from the cache if possible.
 func (c *call) profileOf(ctx context.Context, file cas.File) (*tableProfile, error) {
-	key := profilesFolder + file.Digest + "/" + fileFormat(file.Name) + ".json"
-	if known, err := c.knownProfile(ctx, key); known != nil || err != nil {
+	key := profilesPrefix + file.Digest + "/" + fileFormat(file.Name) + ".json"
+	if known, err := c.cachedProfile(ctx, key); known != nil || err != nil {
 		return known, err
 	}
 	return c.inspector.profile(ctx, key, file)
 }
 
-// inspect reads a table and keeps what it holds.
+// inspect profiles a table and caches the result.
 func (c *call) inspect(ctx context.Context, job *inspection) (*tableProfile, error) {
 	profile, err := readProfile(ctx, c.Blobs(), job.file)
 	if err != nil {
@@ -187,7 +188,7 @@ func (c *call) inspect(ctx context.Context, job *inspection) (*tableProfile, err
 	return profile, nil
 }
 
-// fileFormat tells formats apart that the same content may be read in.
+// fileFormat returns the format part of the cache key, because the same content can be read in different formats.
 func fileFormat(name string) string {
 	format, err := dataloader.FormatOf(name)
 	if err != nil {
@@ -196,7 +197,7 @@ func fileFormat(name string) string {
 	return format
 }
 
-func (c *call) knownProfile(ctx context.Context, key string) (*tableProfile, error) {
+func (c *call) cachedProfile(ctx context.Context, key string) (*tableProfile, error) {
 	content, err := c.Blobs().Get(ctx, key, maxProfileBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, nil
@@ -221,7 +222,7 @@ func (c *call) knownProfile(ctx context.Context, key string) (*tableProfile, err
 	return known, nil
 }
 
-// readProfile reads a table, and not more of it than takes some seconds.
+// readProfile profiles a table, reading at most maxProfiledValues values.
 func readProfile(ctx context.Context, store blob.Store, file cas.File) (*tableProfile, error) {
 	files := source.New(store, nil).Within(source.Access{StoredOnly: true})
 	table, err := files.Table(ctx, edition.Newest, dataloader.Preparation{}, source.PathOf(file))
@@ -283,10 +284,10 @@ func (c *countedInput) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// describeProfile writes a profile as people read it.
+// describeProfile converts a profile to its API form.
 func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 	response := &weirv1.InspectDataResponse{Format: p.Format, Records: uint64(p.Records), Share: p.Share}
-	remarkable := 0
+	numFlagged := 0
 	for _, c := range p.Columns {
 		column := &weirv1.DataColumn{
 			Name: c.Name, Type: c.Type, Missing: uint64(c.Missing), Distinct: uint64(c.Distinct), Estimated: c.Estimated,
@@ -302,55 +303,56 @@ func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 			column.Frequent = append(column.Frequent, &weirv1.DataValue{Value: value.Value, Records: uint64(value.Records)})
 		}
 		if len(column.Remarks) > 0 {
-			remarkable++
+			numFlagged++
 		}
 		response.Columns = append(response.Columns, column)
 	}
-	response.Summary = summarizeTable(p, remarkable)
+	response.Summary = summarizeTable(p, numFlagged)
 	if p.Unreadable > 0 {
-		response.Notes = append(response.Notes, fmt.Sprintf("%s cannot be read, for example: %s", counted(p.Unreadable, "record"), p.Errors[0]))
+		response.Notes = append(response.Notes, fmt.Sprintf("%s cannot be read, for example: %s", pluralize(p.Unreadable, "record"), p.Errors[0]))
 	}
 	if len(p.Empty) > 0 {
-		response.Notes = append(response.Notes, fmt.Sprintf("%s with no content, such as %s", counted(len(p.Empty), "file"), path.Base(p.Empty[0])))
+		response.Notes = append(response.Notes, fmt.Sprintf("%s with no content, such as %s", pluralize(len(p.Empty), "file"), path.Base(p.Empty[0])))
 	}
-	if doubt := proposal.Doubt(p.Profile); doubt != "" {
-		response.Notes = append(response.Notes, doubt)
+	if warning := proposal.Doubt(p.Profile); warning != "" {
+		response.Notes = append(response.Notes, warning)
 	}
 	return response
 }
 
-// summarizeTable says in a sentence what a table is like.
-func summarizeTable(p *tableProfile, remarkable int) string {
-	records := counted(p.Records, "record")
+// summarizeTable describes a table in one sentence.
+func summarizeTable(p *tableProfile, numFlagged int) string {
+	records := pluralize(p.Records, "record")
 	if p.Partial {
 		records = "The first " + records + " of about " + humanize.Count(roundedUp(float64(p.Records)/max(p.Share, 1e-6)))
 	}
-	text := fmt.Sprintf("%s with %s", records, counted(len(p.Columns), "column"))
-	switch remarkable {
+	text := fmt.Sprintf("%s with %s", records, pluralize(len(p.Columns), "column"))
+	switch numFlagged {
 	case 0:
 		return text + "; no issues found."
 	case 1:
 		return text + "; 1 column needs attention."
 	}
-	return fmt.Sprintf("%s; %d columns need attention.", text, remarkable)
+	return fmt.Sprintf("%s; %d columns need attention.", text, numFlagged)
 }
 
-// roundedUp keeps two digits of an estimate.
+// roundedUp rounds an estimate up to two significant digits.
 func roundedUp(x float64) int {
 	unit := math.Pow(10, max(math.Floor(math.Log10(max(x, 1)))-1, 0))
 	return int(math.Ceil(x/unit) * unit)
 }
 
-func counted(n int, thing string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
-		return "1 " + thing
+		return "1 " + noun
 	}
-	return humanize.Count(n) + " " + thing + "s"
+	return humanize.Count(n) + " " + noun + "s"
 }
 
-// inspector reads one table after the other. That takes longer than some callers wait: who comes back finds it going on, or done.
+// inspector profiles one table at a time in the background. That can outlast a client's timeout, so a retry joins the
+// inspection in progress or collects its result.
 type inspector struct {
-	queue chan *inspection // when it is full, more are refused
+	queue chan *inspection // requests are rejected when it is full
 	mu    sync.Mutex       // guards byKey
 	byKey map[string]*inspection
 }
@@ -358,13 +360,13 @@ type inspector struct {
 type inspection struct {
 	key  string
 	file cas.File
-	// done is closed when the others are set.
+	// done is closed when profile and err are set.
 	done    chan struct{}
 	profile *tableProfile
 	err     error
 }
 
-// maxInspections is how many tables may wait.
+// maxInspections is the capacity of the queue.
 const maxInspections = 16
 
 func newInspector() *inspector {
@@ -403,7 +405,7 @@ func (i *inspector) forget(job *inspection) {
 	}
 }
 
-// run reads what is asked for until ctx ends.
+// run processes the queue until ctx is canceled.
 func (i *inspector) run(ctx context.Context, read func(context.Context, *inspection) (*tableProfile, error)) {
 	var last *inspection
 	for {
@@ -412,7 +414,7 @@ func (i *inspector) run(ctx context.Context, read func(context.Context, *inspect
 			return
 		case job := <-i.queue:
 			if last != nil {
-				i.forget(last) // Nobody has come back for it.
+				i.forget(last) // Drop a result that no caller collected.
 			}
 			job.profile, job.err = read(ctx, job)
 			close(job.done)

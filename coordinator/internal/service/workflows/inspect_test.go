@@ -44,14 +44,14 @@ func TestProfileOfStoredTable(t *testing.T) {
 	}
 }
 
-func TestEstimatesHaveTwoDigits(t *testing.T) {
+func TestRoundedUpKeepsTwoDigits(t *testing.T) {
 	if got := roundedUp(20_412_345); got != 21_000_000 {
 		t.Error(got)
 	}
 }
 
-// TestCallerComesBackForAProfile: reading takes longer than the first caller waits.
-func TestCallerComesBackForAProfile(t *testing.T) {
+// Profiling takes longer than the first call's timeout.
+func TestRetryJoinsInspectionInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -61,9 +61,9 @@ func TestCallerComesBackForAProfile(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			return &tableProfile{Share: 1}, nil
 		})
-		impatient, end := context.WithTimeout(ctx, 2*time.Second)
+		shortCtx, end := context.WithTimeout(ctx, 2*time.Second)
 		defer end()
-		if _, err := i.profile(impatient, "a", cas.File{}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := i.profile(shortCtx, "a", cas.File{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the first call: %v", err)
 		}
 		if profile, err := i.profile(ctx, "a", cas.File{}); err != nil || profile.Share != 1 || reads != 1 {

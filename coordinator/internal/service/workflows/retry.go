@@ -23,8 +23,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// RetryRun lets an ended run go on. Its steps come from its spec again, since those in the state have their references
-// replaced by the values of the first try.
+// RetryRun resumes a finished run. It recompiles the steps from the spec, because those in the state have their
+// references replaced by the values of the first attempt.
 func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) (*weirv1.RetryRunResponse, error) {
 	c := h.newCall(ctx)
 	run, err := c.runs().Find(ctx, request.GetRun())
@@ -40,7 +40,7 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 	if parent, err := c.waitingParent(ctx, run); err != nil {
 		return nil, err
 	} else if parent != nil && request.GetStep() == "" {
-		run = parent // Its step begins this run again, and then it goes on.
+		run = parent // Retrying the parent retries this child, and then continues.
 	}
 	retry, err := c.planRetry(ctx, run, request)
 	if err != nil {
@@ -53,9 +53,9 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 	return &weirv1.RetryRunResponse{Run: run}, err
 }
 
-// waitingParent returns the run that a run has kept from succeeding, if nothing else has.
+// waitingParent returns the parent of a run if that run is the only reason why the parent did not succeed, or nil.
 func (c *call) waitingParent(ctx context.Context, run *weirv1.Run) (*weirv1.Run, error) {
-	id, place, ok := strings.Cut(run.Parent, "/")
+	id, slot, ok := strings.Cut(run.Parent, "/")
 	if !ok {
 		return nil, nil
 	}
@@ -63,14 +63,14 @@ func (c *call) waitingParent(ctx context.Context, run *weirv1.Run) (*weirv1.Run,
 	if err != nil {
 		return nil, err
 	}
-	step, _, _ := strings.Cut(place, "/")
+	step, _, _ := strings.Cut(slot, "/")
 	if !workflow.OnlyMissing(parent, step, run.Id) {
 		return nil, nil
 	}
 	return parent, nil
 }
 
-// planRetry finds out which steps a run has to try again.
+// planRetry determines which steps of a run must run again.
 func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest) (*weirv1.RunRetry, error) {
 	if run.StartError != "" {
 		return nil, errNeverStarted(run)
@@ -119,7 +119,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, before, retry.Files), changed.Steps()
 		retry.Fresh = c.Has(state.RuleFlow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
-			retry.Changed = nil // Steps that succeeded have had enough memory and time.
+			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.
 		}
 		if run.Packs {
 			if retry.Files, retry.FileList, err = cas.In(c.Blobs()).PackFiles(ctx, retry.Files); err != nil {
@@ -131,7 +131,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if err := workflow.Retry(retried, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
 		return nil, err
 	}
-	// Computing a lost step again repeats the exports and deployments that depend on it, so the user has to ask for that.
+	// Recomputing a lost step repeats the exports and deployments that depend on it, so the user must request it.
 	lost, err := c.lostSteps(ctx, retried, run)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	return retry, nil
 }
 
-// recompile returns the workflow of a run as it was when it began, and the names that its spec resolves.
+// recompile returns the workflow of a run as it was at submission, and the names that its spec resolves.
 func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse, error) {
 	origin, err := c.runs().Root(run)
 	if err != nil {
@@ -185,7 +185,7 @@ func (c *call) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []s
 
 func (c *call) isCheckpointGone(ctx context.Context, key string) (gone bool, err error) {
 	if blob.CheckKey(key) != nil {
-		return false, nil // A command made it up, and the step that reads it reports that.
+		return false, nil // A command wrote an invalid key, which the reading step reports.
 	}
 	c.View(func(m *state.Machine) {
 		gone = slices.ContainsFunc(m.RemovedRuns(), func(run *weirv1.RemovedRun) bool { return strings.HasPrefix(key, "checkpoints/"+run.Id+"/") })
@@ -199,7 +199,7 @@ func (c *call) isCheckpointGone(ctx context.Context, key string) (gone bool, err
 	return false, err
 }
 
-// errNeverStarted refuses the retry of a run with a start error: its steps were compiled without what was missing.
+// errNeverStarted rejects the retry of a run with a start error, whose steps were compiled with placeholders.
 func errNeverStarted(run *weirv1.Run) error {
 	return fmt.Errorf("run %d: it never started, so it cannot be retried; fix the cause, then run 'weir schedule trigger %s'", run.Number, run.Schedule)
 }

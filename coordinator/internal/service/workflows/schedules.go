@@ -28,41 +28,39 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Package state says what a schedule is and which firings count. Here the leader tells it of instants that have come, and submits the
-// runs of firings.
-
-// runSchedules runs until ctx ends.
+// runSchedules commits cron triggers as they come due and submits the runs of firings, until ctx is canceled. Package
+// state decides which triggers become firings.
 func (c *call) runSchedules(ctx context.Context) {
 	for ctx.Err() == nil {
-		began := time.Now()
+		start := time.Now()
 		var schedules []*weirv1.Schedule
 		var due []state.Due
 		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = m.Clocks(), m.Due() })
-		next := c.reachInstants(ctx, schedules, began)
+		next := c.commitDueTriggers(ctx, schedules, start)
 		for _, firing := range due {
 			if firing.Unmigrated {
 				continue
 			}
 			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
-				if again := began.Add(wait.RetryInterval); next.IsZero() || again.Before(next) {
-					next = again
+				if retryAt := start.Add(wait.RetryInterval); next.IsZero() || retryAt.Before(next) {
+					next = retryAt
 				}
 			}
 		}
-		took := time.Since(began)
+		took := time.Since(start)
 		wait.Until(ctx, changed, next)
-		wait.Throttle(ctx, began, took)
+		wait.Throttle(ctx, start, took)
 	}
 }
 
-// reachInstants proposes the instants that have come, and returns the next one. Of several that have passed, while there was no leader
-// or no cluster at all, only the last one counts.
-func (c *call) reachInstants(ctx context.Context, schedules []*weirv1.Schedule, now time.Time) (next time.Time) {
+// commitDueTriggers commits the cron times that have passed, and returns the next one. If several passed during an
+// outage, only the last fires.
+func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedule, now time.Time) (next time.Time) {
 	for _, s := range schedules {
 		clock, err := workflow.NewClock(s.Starts)
 		if err != nil || len(clock) == 0 {
-			continue // It was checked when the schedule was added, by a program that knew more.
+			continue // It was valid for the newer release that added it.
 		}
 		decided := s.Decided.AsTime()
 		if instant, missed := clock.Last(decided, now); !instant.IsZero() {
@@ -72,38 +70,38 @@ func (c *call) reachInstants(ctx context.Context, schedules []*weirv1.Schedule, 
 			}
 			decided = instant
 		}
-		if coming := clock.Next(decided); !coming.IsZero() && (next.IsZero() || coming.Before(next)) {
-			next = coming
+		if upcoming := clock.Next(decided); !upcoming.IsZero() && (next.IsZero() || upcoming.Before(next)) {
+			next = upcoming
 		}
 	}
 	return next
 }
 
-// submitFiring submits the run of a firing, records why there can be none, or cancels the run that is in its way. After an error it is to
-// be tried again.
+// submitFiring submits the run of a firing, records why it cannot start, or cancels the run that it replaces. The
+// caller retries on an error.
 func (c *call) submitFiring(ctx context.Context, due state.Due) error {
 	if due.Replaces != "" {
 		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 		return err
 	}
-	own := c.ofSchedule(due)
-	run, err := own.compile(auth.WithTeam(ctx, due.Team), due.Request, own.causeOf(due.Firing)...)
+	scoped := c.forSchedule(due)
+	run, err := scoped.compile(auth.WithTeam(ctx, due.Team), due.Request, scoped.triggerNames(due.Firing)...)
 	var overQuota error
 	if c.Blobs().Store != nil {
 		overQuota = c.retention.Collector().CheckQuota(ctx, due.Team)
 	}
 	if err = cmp.Or(err, overQuota); err != nil {
-		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, overQuota == nil) // Over its quota a team runs no step.
+		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, overQuota == nil) // A team over its quota does not run failure handlers either.
 	}
 	return c.submitScheduled(ctx, due, run)
 }
 
-// ofSchedule returns the view of the team that owns a schedule.
-func (c *call) ofSchedule(due state.Due) *call { return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam)) }
+// forSchedule returns the view of the team that owns a schedule.
+func (c *call) forSchedule(due state.Due) *call { return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam)) }
 
 // submitScheduled submits a run for a firing.
 func (c *call) submitScheduled(ctx context.Context, due state.Due, run *weirv1.Run) error {
-	c.ofSchedule(due).inheritNames(run, due.Names)
+	c.forSchedule(due).inheritNames(run, due.Names)
 	if err := c.setSubmitter(ctx, run, due.Request); err != nil {
 		return err
 	}
@@ -113,8 +111,9 @@ func (c *call) submitScheduled(ctx context.Context, due state.Due, run *weirv1.R
 	return err
 }
 
-// causeOf returns what the names in a spec mean that started it: several versions may have come since, and each has its run.
-func (c *call) causeOf(firing *weirv1.Firing) (known []*weirv1.NameUse) {
+// triggerNames pins the names in a spec to the version that triggered the firing. Newer versions may exist by now, and
+// each gets a separate run.
+func (c *call) triggerNames(firing *weirv1.Firing) (known []*weirv1.NameUse) {
 	version := firing.GetVersion()
 	if version == nil {
 		return nil
@@ -122,7 +121,7 @@ func (c *call) causeOf(firing *weirv1.Firing) (known []*weirv1.NameUse) {
 	c.View(func(m *state.Machine) {
 		use, err := m.Find(version.Kind, workflow.Name{Base: version.Name, Version: strconv.FormatUint(version.Version, 10)})
 		if err != nil {
-			return // It was removed: the name means what it does now.
+			return // The version was removed, so the name resolves normally.
 		}
 		for _, written := range []string{version.Written, version.Written + " or none"} {
 			named := proto.CloneOf(use)
@@ -143,12 +142,12 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	if run != nil {
 		run.User = auth.CallOf(ctx).User
 		var err error
-		inherited, err = c.completeBase(ctx, run)
+		inherited, err = c.applyBase(ctx, run)
 		if err == nil {
 			err = checkSize(run)
 		}
 		if err == nil {
-			err = writeSettings(run)
+			err = applySettings(run)
 		}
 		if err != nil {
 			return nil, err
@@ -167,7 +166,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		return nil, status.Errorf(codes.InvalidArgument,
 			"%s has no start trigger; add one such as 'start: [{cron: \"0 3 * * *\"}]' in YAML or "+"'@weir.workflow(start=[{\"cron\": \"0 3 * * *\"}])' in Python", run.GetSpecName())
 	}
-	if err := c.mayDeploy(run); err != nil {
+	if err := c.checkDeployPermission(run); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.PutScheduleResponse)
@@ -203,7 +202,7 @@ func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedule
 			}
 		}
 		if schedule.RunId != "" {
-			if run, err := c.runs().Load(ctx, schedule.RunId); err == nil { // Otherwise it was removed, or the archive is away.
+			if run, err := c.runs().Load(ctx, schedule.RunId); err == nil { // Otherwise it was removed, or the archive is unavailable.
 				schedule.RunState = run.State
 			}
 		}
@@ -269,14 +268,14 @@ func (c *call) failedRun(ctx context.Context, due state.Due, problem error, hand
 	if err != nil {
 		return nil, err
 	}
-	own, request := c.ofSchedule(due), due.Request
+	scoped, request := c.forSchedule(due), due.Request
 	sum := sha256.Sum256([]byte(request.GetSpec()))
 	run := &weirv1.Run{
 		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Workflow: due.Schedule, Spec: request.GetSpec(), SpecSha256: hex.EncodeToString(sum[:]),
 		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Numerics: c.Config().Numerics, Edition: uint32(c.Edition()), LogFormat: c.Format(),
 	}
 	run.StartError, _, _ = strings.Cut(problem.Error(), "\n") // An excerpt of the file follows.
-	found := &nameResolver{call: own, known: own.causeOf(due.Firing)}
+	found := &nameResolver{call: scoped, known: scoped.triggerNames(due.Firing)}
 	lenient := func(kind workflow.Kind, name workflow.Name) (string, error) {
 		value, err := found.find(kind, name)
 		if err != nil && kind != workflow.WorkflowKind {
@@ -287,16 +286,16 @@ func (c *call) failedRun(ctx context.Context, due state.Due, problem error, hand
 	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: lenient}
 	if compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options); err == nil && handlers {
 		steps := &weirv1.Run{Steps: compiled.Steps()}
-		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(own.checkNamesFree(steps), own.checkDiskLimits(ctx, steps)) == nil {
+		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(scoped.checkNamesFree(steps), scoped.checkDiskLimits(ctx, steps)) == nil {
 			compiled.Fill(run)
 			run.Names = found.used
 		}
 	}
-	return run, own.packFiles(ctx, run, request)
+	return run, scoped.packFiles(ctx, run, request)
 }
 
-// migrationPause is the time between two attempts to migrate schedules, which may need the blob store.
-const migrationPause = 5 * time.Second
+// migrationRetryInterval is the time between attempts to migrate schedules, which may need the blob store.
+const migrationRetryInterval = 5 * time.Second
 
 // authorityFor returns the permission that a schedule of this workflow runs under.
 func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
@@ -310,7 +309,7 @@ func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.
 // takeOverSchedule makes the caller the owner of a schedule. Any team member who could have added it may take over a
 // suspended one; an active one follows the rule for changing another user's schedule.
 func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
-	who := auth.CallOf(ctx)
+	caller := auth.CallOf(ctx)
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleScheduleOwners); err != nil {
 		return err
@@ -322,27 +321,28 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 	if s == nil {
 		return state.ErrNotFound
 	}
-	authority := authorityFor(s.Request, who.HasClusterSecret)
-	denied := who.Caller.Lacks(rbac.Right(authority.Role), s.Team)
+	authority := authorityFor(s.Request, caller.HasClusterSecret)
+	denied := caller.Caller.Lacks(rbac.Right(authority.Role), s.Team)
 	if denied == nil && s.Suspended == "" {
 		denied = c.MayChange(state.Thing{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
 	}
 	if denied != nil {
 		return status.Error(codes.PermissionDenied, denied.Error())
 	}
-	owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: who.User, Authority: authority}
+	owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: caller.User, Authority: authority}
 	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
 	return err
 }
 
-// migrateSchedules gives an authority to the schedules from before format 6, until ctx ends. Their firings wait until then.
+// migrateSchedules assigns an authority to the schedules from before format 6, until ctx is canceled. Their firings
+// wait for that.
 func (c *call) migrateSchedules(ctx context.Context) {
 	for ctx.Err() == nil {
 		var schedules []*weirv1.Schedule
 		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules = m.UnmigratedSchedules() })
 		if err := c.migrateOwners(ctx, schedules); err != nil && ctx.Err() == nil {
 			c.Logger().Warn("cannot check the owners of schedules from an earlier release; their runs are delayed", "error", err)
-			wait.Until(ctx, nil, time.Now().Add(migrationPause))
+			wait.Until(ctx, nil, time.Now().Add(migrationRetryInterval))
 			continue
 		}
 		wait.Until(ctx, changed, time.Time{})

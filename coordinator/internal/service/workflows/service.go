@@ -54,7 +54,7 @@ func New(
 	}
 }
 
-// call is the service as one caller sees it.
+// call is the Service bound to one caller's team-scoped term.
 type call struct {
 	*leader.Term
 	*Service
@@ -68,7 +68,7 @@ func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
 
 func (c *call) content() ownership.View { return c.owners.For(c.Term) }
 
-// forTeam returns the service as a team sees it, or c if team is empty.
+// forTeam returns the call scoped to one team. An empty team leaves the scope unchanged.
 func (c *call) forTeam(team string) *call { return &call{c.ForTeam(team), c.Service} }
 
 // RunLister lists the caller's runs.
@@ -88,12 +88,12 @@ type Runner struct{ c *call }
 // NewRunner returns the runner of s for a term.
 func NewRunner(t *leader.Term, s *Service) Runner { return Runner{&call{t, s}} }
 
-// Run starts child runs and scheduled runs, enforces timeouts and inspects datasets until ctx ends.
+// Run starts child runs and scheduled runs, enforces timeouts and inspects datasets until ctx is canceled.
 func (r Runner) Run(ctx context.Context) {
 	wait.All(ctx, r.c.startChildren, r.c.enforceTimeouts, r.c.runSchedules, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) })
 }
 
-// FindNeeds lets clients in any language submit workflows with the files that these read.
+// FindNeeds lists the local files that a workflow reads, so that a client in any language can upload them.
 func (h Handler) FindNeeds(_ context.Context, request *weirv1.FindNeedsRequest) (*weirv1.FindNeedsResponse, error) {
 	if err := checkSize(request); err != nil {
 		return nil, err
@@ -109,10 +109,10 @@ func (h Handler) FindNeeds(_ context.Context, request *weirv1.FindNeedsRequest) 
 	return response, nil
 }
 
-// LocateFiles asks all nodes at once. A file that one of them lacks has to be stored before a run may read it there.
+// LocateFiles returns the input files that at least one node lacks, which the client must upload.
 func (h Handler) LocateFiles(ctx context.Context, request *weirv1.LocateFilesRequest) (*weirv1.LocateFilesResponse, error) {
 	c := h.newCall(ctx)
-	// Clients call this before they upload large files, which a refused submission would waste.
+	// Check now, before the client uploads large files for a submission that would be rejected.
 	if err := c.retention.CheckQuota(ctx, c.Team(), ""); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (h Handler) LocateFiles(ctx context.Context, request *weirv1.LocateFilesReq
 	return &weirv1.LocateFilesResponse{Absent: absent}, err
 }
 
-// StoreObjects takes content in pieces, so that an upload goes on where it was after a break.
+// StoreObjects stores uploaded chunks. Chunking makes uploads resumable.
 func (h Handler) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest) (*weirv1.StoreObjectsResponse, error) {
 	if c := h.newCall(ctx); ownership.HasSeveralTeams(c.Term) {
 		return new(weirv1.StoreObjectsResponse), c.content().StoreOwned(ctx, request)
@@ -131,10 +131,10 @@ func (h Handler) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsR
 func (h Handler) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest) (*weirv1.FindObjectsResponse, error) {
 	missing, err := cas.In(h.newCall(ctx).Blobs()).Missing(ctx, request.GetDigests())
 	if c := h.newCall(ctx); err == nil && ownership.HasSeveralTeams(c.Term) {
-		// What another team has is not there for this one, which proves by sending it that it knows more than the digest.
-		var strange []string
-		strange, err = c.forTeam(c.Team()).content().Unowned(ctx, request.GetDigests())
-		missing = slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing, strange))))
+		// Report other teams' content as missing. Uploading it proves that the caller has more than the digest.
+		var unowned []string
+		unowned, err = c.forTeam(c.Team()).content().Unowned(ctx, request.GetDigests())
+		missing = slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing, unowned))))
 	}
 	return &weirv1.FindObjectsResponse{Missing: missing}, err
 }

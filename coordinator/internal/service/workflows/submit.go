@@ -28,48 +28,48 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxSpecBytes bounds a spec; it is kept with every run.
+// maxSpecBytes limits the size of a spec, which is stored with every run.
 const maxSpecBytes = 1 << 20
 
-// SubmitRun checks everything that can be known before a process starts.
+// SubmitRun validates a workflow as far as possible without running it, and creates its run.
 func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest) (*weirv1.SubmitRunResponse, error) {
 	c := h.newCall(ctx)
 	if run, err := c.runs().ByRequestID(ctx, request.GetRequestId()); run != nil || err != nil {
 		if err == nil && request.GetSpec() != "" && request.GetSpec() != run.Spec && len(request.GetSettings()) == 0 {
-			err = errOtherRequest(run)
+			err = errRequestIDReused(run)
 		}
 		return &weirv1.SubmitRunResponse{Run: run}, err
 	}
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
 		return nil, err
 	}
-	inherited, err := c.completeBase(ctx, request)
+	inherited, err := c.applyBase(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	ownSpec := request.GetSpec() != ""
 	given := len(request.GetInputs())
-	like, err := c.completeRequest(ctx, request)
+	fromRun, err := c.applyFromRun(ctx, request)
 	if !ownSpec {
-		inherited = like.GetNames()
+		inherited = fromRun.GetNames()
 	} else if len(request.GetInputs()) > given {
-		inherited = slices.Concat(inherited, like.GetNames())
+		inherited = slices.Concat(inherited, fromRun.GetNames())
 	}
 	if err == nil {
 		err = checkSize(request)
 	}
 	if err == nil {
-		err = writeSettings(request)
+		err = applySettings(request)
 	}
 	if err == nil {
-		err = c.mayDeploy(request)
+		err = c.checkDeployPermission(request)
 	}
 	if err != nil {
 		return nil, err
 	}
 	run, err := c.compile(ctx, request)
-	if err == nil && like != nil && (request.GetAnew() || !request.GetFresh()) {
-		err = c.reuseOutputs(run, like, request.GetAnew())
+	if err == nil && fromRun != nil && (request.GetAnew() || !request.GetFresh()) {
+		err = c.reuseOutputs(run, fromRun, request.GetAnew())
 	}
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
@@ -96,16 +96,17 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, err
 	}
-	// A repeated request finds the run that the first one made.
-	made, err := c.runs().Reload(result.RunID)
-	if err == nil && made.Id != run.Id && (made.SpecSha256 != run.SpecSha256 || !maps.Equal(made.Inputs, run.Inputs)) {
-		err = errOtherRequest(made)
+	// A retried request returns the run that the first one created.
+	created, err := c.runs().Reload(result.RunID)
+	if err == nil && created.Id != run.Id && (created.SpecSha256 != run.SpecSha256 || !maps.Equal(created.Inputs, run.Inputs)) {
+		err = errRequestIDReused(created)
 	}
-	return &weirv1.SubmitRunResponse{Run: made, Warnings: warnings}, err
+	return &weirv1.SubmitRunResponse{Run: created, Warnings: warnings}, err
 }
 
-// mayDeploy refuses a workflow that deploys, itself or by one that it names, to whoever may run workflows but not deploy.
-func (c *call) mayDeploy(request *weirv1.SubmitRunRequest) error {
+// checkDeployPermission rejects a workflow with a deploy step, directly or nested, unless the caller has the operator
+// role.
+func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 	if c.Caller() == nil || c.Caller().May(rbac.Operator, c.Team()) {
 		return nil
 	}
@@ -115,7 +116,7 @@ func (c *call) mayDeploy(request *weirv1.SubmitRunRequest) error {
 	return nil
 }
 
-// deployingStep returns the name of a step that deploys, in the workflow or in one that it names, or "".
+// deployingStep returns the name of a deploy step in the workflow or a nested one, or "".
 func deployingStep(request *weirv1.SubmitRunRequest) string {
 	texts := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
 	for _, text := range texts {
@@ -128,12 +129,13 @@ func deployingStep(request *weirv1.SubmitRunRequest) string {
 	return ""
 }
 
-// errOtherRequest refuses a request that has the id of another one: whoever sent it would take that one's run for its own.
-func errOtherRequest(made *weirv1.Run) error {
-	return status.Errorf(codes.AlreadyExists, "the request id was already used for run %d, which has a different workflow or inputs; use a new request id", made.Number)
+// errRequestIDReused rejects a different request under a used request id, whose caller would otherwise get the wrong
+// run.
+func errRequestIDReused(created *weirv1.Run) error {
+	return status.Errorf(codes.AlreadyExists, "the request id was already used for run %d, which has a different workflow or inputs; use a new request id", created.Number)
 }
 
-// checkSize refuses a spec that is too long to be looked at, or kept.
+// checkSize rejects a spec over maxSpecBytes.
 func checkSize(request interface {
 	GetSpecName() string
 	GetSpec() string
@@ -145,7 +147,7 @@ func checkSize(request interface {
 	return nil
 }
 
-// compile returns the run that a request asks for. known says what some names mean for it.
+// compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
 	names := &nameResolver{call: c.forTeam(c.Team()), known: known}
 	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), workflow.Options{
@@ -170,7 +172,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	}
 	compiled.Fill(run)
 	run.LogFormat = c.formatOfRuns(ctx)
-	// Without digests the step cache cannot notice that objects have changed. Weir's own operators know that themselves.
+	// Without digests, the step cache cannot detect changed objects. Built-in operators detect that themselves.
 	for _, step := range unverifiedReaders(compiled, request.GetFiles()) {
 		_, runsCode := workflow.CodeOf(step)
 		run.Fresh = run.Fresh || request.GetLike() != "" || runsCode && step.Reuse || step.Children != nil
@@ -211,8 +213,8 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	return run, nil
 }
 
-// formatOfRuns returns Run.log_format for a new run. A cluster that has just been founded gets the moment that it needs to
-// raise its format, so that its first run follows the same rules as its second.
+// formatOfRuns returns Run.log_format for a new run. In a newly created cluster it waits for the format to be raised,
+// so that the first run follows the same rules as later ones.
 func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	var founded bool
 	c.View(func(m *state.Machine) { founded = m.FoundedWith(state.RuleFlow) })
@@ -222,14 +224,14 @@ func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	return 0
 }
 
-// firstStep returns the step of the run that a fault is in. One of a run that this step starts is named "trial/3/train".
+// firstStep returns the top-level step that a fault targets. A step of a child run is addressed as "trial/3/train".
 func firstStep(fault *weirv1.Fault) string {
 	step, _, _ := strings.Cut(fault.GetStep(), "/")
 	return step
 }
 
-// checkFeasible refuses a run with a gang that the nodes could never hold. Without nodes nobody knows. It warns of labels that no node has:
-// one may come that has them.
+// checkFeasible rejects a run with a gang that the nodes could never fit, unless there are no nodes to judge by.
+// Unmatched labels only cause a warning, because a matching node may join.
 func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	var nodes []schedule.Node
 	var settings *weirv1.QueueSettings
@@ -274,7 +276,7 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// setSubmitter writes to a new run who submitted it, and what they say of it.
+// setSubmitter sets the user, tags, note and request id of a new run.
 func (c *call) setSubmitter(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) error {
 	if !c.Has(state.RuleArchive) {
 		if len(request.GetTags()) > 0 || request.GetNote() != "" {
@@ -289,8 +291,8 @@ func (c *call) setSubmitter(ctx context.Context, run *weirv1.Run, request *weirv
 	return nil
 }
 
-// cutForDrill leaves a run the step that a drill is about, and those that it needs. What a drill makes may be wrong on purpose: it must reach no
-// registry and no deployment, and start no other workflow. Without a name the run stays as it is.
+// cutForDrill reduces a run to the drilled step and its dependencies. A drill's results may be deliberately wrong, so
+// they must not reach the registry or a deployment, or trigger a schedule. An empty name leaves the run unchanged.
 func cutForDrill(run *weirv1.Run, name string) error {
 	if name == "" {
 		return nil
@@ -318,7 +320,7 @@ func (c *call) checkDiskLimits(ctx context.Context, run *weirv1.Run) error {
 	return c.RequireRule(ctx, state.RuleNodeHealth)
 }
 
-// checkNamesFree refuses a run whose steps would use names that other teams have, before it does any work.
+// checkNamesFree rejects a run early if its steps would create names that other teams own.
 func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
 	if c.Team() != "" && c.Has(state.RuleTeams) {
 		c.ViewAll(func(m *state.Machine) { err = m.Claims(run.Steps, c.Team()) })
@@ -326,13 +328,12 @@ func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
 	return err
 }
 
-// What is large lies in the blob store and not in the state: lists of files, and values that steps hand on. See package object.
-
-// packFiles gives a new run the files and folders of a request, and lets its steps store what is large. Clients of the first release
-// name files by their paths alone, and their commands run where the agents were started.
+// packFiles attaches the files and code of a request to a new run. If the cluster supports it, large file lists and
+// outputs go to the blob store instead of the state (see package cas). Clients of the first release send only paths,
+// and their commands run in the agent's working directory.
 func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) (err error) {
 	run.Files = request.GetFiles()
-	// An old node could not read what is stored, and an old coordinator would refuse it as a setting.
+	// An old node could not read stored values, and an old coordinator would reject them as settings.
 	run.Packs = (c.Has(state.RulePacks) || request.GetOwnFolders() && c.AwaitRule(ctx, state.RulePacks)) && edition.Edition(run.Edition).Has(edition.StoredValues)
 	if !run.Packs {
 		run.Code = nil
@@ -346,23 +347,23 @@ func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.S
 	return nil
 }
 
-// dropUnsupported lets a run that a released coordinator has to understand as well go without what only this release knows, or says what
-// it cannot go without.
+// dropUnsupported strips the optional fields that older coordinators in the cluster do not support. It returns an error
+// if the run requires such a feature.
 func (c *call) dropUnsupported(run *weirv1.Run) error {
-	what := ""
+	feature := ""
 	for _, step := range run.Steps {
 		if step.Children != nil || step.OutlivesFailure || step.TimeoutMs > 0 || step.GraceMs > 0 {
-			what = "step " + step.Name
+			feature = "step " + step.Name
 		}
 	}
 	if run.GoesOn || len(run.Results) > 0 {
-		what = "'outputs' and 'on_failure'"
+		feature = "'outputs' and 'on_failure'"
 	}
-	if c.Has(state.RuleChildren) || what != "" && c.AwaitRule(c.Context(), state.RuleChildren) {
+	if c.Has(state.RuleChildren) || feature != "" && c.AwaitRule(c.Context(), state.RuleChildren) {
 		return nil
 	}
-	if what != "" {
-		return fmt.Errorf("%s: not supported until all coordinators are upgraded", what)
+	if feature != "" {
+		return fmt.Errorf("%s: not supported until all coordinators are upgraded", feature)
 	}
 	for _, step := range run.Steps {
 		step.After, step.Reads, step.Reuse = nil, nil, false
@@ -370,18 +371,19 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 	return nil
 }
 
-// nameResolver finds what the names in a spec mean, and keeps it for the run: a name is looked up once.
+// nameResolver resolves the registry names in a spec, each only once, and records the results for the run.
 type nameResolver struct {
 	call *call
-	// known are those that were looked up before, by the run that is tried again or by its parent.
+	// known holds earlier resolutions, from the run being retried or its parent.
 	known []*weirv1.NameUse
-	// used are those that the spec has.
+	// used holds the resolutions of the names in the spec.
 	used []*weirv1.NameUse
-	// awaited are the causes for which the workflow starts: what they name may have no version yet. Then used stays as it is.
+	// awaited holds the workflow's triggers. A name that they wait for may have no version yet, and then resolves to
+	// placeholderValue without being added to used.
 	awaited []*weirv1.Start
 }
 
-// find is the lookup for workflow.Compile.
+// find implements workflow.Options.Names.
 func (n *nameResolver) find(wanted workflow.Kind, name workflow.Name) (string, error) {
 	kind := kindOf(wanted)
 	same := func(use *weirv1.NameUse) bool { return use.Kind == kind && use.Written == name.String() }
@@ -408,7 +410,7 @@ func (n *nameResolver) find(wanted workflow.Kind, name workflow.Name) (string, e
 	return n.value(use)
 }
 
-// value returns what a name stands for. A workflow is read now, and may lie in the blob store.
+// value returns the value of a resolved name. A workflow is needed for compiling, so it is loaded from the blob store.
 func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
 	if use.Kind != state.KindWorkflow {
 		return use.Value, nil
@@ -418,7 +420,7 @@ func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
 	return cas.In(n.call.Blobs()).Resolve(ctx, use.Value)
 }
 
-// kindOf says which names are meant where a value of some kind is wanted.
+// kindOf maps a value type to the kind of registry name that can supply it.
 func kindOf(kind workflow.Kind) string {
 	switch kind {
 	case workflow.File, workflow.Records:
@@ -432,7 +434,7 @@ func kindOf(kind workflow.Kind) string {
 // placeholderValue stands for a model or dataset that does not exist. Every setting that accepts a name accepts it.
 const placeholderValue = `{"$file":"later","bytes":0,"object":""}`
 
-// awaits reports whether a workflow starts when there is a new version of something.
+// awaits reports whether start triggers on a new version of the given model or dataset.
 func awaits(start *weirv1.Start, kind, base string) bool {
 	wanted := start.GetData()
 	if kind == state.KindModel {
@@ -442,7 +444,7 @@ func awaits(start *weirv1.Start, kind, base string) bool {
 	return wanted == base || ok && name.Base == base
 }
 
-// secretChecker returns the lookup for workflow.Compile.
+// secretChecker returns the function for workflow.Options.Secrets.
 func (c *call) secretChecker(ctx context.Context) func(name string) error {
 	team := cmp.Or(c.Team(), auth.CallerTeam(ctx))
 	return func(name string) error {
