@@ -27,7 +27,7 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 			r := run(t, binary, os.Environ(), arguments...)
 			// The simulated nodes of the control benchmark do not reconnect after a leader change, which a busy machine
 			// can cause.
-			for attempt := 1; attempt < 5 && r.code != 0 && strings.Contains(r.stderr, "is not the leader"); attempt++ {
+			for attempt := 1; attempt < 5 && r.code != 0 && strings.Contains(r.stderr, "simulated node"); attempt++ {
 				r = run(t, binary, os.Environ(), arguments...)
 			}
 			if r.code != 0 {
