@@ -72,9 +72,10 @@ func compileStarts(settings map[string]any, n *syntax.Node, report func(at synta
 }
 
 // Clock computes the firing times of a workflow's cron triggers.
-type Clock []cronTrigger
+type Clock []clock
 
-type cronTrigger struct {
+// clock is one cron trigger.
+type clock struct {
 	schedule cron.Schedule
 	zone     *time.Location
 }
@@ -82,22 +83,22 @@ type cronTrigger struct {
 // triggerError is a problem with one setting of a trigger.
 type triggerError struct{ setting, message string }
 
-func parseCronTrigger(start *weirv1.Start) (cronTrigger, *triggerError) {
+func parseCronTrigger(start *weirv1.Start) (clock, *triggerError) {
 	if start.Cron == "" {
 		if start.Zone != "" {
-			return cronTrigger{}, &triggerError{"zone", "'zone' applies only to a 'cron' trigger"}
+			return clock{}, &triggerError{"zone", "'zone' applies only to a 'cron' trigger"}
 		}
-		return cronTrigger{}, nil
+		return clock{}, nil
 	}
 	schedule, err := cron.Parse(start.Cron)
 	if err != nil {
-		return cronTrigger{}, &triggerError{"cron", err.Error()}
+		return clock{}, &triggerError{"cron", err.Error()}
 	}
 	zone, err := datetime.Zone(start.Zone)
 	if err != nil {
-		return cronTrigger{}, &triggerError{"zone", err.Error()}
+		return clock{}, &triggerError{"zone", err.Error()}
 	}
-	return cronTrigger{schedule, zone}, nil
+	return clock{schedule, zone}, nil
 }
 
 // NewClock returns the clock for the cron triggers among starts. It is empty if there are none.
