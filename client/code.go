@@ -179,11 +179,11 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 		case err != nil:
 			return nil, err
 		case info.IsDir(): // a submodule or nested repository
-			below, err := walkCode(path, strings.TrimSuffix(name, "/"))
+			nested, err := walkCode(path, strings.TrimSuffix(name, "/"))
 			if err != nil {
 				return nil, err
 			}
-			names = append(names, below...)
+			names = append(names, nested...)
 		default:
 			names = append(names, name)
 		}
@@ -191,8 +191,8 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 	return names, nil
 }
 
-func walkCode(root, below string) (names []string, err error) {
-	top := filepath.Join(root, below) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
+func walkCode(root, subdir string) (names []string, err error) {
+	top := filepath.Join(root, subdir) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
 	err = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) && path != top {
 			return nil // deleted during the walk

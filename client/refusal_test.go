@@ -24,13 +24,13 @@ func (l fakeLeader) FindObjects(context.Context, *weirv1.FindObjectsRequest, ...
 
 // A workflow that "weir validate" accepts must not be reported as a user error because the leader runs an old release.
 func TestRefusalExplainsOldLeader(t *testing.T) {
-	old, mistake := status.Error(codes.Unimplemented, ""), status.Error(codes.InvalidArgument, `unknown field "each"`)
+	old, invalid := status.Error(codes.Unimplemented, ""), status.Error(codes.InvalidArgument, `unknown field "each"`)
 	for _, c := range []struct {
 		objects, refusal error
 		named            bool
 	}{
-		{old, mistake, true},
-		{nil, mistake, false},
+		{old, invalid, true},
+		{nil, invalid, false},
 		{old, status.Error(codes.ResourceExhausted, "no node has 64 CPU"), false},
 	} {
 		got := Refusal(t.Context(), fakeLeader{findErr: c.objects}, c.refusal)

@@ -133,15 +133,15 @@ func TestUploadedCodeMatchesOriginal(t *testing.T) {
 }
 
 // readThroughLinks returns the content of every file that can be reached from a directory, or the error.
-func readThroughLinks(root, below string) map[string]string {
-	entries, err := os.ReadDir(root + "/" + below)
+func readThroughLinks(root, subdir string) map[string]string {
+	entries, err := os.ReadDir(root + "/" + subdir)
 	if err != nil {
-		content, err := os.ReadFile(root + "/" + below)
-		return map[string]string{below: fmt.Sprint(string(content), err)}
+		content, err := os.ReadFile(root + "/" + subdir)
+		return map[string]string{subdir: fmt.Sprint(string(content), err)}
 	}
 	found := make(map[string]string)
 	for _, entry := range entries {
-		for name, content := range readThroughLinks(root, below+"/"+entry.Name()) {
+		for name, content := range readThroughLinks(root, subdir+"/"+entry.Name()) {
 			found[name] = content
 		}
 	}

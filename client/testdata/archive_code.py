@@ -1,4 +1,4 @@
-"""Writes ROOT/code.tar for each ROOT: what the Python client uploads as the code in ROOT/flow."""
+"""Writes ROOT/code.tar for each ROOT: the archive that the Python client uploads for ROOT/flow."""
 
 import sys
 from pathlib import Path

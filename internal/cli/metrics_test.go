@@ -137,13 +137,13 @@ func catalogsByRole(t *testing.T) map[string]*metricCatalog {
 		}
 		return l
 	}
-	ended, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	logger := slog.New(slog.DiscardHandler)
 	// Each Run registers its metrics before it notices the canceled context.
-	_ = worker.Run(ended, worker.Config{Registry: tasks, Logger: logger}, nopSession{})
-	_ = paramserver.Run(ended, paramserver.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
-	_ = serve.Run(ended, serve.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
+	_ = worker.Run(canceled, worker.Config{Registry: tasks, Logger: logger}, nopSession{})
+	_ = paramserver.Run(canceled, paramserver.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
+	_ = serve.Run(canceled, serve.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
 	if _, err := gateway.New(gateway.Config{Registry: tasks, Logger: logger, Folder: t.TempDir()}); err != nil {
 		t.Fatal(err)
 	}

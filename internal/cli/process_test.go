@@ -62,7 +62,7 @@ func TestAwaitUnlocked(t *testing.T) {
 	}
 	for _, grace := range []time.Duration{0, 200 * time.Millisecond} {
 		holder := hold()
-		freed, ended := make(chan struct{}), make(chan error, 1)
+		freed, done := make(chan struct{}), make(chan error, 1)
 		go func() {
 			err := awaitUnlocked(path, grace)
 			select {
@@ -70,11 +70,11 @@ func TestAwaitUnlocked(t *testing.T) {
 			default:
 				t.Error("awaitUnlocked returned while the lock was held")
 			}
-			ended <- err
+			done <- err
 		}()
 		time.AfterFunc(100*time.Millisecond, func() { close(freed); holder.Close() })
 		start := time.Now()
-		if err := <-ended; err == nil || time.Since(start) < grace {
+		if err := <-done; err == nil || time.Since(start) < grace {
 			t.Errorf("grace period %v: returned after %v: %v", grace, time.Since(start), err)
 		}
 	}

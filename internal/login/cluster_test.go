@@ -28,14 +28,14 @@ func TestUpdateAddressesSavesNewCoordinators(t *testing.T) {
 	three := []string{"10.0.0.1:7070", "10.0.0.2:7070", "10.0.0.3:7070"}
 	byEnvironment := Cluster{Addresses: []string{"10.0.9.9:7070"}, Token: "ours", Name: "prod"}
 	for _, step := range []struct {
-		who     Cluster
+		login   Cluster
 		cluster *weirv1.GetClusterResponse
 		want    []string
 	}{
 		{byEnvironment, clusterAt("10.0.9.9:7070", "10.0.9.8:7070"), first.Addresses},
 		{first, clusterAt(three...), three},
 	} {
-		if err := step.who.updateAddresses(step.cluster); err != nil {
+		if err := step.login.updateAddresses(step.cluster); err != nil {
 			t.Fatal(err)
 		}
 		saved, err := Saved()

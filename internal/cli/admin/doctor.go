@@ -289,8 +289,8 @@ func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) 
 func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 	var unknown []string
 	for len(findings) > 0 {
-		about := findings[0].About
-		end := slices.IndexFunc(findings, func(f *weirv1.Examined) bool { return f.About != about })
+		machine := findings[0].About
+		end := slices.IndexFunc(findings, func(f *weirv1.Examined) bool { return f.About != machine })
 		if end < 0 {
 			end = len(findings)
 		}
@@ -301,7 +301,7 @@ func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 			case "ok":
 				passed = append(passed, f.Check)
 			case "unknown":
-				unknown = append(unknown, fmt.Sprintf("%s of %s: %s", f.Check, about, f.Text))
+				unknown = append(unknown, fmt.Sprintf("%s of %s: %s", f.Check, machine, f.Text))
 			case "error":
 				mark = "✗"
 				problems = append(problems, fmt.Sprintf("  ✗ %s: %s", f.Check, f.Text))
@@ -312,7 +312,7 @@ func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 				problems = append(problems, fmt.Sprintf("  ! %s: %s", f.Check, f.Text))
 			}
 		}
-		line := mark + " " + about
+		line := mark + " " + machine
 		if len(passed) > 0 {
 			line += ": " + strings.Join(passed, ", ") + " ok"
 		}

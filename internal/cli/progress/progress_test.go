@@ -48,7 +48,7 @@ func TestTraining(t *testing.T) {
 func TestETA(t *testing.T) {
 	var m Meter
 	for _, c := range []struct {
-		what                      string
+		name                      string
 		second, step, fence, want int
 	}{
 		{"too early to extrapolate", 10, 1, 1, 0},
@@ -61,7 +61,7 @@ func TestETA(t *testing.T) {
 		p := &weirv1.Progress{Version: uint64(c.step), TotalVersions: 100, Fence: &weirv1.Fence{Index: uint64(c.fence)}}
 		elapsed := time.Duration(c.second) * time.Second
 		if got := m.ETA(p, elapsed, start.Add(elapsed)); got != time.Duration(c.want)*time.Second {
-			t.Errorf("%s: got %v, want %ds", c.what, got, c.want)
+			t.Errorf("%s: got %v, want %ds", c.name, got, c.want)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestNotices(t *testing.T) {
 	}
 	const at50, continues = "recovered: resumed from the checkpoint at step 50", "recovered: training continues"
 	for _, c := range []struct {
-		what, operator string
+		name, operator string
 		copies         uint32
 		events         events
 		want           []string
@@ -131,7 +131,7 @@ func TestNotices(t *testing.T) {
 			got = append(got, notice.Text)
 		}
 		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: got %q, want %q", c.what, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }

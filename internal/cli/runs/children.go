@@ -19,15 +19,15 @@ func describeChildren(children *weirv1.Children) string {
 	if !children.GetLoop() {
 		return fmt.Sprintf("run %d", children.GetList()[0].GetNumber())
 	}
-	ended, failed := finishedChildren(children), 0
+	finished, failed := finishedChildren(children), 0
 	for _, child := range children.GetList() {
 		if child.GetState() == weirv1.RunState_RUN_STATE_FAILED {
 			failed++
 		}
 	}
-	text := fmt.Sprintf("%d of %s finished", ended, humanize.Amount(len(children.GetList()), "run"))
-	if ended == len(children.GetList()) {
-		text = humanize.Amount(ended, "run")
+	text := fmt.Sprintf("%d of %s finished", finished, humanize.Amount(len(children.GetList()), "run"))
+	if finished == len(children.GetList()) {
+		text = humanize.Amount(finished, "run")
 	}
 	if failed > 0 {
 		text += fmt.Sprintf(", %d failed", failed)

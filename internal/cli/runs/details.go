@@ -127,8 +127,8 @@ func softwareWarning(step *weirv1.Step) string {
 // processes exited before their memory was sampled are omitted.
 func printUsage(w io.Writer, run *weirv1.Run) {
 	type usage struct {
-		cpu         float64 // seconds, of all processes
-		peak, asked uint64  // bytes, of the largest process
+		cpu             float64 // seconds, of all processes
+		peak, requested uint64  // bytes, of the largest process
 	}
 	rows := [][]string{}
 	for _, step := range run.GetSteps() {
@@ -137,14 +137,14 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 			u := byRole[task.GetRole()]
 			u.cpu += task.GetExit().GetCpuSeconds()
 			u.peak = max(u.peak, task.GetExit().GetPeakMemoryBytes())
-			u.asked = max(u.asked, task.GetResources().GetMemoryBytes())
+			u.requested = max(u.requested, task.GetResources().GetMemoryBytes())
 			byRole[task.GetRole()] = u
 		}
 		for _, role := range []weirv1.Role{weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_COMMAND} {
 			if u := byRole[role]; u.peak > 0 {
 				rows = append(rows, []string{
 					"  " + step.GetName(), output.Enum(role), output.Duration(time.Duration(u.cpu*float64(time.Second))) + " CPU time",
-					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.asked)),
+					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.requested)),
 				})
 			}
 		}

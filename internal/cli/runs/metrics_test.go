@@ -8,15 +8,15 @@ import (
 func TestEmptyMetricsMessage(t *testing.T) {
 	view := &metricsOptions{metrics: []string{"los"}}
 	for _, c := range []struct {
-		known []string
-		over  bool
-		want  string
+		known    []string
+		finished bool
+		want     string
 	}{
 		{[]string{"loss", "rate"}, true, "no metric is named los; available metrics: loss, rate"},
 		{nil, true, "weir run show"},
 		{nil, false, "no metrics logged yet"},
 	} {
-		if got := view.emptyMessage(c.known, c.over); !strings.Contains(got, c.want) {
+		if got := view.emptyMessage(c.known, c.finished); !strings.Contains(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

@@ -114,7 +114,7 @@ func TestPredictRejectsInvalidRecords(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		}
-		if whole := strings.HasSuffix(content, "two,x\n") || strings.HasPrefix(content, "1,2,x"); whole && !slices.Equal(got, []string{"PREDICTION", "4"}) {
+		if hasValidRecord := strings.HasSuffix(content, "two,x\n") || strings.HasPrefix(content, "1,2,x"); hasValidRecord && !slices.Equal(got, []string{"PREDICTION", "4"}) {
 			t.Errorf("%q: output for the preceding record is %q", content, got)
 		}
 	}
