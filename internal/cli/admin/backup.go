@@ -81,11 +81,7 @@ func (opts *backupOptions) run(ctx context.Context, cmd *cobra.Command, client w
 // saveBackup atomically writes content to a bucket URL, or to a file that only its owner can read.
 func saveBackup(ctx context.Context, target string, content io.Reader) (written int64, err error) {
 	if bucket.IsURL(target) {
-		dir, name, err := splitURL(target)
-		if err != nil {
-			return 0, err
-		}
-		store, err := bucket.Open(ctx, dir)
+		store, name, err := openParent(ctx, target)
 		if err != nil {
 			return 0, err
 		}
@@ -103,15 +99,16 @@ func saveBackup(ctx context.Context, target string, content io.Reader) (written 
 	return written, err
 }
 
-// splitURL splits an object's URL into the URL of its directory and its name.
-func splitURL(object string) (dir, name string, err error) {
+// openParent opens the directory of an object's URL as a store, and returns the object's name in it.
+func openParent(ctx context.Context, object string) (store blob.Store, name string, err error) {
 	u, err := url.Parse(object)
 	if err != nil || strings.Trim(u.Path, "/") == "" {
-		return "", "", exitcode.Usagef("%s: URL has no object name; use the form s3://bucket/name", object)
+		return nil, "", exitcode.Usagef("%s: URL has no object name; use the form s3://bucket/name", object)
 	}
 	name = path.Base(u.Path)
 	u.Path = path.Dir(u.Path)
-	return u.String(), name, nil
+	store, err = bucket.Open(ctx, u.String())
+	return store, name, err
 }
 
 // openBackup opens a backup in a local file or a bucket.
@@ -119,11 +116,7 @@ func openBackup(ctx context.Context, from string) (io.ReadCloser, error) {
 	if !bucket.IsURL(from) {
 		return os.Open(from)
 	}
-	dir, name, err := splitURL(from)
-	if err != nil {
-		return nil, err
-	}
-	store, err := bucket.Open(ctx, dir)
+	store, name, err := openParent(ctx, from)
 	if err != nil {
 		return nil, err
 	}

@@ -80,14 +80,11 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 		return err
 	}
 	garbage = max(garbage, response.GetGarbageBytes()) // Older coordinators send only the list.
-	_, err := fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
-	if err == nil && garbage > 0 {
-		_, err = fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(garbage))
+	fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
+	if garbage > 0 {
+		fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(garbage))
 	}
-	if err == nil {
-		_, err = fmt.Fprintln(w)
-	}
-	return err
+	return output.Println(w)
 }
 
 func printTeamUsage(w io.Writer, teams []*weirv1.TeamStoreUsage) error {

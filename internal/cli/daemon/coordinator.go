@@ -7,7 +7,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -258,8 +257,7 @@ with an empty data directory.`,
 			if _, err := client.RemoveCoordinator(ctx, &weirv1.RemoveCoordinatorRequest{RequestId: cmdline.NewRequestID(), Id: args[0]}); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed coordinator %s\n", args[0])
-			return err
+			return output.Printf(cmd.OutOrStdout(), "removed coordinator %s\n", args[0])
 		}),
 	}
 }

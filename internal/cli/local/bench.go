@@ -45,56 +45,28 @@ meaningful even on a busy machine.`,
 		Use: "listener", Short: "Receive and discard agent heartbeats", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return bench.Listen(cmd.Context(), cmd.OutOrStdout()) },
 	}
-	cmd.AddCommand(newBenchKernelCommand(), newBenchDataCommand(), newBenchServersCommand(), newBenchCheckpointCommand(), newBenchTrainCommand(), newBenchStartupCommand(), newBenchControlCommand(), newBenchQueueCommand(), newBenchServingCommand(), newBenchTorchCommand(), task, listener)
+	cmd.AddCommand(
+		newSimpleBenchmark("kernel", "Benchmark the compute kernels against plain Go loops", "--seconds 5 -o json", bench.Kernel),
+		newSimpleBenchmark("data", "Benchmark data loading throughput against Go's standard CSV parser", "--seconds 5 -o json", bench.Data),
+		newSimpleBenchmark("ps", "Benchmark parameter server throughput and latency against plain sockets", "--seconds 5 -o json", bench.Servers),
+		newSimpleBenchmark("checkpoint", "Benchmark the overhead of checkpointing during training", "--seconds 5 -o json", bench.Checkpoints),
+		newBenchTrainCommand(),
+		newSimpleBenchmark("startup", "Benchmark the startup time of a cluster, a training job and a command", "--seconds 5 -o json", bench.Startup),
+		newSimpleBenchmark("control", "Benchmark control plane throughput, with raw fsync as the baseline", "--only submit", bench.Control),
+		newSimpleBenchmark("queue", "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", "--seconds 5 -o json", bench.Queue),
+		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
+		newBenchTorchCommand(),
+		task,
+		listener,
+	)
 	return cmd
 }
 
-func newBenchKernelCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "kernel", Short: "Benchmark the compute kernels against plain Go loops", Args: cobra.NoArgs,
-		Example: `  weir bench kernel
-  weir bench kernel --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Kernel(ctx, o)
-	})
-}
-
-func newBenchQueueCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "queue", Short: "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", Args: cobra.NoArgs,
-		Example: `  weir bench queue
-  weir bench queue --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Queue(ctx, o)
-	})
-}
-
-func newBenchDataCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "data", Short: "Benchmark data loading throughput against Go's standard CSV parser", Args: cobra.NoArgs,
-		Example: `  weir bench data
-  weir bench data --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) { return bench.Data(ctx, o) })
-}
-
-func newBenchServersCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "ps", Short: "Benchmark parameter server throughput and latency against plain sockets", Args: cobra.NoArgs,
-		Example: `  weir bench ps
-  weir bench ps --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Servers(ctx, o)
-	})
-}
-
-func newBenchCheckpointCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "checkpoint", Short: "Benchmark the overhead of checkpointing during training", Args: cobra.NoArgs,
-		Example: `  weir bench checkpoint
-  weir bench checkpoint --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Checkpoints(ctx, o)
-	})
+// newSimpleBenchmark returns a benchmark command that takes no arguments. exampleFlags appear in its help.
+func newSimpleBenchmark(name, short, exampleFlags string, run func(context.Context, bench.Options) ([]bench.Row, error)) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs}
+	cmdline.WithExamples(cmd, "weir bench "+name, "weir bench "+name+" "+exampleFlags)
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) { return run(ctx, o) })
 }
 
 func newBenchTrainCommand() *cobra.Command {
@@ -127,36 +99,6 @@ With a workflow FILE, benchmark its 'train' steps for as many epochs as fit in -
 	})
 	cmdline.AddParameterFlag(cmd, &parameters)
 	return cmd
-}
-
-func newBenchStartupCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "startup", Short: "Benchmark the startup time of a cluster, a training job and a command", Args: cobra.NoArgs,
-		Example: `  weir bench startup
-  weir bench startup --seconds 5 -o json`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Startup(ctx, o)
-	})
-}
-
-func newBenchControlCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "control", Short: "Benchmark control plane throughput, with raw fsync as the baseline", Args: cobra.NoArgs,
-		Example: `  weir bench control
-  weir bench control --only submit`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Control(ctx, o)
-	})
-}
-
-func newBenchServingCommand() *cobra.Command {
-	return asBenchmark(&cobra.Command{
-		Use: "serving", Short: "Benchmark serving through a gateway against a plain HTTP server", Args: cobra.NoArgs,
-		Example: `  weir bench serving
-  weir bench serving --only gateway`,
-	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
-		return bench.Serving(ctx, o)
-	})
 }
 
 func newBenchTorchCommand() *cobra.Command {

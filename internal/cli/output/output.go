@@ -101,8 +101,7 @@ func (l List) Write(w io.Writer, format Format) error {
 		return exitcode.Usagef("unknown output format %q; use text, wide, name, json or yaml", string(format))
 	}
 	if len(l.Rows) == 0 {
-		_, err := fmt.Fprintln(w, l.EmptyMessage)
-		return err
+		return Println(w, l.EmptyMessage)
 	}
 	rows := [][]string{l.Header[:columns]}
 	for _, row := range l.Rows {

@@ -37,7 +37,7 @@ the columns of each format.`
 }
 
 func newSynthCommand() *cobra.Command {
-	opts := synthOptions{clicks: synth.Clicks{}}
+	var opts synthOptions
 	cmd := &cobra.Command{
 		Use:   "synth FILE",
 		Short: "Generate a synthetic click dataset",

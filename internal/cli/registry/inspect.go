@@ -173,10 +173,20 @@ type inspection struct {
 	problem  error // why there is no proposal
 }
 
-var inspectionHeader = []string{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}
-
 // maxListedColumns keeps the output readable for wide tables, such as images with a column per pixel.
 const maxListedColumns = 40
+
+// printColumns prints the statistics of n columns, up to maxListedColumns, with row supplying the cells.
+func printColumns(w io.Writer, n int, row func(i int) []string) error {
+	rows := [][]string{{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}}
+	for i := range min(n, maxListedColumns) {
+		rows = append(rows, row(i))
+	}
+	if err := output.Table(w, rows); err != nil || n <= maxListedColumns {
+		return err
+	}
+	return output.Printf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(n-maxListedColumns, "more", "more"))
+}
 
 func (i inspection) print(w io.Writer) error {
 	name := i.Files[0]
@@ -184,15 +194,8 @@ func (i inspection) print(w io.Writer) error {
 		name = humanize.Amount(len(i.Files), "file")
 	}
 	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, describeRecordCount(i.Profile), humanize.Amount(len(i.Columns), "column"))
-	rows := [][]string{inspectionHeader}
-	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
-		rows = append(rows, columnRow(c, i.Records))
-	}
-	if err := output.Table(w, rows); err != nil {
+	if err := printColumns(w, len(i.Columns), func(j int) []string { return columnRow(i.Columns[j], i.Records) }); err != nil {
 		return err
-	}
-	if more := len(i.Columns) - maxListedColumns; more > 0 {
-		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
 	}
 	if i.Unreadable > 0 {
 		fmt.Fprintf(w, "\n%s cannot be parsed:\n", humanize.Amount(i.Unreadable, "record"))
@@ -267,10 +270,7 @@ func columnRow(c dataloader.Column, records int) []string {
 
 // shortNumber formats integers and numbers of at least 1000 without decimals, and others with four significant digits.
 func shortNumber(x float64) string {
-	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
-		return strconv.FormatFloat(x, 'f', 0, 64)
-	}
-	if size := math.Abs(x); size >= 1000 && size < 1e15 {
+	if size := math.Abs(x); (x == math.Trunc(x) || size >= 1000) && size < 1e15 {
 		return strconv.FormatFloat(x, 'f', 0, 64)
 	}
 	return strconv.FormatFloat(x, 'g', 4, 64)
@@ -299,16 +299,9 @@ func inspectStored(ctx context.Context, data, label string, format output.Format
 
 func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 	fmt.Fprintf(w, "%s (%s): %s\n\n", r.GetData(), r.GetFormat(), r.GetSummary())
-	rows := [][]string{inspectionHeader}
 	columns := r.GetColumns()
-	for _, c := range columns[:min(len(columns), maxListedColumns)] {
-		rows = append(rows, columnRow(columnOf(c), int(r.GetRecords())))
-	}
-	if err := output.Table(w, rows); err != nil {
+	if err := printColumns(w, len(columns), func(i int) []string { return columnRow(columnOf(columns[i]), int(r.GetRecords())) }); err != nil {
 		return err
-	}
-	if more := len(columns) - maxListedColumns; more > 0 {
-		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
 	}
 	heading := "\nnotes:\n"
 	for _, c := range columns {

@@ -294,8 +294,7 @@ func printPorts(w io.Writer, s *model.Signature) error {
 		}
 		return fmt.Sprintf("%s  %s\n", kind, strings.Join(list, ", "))
 	}
-	_, err := fmt.Fprint(w, line("inputs  ", s.Inputs), line("outputs ", s.Outputs))
-	return err
+	return output.Printf(w, "%s%s", line("inputs  ", s.Inputs), line("outputs ", s.Outputs))
 }
 
 func newModelPullCommand() *cobra.Command {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -191,15 +190,11 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 	}
 	rows := [][]string{}
 	for _, step := range run.GetSteps() {
-		names := make([]string, 0, len(step.GetOutputs()))
-		for name, value := range step.GetOutputs() {
-			if fileOutput(value) != "" || !strings.HasPrefix(value, "{") && !strings.HasPrefix(value, "[") {
-				names = append(names, name)
+		for _, name := range slices.Sorted(maps.Keys(step.GetOutputs())) {
+			value := step.GetOutputs()[name]
+			if file := fileOutput(value); file != "" || value == "" || isScalar(value) {
+				rows = append(rows, []string{"  " + step.GetName() + "." + name, cmp.Or(file, display(value))})
 			}
-		}
-		sort.Strings(names)
-		for _, name := range names {
-			rows = append(rows, []string{"  " + step.GetName() + "." + name, cmp.Or(fileOutput(step.GetOutputs()[name]), display(step.GetOutputs()[name]))})
 		}
 	}
 	if len(rows) > 0 {

@@ -232,8 +232,7 @@ func printSubmitted(w io.Writer, run *weirv1.Run, watching bool) error {
 	if !watching {
 		text += fmt.Sprintf("  watch   weir run watch %d\n  logs    weir run logs %[1]d -f\n  cancel  weir run cancel %[1]d\n", run.GetNumber())
 	}
-	_, err := io.WriteString(w, text)
-	return err
+	return output.Printf(w, "%s", text)
 }
 
 // parseSettings parses --set values, such as train.optimizer.rate=0.2, into JSON values by name.

@@ -206,7 +206,7 @@ func percent(share float64) string { return output.ThreeDigits(share*100) + " %"
 func milliseconds(seconds float64) string { return output.ThreeDigits(seconds*1000) + " ms" }
 
 func newDeploymentChangeCommand(use, short, long string, action weirv1.DeploymentAction) *cobra.Command {
-	opts := deploymentChangeOptions{action: action, reason: ""}
+	opts := deploymentChangeOptions{action: action}
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Args: cobra.ExactArgs(len(strings.Fields(use)) - 1),
 		RunE: opts.run,
@@ -395,14 +395,14 @@ func describeMean(m *weirv1.RecordMean) string {
 }
 
 func newDeploymentLogsCommand() *cobra.Command {
-	opts := deploymentLogsOptions{tail: uint32(100)}
+	var opts deploymentLogsOptions
 	cmd := &cobra.Command{
 		Use: "logs DEPLOYMENT", Short: "Print the logs of a deployment's serving processes", Args: cobra.ExactArgs(1),
 		Long:    "Print the logs of a deployment's serving processes in chronological order. Deployments can\nshare processes, so the output may include lines from your teams' other deployments.",
 		Example: "  weir deployment logs digits --tail 20",
 		RunE:    cmdline.Connected(opts.run),
 	}
-	cmd.Flags().Uint32Var(&opts.tail, "tail", opts.tail, "number of recent lines to print per process; 0 for all")
+	cmd.Flags().Uint32Var(&opts.tail, "tail", 100, "number of recent lines to print per process; 0 for all")
 	return cmd
 }
 
