@@ -1,14 +1,14 @@
 // Package checkpoint stores the parameters and optimizer state of a training job at one version in a blob store.
 //
-// Every partition is written by the server that carries it, with a Writer, as chunks that are named by the digest of their
-// content; one that an earlier checkpoint has is not written again. When all parts are in, the coordinator writes the manifest
-// with Commit. A checkpoint exists from then on, and whatever is read through its manifest is verified before use. Sweep
-// deletes what is no longer needed.
+// Each parameter server uses a Writer to store its partitions as content-addressed chunks, skipping chunks that the
+// previous checkpoint already has. Once all parts are reported, the coordinator writes the manifest with Commit, which
+// makes the checkpoint visible. Every chunk is verified against its digest when read. Sweep garbage collects old
+// checkpoints. The blob keys are:
 //
-//	checkpoints/<run>/<step>/chunks/<version that it was written for, 12 digits>/<sha256 of the raw bytes>
+//	checkpoints/<run>/<step>/chunks/<version that first wrote it, 12 digits>/<sha256 of the raw bytes>
 //	checkpoints/<run>/<step>/<version, 12 digits>-<lineage>.json
 //
-// The package starts no goroutine that outlives a call and keeps no state. Start with State and Manifest.
+// The package has no global state, and no goroutine outlives a call. Start with State and Manifest.
 package checkpoint
 
 import (
@@ -28,79 +28,83 @@ import (
 )
 
 const (
-	// root is the folder of all checkpoints in the store.
+	// root is the key prefix of all checkpoints.
 	root = "checkpoints/"
-	// chunkFolder is that of the chunks of a training, below its own.
-	chunkFolder = "chunks/"
-	// parallel is the number of chunks that one call reads or deletes at once.
+	// chunkDir is the subdirectory that holds a training job's chunks.
+	chunkDir = "chunks/"
+	// parallel is the concurrency of deletes and the minimum concurrency of reads.
 	parallel    = 4
 	valueBytes  = 4
 	chunkValues = chunkBytes / valueBytes
-	// maxOverhead bounds by how much zstd can make a chunk longer.
+	// maxOverhead bounds the bytes that zstd framing can add to a chunk.
 	maxOverhead = 1024
 )
 
-// ErrConflict is returned by Commit if another manifest of the same version has different content: one of two computations
-// that must agree in every bit was wrong.
+// ErrConflict is returned by Commit if a manifest of the same version exists with different content. Training is
+// deterministic, so one of the two computations was wrong.
 var ErrConflict = errors.New("another checkpoint of the same step has different content")
 
-// State is one partition of a training at one version.
+// State is the state of one partition of a training job at one version.
 type State struct {
 	// Training is "<run>/<step>".
 	Training  string
 	Lineage   uint32
 	Version   uint64
 	Partition uint32
-	// Partitions is the number of all partitions; 0 counts as 1.
+	// Partitions is the total number of partitions; 0 means 1.
 	Partitions int
-	// First is the place of the partition's first value in the flat parameter vector.
+	// First is the offset of the partition in the flat parameter vector.
 	First int
-	// Slots has the parameters, then the slots of optimizer state; all are of equal length.
+	// Slots holds the parameters, followed by the optimizer state vectors. All have the same length.
 	Slots [][]float32
-	// Live takes the place of Slots and Tables for a state that goes on changing.
+	// Live replaces Slots and Tables when training continues during the write.
 	Live *Live
-	// Tables has the partition's rows of each sparse table, in any order.
+	// Tables holds the partition's rows of each embedding table, in any order.
 	Tables []sparse.Rows
-	// Sources has the rows of tables that were too large to be read whole; it is nil for the others. Writers do not use it.
+	// Sources streams the tables that were too large to load; its other elements are nil. Writers ignore it.
 	Sources []Source
-	// Chain is the running digest of all versions up to this one; zero if none is kept.
+	// Chain is the hash chain over all versions up to this one, or zero if disabled.
 	Chain [32]byte
-	// Records and Loss are those of the training step that made the version, the loss summed over the records; 0 if unknown.
+	// Records and Loss are the record count and summed loss of the training step that produced this version, or 0 if
+	// unknown.
 	Records int
 	Loss    float64
-	// Skipped is the number of training steps so far that changed nothing.
+	// Skipped counts the training steps so far whose update was skipped.
 	Skipped uint64
-	// Marks has the number of training steps of each replica that are in the state; nil if that is Version for all.
+	// Marks is the number of training steps applied for each replica, or nil if it is Version for all of them.
 	Marks []uint64
-	// Missed counts the updates in which a tensor had no gradient, by the index of the tensor.
+	// Missed counts, by tensor index, the updates in which a tensor had no gradient.
 	Missed map[int]uint64
 }
 
-// Live reads a state piece by piece while it changes.
+// Live gives incremental access to a snapshot of a partition that is still being updated.
 type Live struct {
-	Slots, Values int // their number, and that of the values in each
-	// Read copies values of a slot, from some place on. Each is asked for once, in ascending order.
+	Slots, Values int // number of slots, and of values per slot
+	// Read copies a slot's values, starting at offset first, to dst. Each value is read once, in ascending order.
 	Read   func(dst []float32, slot, first int) error
 	Tables []LiveTable
 }
 
-// LiveTable is a table in pieces that keep their numbers from one version to the next. Each becomes a chunk, unless it has no rows.
+// LiveTable is a table divided into pieces whose indexes are stable across versions. Each non-empty piece becomes a
+// chunk.
 type LiveTable struct {
 	Width, Pieces int
-	// Read returns the rows of a piece, at most ChunkRows, which are valid until the next call. Each is asked for at most once, in ascending order.
+	// Read returns the rows of a piece, at most ChunkRows, which are valid until the next call. Each piece is read at
+	// most once, in ascending order.
 	Read func(piece int) (*sparse.Rows, error)
-	// Chunks has those of the pieces as they were written last, if that is known. WritePart replaces them.
+	// Chunks holds the chunk last written for each piece, if known. WritePart updates it.
 	Chunks []Chunk
-	// Changed reports whether a piece may differ from its chunk. One that does not is not read, if the base has that chunk.
+	// Changed reports whether a piece may differ from its entry in Chunks. An unchanged piece need not be read if the
+	// base checkpoint has that chunk.
 	Changed func(piece int) bool
 }
 
-// Source gives the rows of a table piece by piece. A piece has no more rows than fit into a chunk, see ChunkRows, and is valid until the
-// next one. It ends after an error.
+// Source iterates over the rows of a table in pieces of at most ChunkRows. A piece is valid until the next one is
+// yielded. Iteration stops after an error.
 type Source = iter.Seq2[*sparse.Rows, error]
 
-// describe returns the part of the state with empty chunks.
-func (s State) describe() Part {
+// newPart returns the Part for s, with its chunks not yet filled in.
+func (s State) newPart() Part {
 	slots, values := len(s.Slots), 0
 	if s.Live != nil {
 		slots, values = s.Live.Slots, s.Live.Values
@@ -133,8 +137,8 @@ func (s State) describe() Part {
 	return part
 }
 
-// Commit makes a checkpoint exist: it writes the manifest unless there is one. One with the same content is as good, so
-// that several leaders may try; one with other content is ErrConflict. The parts may come in any order.
+// Commit makes a checkpoint visible by writing its manifest, unless one exists. It is idempotent, so successive leaders
+// may retry it; an existing manifest with different content yields ErrConflict. The parts may be in any order.
 func Commit(ctx context.Context, store blob.Store, m Manifest) (key string, err error) {
 	m.Format = m.neededFormat()
 	m.Parts = slices.SortedFunc(slices.Values(m.Parts), func(a, b Part) int { return cmp.Compare(a.Partition, b.Partition) })
@@ -164,7 +168,7 @@ func Commit(ctx context.Context, store blob.Store, m Manifest) (key string, err 
 	return key, nil
 }
 
-// Read returns the manifest with this key.
+// Read returns the manifest stored at key.
 func Read(ctx context.Context, store blob.Store, key string) (*Manifest, error) {
 	content, err := store.Get(ctx, key, maxManifestBytes)
 	if err != nil {
@@ -185,24 +189,24 @@ func Read(ctx context.Context, store blob.Store, key string) (*Manifest, error) 
 
 var manifestKey = regexp.MustCompile(`^` + root + `.+/([0-9]{12})-[0-9]+\.json$`)
 
-// versionOf returns the version of a manifest by its key; 0 if it is not one.
+// versionOf returns the version in a manifest key, or 0 if key is not a manifest key.
 func versionOf(key string) uint64 {
 	if match := manifestKey.FindStringSubmatch(key); match != nil {
-		version, _ := strconv.ParseUint(match[1], 10, 64) // twelve digits fit
+		version, _ := strconv.ParseUint(match[1], 10, 64) // twelve digits cannot overflow
 		return version
 	}
 	return 0
 }
 
-// Find returns the manifest of a version of a training, that of the newest lineage if there are several. The error is blob.ErrNotFound if
-// there is none.
+// Find returns the manifest of a training job at the given version, choosing the latest lineage if there are several.
+// It returns blob.ErrNotFound if there is none.
 func Find(ctx context.Context, store blob.Store, training string, version uint64) (*Manifest, error) {
 	objects, err := store.List(ctx, fmt.Sprintf("%s%s/%012d-", root, training, version))
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
 	lineage := func(o blob.Object) int {
-		n, _ := strconv.Atoi(strings.TrimSuffix(o.Key[strings.LastIndexByte(o.Key, '-')+1:], ".json")) // a key of another form counts as 0
+		n, _ := strconv.Atoi(strings.TrimSuffix(o.Key[strings.LastIndexByte(o.Key, '-')+1:], ".json")) // a malformed key counts as lineage 0
 		return n
 	}
 	if len(objects) == 0 {
@@ -211,8 +215,8 @@ func Find(ctx context.Context, store blob.Store, training string, version uint64
 	return Read(ctx, store, slices.MaxFunc(objects, func(a, b blob.Object) int { return cmp.Compare(lineage(a), lineage(b)) }).Key)
 }
 
-// List returns the manifests whose keys begin with prefix, such as "checkpoints/<run>/", by training, version and lineage.
-// Those that cannot be read are left out and named by the error.
+// List returns the manifests whose keys start with prefix, such as "checkpoints/<run>/", sorted by training job,
+// version and lineage. Unreadable manifests are omitted and reported in the error.
 func List(ctx context.Context, store blob.Store, prefix string) ([]*Manifest, error) {
 	objects, err := store.List(ctx, prefix)
 	if err != nil {
@@ -238,5 +242,5 @@ func List(ctx context.Context, store blob.Store, prefix string) ([]*Manifest, er
 }
 
 func chunkKey(training string, c Chunk) string {
-	return fmt.Sprintf("%s%s/%s%012d/%s", root, training, chunkFolder, c.Born, c.SHA256)
+	return fmt.Sprintf("%s%s/%s%012d/%s", root, training, chunkDir, c.Born, c.SHA256)
 }

@@ -19,7 +19,7 @@ import (
 
 const training = "01J9ZX/train"
 
-// modelDigest stands for the digest of a model: this package only hands it on.
+// modelDigest is a placeholder; this package treats model digests as opaque.
 var modelDigest = strings.Repeat("0123456789abcdef", 4)
 
 func openMemory(t *testing.T) blob.Store {
@@ -31,7 +31,7 @@ func openMemory(t *testing.T) blob.Store {
 	return store
 }
 
-// partitions returns a state for each size: parameters and one slot of optimizer state.
+// partitions returns one state per size, each with parameters and one slot of optimizer state.
 func partitions(sizes ...int) []checkpoint.State {
 	var states []checkpoint.State
 	first := 0
@@ -50,14 +50,14 @@ func partitions(sizes ...int) []checkpoint.State {
 	return states
 }
 
-// write makes a checkpoint of the states and returns its manifest as read back.
+// write commits a checkpoint of the states and reads its manifest back.
 func write(t *testing.T, store blob.Store, states []checkpoint.State) *checkpoint.Manifest {
 	t.Helper()
-	return writeAfter(t, store, states, "")
+	return writeWithBase(t, store, states, "")
 }
 
-// writeAfter does the same with the manifest of an earlier one as its base.
-func writeAfter(t *testing.T, store blob.Store, states []checkpoint.State, base string) *checkpoint.Manifest {
+// writeWithBase is like write, but reuses chunks from the base manifest.
+func writeWithBase(t *testing.T, store blob.Store, states []checkpoint.State, base string) *checkpoint.Manifest {
 	t.Helper()
 	m := checkpoint.Manifest{
 		Training: training, Lineage: states[0].Lineage, Version: states[0].Version, ModelDigest: modelDigest,
@@ -68,13 +68,13 @@ func writeAfter(t *testing.T, store blob.Store, states []checkpoint.State, base 
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Parts travel to the coordinator as JSON, and arrive in any order.
-		text, err := json.Marshal(part)
+		// Parts reach the coordinator as JSON, in any order.
+		encoded, err := json.Marshal(part)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var received checkpoint.Part
-		if err := json.Unmarshal(text, &received); err != nil {
+		if err := json.Unmarshal(encoded, &received); err != nil {
 			t.Fatal(err)
 		}
 		m.Parts = slices.Insert(m.Parts, 0, received)
@@ -92,7 +92,7 @@ func writeAfter(t *testing.T, store blob.Store, states []checkpoint.State, base 
 
 func TestRoundTrip(t *testing.T) {
 	store := openMemory(t)
-	// One value, none, several chunks.
+	// Cover a single value, an empty partition and multiple chunks.
 	want := partitions(1, 0, 270_000)
 	m := write(t, store, want)
 	for _, state := range want {
@@ -101,7 +101,7 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !reflect.DeepEqual(got, state) {
-			t.Errorf("partition %d came back changed", state.Partition)
+			t.Errorf("partition %d changed in the round trip", state.Partition)
 		}
 	}
 	values, err := m.ReadValues(t.Context(), store)
@@ -109,7 +109,7 @@ func TestRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !slices.Equal(values, slices.Concat(want[0].Slots[0], want[1].Slots[0], want[2].Slots[0])) {
-		t.Error("the flat vector is not that of the partitions in order")
+		t.Error("the flat vector is not the concatenation of the partitions")
 	}
 	if err := m.Verify(t.Context(), store); err != nil {
 		t.Error(err)
@@ -122,7 +122,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAnUnchangedChunkIsStoredOnce(t *testing.T) {
+func TestUnchangedChunksAreDeduplicated(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(1000)
 	base := write(t, store, states).Key()
@@ -132,7 +132,7 @@ func TestAnUnchangedChunkIsStoredOnce(t *testing.T) {
 	}
 	states[0].Version++
 	states[0].Slots[1] = make([]float32, 1000)
-	writeAfter(t, store, states, base)
+	writeWithBase(t, store, states, base)
 	after, err := store.List(t.Context(), "checkpoints/"+training+"/chunks/")
 	if err != nil {
 		t.Fatal(err)
@@ -142,21 +142,21 @@ func TestAnUnchangedChunkIsStoredOnce(t *testing.T) {
 	}
 }
 
-func TestALostRaceIsNoErrorIfTheContentIsEqual(t *testing.T) {
+func TestCommitIsIdempotent(t *testing.T) {
 	store := openMemory(t)
 	m := *write(t, store, partitions(10, 10))
 	m.Created = m.Created.Add(time.Second)
 	if key, err := checkpoint.Commit(t.Context(), store, m); err != nil || key != m.Key() {
-		t.Errorf("a second leader with the same content gets %q, %v", key, err)
+		t.Errorf("Commit with identical content = %q, %v; want success", key, err)
 	}
 	m.ModelDigest = strings.Repeat("f", 64)
 	if _, err := checkpoint.Commit(t.Context(), store, m); !errors.Is(err, checkpoint.ErrConflict) {
-		t.Errorf("a second leader with other content gets %v, want ErrConflict", err)
+		t.Errorf("Commit with different content: got %v, want ErrConflict", err)
 	}
 }
 
-// Two reports of a partition must agree in all that it holds. How well it was compressed, and what is shared with earlier versions, may differ.
-func TestReportsAreEqualIfTheirContentIs(t *testing.T) {
+// Equal compares all content, but ignores compressed sizes and the version that first wrote a chunk.
+func TestPartEqualComparesContent(t *testing.T) {
 	store := openMemory(t)
 	state := partitions(10)[0]
 	state.Tables = []sparse.Rows{tableRows(5), {Width: 2}}
@@ -173,15 +173,15 @@ func TestReportsAreEqualIfTheirContentIs(t *testing.T) {
 	}
 	report := part(func(*checkpoint.State) {})
 	for name, change := range map[string]func(s *checkpoint.State){
-		"a parameter":                     func(s *checkpoint.State) { s.Slots[0][3]++ },
-		"the optimizer's state":           func(s *checkpoint.State) { s.Slots[1][3]++ },
-		"the digest of earlier versions":  func(s *checkpoint.State) { s.Chain[0]++ },
-		"a value of a row":                func(s *checkpoint.State) { s.Tables[0].Values[1]++ },
-		"how often a row was named":       func(s *checkpoint.State) { s.Tables[0].Counts[1]++ },
-		"a row more":                      func(s *checkpoint.State) { s.Tables[0] = tableRows(6) },
-		"rows that are in another table":  func(s *checkpoint.State) { s.Tables = []sparse.Rows{{Width: 3}, tableRows(5)} },
-		"the place in the vector":         func(s *checkpoint.State) { s.First++ },
-		"the version, with the same bits": func(s *checkpoint.State) { s.Version++ },
+		"a parameter":                    func(s *checkpoint.State) { s.Slots[0][3]++ },
+		"the optimizer's state":          func(s *checkpoint.State) { s.Slots[1][3]++ },
+		"the digest of earlier versions": func(s *checkpoint.State) { s.Chain[0]++ },
+		"a value of a row":               func(s *checkpoint.State) { s.Tables[0].Values[1]++ },
+		"a row's use count":              func(s *checkpoint.State) { s.Tables[0].Counts[1]++ },
+		"an extra row":                   func(s *checkpoint.State) { s.Tables[0] = tableRows(6) },
+		"rows that are in another table": func(s *checkpoint.State) { s.Tables = []sparse.Rows{{Width: 3}, tableRows(5)} },
+		"the offset":                     func(s *checkpoint.State) { s.First++ },
+		"only the version":               func(s *checkpoint.State) { s.Version++ },
 	} {
 		if other := part(change); report.Equal(other) || other.Equal(report) {
 			t.Errorf("two reports that differ in %s count as equal", name)
@@ -194,43 +194,43 @@ func TestReportsAreEqualIfTheirContentIs(t *testing.T) {
 	}
 }
 
-func TestCommitRefusesWhatCouldNotBeRestored(t *testing.T) {
+func TestCommitRejectsInvalidManifests(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(10, 10)
 	for i := range states {
 		states[i].Tables = []sparse.Rows{tableRows(5)}
 	}
 	good := write(t, store, states)
-	for name, spoil := range map[string]func(*checkpoint.Manifest){
-		"no parts":              func(m *checkpoint.Manifest) { m.Parts = nil },
-		"a missing part":        func(m *checkpoint.Manifest) { m.Parts = m.Parts[1:] },
-		"the same part twice":   func(m *checkpoint.Manifest) { m.Parts[1] = m.Parts[0] },
-		"a part of another age": func(m *checkpoint.Manifest) { m.Parts[1].Version-- },
-		"a missing table":       func(m *checkpoint.Manifest) { m.Parts[1].Tables = nil },
-		"a missing row":         func(m *checkpoint.Manifest) { m.Parts[1].Tables = []checkpoint.TablePart{{Rows: 1, Width: 3}} },
-		"rows of another width": func(m *checkpoint.Manifest) { m.Parts[1].Tables = []checkpoint.TablePart{{Width: 2}} },
-		"rows cut in two": func(m *checkpoint.Manifest) {
+	for name, corrupt := range map[string]func(*checkpoint.Manifest){
+		"no parts":                  func(m *checkpoint.Manifest) { m.Parts = nil },
+		"a missing part":            func(m *checkpoint.Manifest) { m.Parts = m.Parts[1:] },
+		"the same part twice":       func(m *checkpoint.Manifest) { m.Parts[1] = m.Parts[0] },
+		"a part of another version": func(m *checkpoint.Manifest) { m.Parts[1].Version-- },
+		"a missing table":           func(m *checkpoint.Manifest) { m.Parts[1].Tables = nil },
+		"a missing row":             func(m *checkpoint.Manifest) { m.Parts[1].Tables = []checkpoint.TablePart{{Rows: 1, Width: 3}} },
+		"rows of another width":     func(m *checkpoint.Manifest) { m.Parts[1].Tables = []checkpoint.TablePart{{Width: 2}} },
+		"a truncated row": func(m *checkpoint.Manifest) {
 			chunk := checkpoint.Chunk{SHA256: modelDigest, Bytes: 35}
 			m.Parts[1].Tables = []checkpoint.TablePart{{Width: 3, Chunks: []checkpoint.Chunk{chunk}}}
 		},
 		"a missing slot":      func(m *checkpoint.Manifest) { m.Parts[1].Slots = m.Parts[1].Slots[1:] },
 		"a missing chunk":     func(m *checkpoint.Manifest) { m.Parts[1].Slots = [][]checkpoint.Chunk{{}, {}} },
-		"a wild chunk size":   func(m *checkpoint.Manifest) { m.Parts[1].Values = 1 << 50 },
-		"a wild training":     func(m *checkpoint.Manifest) { m.Training = "../.." },
+		"a huge value count":  func(m *checkpoint.Manifest) { m.Parts[1].Values = 1 << 50 },
+		"an invalid job name": func(m *checkpoint.Manifest) { m.Training = "../.." },
 		"no model digest":     func(m *checkpoint.Manifest) { m.ModelDigest = "" },
 		"a version too large": func(m *checkpoint.Manifest) { m.Version = 1e12 },
 	} {
 		m := *good
 		m.Parts = slices.Clone(good.Parts)
-		spoil(&m)
+		corrupt(&m)
 		if key, err := checkpoint.Commit(t.Context(), store, m); err == nil || errors.Is(err, checkpoint.ErrConflict) {
-			t.Errorf("%s: Commit gives %q, %v", name, key, err)
+			t.Errorf("%s: Commit = %q, %v; want a validation error", name, key, err)
 		}
 	}
 }
 
-// Whatever happens to a stored byte, a reader gets an error or the very content that was written.
-func TestDamageIsFound(t *testing.T) {
+// After any corruption, a reader gets either an error or exactly the content that was written.
+func TestCorruptionIsDetected(t *testing.T) {
 	clean := openMemory(t)
 	want := partitions(40, 2)
 	key := write(t, clean, want).Key()
@@ -269,7 +269,7 @@ func TestDamageIsFound(t *testing.T) {
 				got, err = m.ReadPart(t.Context(), clean, state.Partition)
 			}
 			if err == nil && !reflect.DeepEqual(got, state) {
-				r.Fatalf("partition %d came back changed, and nothing was said", state.Partition)
+				r.Fatalf("partition %d was silently corrupted", state.Partition)
 			}
 		}
 		if err != nil && (!errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), object.Key)) {
@@ -278,7 +278,7 @@ func TestDamageIsFound(t *testing.T) {
 	})
 }
 
-func TestADamagedChunkIsWrittenAgain(t *testing.T) {
+func TestCorruptChunkIsRewritten(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(100)
 	m := write(t, store, states)
@@ -301,20 +301,20 @@ func TestADamagedChunkIsWrittenAgain(t *testing.T) {
 		t.Error(err)
 	}
 	damage()
-	// Later checkpoints share it until one of them looks.
+	// Later checkpoints reuse the corrupt chunk until one of them scrubs it.
 	for base := m.Key(); ; {
 		states[0].Version++
-		next := writeAfter(t, store, states, base)
+		next := writeWithBase(t, store, states, base)
 		if next.Verify(t.Context(), store) == nil {
 			break
 		}
 		if base = next.Key(); next.Version > m.Version+200 {
-			t.Fatal("the torn chunk is never found")
+			t.Fatal("the corrupt chunk was never detected")
 		}
 	}
 }
 
-func TestListGoesOnBesideADamagedManifest(t *testing.T) {
+func TestListSkipsCorruptManifest(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(10)
 	var damaged string

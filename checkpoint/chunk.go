@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// ChunkError is the ErrDamaged of a chunk.
+// ChunkError reports a corrupt or missing chunk. It matches ErrDamaged.
 type ChunkError struct {
 	Key    string
 	reason error
@@ -21,10 +21,11 @@ func (e *ChunkError) Error() string {
 	return fmt.Sprintf("%v: chunk %s: %v", ErrDamaged, e.Key, e.reason)
 }
 
-// Unwrap makes it an ErrDamaged.
+// Unwrap returns ErrDamaged and the underlying cause.
 func (e *ChunkError) Unwrap() []error { return []error{ErrDamaged, e.reason} }
 
-// Confirm reads a manifest and one of its chunks by key, or none if that is empty. It returns ErrDamaged if either is damaged or missing.
+// Confirm checks a report of corruption by reading a manifest and, unless chunk is empty, one of its chunks. Both are
+// given by key. It returns ErrDamaged if either is corrupt or missing.
 func Confirm(ctx context.Context, store blob.Store, manifest, chunk string) error {
 	m, err := Read(ctx, store, manifest)
 	if errors.Is(err, blob.ErrNotFound) {
@@ -47,14 +48,14 @@ func Confirm(ctx context.Context, store blob.Store, manifest, chunk string) erro
 	return fmt.Errorf("checkpoint: %s has no chunk %s", manifest, chunk)
 }
 
-// readChunk returns the raw bytes of a chunk, or ErrDamaged if they are not what was written.
+// readChunk returns the decompressed content of a chunk, or ErrDamaged if it fails verification.
 func readChunk(ctx context.Context, store blob.Store, training string, chunk Chunk) ([]byte, error) {
 	var r chunkReader
 	defer r.close()
 	return r.read(ctx, store, training, chunk, nil)
 }
 
-// chunkReader reads one chunk after the other. What it needs for that stays until close.
+// chunkReader reads chunks sequentially, reusing its decoder and buffer until close.
 type chunkReader struct {
 	decoder *zstd.Decoder
 	raw     []byte
@@ -66,16 +67,17 @@ func (r *chunkReader) close() {
 	}
 }
 
-// take brings a piece to where it belongs.
-func (r *chunkReader) take(ctx context.Context, store blob.Store, training string, p *piece) error {
+// load reads a chunk and delivers it to its destination.
+func (r *chunkReader) load(ctx context.Context, store blob.Store, training string, p *chunkRead) error {
 	raw, err := r.read(ctx, store, training, p.chunk, p.into)
-	if err == nil && p.take != nil {
-		p.take(raw)
+	if err == nil && p.consume != nil {
+		p.consume(raw)
 	}
 	return err
 }
 
-// read returns the raw bytes of a chunk: in into, which has room for them, or valid until the next call if that is nil.
+// read returns the verified, decompressed content of a chunk. It uses into, which must be large enough, or, if into is
+// nil, an internal buffer that is valid until the next call.
 func (r *chunkReader) read(ctx context.Context, store blob.Store, training string, chunk Chunk, into []byte) ([]byte, error) {
 	key := chunkKey(training, chunk)
 	content, err := store.Get(ctx, key, int64(chunk.Bytes)+maxOverhead)
@@ -105,11 +107,11 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 	if err != nil {
 		return nil, &ChunkError{key, err}
 	}
-	if got := digest(raw); got != chunk.SHA256 || len(raw) != chunk.Bytes { // The manifest may be what is wrong.
+	if got := digest(raw); got != chunk.SHA256 || len(raw) != chunk.Bytes { // The size in the manifest may be the corrupt part.
 		return nil, &ChunkError{key, fmt.Errorf("content mismatch: expected %d bytes, got %d bytes with digest %s", chunk.Bytes, len(raw), got)}
 	}
 	if into != nil && unsafe.SliceData(raw) != unsafe.SliceData(into) {
-		copy(into, raw) // The decoder has taken more memory while it did not know the size.
+		copy(into, raw) // The decoder reallocated because it did not know the size in advance.
 		raw = into
 	}
 	return raw, nil

@@ -16,55 +16,55 @@ import (
 )
 
 const (
-	// mostNamed is how many chunks the manifest of a checkpoint names itself, by default: some 30 MB of them.
-	mostNamed = 200_000
-	// mostReported is how many chunks of a part its writer names when it reports it: a message has room for some more.
-	mostReported = 50_000
+	// maxInlineChunks is the default limit on the chunks listed directly in a manifest, about 30 MB of JSON.
+	maxInlineChunks = 200_000
+	// maxReportedChunks limits the chunks listed in the report of one part, so that the report fits in a message.
+	maxReportedChunks = 50_000
 )
 
-// Contents is where the lists of a part's chunks are that are too long for a manifest: in chunks of their own. So a manifest stays small however
-// large the state, and whoever reads a partition reads only its own lists.
+// Contents points to the chunk lists of a part that has too many chunks to list inline. The lists are themselves stored
+// as chunks, so the manifest stays small and a reader loads only the lists of the partitions it needs.
 type Contents struct {
-	// Chunks hold, one behind the other, the JSON text of lists.
+	// Chunks, concatenated, hold the JSON encoding of chunkLists.
 	Chunks []Chunk `json:"chunks"`
-	// Digest is that of the content of all chunks in the lists, see Part.digest.
+	// Digest covers all listed chunks; see Part.digest.
 	Digest string `json:"digest"`
-	// Number is how many chunks the lists have; Bytes and Stored are their sizes.
+	// Number is the number of listed chunks. Bytes and Stored are their total raw and compressed sizes.
 	Number int   `json:"number"`
 	Bytes  int64 `json:"bytes"`
 	Stored int64 `json:"stored"`
 }
 
-// lists has the chunks of each slot, and of each table.
-type lists struct {
+// chunkLists lists the chunks of each slot and each table.
+type chunkLists struct {
 	Slots  [][]Chunk `json:"slots"`
 	Tables [][]Chunk `json:"tables,omitempty"`
 }
 
-// shorten puts the lists of a part that has too many chunks into chunks of their own.
-func (p *partWriter) shorten(ctx context.Context, part *Part, partitions int) error {
-	most := min(mostNamed/max(partitions, 1), mostReported)
+// spillLists moves a part's chunk lists into separate chunks if they are too long to store inline.
+func (p *partWriter) spillLists(ctx context.Context, part *Part, partitions int) error {
+	limit := min(maxInlineChunks/max(partitions, 1), maxReportedChunks)
 	if p.MostNamed > 0 {
-		most = p.MostNamed
+		limit = p.MostNamed
 	}
 	number := part.NumChunks()
-	if number <= most {
+	if number <= limit {
 		return nil
 	}
 	contents := &Contents{Digest: part.digest(), Number: number}
 	contents.Bytes, contents.Stored = part.Sizes()
-	l := lists{Slots: part.Slots}
+	l := chunkLists{Slots: part.Slots}
 	for _, table := range part.Tables {
 		l.Tables = append(l.Tables, table.Chunks)
 	}
-	text, err := json.Marshal(l)
+	encoded, err := json.Marshal(l)
 	if err != nil {
 		return err
 	}
-	contents.Chunks = make([]Chunk, (len(text)+chunkBytes-1)/chunkBytes)
+	contents.Chunks = make([]Chunk, (len(encoded)+chunkBytes-1)/chunkBytes)
 	p.group, p.ctx = errgroup.WithContext(ctx)
 	for i := range contents.Chunks {
-		piece := text[i*chunkBytes : min((i+1)*chunkBytes, len(text))]
+		piece := encoded[i*chunkBytes : min((i+1)*chunkBytes, len(encoded))]
 		if err := p.write("contents", &contents.Chunks[i], func(raw []byte) ([]byte, error) { return append(raw, piece...), nil }); err != nil {
 			return errors.Join(err, p.group.Wait())
 		}
@@ -76,28 +76,29 @@ func (p *partWriter) shorten(ctx context.Context, part *Part, partitions int) er
 	return p.group.Wait()
 }
 
-// part returns a partition with the lists of its chunks.
-func (m *Manifest) part(ctx context.Context, store blob.Store, partition int) (Part, error) {
+// loadPart returns the Part of a partition, loading its chunk lists if they are stored separately.
+func (m *Manifest) loadPart(ctx context.Context, store blob.Store, partition int) (Part, error) {
 	p := m.Parts[partition]
 	if p.Contents == nil {
 		return p, nil
 	}
-	var text []byte
+	var encoded []byte
 	for _, chunk := range p.Contents.Chunks {
 		raw, err := readChunk(ctx, store, m.Training, chunk)
 		if err != nil {
 			return Part{}, fmt.Errorf("checkpoint: %s, contents of partition %d: %w", m.Key(), partition, err)
 		}
-		text = append(text, raw...)
+		encoded = append(encoded, raw...)
 	}
-	whole, err := p.unfold(text)
+	whole, err := p.withLists(encoded)
 	if err != nil {
 		return Part{}, fmt.Errorf("checkpoint: %s, contents of partition %d: %w: %w", m.Key(), partition, ErrDamaged, err)
 	}
 	return whole, nil
 }
 
-// chunksOf returns all chunks of a partition, those with its lists first. It ends after an error.
+// chunksOf iterates over all chunks of a partition, starting with any that hold its chunk lists. Iteration stops after
+// an error.
 func (m *Manifest) chunksOf(ctx context.Context, store blob.Store, partition int) iter.Seq2[Chunk, error] {
 	return func(yield func(Chunk, error) bool) {
 		part := m.Parts[partition]
@@ -109,7 +110,7 @@ func (m *Manifest) chunksOf(ctx context.Context, store blob.Store, partition int
 		if part.Contents == nil {
 			return
 		}
-		part, err := m.part(ctx, store, partition)
+		part, err := m.loadPart(ctx, store, partition)
 		if err != nil {
 			yield(Chunk{}, err)
 			return
@@ -122,10 +123,10 @@ func (m *Manifest) chunksOf(ctx context.Context, store blob.Store, partition int
 	}
 }
 
-// unfold reads the lists of a part.
-func (p Part) unfold(text []byte) (Part, error) {
-	var l lists
-	if err := json.Unmarshal(text, &l); err != nil {
+// withLists decodes and verifies separately stored chunk lists, and returns p with the lists inline.
+func (p Part) withLists(encoded []byte) (Part, error) {
+	var l chunkLists
+	if err := json.Unmarshal(encoded, &l); err != nil {
 		return Part{}, err
 	}
 	if len(l.Slots) != len(p.Slots) || len(l.Tables) != len(p.Tables) {
@@ -165,7 +166,7 @@ func (c *Contents) validate(p Part) error {
 	return nil
 }
 
-// digest covers what all chunks of the state hold, wherever they are listed.
+// digest hashes the part's data chunks. The result is the same whether they are listed inline or in Contents.
 func (p Part) digest() string {
 	if p.Contents != nil {
 		return p.Contents.Digest
@@ -186,7 +187,7 @@ func (p Part) digest() string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// NumChunks is the number of chunks that hold the state.
+// NumChunks returns the number of data chunks.
 func (p Part) NumChunks() int {
 	if p.Contents != nil {
 		return p.Contents.Number

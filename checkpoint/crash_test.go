@@ -10,30 +10,30 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-var errCrash = errors.New("the machine is gone")
+var errCrash = errors.New("simulated crash")
 
-// mortal is a store whose writers die: after so many writes nothing gets through any more.
-type mortal struct {
+// crashingStore fails all writes after a set number, to simulate a crash.
+type crashingStore struct {
 	blob.Store
 	left atomic.Int64
 }
 
-func (m *mortal) Put(ctx context.Context, key string, content []byte) error {
+func (m *crashingStore) Put(ctx context.Context, key string, content []byte) error {
 	if m.left.Add(-1) < 0 {
 		return errCrash
 	}
 	return m.Store.Put(ctx, key, content)
 }
 
-func (m *mortal) Create(ctx context.Context, key string, content []byte) (bool, error) {
+func (m *crashingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
 	if m.left.Add(-1) < 0 {
 		return false, errCrash
 	}
 	return m.Store.Create(ctx, key, content)
 }
 
-// Whenever its writers die, a checkpoint that is listed is whole, and the next try completes it.
-func TestACrashLeavesAWholeCheckpointOrNone(t *testing.T) {
+// Wherever a crash occurs, any listed checkpoint is complete, and a retry succeeds.
+func TestCheckpointIsAtomicUnderCrashes(t *testing.T) {
 	states := partitions(1000, 10)
 	attempt := func(store blob.Store) error {
 		m := checkpoint.Manifest{Training: training, Lineage: states[0].Lineage, Version: states[0].Version, ModelDigest: modelDigest}
@@ -49,22 +49,22 @@ func TestACrashLeavesAWholeCheckpointOrNone(t *testing.T) {
 	}
 	const writes = 2 + 2 + 1 // a chunk for each slot of both partitions, and the manifest
 	for crash := range int64(writes + 1) {
-		store := &mortal{Store: openMemory(t)}
+		store := &crashingStore{Store: openMemory(t)}
 		store.left.Store(crash)
 		err := attempt(store)
-		if died := crash < writes; died != errors.Is(err, errCrash) || !died && err != nil {
-			t.Fatalf("death after %d writes: %v", crash, err)
+		if crashed := crash < writes; crashed != errors.Is(err, errCrash) || !crashed && err != nil {
+			t.Fatalf("crash after %d writes: %v", crash, err)
 		}
 		manifests, listErr := checkpoint.List(t.Context(), store, "checkpoints/")
 		if listErr != nil || (len(manifests) == 1) != (err == nil) {
-			t.Fatalf("death after %d writes: %d checkpoints are listed, %v", crash, len(manifests), listErr)
+			t.Fatalf("crash after %d writes: %d checkpoints are listed, %v", crash, len(manifests), listErr)
 		}
 		if err := attempt(store.Store); err != nil {
-			t.Fatalf("the try after a death after %d writes: %v", crash, err)
+			t.Fatalf("retry following a crash after %d writes: %v", crash, err)
 		}
 		manifests, err = checkpoint.List(t.Context(), store, "checkpoints/")
 		if err != nil || len(manifests) != 1 {
-			t.Fatalf("after the second try %d checkpoints are listed, %v", len(manifests), err)
+			t.Fatalf("after the retry %d checkpoints are listed, %v", len(manifests), err)
 		}
 		if err := manifests[0].Verify(t.Context(), store); err != nil {
 			t.Error(err)

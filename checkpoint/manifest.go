@@ -15,29 +15,29 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// The formats of a checkpoint, its layout of manifests and chunks. All stay readable, and a checkpoint has the oldest one that will do: so
-// programs of earlier releases read what they can.
+// Checkpoint format versions. All remain readable. Commit uses the oldest format that can represent a checkpoint, so
+// that earlier releases can read as many as possible.
 const (
-	formatWhole    = 1 + iota // The manifest names all chunks.
-	formatContents            // Some parts have Contents in place of that.
+	formatInline   = 1 + iota // All chunks are listed in the manifest.
+	formatContents            // Some parts list their chunks in Contents.
 )
 
 const (
-	// chunkBytes is the size of every raw chunk of a slot but the last.
+	// chunkBytes is the raw size of every chunk of a slot except the last.
 	chunkBytes = 1 << 20
-	// maxManifestBytes admits about six million chunks, that is 6 TB of state. Nothing larger is committed.
+	// maxManifestBytes allows about six million chunks, or 6 TB of state. Commit rejects larger manifests.
 	maxManifestBytes = 1 << 30
-	// maxVersion is the largest that a key has room for.
+	// maxVersion is the largest version that fits in the 12 digits of a key.
 	maxVersion = 1_000_000_000_000 - 1
 )
 
-// ErrDamaged marks a checkpoint that misses something or holds something else than was written.
+// ErrDamaged indicates that part of a checkpoint is missing or corrupt.
 var ErrDamaged = errors.New("checkpoint is damaged")
 
-// ErrNewer marks a checkpoint that only a newer release of this program can read.
+// ErrNewer indicates that a checkpoint uses a format from a newer release.
 var ErrNewer = errors.New("written by a newer release, which this release cannot read")
 
-// Manifest is the table of contents of a checkpoint, and all that is needed to find and check the rest of it.
+// Manifest is the index of a checkpoint. It has everything needed to locate and verify the chunks.
 type Manifest struct {
 	// Format is filled in by Commit.
 	Format int `json:"format"`
@@ -45,46 +45,48 @@ type Manifest struct {
 	Training string `json:"training"`
 	Lineage  uint32 `json:"lineage"`
 	Version  uint64 `json:"version"`
-	// ModelDigest is that of the whole model, as model.Model.Digest computes it.
+	// ModelDigest is the digest of the whole model, as computed by model.Model.Digest.
 	ModelDigest string `json:"model_digest"`
-	// Numerics is the class of arithmetic that made the numbers.
+	// Numerics is the numerics class of the training job.
 	Numerics string    `json:"numerics"`
 	Created  time.Time `json:"created"`
-	// Parts has every partition, ascending.
+	// Parts has one entry per partition, in ascending order.
 	Parts []Part `json:"parts"`
 }
 
-// Part is the content of one partition, as the server that wrote it reports it.
+// Part describes one stored partition, as reported by the parameter server that wrote it.
 type Part struct {
 	Lineage   uint32 `json:"lineage"`
 	Version   uint64 `json:"version"`
 	Partition uint32 `json:"partition"`
-	// Base is the newest committed version that the writer knew, 0 if none. Its checkpoint may share chunks with this one.
+	// Base is the latest committed version known to the writer, or 0. This part may share chunks with that checkpoint.
 	Base uint64 `json:"base,omitempty"`
-	// First is the place of the partition's first value in the flat parameter vector, Values their number.
+	// First and Values are the offset and length of the partition in the flat parameter vector.
 	First  int `json:"first"`
 	Values int `json:"values"`
-	// Slots has the chunks of the parameters, then those of each slot of optimizer state; all are of equal length.
+	// Slots lists the chunks of the parameters, followed by those of each optimizer state vector. All slots have the
+	// same length.
 	Slots [][]Chunk `json:"slots"`
-	// Tables has the rows of each sparse table.
+	// Tables describes the partition's rows of each embedding table.
 	Tables []TablePart `json:"tables,omitempty"`
-	// Contents says where the chunks of Slots and Tables are named if that is not there.
+	// Contents is set if the chunk lists of Slots and Tables are stored outside the manifest.
 	Contents *Contents `json:"contents,omitempty"`
-	// Chain is the running digest of all versions up to this one in hexadecimal; empty if none was kept.
+	// Chain is the hex-encoded hash chain over all versions up to this one, or empty if disabled.
 	Chain string `json:"chain,omitempty"`
-	// Records and Loss are those of the training step that made the version, the loss summed over the records; 0 if unknown.
+	// Records and Loss are the record count and summed loss of the training step that produced this version, or 0 if
+	// unknown.
 	Records int     `json:"records,omitempty"`
 	Loss    float64 `json:"loss,omitempty"`
-	// Skipped is the number of training steps so far that changed nothing, since their gradient was not finite.
+	// Skipped counts the training steps so far that were skipped because their gradient was not finite.
 	Skipped uint64 `json:"skipped,omitempty"`
-	// Marks has the number of training steps of each replica that are in the part, where they do not share their steps.
+	// Marks is the number of training steps applied for each replica, in modes where replicas advance independently.
 	Marks []uint64 `json:"marks,omitempty"`
-	// Missed counts the updates in which a tensor had no gradient, by the index of the tensor.
+	// Missed counts, by tensor index, the updates in which a tensor had no gradient.
 	Missed map[int]uint64 `json:"missed,omitempty"`
 }
 
-// Chunk is a piece of a slot, little-endian float32 values, or some rows of a table. It is compressed by zstd and stored under
-// the digest of the raw bytes, in a folder for the version that it was first written for.
+// Chunk refers to a range of a slot (little-endian float32 values) or to some rows of a table. It is compressed with
+// zstd, and its key consists of Born, the version that first wrote it, and the digest of the raw bytes.
 type Chunk struct {
 	SHA256 string `json:"sha256"`
 	Born   uint64 `json:"born"`
@@ -93,8 +95,7 @@ type Chunk struct {
 	Stored int `json:"stored"`
 }
 
-// Sizes returns the number of raw bytes of the state, and of the bytes stored for it. Chunks that are shared with other
-// checkpoints count in full.
+// Sizes returns the raw and compressed size of the part in bytes. Chunks shared with other checkpoints count in full.
 func (p Part) Sizes() (raw, stored int64) {
 	if p.Contents != nil {
 		return p.Contents.Bytes, p.Contents.Stored
@@ -106,7 +107,7 @@ func (p Part) Sizes() (raw, stored int64) {
 	return raw, stored
 }
 
-// chunks returns those that the part names itself.
+// chunks iterates over the chunks that are listed inline in p.
 func (p Part) chunks() iter.Seq[Chunk] {
 	return func(yield func(Chunk) bool) {
 		if p.Contents != nil {
@@ -133,7 +134,7 @@ func (p Part) chunks() iter.Seq[Chunk] {
 	}
 }
 
-// Sizes returns the sums over all parts.
+// Sizes returns the raw and compressed size of all parts in bytes.
 func (m *Manifest) Sizes() (raw, stored int64) {
 	for _, part := range m.Parts {
 		r, s := part.Sizes()
@@ -142,7 +143,7 @@ func (m *Manifest) Sizes() (raw, stored int64) {
 	return raw, stored
 }
 
-// Base returns the oldest checkpoint with which this one, or the next, may share chunks: the least base of its parts.
+// Base returns the minimum Base of the parts: the oldest checkpoint with which this one or the next may share chunks.
 func (m *Manifest) Base() uint64 {
 	return slices.MinFunc(m.Parts, func(a, b Part) int { return cmp.Compare(a.Base, b.Base) }).Base
 }
@@ -156,16 +157,16 @@ func (m *Manifest) NumParameters() int {
 	return n
 }
 
-// Key returns the place of the manifest in the blob store.
+// Key returns the blob key of the manifest.
 func (m *Manifest) Key() string { return Key(m.Training, m.Version, m.Lineage) }
 
-// Key returns the place of a manifest in the blob store.
+// Key returns the blob key of the manifest with the given training job, version and lineage.
 func Key(training string, version uint64, lineage uint32) string {
 	return fmt.Sprintf("%s%s/%012d-%d.json", root, training, version, lineage)
 }
 
-// file is a manifest as stored. The digest covers the exact bytes of the other field.
-type file struct {
+// envelope is the stored form of a manifest. SHA256 is the checksum of the exact bytes of Manifest.
+type envelope struct {
 	SHA256   string          `json:"sha256"`
 	Manifest json.RawMessage `json:"manifest"`
 }
@@ -178,16 +179,17 @@ func (m *Manifest) encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	content, err := json.Marshal(file{SHA256: digest(body), Manifest: body})
+	content, err := json.Marshal(envelope{SHA256: digest(body), Manifest: body})
 	if err == nil && len(content) > maxManifestBytes {
 		err = fmt.Errorf("the manifest is too large: got %d bytes, the limit is %d", len(content), maxManifestBytes)
 	}
 	return content, err
 }
 
-// decode reads a manifest. All sizes in the result agree with each other, so that they can be trusted for allocation.
+// decode parses and validates a manifest. The sizes in the result are consistent, so callers may allocate based on
+// them.
 func decode(content []byte) (*Manifest, error) {
-	var f file
+	var f envelope
 	if err := json.Unmarshal(content, &f); err != nil {
 		return nil, err
 	}
@@ -205,7 +207,7 @@ func (m *Manifest) neededFormat() int {
 	if slices.ContainsFunc(m.Parts, func(p Part) bool { return p.Contents != nil }) {
 		return formatContents
 	}
-	return formatWhole
+	return formatInline
 }
 
 func (m *Manifest) validate() error {

@@ -17,19 +17,19 @@ import (
 	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
-// oneChunk is a store that has the same content everywhere.
-type oneChunk struct {
+// constantStore returns the same content for every key.
+type constantStore struct {
 	blob.Store
 	content []byte
 }
 
-func (s oneChunk) Get(context.Context, string, int64) ([]byte, error) { return s.content, nil }
+func (s constantStore) Get(context.Context, string, int64) ([]byte, error) { return s.content, nil }
 
-// chunkName stands for the digest of the chunk in the manifests of FuzzManifest, which no fuzzer would find.
+// chunkName is a placeholder that FuzzManifest replaces with the chunk's digest, which the fuzzer could not guess.
 const chunkName = "CHUNK"
 
-// FuzzManifest reads any manifest whose digest is right, and then all that it names, which is the same chunk each time. Whatever is
-// accepted is written the same, and what is wrong is called damage and has the name of the checkpoint.
+// FuzzManifest decodes arbitrary manifests with valid checksums and reads all their chunks. An accepted manifest must
+// round-trip, and every read error must be ErrDamaged and include the manifest key.
 func FuzzManifest(f *testing.F) {
 	content := make([]byte, 32) // 8 values, or a row of 2
 	chunk := Chunk{SHA256: chunkName, Bytes: len(content), Born: 7, Stored: 20}
@@ -38,16 +38,16 @@ func FuzzManifest(f *testing.F) {
 		Tables: []TablePart{{Rows: 2, Width: 2, Chunks: []Chunk{chunk, chunk}}, {}},
 	}
 	manifest, err := json.Marshal(Manifest{
-		Format: formatWhole, Training: "01J9ZX/train", Version: 7, ModelDigest: strings.Repeat("01", 32), Parts: []Part{part},
+		Format: formatInline, Training: "01J9ZX/train", Version: 7, ModelDigest: strings.Repeat("01", 32), Parts: []Part{part},
 	})
 	if err != nil {
 		f.Fatal(err)
 	}
-	apart := part
-	apart.Slots, apart.Tables = make([][]Chunk, 2), []TablePart{{Rows: 2, Width: 2}}
-	apart.Contents = &Contents{Chunks: []Chunk{chunk}, Digest: strings.Repeat("cd", 32), Number: 3, Bytes: 96, Stored: 60}
+	spilled := part
+	spilled.Slots, spilled.Tables = make([][]Chunk, 2), []TablePart{{Rows: 2, Width: 2}}
+	spilled.Contents = &Contents{Chunks: []Chunk{chunk}, Digest: strings.Repeat("cd", 32), Number: 3, Bytes: 96, Stored: 60}
 	short, err := json.Marshal(Manifest{
-		Format: formatContents, Training: "01J9ZX/train", Version: 7, ModelDigest: strings.Repeat("01", 32), Parts: []Part{apart},
+		Format: formatContents, Training: "01J9ZX/train", Version: 7, ModelDigest: strings.Repeat("01", 32), Parts: []Part{spilled},
 	})
 	if err != nil {
 		f.Fatal(err)
@@ -73,18 +73,18 @@ func FuzzManifest(f *testing.F) {
 		}
 		written, err := m.encode()
 		if err != nil {
-			t.Fatalf("what was read cannot be written: %v", err)
+			t.Fatalf("cannot encode a decoded manifest: %v", err)
 		}
 		if again, err := decode(written); err != nil || !slices.EqualFunc(again.Parts, m.Parts, Part.Equal) {
 			t.Errorf("%+v came back as %+v, %v", m, again, err)
 		}
 		if raw, _ := m.Sizes(); raw <= 1<<24 {
-			checkReads(t, m, oneChunk{content: encoder.EncodeAll(chunk, nil)})
+			checkReads(t, m, constantStore{content: encoder.EncodeAll(chunk, nil)})
 		}
 	})
 }
 
-// checkReads reads the content of a checkpoint in every way.
+// checkReads calls every read method and checks that any error is ErrDamaged and includes the manifest key.
 func checkReads(t *testing.T, m *Manifest, store blob.Store) {
 	t.Helper()
 	errs := []error{m.Verify(t.Context(), store)}
@@ -111,33 +111,33 @@ func checkReads(t *testing.T, m *Manifest, store blob.Store) {
 	}
 	for _, err := range errs {
 		if err != nil && (!errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), m.Key())) {
-			t.Errorf("the error does not say what is damaged: %v", err)
+			t.Errorf("error does not identify the damaged checkpoint: %v", err)
 		}
 	}
 }
 
-// TestPartsOfLargeStatesAreRead writes more chunks than a manifest names, and reads the checkpoint in every way.
-func TestPartsOfLargeStatesAreRead(t *testing.T) {
+// TestSpilledChunkLists covers parts that have too many chunks to list inline.
+func TestSpilledChunkLists(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	commit := func(version uint64, base string, mostNamed ...int) (*Manifest, []State) {
+	commit := func(version uint64, base string, inlineLimits ...int) (*Manifest, []State) {
 		t.Helper()
 		m := Manifest{Training: "run/train", Version: version, ModelDigest: strings.Repeat("a", 64)}
 		var states []State
-		for i, most := range mostNamed {
+		for i, limit := range inlineLimits {
 			w, err := NewWriter(store)
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.MostNamed = most
+			w.MostNamed = limit
 			values := make([]float32, 2*chunkValues+5)
 			for j := range values {
 				values[j] = float32(i + j%97)
 			}
 			s := State{
-				Training: m.Training, Version: version, Partition: uint32(i), Partitions: len(mostNamed), First: i * len(values), Slots: [][]float32{values, make([]float32, len(values))},
+				Training: m.Training, Version: version, Partition: uint32(i), Partitions: len(inlineLimits), First: i * len(values), Slots: [][]float32{values, make([]float32, len(values))},
 				Tables: []sparse.Rows{{Keys: []uint64{uint64(i) + 1, 9}, Counts: []uint64{1, 2}, Used: []uint64{1, version}, Width: 1, Values: []float32{3, 4}}},
 			}
 			part, err := w.WritePart(t.Context(), s, base)
@@ -158,8 +158,8 @@ func TestPartsOfLargeStatesAreRead(t *testing.T) {
 	}
 	whole, _ := commit(1, "", 100, 100)
 	short, states := commit(2, whole.Key(), 1, 100)
-	if whole.Format != formatWhole || short.Format != formatContents || short.Parts[0].Contents == nil || short.Parts[1].Contents != nil {
-		t.Errorf("formats %d and %d: only what is too long for a manifest needs the newer one", whole.Format, short.Format)
+	if whole.Format != formatInline || short.Format != formatContents || short.Parts[0].Contents == nil || short.Parts[1].Contents != nil {
+		t.Errorf("got formats %d and %d; only spilled chunk lists should need the newer format", whole.Format, short.Format)
 	}
 	checkReads(t, short, store)
 	for i, want := range states {
@@ -172,14 +172,14 @@ func TestPartsOfLargeStatesAreRead(t *testing.T) {
 		t.Errorf("%d bytes in %d chunks, want %d in %d", raw, short.Parts[0].NumChunks(), wantRaw, whole.Parts[0].NumChunks())
 	}
 	listed := short.Parts[0]
-	if named, err := short.part(t.Context(), store, 0); err != nil || !named.Equal(listed) || !listed.Equal(named) {
-		t.Errorf("the same content differs by where it is listed: %v", err)
+	if named, err := short.loadPart(t.Context(), store, 0); err != nil || !named.Equal(listed) || !listed.Equal(named) {
+		t.Errorf("inline and spilled lists of the same chunks are not Equal: %v", err)
 	}
 
-	// The next checkpoint shares its chunks, and a sweep spares them and the lists.
+	// The next checkpoint reuses the chunks, and Sweep keeps both them and the lists.
 	last, states := commit(3, short.Key(), 1, 1)
 	for i := range 2 {
-		part, err := last.part(t.Context(), store, i)
+		part, err := last.loadPart(t.Context(), store, i)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,10 +197,10 @@ func TestPartsOfLargeStatesAreRead(t *testing.T) {
 		t.Errorf("changed after a sweep: %v", err)
 	}
 
-	// Damage in a list is found like any other.
+	// Corruption of a chunk list is detected too.
 	list := chunkKey("run/train", last.Parts[1].Contents.Chunks[0])
 	if err := Confirm(t.Context(), store, last.Key(), list); err != nil {
-		t.Errorf("a whole list: %v", err)
+		t.Errorf("intact list: %v", err)
 	}
 	if err := store.Put(t.Context(), list, []byte("torn")); err != nil {
 		t.Fatal(err)
@@ -211,19 +211,19 @@ func TestPartsOfLargeStatesAreRead(t *testing.T) {
 	checkReads(t, last, store)
 }
 
-// A checkpoint of a later release is no damage: nobody may take it out of use for that.
-func TestNewerFormatIsNoDamage(t *testing.T) {
+// A checkpoint from a later release must not be reported as damaged, or the leader would retire it.
+func TestNewerFormatIsNotDamage(t *testing.T) {
 	body := []byte(`{"format":3,"training":"run/train","version":1}`)
-	_, err := Read(t.Context(), oneChunk{content: fmt.Appendf(nil, `{"sha256":%q,"manifest":%s}`, digest(body), body)}, "checkpoints/run/train/000000000001-0.json")
+	_, err := Read(t.Context(), constantStore{content: fmt.Appendf(nil, `{"sha256":%q,"manifest":%s}`, digest(body), body)}, "checkpoints/run/train/000000000001-0.json")
 	if !errors.Is(err, ErrNewer) || errors.Is(err, ErrDamaged) {
 		t.Errorf("reading format 3: %v", err)
 	}
 }
 
-// TestManifestsOfLargeStatesAreRead commits the table of contents of half a terabyte.
-func TestManifestsOfLargeStatesAreRead(t *testing.T) {
+// TestLargeManifestRoundTrips commits the manifest of a 500 GB checkpoint.
+func TestLargeManifestRoundTrips(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it takes some seconds")
+		t.Skip("takes several seconds")
 	}
 	const chunks, rows, width = 450_000, 1000, 256
 	chunk := Chunk{SHA256: strings.Repeat("a", 64), Born: 1, Bytes: rows * rowBytes(width), Stored: rows * rowBytes(width)}

@@ -14,13 +14,13 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// ReadPart returns the state of a partition, every chunk verified. Tables that are named by large are not read yet: they have a
-// Source, which is valid as long as ctx.
+// ReadPart returns the state of a partition, verifying every chunk. The tables whose indexes are in large are not
+// loaded; instead, each gets a Source that is valid until ctx is done.
 func (m *Manifest) ReadPart(ctx context.Context, store blob.Store, partition uint32, large ...int) (State, error) {
 	if int(partition) >= len(m.Parts) {
 		return State{}, fmt.Errorf("checkpoint %s: partition index %d is out of range (%d partitions)", m.Key(), partition, len(m.Parts))
 	}
-	part, err := m.part(ctx, store, int(partition))
+	part, err := m.loadPart(ctx, store, int(partition))
 	if err != nil {
 		return State{}, err
 	}
@@ -32,10 +32,10 @@ func (m *Manifest) ReadPart(ctx context.Context, store blob.Store, partition uin
 	if _, err := hex.Decode(state.Chain[:], []byte(part.Chain)); err != nil {
 		return State{}, fmt.Errorf("checkpoint: chain of %s: %w", m.Key(), err)
 	}
-	var pieces []piece
+	var reads []chunkRead
 	for i := range part.Slots {
 		state.Slots[i] = make([]float32, part.Values)
-		pieces = part.pieces(pieces, i, state.Slots[i])
+		reads = part.appendSlotReads(reads, i, state.Slots[i])
 	}
 	if len(part.Tables) > 0 {
 		state.Tables, state.Sources = make([]sparse.Rows, len(part.Tables)), make([]Source, len(part.Tables))
@@ -45,16 +45,16 @@ func (m *Manifest) ReadPart(ctx context.Context, store blob.Store, partition uin
 			state.Tables[i].Width, state.Sources[i] = table.Width, m.Source(ctx, store, table)
 			continue
 		}
-		state.Tables[i] = table.room(table.Rows)
-		pieces = part.tablePieces(pieces, i, &state.Tables[i])
+		state.Tables[i] = table.newRows(table.Rows)
+		reads = part.appendTableReads(reads, i, &state.Tables[i])
 	}
-	if err := m.fetch(ctx, store, pieces); err != nil {
+	if err := m.fetch(ctx, store, reads); err != nil {
 		return State{}, err
 	}
 	return state, nil
 }
 
-// ReadDense does the same, and leaves all tables to their sources.
+// ReadDense is like ReadPart, but returns every table as a Source.
 func (m *Manifest) ReadDense(ctx context.Context, store blob.Store, partition uint32) (State, error) {
 	var tables []int
 	if int(partition) < len(m.Parts) {
@@ -65,35 +65,35 @@ func (m *Manifest) ReadDense(ctx context.Context, store blob.Store, partition ui
 	return m.ReadPart(ctx, store, partition, tables...)
 }
 
-// ReadValues returns the whole flat parameter vector, every chunk verified. Its model digest is the caller's to check: that
-// takes the model.
+// ReadValues returns the flat parameter vector, verifying every chunk. The caller must check the model digest, which
+// cannot be computed without the model.
 func (m *Manifest) ReadValues(ctx context.Context, store blob.Store) ([]float32, error) {
 	return m.ReadSlot(ctx, store, 0)
 }
 
-// NumSlots is the number of values that are kept for each parameter: itself, and the optimizer's.
+// NumSlots returns the number of values stored per parameter: the parameter itself and its optimizer state.
 func (m *Manifest) NumSlots() int { return len(m.Parts[0].Slots) }
 
-// ReadSlot does the same for a value that the optimizer keeps for each parameter. They count from 1.
+// ReadSlot is like ReadValues for any slot. Slot 0 holds the parameters, and the others hold optimizer state.
 func (m *Manifest) ReadSlot(ctx context.Context, store blob.Store, slot int) ([]float32, error) {
 	values := make([]float32, m.NumParameters())
-	var pieces []piece
+	var reads []chunkRead
 	for i := range m.Parts {
-		part, err := m.part(ctx, store, i)
+		part, err := m.loadPart(ctx, store, i)
 		if err != nil {
 			return nil, err
 		}
-		pieces = part.pieces(pieces, slot, values[part.First:][:part.Values])
+		reads = part.appendSlotReads(reads, slot, values[part.First:][:part.Values])
 	}
-	if err := m.fetch(ctx, store, pieces); err != nil {
+	if err := m.fetch(ctx, store, reads); err != nil {
 		return nil, err
 	}
 	return values, nil
 }
 
-// Table returns what a partition has of a sparse table, with all its chunks.
+// Table returns a partition's share of an embedding table, with its complete chunk list.
 func (m *Manifest) Table(ctx context.Context, store blob.Store, table, partition int) (TablePart, error) {
-	part, err := m.part(ctx, store, partition)
+	part, err := m.loadPart(ctx, store, partition)
 	if err != nil {
 		return TablePart{}, err
 	}
@@ -103,7 +103,7 @@ func (m *Manifest) Table(ctx context.Context, store blob.Store, table, partition
 	return part.Tables[table], nil
 }
 
-// Rows reads the rows of a sparse table that a partition has, piece by piece. The optimizer's state is part of each row.
+// Rows streams a partition's rows of an embedding table. Each row includes its optimizer state.
 func (m *Manifest) Rows(ctx context.Context, store blob.Store, table, partition int) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		t, err := m.Table(ctx, store, table, partition)
@@ -115,55 +115,56 @@ func (m *Manifest) Rows(ctx context.Context, store blob.Store, table, partition 
 	}
 }
 
-// Verify reads every chunk and compares it with its digest. The error names one that is missing or damaged.
+// Verify checks every chunk against its digest. The error identifies a missing or corrupt chunk.
 func (m *Manifest) Verify(ctx context.Context, store blob.Store) error {
-	var pieces []piece
+	var reads []chunkRead
 	for i := range m.Parts {
-		part, err := m.part(ctx, store, i)
+		part, err := m.loadPart(ctx, store, i)
 		if err != nil {
 			return err
 		}
 		for i := range part.Slots {
-			pieces = part.pieces(pieces, i, nil)
+			reads = part.appendSlotReads(reads, i, nil)
 		}
 		for i := range part.Tables {
-			pieces = part.tablePieces(pieces, i, nil)
+			reads = part.appendTableReads(reads, i, nil)
 		}
 	}
-	return m.fetch(ctx, store, pieces)
+	return m.fetch(ctx, store, reads)
 }
 
-// piece is a chunk to be read. Its content goes to a place in memory, or to whoever takes it, or nowhere.
-type piece struct {
-	name  string
-	chunk Chunk
-	into  []byte
-	take  func(raw []byte)
+// chunkRead is a request to read a chunk. The content is written to into or passed to consume; if both are nil, it is
+// only verified.
+type chunkRead struct {
+	name    string
+	chunk   Chunk
+	into    []byte
+	consume func(raw []byte)
 }
 
-// pieces appends the chunks of a slot.
-func (p Part) pieces(pieces []piece, slot int, target []float32) []piece {
+// appendSlotReads appends a read for each chunk of a slot. A nil target means verify only.
+func (p Part) appendSlotReads(reads []chunkRead, slot int, target []float32) []chunkRead {
 	for _, chunk := range p.Slots[slot] {
-		next := piece{name: fmt.Sprintf("partition %d, slot %d", p.Partition, slot), chunk: chunk}
+		next := chunkRead{name: fmt.Sprintf("partition %d, slot %d", p.Partition, slot), chunk: chunk}
 		if target != nil {
 			n := chunk.Bytes / valueBytes
 			next.into, target = wire.Bytes(target[:n:n]), target[n:]
 		}
-		pieces = append(pieces, next)
+		reads = append(reads, next)
 	}
-	return pieces
+	return reads
 }
 
-// fetch reads chunks, several at once: some wait for the store while others are verified.
-func (m *Manifest) fetch(ctx context.Context, store blob.Store, pieces []piece) error {
+// fetch reads chunks concurrently, so that I/O overlaps with decompression and hashing.
+func (m *Manifest) fetch(ctx context.Context, store blob.Store, reads []chunkRead) error {
 	group, reading := errgroup.WithContext(ctx)
-	next := make(chan *piece)
-	for range min(max(2*runtime.GOMAXPROCS(0), parallel), len(pieces)) {
+	next := make(chan *chunkRead)
+	for range min(max(2*runtime.GOMAXPROCS(0), parallel), len(reads)) {
 		group.Go(func() error {
 			var r chunkReader
 			defer r.close()
 			for p := range next {
-				if err := r.take(reading, store, m.Training, p); err != nil {
+				if err := r.load(reading, store, m.Training, p); err != nil {
 					return fmt.Errorf("checkpoint: %s, %s: %w", m.Key(), p.name, err)
 				}
 			}
@@ -172,11 +173,11 @@ func (m *Manifest) fetch(ctx context.Context, store blob.Store, pieces []piece) 
 	}
 	group.Go(func() error {
 		defer close(next)
-		for i := range pieces {
+		for i := range reads {
 			select {
-			case next <- &pieces[i]:
+			case next <- &reads[i]:
 			case <-reading.Done():
-				return nil // The error is that of a reader, or of ctx.
+				return nil // A reader or ctx reports the error.
 			}
 		}
 		return nil

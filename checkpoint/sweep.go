@@ -11,19 +11,20 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Sweep deletes what the checkpoints of a training have left behind: all manifests but the kept ones, then every chunk that
-// none of the kept ones names. kept has keys of committed manifests. If one cannot be read, nothing is deleted. What belongs to
-// versions after the newest kept one stays: it may become a checkpoint.
+// Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in kept, which are
+// keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
+// manifest is unreadable. Objects of versions after the latest kept one remain, because they may yet be committed.
 //
-// Writers need not know of a sweep, and kept may be out of date, if its owner holds to one rule: together with a checkpoint
-// it keeps all committed ones from that one's Base on. For a chunk is named by a checkpoint only
+// Writers need not coordinate with Sweep, and kept may be stale, provided that whenever the caller keeps a checkpoint,
+// it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint references a chunk
+// in only two cases:
 //
-//   - if it was written for that very version, and then a sweep that could take it has seen that version committed; or
-//   - if the base of its writer names it. A writer's base never becomes older, so the base was kept when the list was made, and
-//     with it the chunk; or the base is newer than the list, and the same holds for it.
+//   - The chunk was written for that version. Sweep considers it only after the version has been committed.
+//   - The writer's base references the chunk. A writer's base never moves back, so either the base is in kept, which
+//     protects the chunk, or it is newer than kept, and the same argument applies to it.
 func Sweep(ctx context.Context, store blob.Store, training string, kept []string) (deleted []blob.Object, err error) {
 	var newest uint64
-	named := make(map[string]bool)
+	referenced := make(map[string]bool)
 	for _, key := range kept {
 		m, err := Read(ctx, store, key)
 		if err != nil {
@@ -35,15 +36,15 @@ func Sweep(ctx context.Context, store blob.Store, training string, kept []string
 				if err != nil {
 					return nil, fmt.Errorf("sweep: %w", err)
 				}
-				named[chunkKey(training, chunk)] = true
+				referenced[chunkKey(training, chunk)] = true
 			}
 		}
 	}
 	if len(kept) == 0 {
 		return nil, nil
 	}
-	folder := root + training + "/"
-	objects, err := store.List(ctx, folder)
+	dir := root + training + "/"
+	objects, err := store.List(ctx, dir)
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: sweep: %w", err)
 	}
@@ -54,14 +55,14 @@ func Sweep(ctx context.Context, store blob.Store, training string, kept []string
 			if versionOf(object.Key) <= newest && !slices.Contains(kept, object.Key) {
 				manifests = append(manifests, object)
 			}
-		case strings.HasPrefix(object.Key, folder+chunkFolder):
-			// The twelve digits of the version make keys sort by it.
-			if object.Key < fmt.Sprintf("%s%s%012d/", folder, chunkFolder, newest+1) && !named[object.Key] {
+		case strings.HasPrefix(object.Key, dir+chunkDir):
+			// Versions are zero-padded, so key order is version order.
+			if object.Key < fmt.Sprintf("%s%s%012d/", dir, chunkDir, newest+1) && !referenced[object.Key] {
 				chunks = append(chunks, object)
 			}
 		}
 	}
-	// A manifest never outlives its chunks.
+	// Delete manifests first, so that none references a deleted chunk.
 	for _, objects := range [][]blob.Object{manifests, chunks} {
 		if err := deleteAll(ctx, store, objects); err != nil {
 			return nil, fmt.Errorf("checkpoint: sweep: %w", err)

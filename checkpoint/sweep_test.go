@@ -14,26 +14,26 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// history is a training whose servers, leaders and sweeps act in any order.
-type history struct {
+// simulation models a training job whose servers, leaders and sweeps interleave arbitrarily.
+type simulation struct {
 	store blob.Store
-	// committed holds what is kept, by version.
+	// committed holds the retained checkpoints in version order.
 	committed []*weirv1.Checkpoint
 	keep      int
 	lineage   uint32
-	// frozen are the versions on their way into a checkpoint, with the parts that have been reported.
+	// frozen maps each version being checkpointed to the parts reported so far.
 	frozen map[uint64][]*checkpoint.Part
 	last   uint64 // newest frozen version
-	// known is the newest committed checkpoint that each server knows; nil if none.
+	// known is the latest committed checkpoint known to each server, or nil.
 	known []*weirv1.Checkpoint
-	// lists are what was kept at some time; sweeps may go by any of them.
+	// lists holds past values of the retained set. A sweep may use any of them.
 	lists [][]string
 }
 
 const numServers = 2
 
-// stateOf returns a partition. Its values depend on the version alone, and some come back after a while.
-func (h *history) stateOf(version uint64, server int) checkpoint.State {
+// stateOf returns a server's partition at a version. Some values recur, which exercises chunk reuse.
+func (h *simulation) stateOf(version uint64, server int) checkpoint.State {
 	value := float32(version * uint64(server+1) % 3)
 	return checkpoint.State{
 		Training: training, Lineage: h.lineage, Version: version, Partition: uint32(server), First: server,
@@ -41,20 +41,20 @@ func (h *history) stateOf(version uint64, server int) checkpoint.State {
 	}
 }
 
-func (h *history) newest() *weirv1.Checkpoint {
+func (h *simulation) newest() *weirv1.Checkpoint {
 	if len(h.committed) == 0 {
 		return nil
 	}
 	return h.committed[len(h.committed)-1]
 }
 
-// freeze begins a checkpoint of a later version, although an earlier one may be on its way.
-func (h *history) freeze(t *rapid.T) {
+// freeze starts a checkpoint of a later version, even if an earlier one is in flight.
+func (h *simulation) freeze(t *rapid.T) {
 	h.last += uint64(rapid.IntRange(1, 3).Draw(t, "steps"))
 	h.frozen[h.last] = make([]*checkpoint.Part, numServers)
 }
 
-func (h *history) drawFrozen(t *rapid.T) uint64 {
+func (h *simulation) drawFrozen(t *rapid.T) uint64 {
 	var versions []uint64
 	for version := range h.frozen {
 		versions = append(versions, version)
@@ -66,13 +66,13 @@ func (h *history) drawFrozen(t *rapid.T) uint64 {
 	return rapid.SampledFrom(versions).Draw(t, "version")
 }
 
-// write lets a server write its part, maybe not for the first time.
-func (h *history) write(t *rapid.T) {
+// write has a random server write its part, possibly again.
+func (h *simulation) write(t *rapid.T) {
 	h.writePart(t, h.drawFrozen(t), rapid.IntRange(0, numServers-1).Draw(t, "server"))
 }
 
-// pass makes a checkpoint as usual, while others may be on their way.
-func (h *history) pass(t *rapid.T) {
+// checkpoint writes and commits a checkpoint without interleaving. Others may be in flight.
+func (h *simulation) checkpoint(t *rapid.T) {
 	h.freeze(t)
 	for server := range numServers {
 		h.writePart(t, h.last, server)
@@ -80,7 +80,7 @@ func (h *history) pass(t *rapid.T) {
 	h.commit(t, h.last)
 }
 
-func (h *history) writePart(t *rapid.T, version uint64, server int) {
+func (h *simulation) writePart(t *rapid.T, version uint64, server int) {
 	writer, err := checkpoint.NewWriter(h.store)
 	if err != nil {
 		t.Fatal(err)
@@ -95,8 +95,8 @@ func (h *history) writePart(t *rapid.T, version uint64, server int) {
 	}
 }
 
-// hear lets a server learn of a committed checkpoint, not always of the newest.
-func (h *history) hear(t *rapid.T) {
+// notifyServer informs a server of a committed checkpoint, not necessarily the latest.
+func (h *simulation) notifyServer(t *rapid.T) {
 	if len(h.committed) == 0 {
 		t.Skip("there is no checkpoint")
 	}
@@ -106,10 +106,10 @@ func (h *history) hear(t *rapid.T) {
 	}
 }
 
-// commit does what a leader does with a version when all its parts are there.
-func (h *history) commit(t *rapid.T, version uint64) {
+// commit acts as the leader once all parts of a version are reported.
+func (h *simulation) commit(t *rapid.T, version uint64) {
 	if version <= h.newest().GetVersion() {
-		delete(h.frozen, version) // settled: a newer one is there
+		delete(h.frozen, version) // superseded by a later checkpoint
 		return
 	}
 	m := checkpoint.Manifest{Training: training, Lineage: h.lineage, Version: version, ModelDigest: modelDigest}
@@ -124,14 +124,14 @@ func (h *history) commit(t *rapid.T, version uint64) {
 		t.Fatal(err)
 	}
 	if rapid.IntRange(0, 4).Draw(t, "leader dies") == 0 {
-		return // the manifest is there, but the log does not know it
+		return // the manifest is written, but not recorded in the Raft log
 	}
 	delete(h.frozen, version)
 	h.committed = state.KeepCheckpoints(append(h.committed, &weirv1.Checkpoint{Version: version, Manifest: key, Base: m.Base()}), h.keep)
 }
 
-// goBack replaces a server: all go back to the newest checkpoint.
-func (h *history) goBack(*rapid.T) {
+// rollBack simulates replacing a server: all servers restore the latest checkpoint.
+func (h *simulation) rollBack(*rapid.T) {
 	h.lineage++
 	h.last = h.newest().GetVersion()
 	clear(h.frozen)
@@ -140,9 +140,9 @@ func (h *history) goBack(*rapid.T) {
 	}
 }
 
-func (h *history) look(*rapid.T) { h.lists = append(h.lists, h.manifests()) }
+func (h *simulation) recordList(*rapid.T) { h.lists = append(h.lists, h.manifests()) }
 
-func (h *history) manifests() []string {
+func (h *simulation) manifests() []string {
 	var keys []string
 	for _, c := range h.committed {
 		keys = append(keys, c.Manifest)
@@ -150,10 +150,10 @@ func (h *history) manifests() []string {
 	return keys
 }
 
-// sweep goes by an old list if one of its manifests was not deleted by a later one.
-func (h *history) sweep(t *rapid.T) {
+// sweep runs Sweep with a possibly stale list. That may fail if a later sweep deleted one of the listed manifests.
+func (h *simulation) sweep(t *rapid.T) {
 	if len(h.lists) == 0 {
-		t.Skip("no leader has looked")
+		t.Skip("no list has been recorded")
 	}
 	list := rapid.SampledFrom(h.lists).Draw(t, "list")
 	if _, err := checkpoint.Sweep(t.Context(), h.store, training, list); err != nil && !strings.Contains(err.Error(), blob.ErrNotFound.Error()) {
@@ -162,8 +162,8 @@ func (h *history) sweep(t *rapid.T) {
 	h.check(t)
 }
 
-// check holds that everything that is kept can be restored.
-func (h *history) check(t *rapid.T) {
+// check verifies that every retained checkpoint can be restored.
+func (h *simulation) check(t *rapid.T) {
 	for _, c := range h.committed {
 		m, err := checkpoint.Read(t.Context(), h.store, c.Manifest)
 		if err != nil {
@@ -181,22 +181,22 @@ func (h *history) check(t *rapid.T) {
 	}
 }
 
-// Whatever writers, leaders and sweeps do in which order, a sweep never takes what a checkpoint needs or will need, and once
-// nothing is on its way it leaves nothing else.
-func TestSweepNeverTakesWhatIsNeeded(t *testing.T) {
+// Under any interleaving, Sweep never deletes an object that a checkpoint needs or will need, and a final Sweep removes
+// all obsolete manifests.
+func TestSweepNeverDeletesLiveObjects(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := &history{
+		h := &simulation{
 			store: store, keep: rapid.IntRange(1, 3).Draw(t, "keep"), lineage: 1,
 			frozen: make(map[uint64][]*checkpoint.Part), known: make([]*weirv1.Checkpoint, numServers),
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"freeze": h.freeze, "write": h.write, "hear": h.hear, "pass": h.pass,
+			"freeze": h.freeze, "write": h.write, "hear": h.notifyServer, "pass": h.checkpoint,
 			"commit":  func(t *rapid.T) { h.commit(t, h.drawFrozen(t)) },
-			"go back": h.goBack, "look": h.look, "sweep": h.sweep,
+			"go back": h.rollBack, "look": h.recordList, "sweep": h.sweep,
 		})
 		if len(h.committed) == 0 {
 			return
@@ -211,7 +211,7 @@ func TestSweepNeverTakesWhatIsNeeded(t *testing.T) {
 		}
 		for _, m := range left {
 			if m.Version <= h.newest().Version && !slices.Contains(h.manifests(), m.Key()) {
-				t.Errorf("version %d is left", m.Version)
+				t.Errorf("version %d was not deleted", m.Version)
 			}
 		}
 	})

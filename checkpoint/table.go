@@ -14,12 +14,12 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// TablePart is what a partition has of a sparse table. The raw bytes of its chunks, all little-endian, hold some rows each, by
-// key unless they came from a LiveTable: first all keys, then how often records named each, then the version that last changed it, uint64 each, then all values,
-// float32.
+// TablePart is a partition's share of an embedding table. Each chunk holds some rows, sorted by key unless they came
+// from a LiveTable. Its layout is columnar and little-endian: the keys, the use counts and the last-update versions as
+// uint64, followed by the values as float32.
 type TablePart struct {
 	Rows int `json:"rows"`
-	// Width is the number of values in a row: what a model reads, then the optimizer's state.
+	// Width is the number of values per row: the embedding followed by its optimizer state.
 	Width  int     `json:"width"`
 	Chunks []Chunk `json:"chunks"`
 }
@@ -28,7 +28,7 @@ const maxWidth = 1 << 14
 
 func rowBytes(width int) int { return 3*8 + valueBytes*width }
 
-// ChunkRows is the greatest number of rows of some values in a chunk.
+// ChunkRows returns the maximum number of rows of the given width in one chunk.
 func ChunkRows(width int) int { return chunkBytes / rowBytes(width) }
 
 func (t *TablePart) add(chunk Chunk) {
@@ -36,7 +36,7 @@ func (t *TablePart) add(chunk Chunk) {
 	t.Rows += t.RowsOf(chunk)
 }
 
-// RowsOf is the number of rows in a chunk of the table.
+// RowsOf returns the number of rows in one of the table's chunks.
 func (t TablePart) RowsOf(chunk Chunk) int { return chunk.Bytes / rowBytes(t.Width) }
 
 func (t TablePart) validate() error {
@@ -56,8 +56,8 @@ func (t TablePart) validate() error {
 	return nil
 }
 
-// byKey returns the places of keys in ascending order.
-func byKey(keys []uint64) []int {
+// sortedIndexes returns the indexes of keys, sorted by key.
+func sortedIndexes(keys []uint64) []int {
 	order := make([]int, len(keys))
 	for i := range order {
 		order[i] = i
@@ -71,21 +71,21 @@ func byKey(keys []uint64) []int {
 	return order
 }
 
-// cutRows divides rows that are in memory into those of each chunk, by key. Where a chunk ends is decided by the keys at its border, so a
-// new row changes the chunk it falls into and no other, and the others need not be stored again.
-func cutRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
+// splitRows sorts rows by key and splits them into chunks. Boundaries depend on the keys (content-defined chunking), so
+// inserting a row changes only the chunk it falls into, and the others are deduplicated.
+func splitRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
 	return func(yield func(*sparse.Rows) bool) {
-		order := byKey(rows.Keys)
+		order := sortedIndexes(rows.Keys)
 		limit := ChunkRows(rows.Width)
-		// One key in 2^k ends a chunk, a quarter of the limit on average, so that few chunks reach it.
+		// One key in 2^k is a boundary. The mean chunk size is about a quarter of the limit, so few chunks reach it.
 		k := bits.Len(uint(max(limit/4, 1))) - 1
-		piece := TablePart{Width: rows.Width}.room(0)
-		for i, place := range order {
-			piece.Keys, piece.Counts, piece.Used = append(piece.Keys, rows.Keys[place]), append(piece.Counts, rows.Counts[place]), append(piece.Used, rows.Used[place])
-			piece.Values = append(piece.Values, rows.Row(place)...)
-			// The upper bits of keys are all but equal here; the lowest are as good as random.
-			ends := bits.TrailingZeros64(rows.Keys[place]) >= k
-			if ends || len(piece.Keys) == limit || i+1 == len(order) {
+		piece := TablePart{Width: rows.Width}.newRows(0)
+		for i, index := range order {
+			piece.Keys, piece.Counts, piece.Used = append(piece.Keys, rows.Keys[index]), append(piece.Counts, rows.Counts[index]), append(piece.Used, rows.Used[index])
+			piece.Values = append(piece.Values, rows.Row(index)...)
+			// Neighboring keys share their high bits, but the low bits are effectively random.
+			isBoundary := bits.TrailingZeros64(rows.Keys[index]) >= k
+			if isBoundary || len(piece.Keys) == limit || i+1 == len(order) {
 				if !yield(&piece) {
 					return
 				}
@@ -95,7 +95,7 @@ func cutRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
 	}
 }
 
-// encodeRows appends the raw bytes of a chunk.
+// encodeRows appends the chunk encoding of rows to raw.
 func encodeRows(raw []byte, rows *sparse.Rows) []byte {
 	for _, column := range [][]uint64{rows.Keys, rows.Counts, rows.Used} {
 		raw = append(raw, wire.Bytes(column)...)
@@ -103,7 +103,7 @@ func encodeRows(raw []byte, rows *sparse.Rows) []byte {
 	return append(raw, wire.Bytes(rows.Values)...)
 }
 
-// decodeRows writes the rows of a chunk to their places from first on.
+// decodeRows decodes a chunk into rows, starting at row index first.
 func decodeRows(raw []byte, rows *sparse.Rows, first int) {
 	n := len(raw) / rowBytes(rows.Width)
 	for _, column := range [][]uint64{rows.Keys, rows.Counts, rows.Used} {
@@ -112,7 +112,7 @@ func decodeRows(raw []byte, rows *sparse.Rows, first int) {
 	copy(wire.Bytes(rows.Values[first*rows.Width:(first+n)*rows.Width]), raw)
 }
 
-// Source returns the rows of a table's chunks, one piece for each. It reads some ahead, each in memory that is used again.
+// Source streams a table's rows, one piece per chunk. It prefetches chunks into reused buffers.
 func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -121,14 +121,14 @@ func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) So
 		defer cancel()
 		readers := make([]rowReader, min(runtime.GOMAXPROCS(0), len(t.Chunks)))
 		for i := range readers {
-			readers[i] = rowReader{read: make(chan error), used: make(chan struct{})}
+			readers[i] = rowReader{ready: make(chan error), released: make(chan struct{})}
 			reading.Go(func() { readers[i].run(ctx, store, m.Training, t, i, len(readers)) })
 		}
 		for i := range t.Chunks {
 			r := &readers[i%len(readers)]
 			var err error
 			select {
-			case err = <-r.read:
+			case err = <-r.ready:
 			case <-ctx.Done():
 				err = ctx.Err()
 			}
@@ -140,43 +140,43 @@ func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) So
 				return
 			}
 			select {
-			case r.used <- struct{}{}:
-			case <-ctx.Done(): // The next round says so.
+			case r.released <- struct{}{}:
+			case <-ctx.Done(): // The next iteration reports the error.
 			}
 		}
 	}
 }
 
-// rowReader reads every so many chunks of a table.
+// rowReader prefetches every nth chunk of a table.
 type rowReader struct {
-	rows sparse.Rows
-	read chan error    // gets a value when rows are there
-	used chan struct{} // and when they are no longer needed
+	rows     sparse.Rows
+	ready    chan error    // signals that rows is filled
+	released chan struct{} // signals that rows may be overwritten
 }
 
-func (r *rowReader) run(ctx context.Context, store blob.Store, training string, t TablePart, first, every int) {
+func (r *rowReader) run(ctx context.Context, store blob.Store, training string, t TablePart, first, stride int) {
 	var chunks chunkReader
 	defer chunks.close()
-	for i := first; i < len(t.Chunks); i += every {
+	for i := first; i < len(t.Chunks); i += stride {
 		raw, err := chunks.read(ctx, store, training, t.Chunks[i], nil)
 		if err == nil {
 			r.rows = t.resize(r.rows, len(raw)/rowBytes(t.Width))
 			decodeRows(raw, &r.rows, 0)
 		}
 		select {
-		case r.read <- err:
+		case r.ready <- err:
 		case <-ctx.Done():
 			return
 		}
 		select {
-		case <-r.used:
+		case <-r.released:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// resize returns memory for a number of rows: that of others, if they had as many.
+// resize returns a buffer for the given number of rows, reusing the memory of old if it is large enough.
 func (t TablePart) resize(old sparse.Rows, rows int) sparse.Rows {
 	return sparse.Rows{
 		Keys: sparse.Resize(old.Keys, rows), Counts: sparse.Resize(old.Counts, rows), Used: sparse.Resize(old.Used, rows),
@@ -184,25 +184,25 @@ func (t TablePart) resize(old sparse.Rows, rows int) sparse.Rows {
 	}
 }
 
-// room returns empty rows of the table's width.
-func (t TablePart) room(rows int) sparse.Rows {
+// newRows allocates zeroed rows of the table's width.
+func (t TablePart) newRows(rows int) sparse.Rows {
 	return sparse.Rows{
 		Keys: make([]uint64, rows), Counts: make([]uint64, rows), Used: make([]uint64, rows),
 		Width: t.Width, Values: make([]float32, rows*t.Width),
 	}
 }
 
-// tablePieces appends the chunks of a table, whose rows go to target; nowhere if that is nil.
-func (p Part) tablePieces(pieces []piece, table int, target *sparse.Rows) []piece {
+// appendTableReads appends a read for each chunk of a table. A nil target means verify only.
+func (p Part) appendTableReads(reads []chunkRead, table int, target *sparse.Rows) []chunkRead {
 	t, first := p.Tables[table], 0
 	for _, chunk := range t.Chunks {
-		next := piece{name: fmt.Sprintf("partition %d, table %d", p.Partition, table), chunk: chunk}
+		next := chunkRead{name: fmt.Sprintf("partition %d, table %d", p.Partition, table), chunk: chunk}
 		if target != nil {
 			at := first
-			next.take = func(raw []byte) { decodeRows(raw, target, at) }
+			next.consume = func(raw []byte) { decodeRows(raw, target, at) }
 		}
 		first += t.RowsOf(chunk)
-		pieces = append(pieces, next)
+		reads = append(reads, next)
 	}
-	return pieces
+	return reads
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// tableRows returns rows of three values with keys that are spread over the whole range, ascending.
+// tableRows returns n rows of width 3, with ascending keys spread over the whole key space.
 func tableRows(n int) sparse.Rows {
 	rows := sparse.Rows{Keys: make([]uint64, n), Counts: make([]uint64, n), Used: make([]uint64, n), Width: 3, Values: make([]float32, 3*n)}
 	for i := range n {
@@ -27,7 +27,7 @@ func tableRows(n int) sparse.Rows {
 	return rows
 }
 
-func TestRowsComeBackByKey(t *testing.T) {
+func TestRowsAreReadInKeyOrder(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(10, 10)
 	want := tableRows(100)
@@ -47,14 +47,14 @@ func TestRowsComeBackByKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(state.Tables[0], want) {
-		t.Errorf("%d rows came back with the partition, changed or in another order", len(state.Tables[0].Keys))
+		t.Errorf("read %d rows that differ in content or order", len(state.Tables[0].Keys))
 	}
 	if err := m.Verify(t.Context(), store); err != nil {
 		t.Error(err)
 	}
 }
 
-// liveState returns a partition whose table comes in pieces. reads gets the number of each piece that is read.
+// liveState returns a partition with a live table. The index of each piece read is appended to reads.
 func liveState(pieces []*sparse.Rows, reads *[]int) checkpoint.State {
 	state := partitions(10)[0]
 	slots := state.Slots
@@ -69,10 +69,10 @@ func liveState(pieces []*sparse.Rows, reads *[]int) checkpoint.State {
 	return state
 }
 
-// cut divides rows at some places.
-func cut(rows sparse.Rows, places ...int) (pieces []*sparse.Rows) {
+// splitAt splits rows at the given indexes.
+func splitAt(rows sparse.Rows, indexes ...int) (pieces []*sparse.Rows) {
 	first := 0
-	for _, end := range append(places, len(rows.Keys)) {
+	for _, end := range append(indexes, len(rows.Keys)) {
 		pieces = append(pieces, &sparse.Rows{
 			Keys: rows.Keys[first:end], Counts: rows.Counts[first:end], Used: rows.Used[first:end], Width: 3, Values: rows.Values[3*first : 3*end],
 		})
@@ -95,10 +95,10 @@ func checkPieces(t *testing.T, source checkpoint.Source, want []*sparse.Rows) {
 	}
 }
 
-// TestLargeTablesAreNeverWhole writes rows that come in pieces of any order, and reads them in the same pieces.
-func TestLargeTablesAreNeverWhole(t *testing.T) {
+// TestLargeTablesAreStreamed writes pieces in arbitrary order and reads the same pieces back.
+func TestLargeTablesAreStreamed(t *testing.T) {
 	store := openMemory(t)
-	pieces := cut(tableRows(30), 5, 20)
+	pieces := splitAt(tableRows(30), 5, 20)
 	slices.Reverse(pieces)
 	m := write(t, store, []checkpoint.State{liveState(slices.Insert(slices.Clone(pieces), 1, &sparse.Rows{Width: 3}), new([]int))})
 	state, err := m.ReadPart(t.Context(), store, 0, 0)
@@ -111,9 +111,9 @@ func TestLargeTablesAreNeverWhole(t *testing.T) {
 	checkPieces(t, state.Sources[0], pieces)
 }
 
-func TestTableThatFailsEndsTheWriting(t *testing.T) {
+func TestTableReadErrorAbortsWrite(t *testing.T) {
 	broken := errors.New("broken")
-	state := liveState(cut(tableRows(1)), new([]int))
+	state := liveState(splitAt(tableRows(1)), new([]int))
 	state.Live.Tables[0].Read = func(int) (*sparse.Rows, error) { return nil, broken }
 	if _, err := checkpoint.WritePart(t.Context(), openMemory(t), state, ""); !errors.Is(err, broken) {
 		t.Errorf("error %v", err)
@@ -123,11 +123,11 @@ func TestTableThatFailsEndsTheWriting(t *testing.T) {
 func TestUnchangedPiecesAreNotRead(t *testing.T) {
 	const number, changed = 200, 7
 	store := openMemory(t)
-	var places []int
+	var indexes []int
 	for i := 1; i < number; i++ {
-		places = append(places, 2*i)
+		indexes = append(indexes, 2*i)
 	}
-	pieces := cut(tableRows(2*number), places...)
+	pieces := splitAt(tableRows(2*number), indexes...)
 	first := liveState(pieces, new([]int))
 	base := write(t, store, []checkpoint.State{first})
 	pieces[changed].Values[0]++
@@ -135,36 +135,36 @@ func TestUnchangedPiecesAreNotRead(t *testing.T) {
 		state := liveState(pieces, &reads)
 		state.Version = version
 		state.Live.Tables[0].Chunks, state.Live.Tables[0].Changed = first.Live.Tables[0].Chunks, func(piece int) bool { return piece == changed }
-		checkPieces(t, writeAfter(t, store, []checkpoint.State{state}, base).Rows(t.Context(), store, 0, 0), pieces)
+		checkPieces(t, writeWithBase(t, store, []checkpoint.State{state}, base).Rows(t.Context(), store, 0, 0), pieces)
 		return reads
 	}
-	// Some are read in any case, so that damage does not live on.
+	// A sample of unchanged pieces is read too, for scrubbing.
 	if reads := next(400, base.Key()); !slices.Contains(reads, changed) || len(reads) < 2 || len(reads) > number/8 {
 		t.Errorf("pieces %v were read, want the one that changed and a sample of the others", reads)
 	}
-	// Chunks of a checkpoint that was never committed may be deleted at any time.
+	// Chunks of an uncommitted checkpoint may be deleted at any time, so they cannot be reused.
 	if reads := next(500, ""); len(reads) != number {
 		t.Errorf("%d pieces were read without a base, want all", len(reads))
 	}
 }
 
-// A copy that has joined later has its rows in other places than one that has seen rows expire.
-func TestSameRowsInOtherChunksAreNoConflict(t *testing.T) {
+// A copy that joined late stores its rows at different positions than a copy that has expired rows.
+func TestRechunkedRowsDoNotConflict(t *testing.T) {
 	store := openMemory(t)
-	m := *write(t, store, []checkpoint.State{liveState(cut(tableRows(30), 5, 20), new([]int))})
+	m := *write(t, store, []checkpoint.State{liveState(splitAt(tableRows(30), 5, 20), new([]int))})
 	for name, c := range map[string]struct {
 		change func(rows sparse.Rows)
 		want   error
 	}{
-		"nothing else":            {func(sparse.Rows) {}, nil},
-		"a value":                 {func(rows sparse.Rows) { rows.Values[40]++ }, checkpoint.ErrConflict},
-		"a key":                   {func(rows sparse.Rows) { rows.Keys[3]++ }, checkpoint.ErrConflict},
-		"how often a row is used": {func(rows sparse.Rows) { rows.Counts[3]++ }, checkpoint.ErrConflict},
-		"when a row was used":     {func(rows sparse.Rows) { rows.Used[3]++ }, checkpoint.ErrConflict},
+		"nothing else":       {func(sparse.Rows) {}, nil},
+		"a value":            {func(rows sparse.Rows) { rows.Values[40]++ }, checkpoint.ErrConflict},
+		"a key":              {func(rows sparse.Rows) { rows.Keys[3]++ }, checkpoint.ErrConflict},
+		"a use count":        {func(rows sparse.Rows) { rows.Counts[3]++ }, checkpoint.ErrConflict},
+		"a last-use version": {func(rows sparse.Rows) { rows.Used[3]++ }, checkpoint.ErrConflict},
 	} {
 		rows := tableRows(30)
 		c.change(rows)
-		pieces := cut(rows, 12)
+		pieces := splitAt(rows, 12)
 		slices.Reverse(pieces)
 		part, err := checkpoint.WritePart(t.Context(), store, liveState(pieces, new([]int)), "")
 		if err != nil {
@@ -177,7 +177,7 @@ func TestSameRowsInOtherChunksAreNoConflict(t *testing.T) {
 	}
 }
 
-// TestNewRowChangesOneChunk holds that a checkpoint of a large table costs what has changed since the last one.
+// The cost of checkpointing a large table must be proportional to the changes since the last checkpoint.
 func TestNewRowChangesOneChunk(t *testing.T) {
 	store := openMemory(t)
 	digests := func(rows sparse.Rows) map[string]bool {

@@ -19,62 +19,63 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// chunksInFlight is how many chunks of a Writer are in memory at once. Most of them wait for the disk, which is faster with several.
+// chunksInFlight is the number of chunks that a Writer buffers at a time. Most are waiting for the disk, which is
+// faster with concurrent writes.
 const chunksInFlight = 16
 
-// Writer writes parts of checkpoints. All of a process share one: it leaves a processor to those who train, and its memory is
-// chunksInFlight times two chunks. Its methods may be called from several goroutines.
+// Writer writes checkpoint parts. A process should share one Writer, because it bounds resource use: it leaves one CPU
+// free for training and buffers at most 2×chunksInFlight chunks. It is safe for concurrent use.
 type Writer struct {
 	store   blob.Store
 	encoder *zstd.Encoder
-	turns   blob.Turns // one for each chunk that is copied, hashed, compressed or handed to the system
-	rooms   chan *room // for chunks that are on their way
+	cpu     blob.Turns        // CPU semaphore, held to copy, hash, compress or write a chunk
+	buffers chan *chunkBuffer // pool of buffers for chunks in flight
 
-	// Failed is told why the store has not taken something, before it is tried again after a pause. Without it the first error ends
-	// the writing.
+	// Failed is called with each store error and the backoff before the retry. If it is nil, there are no retries.
 	Failed func(err error, pause time.Duration)
 
-	// Written is told of the version of each chunk that has become durable; nil for nobody.
+	// Written, if not nil, is called with the checkpoint version each time a chunk becomes durable.
 	Written func(version uint64)
-	// MostNamed is how many chunks of a part stand in the manifest itself, see Contents; 0 means what readers and messages can take.
+	// MostNamed limits the chunks of a part that are listed inline in the manifest; see Contents. Zero selects a
+	// default that respects manifest and message size limits.
 	MostNamed int
 
-	reading sync.Mutex // guards base; held while one is read
-	base    *base
+	baseMu sync.Mutex // guards base; held while loading it
+	base   *base
 
-	mu    sync.Mutex       // guards gains and what it holds
-	gains map[string]*gain // by kind of values
+	mu          sync.Mutex                   // guards compression and its values
+	compression map[string]*compressionStats // by kind of data
 }
 
-// room is the memory of a chunk.
-type room struct{ raw, stored []byte }
+// chunkBuffer holds the raw and compressed bytes of a chunk.
+type chunkBuffer struct{ raw, stored []byte }
 
-// base is a committed checkpoint whose chunks are used again.
+// base is a committed checkpoint whose chunks can be reused.
 type base struct {
 	key      string
-	manifest *Manifest        // nil if it is gone or damaged
-	named    map[string]Chunk // those that the manifest names itself, by their digest; never changed
+	manifest *Manifest        // nil if missing or corrupt
+	inline   map[string]Chunk // chunks listed inline, by digest; immutable
 }
 
-// NewWriter returns a writer.
+// NewWriter returns a Writer that writes to store.
 func NewWriter(store blob.Store) (*Writer, error) {
-	processors := max(runtime.GOMAXPROCS(0)-1, 1)
+	cpus := max(runtime.GOMAXPROCS(0)-1, 1)
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkBytes),
-		zstd.WithEncoderConcurrency(processors), zstd.WithEncoderCRC(false))
+		zstd.WithEncoderConcurrency(cpus), zstd.WithEncoderCRC(false))
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
 	w := &Writer{
-		store: store, encoder: encoder, turns: make(blob.Turns, processors), rooms: make(chan *room, chunksInFlight),
-		gains: make(map[string]*gain),
+		store: store, encoder: encoder, cpu: make(blob.Turns, cpus), buffers: make(chan *chunkBuffer, chunksInFlight),
+		compression: make(map[string]*compressionStats),
 	}
 	for range chunksInFlight {
-		w.rooms <- new(room)
+		w.buffers <- new(chunkBuffer)
 	}
 	return w, nil
 }
 
-// WritePart writes a partition's state by a writer of its own.
+// WritePart writes a partition's state with a temporary Writer.
 func WritePart(ctx context.Context, store blob.Store, s State, base string) (Part, error) {
 	w, err := NewWriter(store)
 	if err != nil {
@@ -83,19 +84,19 @@ func WritePart(ctx context.Context, store blob.Store, s State, base string) (Par
 	return w.WritePart(ctx, s, base)
 }
 
-// WritePart writes a partition's state. When it returns, every chunk is durable, and the part only needs a manifest.
+// WritePart writes a partition's state. When it returns, all chunks are durable and the part is ready for Commit.
 //
-// base is the key of a committed manifest of the training, whose chunks are used again where the content is the same; empty
-// for none. It must be the newest that the writer knows: what may be deleted depends on it, see Sweep.
+// base is the key of a committed manifest of the same training job, or empty. Chunks with identical content are reused
+// from it. It must be the latest manifest known to the caller, because Sweep relies on that for safety.
 func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, error) {
-	part := s.describe()
+	part := s.newPart()
 	part.Base = versionOf(base)
 	p := &partWriter{Writer: w, training: s.Training, version: s.Version}
 	var err error
-	if p.named, p.listed, err = w.knownChunks(ctx, base, int(s.Partition)); err != nil {
+	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
 		return Part{}, err
 	}
-	p.group, p.ctx = errgroup.WithContext(blob.InTurns(ctx, w.turns))
+	p.group, p.ctx = errgroup.WithContext(blob.InTurns(ctx, w.cpu))
 	err = p.writeSlots(&s, part.Values, part.Slots)
 	var tables [][]*Chunk
 	for i := 0; i < len(part.Tables) && err == nil; i++ {
@@ -108,7 +109,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 		tables = append(tables, chunks)
 	}
 	if waitErr := p.group.Wait(); err == nil || waitErr != nil && errors.Is(err, context.Canceled) {
-		err = waitErr // the reason why the others were cancelled
+		err = waitErr // the root cause of the cancellation
 	}
 	for i, chunks := range tables {
 		for _, chunk := range chunks {
@@ -116,7 +117,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 		}
 	}
 	if err == nil {
-		err = p.shorten(ctx, &part, s.Partitions)
+		err = p.spillLists(ctx, &part, s.Partitions)
 	}
 	if err != nil {
 		return Part{}, fmt.Errorf("checkpoint: write partition %d of %s at step %d: %w", s.Partition, s.Training, s.Version, err)
@@ -129,13 +130,13 @@ type partWriter struct {
 	*Writer
 	training string
 	version  uint64
-	named    map[string]Chunk // that the base names itself, by their digest
-	listed   map[string]Chunk // of the same partition in the base, if their lists are apart
-	group    *errgroup.Group  // of the chunks on their way
-	ctx      context.Context  // of the group
+	inline   map[string]Chunk // the base's inline chunks, by digest
+	spilled  map[string]Chunk // the base's chunks in this partition's Contents, by digest
+	group    *errgroup.Group  // writes in flight
+	ctx      context.Context  // the group's context
 }
 
-// writeSlots begins to write all slots. The chunks are there when the group is done.
+// writeSlots starts writing all slots. The chunks are complete once p.group finishes.
 func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
 	for i, chunks := range slots {
 		for c := range chunks {
@@ -157,9 +158,9 @@ func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
 	return nil
 }
 
-// writeRows begins to write a table that is in memory whole.
+// writeRows starts writing an in-memory table.
 func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, err error) {
-	for piece := range cutRows(rows) {
+	for piece := range splitRows(rows) {
 		chunk := new(Chunk)
 		chunks = append(chunks, chunk)
 		if err := p.writePiece(table, chunk, piece); err != nil {
@@ -169,21 +170,21 @@ func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, e
 	return chunks, nil
 }
 
-// writePieces begins to write the pieces of a table that have changed.
+// writePieces starts writing the changed pieces of a live table.
 func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err error) {
 	before := t.Chunks
 	t.Chunks = make([]Chunk, t.Pieces)
 	for i := range t.Chunks {
 		chunk := &t.Chunks[i]
 		if i < len(before) && !t.Changed(i) {
-			if known := p.known(before[i].SHA256); known != nil && !p.inspects(*known) {
+			if known := p.baseChunk(before[i].SHA256); known != nil && !p.shouldScrub(*known) {
 				*chunk, chunks = *known, append(chunks, chunk)
 				continue
 			}
 		}
-		endTurn := p.turns.Take()
+		release := p.cpu.Take()
 		rows, err := t.Read(i)
-		endTurn()
+		release()
 		if err == nil && len(rows.Keys) > 0 {
 			chunks = append(chunks, chunk)
 			err = p.writePiece(table, chunk, rows)
@@ -199,25 +200,25 @@ func (p *partWriter) writePiece(table int, chunk *Chunk, rows *sparse.Rows) erro
 	return p.write(fmt.Sprintf("table %d", table), chunk, func(raw []byte) ([]byte, error) { return encodeRows(raw, rows), nil })
 }
 
-// write makes a chunk of what fill returns, in the memory that it gets, and does all else in the background.
+// write calls fill with a pooled buffer, then hashes, compresses and stores the result in the background.
 func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]byte, error)) (err error) {
-	var r *room
+	var r *chunkBuffer
 	select {
-	case r = <-p.rooms:
+	case r = <-p.buffers:
 	case <-p.ctx.Done():
 		return context.Cause(p.ctx)
 	}
-	endTurn := p.turns.Take()
+	release := p.cpu.Take()
 	r.raw, err = fill(r.raw[:0])
-	endTurn()
+	release()
 	if err != nil {
-		p.rooms <- r
+		p.buffers <- r
 		return err
 	}
 	p.group.Go(func() error {
-		defer func() { p.rooms <- r }()
+		defer func() { p.buffers <- r }()
 		known := p.prepare(kind, chunk, r)
-		err := p.persist(p.ctx, func() error { return p.keep(chunk, r, known) })
+		err := p.retry(p.ctx, func() error { return p.storeChunk(chunk, r, known) })
 		if err == nil && p.Written != nil {
 			p.Written(p.version)
 		}
@@ -226,11 +227,12 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 	return nil
 }
 
-// prepare does what takes a processor. It returns the chunk of the base with the same content, if there is one.
-func (p *partWriter) prepare(kind string, chunk *Chunk, r *room) (known *Chunk) {
-	defer p.turns.Take()()
+// prepare does the CPU-bound work: hashing and, if needed, compression. It returns the base's chunk with the same
+// content, or nil.
+func (p *partWriter) prepare(kind string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
+	defer p.cpu.Take()()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
-	if known = p.known(chunk.SHA256); known != nil && !p.inspects(*known) {
+	if known = p.baseChunk(chunk.SHA256); known != nil && !p.shouldScrub(*known) {
 		return known
 	}
 	r.stored = p.compress(kind, r.stored[:0], r.raw)
@@ -238,11 +240,11 @@ func (p *partWriter) prepare(kind string, chunk *Chunk, r *room) (known *Chunk) 
 	return known
 }
 
-// known returns the chunk of the base with a digest, or nil.
-func (p *partWriter) known(digest string) *Chunk {
-	chunk, ok := p.named[digest]
+// baseChunk returns the base's chunk with the given digest, or nil.
+func (p *partWriter) baseChunk(digest string) *Chunk {
+	chunk, ok := p.inline[digest]
 	if !ok {
-		chunk, ok = p.listed[digest]
+		chunk, ok = p.spilled[digest]
 	}
 	if !ok {
 		return nil
@@ -250,21 +252,21 @@ func (p *partWriter) known(digest string) *Chunk {
 	return &chunk
 }
 
-// inspectOneOf is the share of the chunks used again that are read first. All would cost as much as to write them anew, and none
-// would let damage live on in every later checkpoint.
-const inspectOneOf = 16
+// scrubOneIn is the sampling rate for verifying reused chunks. Verifying all would cost as much as rewriting them, and
+// verifying none would propagate corruption to every later checkpoint.
+const scrubOneIn = 16
 
-// inspects chooses other chunks for every version.
-func (p *partWriter) inspects(chunk Chunk) bool {
+// shouldScrub reports whether to verify a reused chunk. The sample differs for each version.
+func (p *partWriter) shouldScrub(chunk Chunk) bool {
 	sum := sha256.Sum256(fmt.Append(nil, chunk.SHA256, p.version))
-	return sum[0]%inspectOneOf == 0
+	return sum[0]%scrubOneIn == 0
 }
 
-// keep makes a chunk durable.
-func (p *partWriter) keep(chunk *Chunk, r *room, known *Chunk) error {
+// storeChunk makes a chunk durable, reusing known if it is not nil.
+func (p *partWriter) storeChunk(chunk *Chunk, r *chunkBuffer, known *Chunk) error {
 	if known != nil {
-		if p.inspects(*known) {
-			// If the disk has damaged it since, a new one takes its place.
+		if p.shouldScrub(*known) {
+			// Replace the chunk if it has been corrupted since it was written.
 			if _, err := readChunk(p.ctx, p.store, p.training, *known); errors.Is(err, ErrDamaged) {
 				known = nil
 			} else if err != nil {
@@ -281,7 +283,7 @@ func (p *partWriter) keep(chunk *Chunk, r *room, known *Chunk) error {
 	if err != nil || created {
 		return err
 	}
-	// Another partition has the same content, or this is not the first try.
+	// The key exists: another partition has the same content, or this is a retry. Overwrite it only if it is corrupt.
 	if _, err := readChunk(p.ctx, p.store, p.training, *chunk); !errors.Is(err, ErrDamaged) {
 		return err
 	}
@@ -289,13 +291,13 @@ func (p *partWriter) keep(chunk *Chunk, r *room, known *Chunk) error {
 }
 
 const (
-	firstPause   = 100 * time.Millisecond
-	longestPause = 5 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 5 * time.Second
 )
 
-// persist calls f until it succeeds or ctx ends.
-func (w *Writer) persist(ctx context.Context, f func() error) error {
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+// retry calls f with exponential backoff until it succeeds or ctx is done. If w.Failed is nil, it calls f once.
+func (w *Writer) retry(ctx context.Context, f func() error) error {
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		err := f()
 		if err == nil || w.Failed == nil || ctx.Err() != nil {
 			return err
@@ -309,40 +311,40 @@ func (w *Writer) persist(ctx context.Context, f func() error) error {
 	}
 }
 
-// knownChunks returns the chunks of the base by their digest: those that its manifest names, and those that only the lists of a partition
-// have. A base that is gone or damaged has none.
-func (w *Writer) knownChunks(ctx context.Context, key string, partition int) (named, listed map[string]Chunk, err error) {
+// baseChunks indexes the base's chunks by digest: those listed inline in its manifest, and those listed in the
+// partition's Contents. A missing or corrupt base has no chunks.
+func (w *Writer) baseChunks(ctx context.Context, key string, partition int) (inline, spilled map[string]Chunk, err error) {
 	if key == "" {
 		return nil, nil, nil
 	}
 	b, err := w.readBase(ctx, key)
 	if err != nil || b.manifest == nil || partition >= len(b.manifest.Parts) || b.manifest.Parts[partition].Contents == nil {
-		return b.named, nil, err
+		return b.inline, nil, err
 	}
-	listed = make(map[string]Chunk)
-	err = w.persist(ctx, func() error {
+	spilled = make(map[string]Chunk)
+	err = w.retry(ctx, func() error {
 		for chunk, err := range b.manifest.chunksOf(ctx, w.store, partition) {
 			if errors.Is(err, ErrDamaged) {
 				return nil
 			} else if err != nil {
 				return err
 			}
-			listed[chunk.SHA256] = chunk
+			spilled[chunk.SHA256] = chunk
 		}
 		return nil
 	})
-	return b.named, listed, err
+	return b.inline, spilled, err
 }
 
-// readBase reads a manifest once for all parts of a checkpoint.
+// readBase returns the base manifest, which is cached so that all parts of a checkpoint share one read.
 func (w *Writer) readBase(ctx context.Context, key string) (*base, error) {
-	w.reading.Lock()
-	defer w.reading.Unlock()
+	w.baseMu.Lock()
+	defer w.baseMu.Unlock()
 	if w.base != nil && w.base.key == key {
 		return w.base, nil
 	}
-	b := &base{key: key, named: make(map[string]Chunk)}
-	err := w.persist(ctx, func() (err error) {
+	b := &base{key: key, inline: make(map[string]Chunk)}
+	err := w.retry(ctx, func() (err error) {
 		b.manifest, err = Read(ctx, w.store, key)
 		if errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) {
 			return nil
@@ -355,7 +357,7 @@ func (w *Writer) readBase(ctx context.Context, key string) (*base, error) {
 	if b.manifest != nil {
 		for _, part := range b.manifest.Parts {
 			for chunk := range part.chunks() {
-				b.named[chunk.SHA256] = chunk
+				b.inline[chunk.SHA256] = chunk
 			}
 		}
 	}
@@ -363,25 +365,26 @@ func (w *Writer) readBase(ctx context.Context, key string) (*base, error) {
 	return b, nil
 }
 
-// gain is what compression has made of one kind of values, such as all parameters.
-type gain struct {
-	poor   bool // it was not worth its time when it was tried last
-	chunks int  // since then
+// compressionStats tracks how well one kind of data, such as a slot, compresses.
+type compressionStats struct {
+	poor   bool // the last attempt saved too little
+	chunks int  // chunks seen
 }
 
-// tryOneOf is the share of poorly compressible chunks for which compression is tried again.
-const tryOneOf = 16
+// recompressOneIn is the sampling rate at which compression is retried on poorly compressible data.
+const recompressOneIn = 16
 
-// compress appends a chunk as it is stored. Trained parameters hardly shrink, and what does not save an eighth is stored as it is.
+// compress appends the stored form of a chunk to dst. Trained parameters barely compress, so data that does not shrink
+// by an eighth is stored uncompressed.
 func (w *Writer) compress(kind string, dst, raw []byte) []byte {
 	w.mu.Lock()
-	g := w.gains[kind]
+	g := w.compression[kind]
 	if g == nil {
-		g = new(gain)
-		w.gains[kind] = g
+		g = new(compressionStats)
+		w.compression[kind] = g
 	}
 	g.chunks++
-	try := !g.poor || g.chunks%tryOneOf == 0
+	try := !g.poor || g.chunks%recompressOneIn == 0
 	w.mu.Unlock()
 	if try {
 		dst = w.encoder.EncodeAll(raw, dst)
@@ -396,22 +399,23 @@ func (w *Writer) compress(kind string, dst, raw []byte) []byte {
 	return appendFrame(dst[:0], raw)
 }
 
-// appendFrame appends a frame of zstd that holds some bytes as they are, so that readers need not know of it (RFC 8878, 3.1.1).
+// appendFrame appends raw as a zstd frame of uncompressed blocks (RFC 8878, section 3.1.1), so readers need no special
+// case.
 func appendFrame(dst, raw []byte) []byte {
 	const (
-		magic        = 0xFD2FB528
-		oneSegment   = 1 << 5
-		sizeOfFour   = 2 << 6 // The content's size takes four bytes.
-		mostInABlock = 128 << 10
-		last         = 1
-		sizeShift    = 3 // behind the type of the block, which is 0
+		magic         = 0xFD2FB528
+		singleSegment = 1 << 5
+		fourByteSize  = 2 << 6 // The content size field has four bytes.
+		maxBlockBytes = 128 << 10
+		last          = 1
+		sizeShift     = 3 // The block size follows the block type, which is 0 (raw).
 	)
 	dst = slices.Grow(dst, len(raw)+maxOverhead)
 	dst = binary.LittleEndian.AppendUint32(dst, magic)
-	dst = append(dst, oneSegment|sizeOfFour)
+	dst = append(dst, singleSegment|fourByteSize)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(raw)))
 	for {
-		size := min(len(raw), mostInABlock)
+		size := min(len(raw), maxBlockBytes)
 		header := uint32(size) << sizeShift
 		if size == len(raw) {
 			header |= last

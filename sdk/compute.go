@@ -11,22 +11,22 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// The names that the inputs of a network have, besides those of embeddings.
+// Names of the network's inputs, other than embeddings.
 const (
 	featuresInput = "features"
 	maskSuffix    = ".mask"
 )
 
-// newGraph begins a computation with these parameters. Without a layout it learns which ones a model asks for, and without a gradient there
-// is no way back.
+// newGraph returns a graph over the flat parameters. With a nil layout, it records the parameters that the model
+// requests. With a nil gradient, it skips backpropagation.
 func newGraph(l *layout, flat, gradient []float32) *Graph {
 	return &Graph{
-		parameters: parameters{layout: l, asked: make(map[string][]int), values: make(map[string]*Value), flat: flat, gradient: gradient},
+		parameters: parameters{layout: l, requested: make(map[string][]int), values: make(map[string]*Value), flat: flat, gradient: gradient},
 		embeddings: make(map[string]*embedded),
 	}
 }
 
-// input makes a value of numbers that come with the records.
+// input returns a value for per-record input data.
 func (g *Graph) input(name string, t tensor.Tensor) *Value {
 	v := &Value{graph: g, tensor: t, name: name}
 	if g.network != nil {
@@ -35,16 +35,16 @@ func (g *Graph) input(name string, t tensor.Tensor) *Value {
 	return v
 }
 
-// embedded are the rows of an embedding that the records name.
+// embedded holds the looked-up embedding rows of a batch.
 type embedded struct {
 	model.Embedding
 	values, mask *Value
-	gradient     []float32 // takes that of the values; nil for none
+	gradient     []float32 // receives the gradient of values; may be nil
 }
 
-// Embedding returns rows of a table that no worker holds whole: for each record those of a category of the data, such as city. With a length
-// the category is a list, of which the last so many values count: then there are [records, length, dimension] numbers, and mask says by 1
-// and 0 which of them stand for a value. Without one, mask is nil.
+// Embedding looks up each record's value of a category, such as city, in an embedding table on the parameter servers.
+// If length is positive, the category is a list and its last length elements are used: values has shape [records,
+// length, dimension], and mask is 1 for elements and 0 for padding. If length is 0, mask is nil.
 func (g *Graph) Embedding(category string, dimension, length int) (values, mask *Value) {
 	if e := g.embeddings[category]; e != nil {
 		return e.values, e.mask
@@ -56,17 +56,17 @@ func (g *Graph) Embedding(category string, dimension, length int) (values, mask 
 		panic(Mistake(fmt.Sprintf("the embedding of %s needs a positive dimension, got %d", category, dimension)))
 	}
 	e := &embedded{Embedding: model.Embedding{Name: category, Category: category, Dimension: dimension, Length: length}}
-	g.embed(e, triedRecords, nil, nil)
+	g.embed(e, traceRecords, nil, nil)
 	return e.values, e.mask
 }
 
-// embed makes the values of an embedding for so many records: of zeros, unless there are numbers.
+// embed adds an embedding's inputs for a batch to the graph. Nil values or mask default to zeros.
 func (g *Graph) embed(e *embedded, records int, values, mask []float32) {
 	shape := e.Shape(records)
 	if values == nil {
 		values = make([]float32, size(shape))
 	}
-	e.values = g.input(e.Name, shaped(values, shape))
+	e.values = g.input(e.Name, floatTensor(values, shape))
 	if e.gradient != nil {
 		e.values.back = func(gradient []float32) { copy(e.gradient, gradient) }
 		g.values = append(g.values, e.values)
@@ -75,12 +75,12 @@ func (g *Graph) embed(e *embedded, records int, values, mask []float32) {
 		if mask == nil {
 			mask = make([]float32, records*e.Length)
 		}
-		e.mask = g.input(e.Name+maskSuffix, shaped(mask, []int{records, e.Length}))
+		e.mask = g.input(e.Name+maskSuffix, floatTensor(mask, []int{records, e.Length}))
 	}
 	g.embeddings[e.Category] = e
 }
 
-// sortedEmbeddings returns those that a model has asked for, by name.
+// sortedEmbeddings returns the embeddings that the model requested, sorted by name.
 func (g *Graph) sortedEmbeddings() []model.Embedding {
 	list := []model.Embedding{}
 	for _, e := range g.embeddings {
@@ -92,7 +92,7 @@ func (g *Graph) sortedEmbeddings() []model.Embedding {
 
 // loss returns the sum of the losses of all records, and its gradient with respect to the outputs.
 func loss(outputs *Value, labels []int32, targets []float32) (sum float64, gradient []float32) {
-	y := outputs.numbers()
+	y := outputs.floats()
 	gradient = make([]float32, len(y))
 	records := outputs.tensor.Shape()[0]
 	if labels != nil {
@@ -106,7 +106,7 @@ func loss(outputs *Value, labels []int32, targets []float32) (sum float64, gradi
 	return sum, gradient
 }
 
-// checkOutputs panics unless a model gives so many numbers for each record.
+// checkOutputs panics unless out has shape [records, wanted].
 func checkOutputs(out *Value, records, wanted int) {
 	if shape := out.tensor.Shape(); !slices.Equal(shape, []int{records, wanted}) {
 		panic(Mistake(fmt.Sprintf("the model returned shape %v for %d records, expected %d values per record", shape, records, wanted)))

@@ -11,54 +11,56 @@ import (
 	modelonnx "github.com/weir-ml/weir/model/onnx"
 )
 
-// Graph is one computation of a model: for some records, with some parameters. A model's function gets one, and makes values of it.
+// Graph records one forward pass of a model over a batch, for automatic differentiation. The model function receives a
+// Graph and builds values in it.
 type Graph struct {
-	// Outputs is how many numbers the model has to give for each record: one for each class, or a single one.
+	// Outputs is the number of values that the model must return per record: one per class, or one for regression.
 	Outputs int
-	// Training tells a training step from a prediction.
+	// Training is true in a training step and false in a prediction.
 	Training bool
 
 	parameters parameters
-	draws      draws
+	rng        randomStream
 	embeddings map[string]*embedded
-	values     []*Value // in the order in which they were made
-	network    *network // writes the nodes down, unless it is nil
+	values     []*Value // in creation order, which is topological
+	network    *network // if not nil, records the operations as ONNX nodes
 }
 
-// Value is a tensor of a graph, with the records as its first dimension, or a parameter. It never changes.
+// Value is an immutable tensor in a Graph: either a parameter, or data whose first dimension is the batch.
 type Value struct {
 	graph  *Graph
 	tensor tensor.Tensor
-	name   string // in the network
-	// back takes the gradient of the value on to those that it was made of; nil where nothing is to be learned.
+	name   string // name in the ONNX graph
+	// back propagates the value's gradient to its inputs. It is nil if the value needs no gradient.
 	back     func(gradient []float32)
 	gradient []float32
 }
 
-// Shape returns the dimensions. The first one counts records, unless the value is made of parameters and numbers alone.
+// Shape returns the dimensions. The first is the batch size, unless the value depends only on parameters and constants.
 func (v *Value) Shape() []int { return slices.Clone([]int(v.tensor.Shape())) }
 
-// Tensor returns the numbers of the value, which nobody may change.
+// Tensor returns the value's data, which the caller must not modify.
 func (v *Value) Tensor() tensor.Tensor { return v.tensor }
 
-func (v *Value) numbers() []float32 { return numbers(v.tensor) }
+func (v *Value) floats() []float32 { return floats(v.tensor) }
 
-func numbers(t tensor.Tensor) []float32 {
+func floats(t tensor.Tensor) []float32 {
 	switch data := t.Data().(type) {
 	case []float32:
 		return data
-	case float32: // a single one, without dimensions
+	case float32: // scalar
 		return []float32{data}
 	}
 	panic(Mistake(fmt.Sprintf("a model must compute in float32, got %v", t.Dtype())))
 }
 
-// Mistake is what a model's function panics with if its shapes do not go together. The message reaches whoever started the training.
+// Mistake is the panic value for errors in a model function, such as mismatched shapes. The message is reported to the
+// user who started the training job.
 type Mistake string
 
 func (m Mistake) Error() string { return string(m) }
 
-// compute applies an operator of ONNX, and returns a value without a way back.
+// compute applies an ONNX operator and returns a value that has no backward function yet.
 func (g *Graph) compute(operator string, attributes []*onnxpb.AttributeProto, inputs ...*Value) *Value {
 	tensors := make([]tensor.Tensor, len(inputs))
 	for i, input := range inputs {
@@ -80,13 +82,13 @@ func apply(operator string, attributes []*onnxpb.AttributeProto, inputs ...tenso
 	return outputs[0]
 }
 
-// add takes a part of the gradient of a value, which it may keep.
-func (v *Value) add(part []float32) {
+// accumulate adds part to the value's gradient. It may retain part.
+func (v *Value) accumulate(part []float32) {
 	switch {
 	case v.back == nil:
 	case v.gradient == nil:
 		v.gradient = part
-	default: // Others may look at the parts.
+	default: // Do not add in place: other values may share these slices.
 		sum := make([]float32, len(part))
 		for i, x := range v.gradient {
 			sum[i] = x + part[i]
@@ -95,12 +97,12 @@ func (v *Value) add(part []float32) {
 	}
 }
 
-// learns reports whether the gradient of a value is of use.
-func (v *Value) learns() bool { return v.back != nil }
+// needsGradient reports whether v depends on anything trainable.
+func (v *Value) needsGradient() bool { return v.back != nil }
 
-// derive takes the gradient of an output back to all parameters.
-func (g *Graph) derive(output *Value, gradient []float32) {
-	output.add(gradient)
+// backward backpropagates the gradient of output to all parameters.
+func (g *Graph) backward(output *Value, gradient []float32) {
+	output.accumulate(gradient)
 	for _, v := range slices.Backward(g.values) {
 		if v.gradient != nil {
 			v.back(v.gradient)
@@ -108,18 +110,18 @@ func (g *Graph) derive(output *Value, gradient []float32) {
 	}
 }
 
-// through gives a value its way back, if any of those that it was made of learns.
-func (v *Value) through(back func(gradient []float32), from ...*Value) *Value {
-	if slices.ContainsFunc(from, (*Value).learns) {
+// withBackward sets v's backward function if any input in from needs a gradient, and returns v.
+func (v *Value) withBackward(back func(gradient []float32), from ...*Value) *Value {
+	if slices.ContainsFunc(from, (*Value).needsGradient) {
 		v.back = back
 	}
 	return v
 }
 
-// Number returns a constant.
+// Number returns a scalar constant.
 func (g *Graph) Number(x float32) *Value { return g.Constant(tensor.New(tensor.FromScalar(x))) }
 
-// Constant returns a tensor of float32 that is not learned, and that is the same for all records.
+// Constant returns a non-trainable value for a float32 tensor that is the same for all records.
 func (g *Graph) Constant(t tensor.Tensor) *Value {
 	v := &Value{graph: g, tensor: t}
 	if g.network != nil {

@@ -7,22 +7,22 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// asked returns what a function asks for, with the parameters that it begins with.
-func asked(t *testing.T, f func(g *Graph, x *Value) *Value, features int) (*layout, []float32) {
+// traceFunction returns the parameter layout of f and initial parameter values.
+func traceFunction(t *testing.T, f func(g *Graph, x *Value) *Value, features int) (*layout, []float32) {
 	t.Helper()
 	g := newGraph(nil, nil, nil)
-	f(g, g.input(featuresInput, shaped(make([]float32, 2*features), []int{2, features})))
-	l := layOut(g.parameters.asked)
+	f(g, g.input(featuresInput, floatTensor(make([]float32, 2*features), []int{2, features})))
+	l := newLayout(g.parameters.requested)
 	flat := make([]float32, l.size)
-	l.begin(flat, 7)
-	for i := range flat { // Biases away from 0 show more.
+	l.initialize(flat, 7)
+	for i := range flat { // Nonzero biases expose more errors.
 		flat[i] += float32(math.Sin(float64(i))) / 4
 	}
 	return l, flat
 }
 
-// TestGradients holds the gradient of each function against differences: the sum of weighted outputs for a parameter a little larger and
-// a little smaller.
+// TestGradients checks the gradient of each operation against central finite differences of a weighted sum of the
+// outputs.
 func TestGradients(t *testing.T) {
 	functions := map[string]func(g *Graph, x *Value) *Value{
 		"MatMul": func(g *Graph, x *Value) *Value { return g.Dense("a", x, 3) },
@@ -59,18 +59,18 @@ func TestGradients(t *testing.T) {
 	}
 	for name, f := range functions {
 		t.Run(name, func(t *testing.T) {
-			l, flat := asked(t, f, features)
+			l, flat := traceFunction(t, f, features)
 			value := func(gradient []float32) float64 {
 				g := newGraph(l, flat, gradient)
 				out := f(g, g.input(featuresInput, tensor.New(tensor.WithShape(records, features), tensor.WithBacking(x))))
 				weights := make([]float32, out.tensor.Size())
 				sum := 0.0
-				for i, y := range out.numbers() {
+				for i, y := range out.floats() {
 					weights[i] = float32(math.Sin(float64(2*i + 1)))
 					sum += float64(y) * float64(weights[i])
 				}
 				if gradient != nil {
-					g.derive(out, weights)
+					g.backward(out, weights)
 				}
 				return sum
 			}
@@ -86,7 +86,7 @@ func TestGradients(t *testing.T) {
 				flat[i] = before
 				want := (above - below) / (2 * step)
 				if math.Abs(want-float64(gradient[i])) > 0.01*max(1, math.Abs(want)) {
-					t.Errorf("parameter %d: gradient %g, but differences say %g", i, gradient[i], want)
+					t.Errorf("parameter %d: got gradient %g, want %g by finite differences", i, gradient[i], want)
 				}
 			}
 		})

@@ -1,5 +1,5 @@
 // Package sdk extends Weir from Go: functions become workflow operators, and custom models are trained, evaluated and
-// served like built-in ones. A program names what it has and leaves the rest to Main:
+// served like built-in ones. A program passes its operators and models to Main:
 //
 //	func main() {
 //		sdk.Main(
@@ -8,7 +8,8 @@
 //		)
 //	}
 //
-// The program lies beside the workflow that names it, built for the machines of the cluster. Called by hand, it says how its parts are used.
+// Build the program for the cluster's platform and put it in the workflow's directory. Run without arguments, it prints
+// example workflow steps.
 package sdk
 
 import (
@@ -22,14 +23,14 @@ import (
 	"syscall"
 )
 
-// Part is something that a program has for Weir: see Operator and Model.
+// Part is an operator or model that a program provides. See Operator and Model.
 type Part struct {
 	name, kind string
-	describe   func() string // a part of a workflow that uses it
+	describe   func() string // returns an example workflow step
 	run        func(ctx context.Context, arguments []string) error
 }
 
-// Main runs the part that the first argument names, and ends the program.
+// Main runs the part named by the first command-line argument. On error, it exits with status 1.
 func Main(parts ...Part) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -57,7 +58,7 @@ func run(ctx context.Context, parts []Part, arguments []string) error {
 
 func programName() string { return filepath.Base(os.Args[0]) }
 
-// usage says how each part is used in a workflow.
+// usage returns an example workflow step for each part.
 func usage(parts []Part) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s is a Weir plugin. Use it from a workflow in the same directory as follows.\n", programName())

@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memory is a file that the worker reads and writes as well.
+// memory is a memory-mapped file shared with the worker.
 type memory struct {
 	file   *os.File
 	mapped []byte
 }
 
-// room returns bytes of it, which it makes if there are not so many yet.
-func (m *memory) room(offset, length int) ([]byte, error) {
+// slice returns a region of the file, growing and remapping the file if necessary.
+func (m *memory) slice(offset, length int) ([]byte, error) {
 	if m.file == nil {
 		return nil, errors.New("the worker provided no shared memory")
 	}
@@ -35,7 +35,7 @@ func (m *memory) room(offset, length int) ([]byte, error) {
 				return nil, err
 			}
 		}
-		// What still looks at the old mapping sees the same memory, so that one stays.
+		// Keep the old mapping: existing slices still point into it, and it aliases the same memory.
 		if m.mapped, err = unix.Mmap(int(m.file.Fd()), 0, max(end, int(info.Size())), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
 			return nil, os.NewSyscallError("mmap", err)
 		}

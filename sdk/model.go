@@ -17,17 +17,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Model makes a model out of a function that returns the outputs for some records: logits of the classes, or the number to predict. x has
-// the features of the records, and is nil if the data has none; parameters are those that the function asks g for. In a workflow the
-// training names the program, and may change the arguments:
+// Model defines a model by its forward function, which returns class logits or a regression value for each record in a
+// batch. x holds the features, or is nil if the data has none. The function obtains its parameters from g. A train step
+// names the program and may override the default arguments:
 //
 //	train:
 //	  operator: train
 //	  with:
 //	    model: {command: [./program, mixture], arguments: {experts: 8}}
 //
-// Weir reads the data, adds gradients, keeps the parameters on its servers, and later evaluates and serves the model without the program.
-// The function must ask for the same parameters every time, and compute by what it gets alone.
+// Weir loads the data, aggregates gradients, stores the parameters, and later evaluates and serves the model without
+// the program. The function must be pure and must request the same parameters on every call.
 func Model[Arguments any](name string, f func(g *Graph, x *Value, arguments Arguments) *Value, defaults Arguments) Part {
 	return Part{
 		name: name, kind: "a model",
@@ -36,7 +36,7 @@ func Model[Arguments any](name string, f func(g *Graph, x *Value, arguments Argu
 			return fmt.Sprintf("  train:\n    operator: train\n    with:\n      model: {command: [./%s, %s], arguments: %s}\n", programName(), name, arguments)
 		},
 		run: func(_ context.Context, _ []string) error {
-			return answer(func(raw json.RawMessage) (function, error) {
+			return serve(func(raw json.RawMessage) (function, error) {
 				arguments := defaults
 				if len(raw) > 0 {
 					decoder := json.NewDecoder(bytes.NewReader(raw))
@@ -51,7 +51,8 @@ func Model[Arguments any](name string, f func(g *Graph, x *Value, arguments Argu
 	}
 }
 
-// describeArguments writes arguments as people do, which json.Unmarshal understands as well.
+// describeArguments formats arguments as a YAML flow mapping with lowercase initials. json.Unmarshal accepts those keys
+// because it ignores case.
 func describeArguments(defaults any) string {
 	content, err := json.Marshal(defaults)
 	var arguments map[string]json.RawMessage
@@ -67,54 +68,54 @@ func describeArguments(defaults any) string {
 
 type function func(g *Graph, x *Value) *Value
 
-// triedRecords is how many made-up records a model sees before its first training step.
-const triedRecords = 2
+// traceRecords is the size of the synthetic batch used to trace a model.
+const traceRecords = 2
 
-// trainee is a model that a worker trains.
-type trainee struct {
+// tracedModel is a model function together with the parameters and embeddings that it requests.
+type tracedModel struct {
 	function   function
 	layout     *layout
 	embeddings []model.Embedding
-	inputs     int // features of a record
-	outputs    int // that the data needs
+	inputs     int // features per record
+	outputs    int // outputs per record
 }
 
-// newTrainee asks a model for what it consists of.
-func newTrainee(f function, inputs, outputs int) (t *trainee, err error) {
-	defer catch(&err)
-	t = &trainee{function: f, inputs: inputs, outputs: outputs}
+// traceModel runs f on a synthetic batch to discover its parameters and embeddings.
+func traceModel(f function, inputs, outputs int) (t *tracedModel, err error) {
+	defer recoverError(&err)
+	t = &tracedModel{function: f, inputs: inputs, outputs: outputs}
 	g := newGraph(nil, nil, nil)
 	g.Outputs = outputs
-	checkOutputs(f(g, t.features(g, make([]float32, triedRecords*inputs), triedRecords)), triedRecords, outputs)
-	if len(g.parameters.asked) == 0 {
+	checkOutputs(f(g, t.features(g, make([]float32, traceRecords*inputs), traceRecords)), traceRecords, outputs)
+	if len(g.parameters.requested) == 0 {
 		return nil, errors.New("the model has no parameters to train")
 	}
-	t.layout, t.embeddings = layOut(g.parameters.asked), g.sortedEmbeddings()
+	t.layout, t.embeddings = newLayout(g.parameters.requested), g.sortedEmbeddings()
 	return t, nil
 }
 
-func (t *trainee) features(g *Graph, values []float32, records int) *Value {
+func (t *tracedModel) features(g *Graph, values []float32, records int) *Value {
 	if t.inputs == 0 {
 		return nil
 	}
-	return g.input(featuresInput, shaped(values, []int{records, t.inputs}))
+	return g.input(featuresInput, floatTensor(values, []int{records, t.inputs}))
 }
 
-// batch is what a worker gives for a computation.
+// batch is the input of one request from the worker.
 type batch struct {
 	records  int
 	features []float32
 	embedded []embeddedRows
-	labels   []int32   // nil for numbers to predict
-	targets  []float32 // nil for classes
+	labels   []int32   // nil for regression
+	targets  []float32 // nil for classification
 	seed     uint64
 }
 
 type embeddedRows struct{ values, mask, gradient []float32 }
 
-func (t *trainee) begin(flat, gradient []float32, b *batch) (*Graph, *Value) {
+func (t *tracedModel) newPass(flat, gradient []float32, b *batch) (*Graph, *Value) {
 	g := newGraph(t.layout, flat, gradient)
-	g.Outputs, g.Training, g.draws.key = t.outputs, gradient != nil, random.Key{Seed: b.seed, Purpose: random.Dropout}
+	g.Outputs, g.Training, g.rng.key = t.outputs, gradient != nil, random.Key{Seed: b.seed, Purpose: random.Dropout}
 	for i, e := range t.embeddings {
 		rows := b.embedded[i]
 		g.embed(&embedded{Embedding: e, gradient: rows.gradient}, b.records, rows.values, rows.mask)
@@ -122,79 +123,80 @@ func (t *trainee) begin(flat, gradient []float32, b *batch) (*Graph, *Value) {
 	return g, t.features(g, b.features, b.records)
 }
 
-// gradient overwrites gradient with that of the loss, and returns the loss: both are sums over the records.
-func (t *trainee) gradient(flat, gradient []float32, b *batch) (sum float64, err error) {
-	defer catch(&err)
-	clear(gradient) // of parameters that no record uses
+// gradient returns the loss and overwrites gradient with its gradient. Both are summed over the records.
+func (t *tracedModel) gradient(flat, gradient []float32, b *batch) (sum float64, err error) {
+	defer recoverError(&err)
+	clear(gradient) // Unused parameters get a zero gradient.
 	for _, rows := range b.embedded {
 		clear(rows.gradient)
 	}
-	g, x := t.begin(flat, gradient, b)
+	g, x := t.newPass(flat, gradient, b)
 	out := t.function(g, x)
 	checkOutputs(out, b.records, t.outputs)
 	sum, delta := loss(out, b.labels, b.targets)
-	g.derive(out, delta)
+	g.backward(out, delta)
 	return sum, nil
 }
 
-// answer writes the outputs of the records to out.
-func (t *trainee) answer(flat []float32, b *batch, out []float32) (err error) {
-	defer catch(&err)
-	g, x := t.begin(flat, nil, b)
-	copy(out, t.function(g, x).numbers())
+// predict writes the model's outputs for the batch to out.
+func (t *tracedModel) predict(flat []float32, b *batch, out []float32) (err error) {
+	defer recoverError(&err)
+	g, x := t.newPass(flat, nil, b)
+	copy(out, t.function(g, x).floats())
 	return nil
 }
 
-// write returns the model as an ONNX graph whose parameters are others in each version.
-func (t *trainee) write() (content []byte, err error) {
-	defer catch(&err)
+// exportONNX returns the model as an ONNX graph that takes its parameters as inputs.
+func (t *tracedModel) exportONNX() (content []byte, err error) {
+	defer recoverError(&err)
 	n := new(network)
-	n.begin(t.layout)
+	n.addParameters(t.layout)
 	g := newGraph(t.layout, make([]float32, t.layout.size), nil)
 	g.Outputs, g.network = t.outputs, n
 	for _, e := range t.embeddings {
-		g.embed(&embedded{Embedding: e}, triedRecords, nil, nil)
+		g.embed(&embedded{Embedding: e}, traceRecords, nil, nil)
 	}
-	return n.marshal(t.function(g, t.features(g, make([]float32, triedRecords*t.inputs), triedRecords)))
+	return n.marshal(t.function(g, t.features(g, make([]float32, traceRecords*t.inputs), traceRecords)))
 }
 
-// numericsClass names what the bits of a gradient depend on besides the program.
+// numericsClass identifies the factors, other than the program, that determine the exact bits of a gradient.
 func numericsClass() string { return "go " + kernel.Numerics + " " + runtime.GOARCH }
 
-// panicked is a panic in a model's function, with the lines of the program that led there.
-type panicked struct {
+// panicError is a panic recovered from a model function, with the user's stack frames.
+type panicError struct {
 	cause any
 	lines string
 }
 
-func (p *panicked) Error() string { return fmt.Sprint(p.cause) }
+func (p *panicError) Error() string { return fmt.Sprint(p.cause) }
 
-// catch turns a panic into an error.
-func catch(err *error) {
+// recoverError converts a panic into an error. It must be deferred.
+func recoverError(err *error) {
 	cause := recover()
 	if cause == nil {
 		return
 	}
 	stack := make([]byte, 64<<10)
-	*err = &panicked{cause, ownLines(string(stack[:runtime.Stack(stack, false)]))}
+	*err = &panicError{cause, userFrames(string(stack[:runtime.Stack(stack, false)]))}
 }
 
-// ownLines returns the calls of a stack that are neither of this package nor of Go, the last one at the end as in other languages.
-func ownLines(stack string) string {
+// userFrames formats the frames of a stack trace that are outside this package and the Go runtime, innermost last as in
+// a Python traceback.
+func userFrames(stack string) string {
 	_, here, _, _ := runtime.Caller(0)
 	lines := strings.Split(strings.TrimSpace(stack), "\n")
 	var own []string
-	for i := 1; i+1 < len(lines); i += 2 { // a function, and where it stands
-		function, place := lines[i], strings.TrimSpace(lines[i+1])
-		ours := path.Dir(place) == path.Dir(here) && !strings.Contains(place, "_test.go:")
+	for i := 1; i+1 < len(lines); i += 2 { // Each frame has two lines: function and location.
+		function, location := lines[i], strings.TrimSpace(lines[i+1])
+		ours := path.Dir(location) == path.Dir(here) && !strings.Contains(location, "_test.go:")
 		if ours || strings.HasPrefix(function, "runtime") || strings.HasPrefix(function, "panic(") || strings.HasPrefix(function, "main.main(") {
 			continue
 		}
 		if end := strings.LastIndexByte(function, '('); end > 0 {
 			function = function[:end]
 		}
-		place, _, _ = strings.Cut(place, " +0x")
-		own = append([]string{fmt.Sprintf("  %s, in %s", place, path.Base(function))}, own...)
+		location, _, _ = strings.Cut(location, " +0x")
+		own = append([]string{fmt.Sprintf("  %s, in %s", location, path.Base(function))}, own...)
 	}
 	return strings.Join(own, "\n")
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/sdk"
 )
 
-// TestMain is the program of these tests as well.
+// TestMain lets the test binary double as the plugin program.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && slices.Contains([]string{"layers", "cities", "narrow", "broken", "endless"}, os.Args[1]) {
 		sdk.Main(
@@ -38,12 +38,12 @@ type settings struct {
 	Drop  float32
 }
 
-// layers is the model that Weir has for {layers: [{type: dense, units: 5}]}.
+// layers is equivalent to the built-in model {layers: [{type: dense, units: 5}]}.
 func layers(g *sdk.Graph, x *sdk.Value, s settings) *sdk.Value {
 	return g.Dense("output", g.Dropout(g.Dense("layer0", x, s.Units).Relu(), s.Drop), g.Outputs)
 }
 
-// cities looks at the last cities of a journey, and at the season.
+// cities embeds the last cities of a journey and the season.
 func cities(g *sdk.Graph, x *sdk.Value, _ struct{}) *sdk.Value {
 	journey, mask := g.Embedding("each(cities)", 3, 4)
 	season, _ := g.Embedding("season", 2, 0)
@@ -94,8 +94,8 @@ func batch() program.Batch {
 
 func near(a, b float64) bool { return math.Abs(a-b) <= 1e-5*max(1, math.Abs(a)) }
 
-// A model of functions has the loss and the gradient of the same layers in Weir, and its network the same outputs.
-func TestModelIsThatOfTheSameLayers(t *testing.T) {
+// An SDK model has the same loss and gradient as the equivalent built-in layers.
+func TestModelMatchesBuiltInLayers(t *testing.T) {
 	p := start(t, "layers", `{"units": 6}`)
 	d := describe(t, p)
 	own := schema
@@ -122,7 +122,7 @@ func TestModelIsThatOfTheSameLayers(t *testing.T) {
 	}
 }
 
-func TestNetworkAnswersWithoutTheProgram(t *testing.T) {
+func TestExportedNetworkMatchesProgram(t *testing.T) {
 	for _, name := range []string{"layers", "cities"} {
 		p := start(t, name, "")
 		d := describe(t, p)
@@ -154,12 +154,12 @@ func TestNetworkAnswersWithoutTheProgram(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !slices.Equal(got, want) || want[0] == want[3] {
-			t.Errorf("%s: the network gives %v, the program %v", name, got, want)
+			t.Errorf("%s: the ONNX network returned %v, the program %v", name, got, want)
 		}
 	}
 }
 
-// The gradient of the rows of an embedding is held against differences.
+// Embedding gradients must match finite differences.
 func TestEmbeddingsHaveGradients(t *testing.T) {
 	p := start(t, "cities", "")
 	d := describe(t, p)
@@ -193,13 +193,13 @@ func TestEmbeddingsHaveGradients(t *testing.T) {
 			}
 			values.Values[i] = at
 			if math.Abs(difference-float64(found[i])) > 1e-3 {
-				t.Errorf("embedding %d, value %d: gradient %g, but differences say %g", e, i, found[i], difference)
+				t.Errorf("embedding %d, value %d: got gradient %g, want %g by finite differences", e, i, found[i], difference)
 			}
 		}
 	}
 }
 
-func TestMistakesInModelsAreTold(t *testing.T) {
+func TestModelErrorsAreReported(t *testing.T) {
 	for _, c := range []struct{ name, arguments, want string }{
 		{"layers", `{"unit": 6}`, `unknown field "unit"`},
 		{"narrow", "", "shape (2, 1) for 2 records, expected 3 values per record"},
@@ -213,8 +213,8 @@ func TestMistakesInModelsAreTold(t *testing.T) {
 	}
 }
 
-// JSON has no word for a loss that is no number, and the training decides what becomes of it.
-func TestLossMayBeNoNumber(t *testing.T) {
+// JSON cannot represent NaN or infinity, but such a loss must reach the training job, which decides how to handle it.
+func TestNonFiniteLossIsReturned(t *testing.T) {
 	p := start(t, "endless", "")
 	d := describe(t, p)
 	loss, err := p.Gradient(d.Start, batch(), make([]float32, len(d.Start)))
@@ -223,11 +223,11 @@ func TestLossMayBeNoNumber(t *testing.T) {
 	}
 }
 
-func TestDropoutFollowsFromTheDraws(t *testing.T) {
+func TestDropoutIsDeterministic(t *testing.T) {
 	p := start(t, "layers", `{"drop": 0.5}`)
 	d := describe(t, p)
 	b := batch()
-	lose := func(seed uint64) float64 {
+	lossFor := func(seed uint64) float64 {
 		b.Draws.Seed = seed
 		loss, err := p.Gradient(d.Start, b, make([]float32, len(d.Start)))
 		if err != nil {
@@ -235,7 +235,7 @@ func TestDropoutFollowsFromTheDraws(t *testing.T) {
 		}
 		return loss
 	}
-	if lose(1) != lose(1) || lose(1) == lose(2) {
-		t.Error("the same draws drop others, or others the same")
+	if lossFor(1) != lossFor(1) || lossFor(1) == lossFor(2) {
+		t.Error("dropout must be identical for equal seeds and differ for different seeds")
 	}
 }

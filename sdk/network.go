@@ -12,24 +12,24 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// network writes down what a model computes as ONNX, so that Weir can answer for it without the program.
+// network records a model's operations as an ONNX graph, so that Weir can serve the model without the program.
 type network struct {
 	graph  onnxpb.GraphProto
 	values int
 }
 
-// Versions of what is written: that of the operators, and of the format that has them.
+// The ONNX opset and IR versions of the exported graph.
 const (
-	writtenOpset  = 17
-	writtenFormat = 8
+	opsetVersion = 17
+	irVersion    = 8
 )
 
 func (n *network) name() string {
 	n.values++
-	return fmt.Sprint("~", n.values) // no parameter is called so
+	return fmt.Sprint("~", n.values) // The prefix avoids conflicts with parameter names.
 }
 
-// node adds one with a single output, and returns the name of that.
+// node adds a node with one output and returns the output's name.
 func (n *network) node(operator string, attributes []*onnxpb.AttributeProto, inputs []*Value) string {
 	name := n.name()
 	written := &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Output: []string{name}}
@@ -40,17 +40,17 @@ func (n *network) node(operator string, attributes []*onnxpb.AttributeProto, inp
 	return name
 }
 
-// constant adds a tensor that is the same for all records and versions.
+// constant adds an initializer and returns its name.
 func (n *network) constant(t tensor.Tensor) string {
 	written := &onnxpb.TensorProto{Name: n.name()}
 	for _, d := range t.Shape() {
 		written.Dims = append(written.Dims, int64(d))
 	}
-	if whole, ok := t.Data().([]int64); ok {
-		written.DataType, written.Int64Data = int32(onnxpb.TensorProto_INT64), whole
+	if ints, ok := t.Data().([]int64); ok {
+		written.DataType, written.Int64Data = int32(onnxpb.TensorProto_INT64), ints
 	} else {
 		written.DataType = int32(onnxpb.TensorProto_FLOAT)
-		for _, x := range numbers(t) {
+		for _, x := range floats(t) {
 			written.RawData = binary.LittleEndian.AppendUint32(written.RawData, math.Float32bits(x))
 		}
 	}
@@ -58,9 +58,9 @@ func (n *network) constant(t tensor.Tensor) string {
 	return written.Name
 }
 
-// input adds numbers that come with the records.
+// input adds a per-record graph input.
 func (n *network) input(name string, shape []int) {
-	n.add(port(name, true, shape))
+	n.add(valueInfo(name, true, shape))
 }
 
 func (n *network) add(input *onnxpb.ValueInfoProto) {
@@ -70,12 +70,12 @@ func (n *network) add(input *onnxpb.ValueInfoProto) {
 	n.graph.Input = append(n.graph.Input, input)
 }
 
-// port describes an input or output. If it is one of records, their number is free.
-func port(name string, ofRecords bool, shape []int) *onnxpb.ValueInfoProto {
+// valueInfo describes a graph input or output. If batched is set, the first dimension is dynamic.
+func valueInfo(name string, batched bool, shape []int) *onnxpb.ValueInfoProto {
 	described := new(onnxpb.TensorShapeProto)
 	for i, d := range shape {
 		dimension := &onnxpb.TensorShapeProto_Dimension{Value: &onnxpb.TensorShapeProto_Dimension_DimValue{DimValue: int64(d)}}
-		if i == 0 && ofRecords {
+		if i == 0 && batched {
 			dimension.Value = &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}
 		}
 		described.Dim = append(described.Dim, dimension)
@@ -85,18 +85,18 @@ func port(name string, ofRecords bool, shape []int) *onnxpb.ValueInfoProto {
 	}}}}
 }
 
-// marshal ends the network with its output.
+// marshal sets the graph's output and returns the encoded model.
 func (n *network) marshal(output *Value) ([]byte, error) {
-	n.graph.Output = []*onnxpb.ValueInfoProto{port(output.name, true, output.tensor.Shape())}
+	n.graph.Output = []*onnxpb.ValueInfoProto{valueInfo(output.name, true, output.tensor.Shape())}
 	return proto.Marshal(&onnxpb.ModelProto{
-		IrVersion: writtenFormat, ProducerName: "weir", Graph: &n.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: writtenOpset}},
+		IrVersion: irVersion, ProducerName: "weir", Graph: &n.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: opsetVersion}},
 	})
 }
 
-// begin adds the parameters. They are inputs, since they have other values in each version.
-func (n *network) begin(l *layout) {
+// addParameters adds the parameters as graph inputs, so that one graph serves all model versions.
+func (n *network) addParameters(l *layout) {
 	n.graph.Name = "model"
 	for _, t := range l.tensors {
-		n.add(port(t.Name, false, t.Shape))
+		n.add(valueInfo(t.Name, false, t.Shape))
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"unicode"
 )
 
-// Operator makes a step of a workflow out of a function: its input and its output are structures, whose fields may be tables, numbers, texts,
-// truth values, or whatever else JSON can say. In a workflow the step is a command:
+// Operator defines a workflow operator from a function. In and Out are structs whose fields are tables or any
+// JSON-encodable type. A workflow runs it as a command:
 //
 //	clean:
 //	  operator: command
@@ -20,23 +20,24 @@ import (
 //	    command: [./program, clean, "raw=${inputs.raw}", share=0.2]
 //	    files: {table: table.parquet}
 //
-// The fields Raw and Share of the input have these names there, and MaxAge would be max_age. Others keep what defaults has. A table of the
-// output goes to the file that the step hands on under its name, and all other fields are outputs by themselves.
+// Arguments set input fields by their snake_case names: raw sets Raw, and max_age sets MaxAge. Other fields keep their
+// values from defaults. Each output table is written to NAME.parquet, which the step lists under files. All other
+// output fields become step outputs.
 func Operator[In, Out any](name string, f func(ctx context.Context, in In) (Out, error), defaults In) Part {
 	return Part{name: name, kind: "an operator", describe: func() string { return describeOperator(name, reflect.TypeFor[In](), reflect.TypeFor[Out]()) }, run: func(ctx context.Context, arguments []string) error {
 		in := defaults
-		if err := read(reflect.ValueOf(&in).Elem(), arguments); err != nil {
+		if err := parseInputs(reflect.ValueOf(&in).Elem(), arguments); err != nil {
 			return err
 		}
 		out, err := f(ctx, in)
 		if err != nil {
 			return err
 		}
-		return write(reflect.ValueOf(out))
+		return writeOutputs(reflect.ValueOf(out))
 	}}
 }
 
-// fieldName writes MaxAge as max_age, unless the field has a name for JSON.
+// fieldName returns the field's JSON tag name, or else its name in snake_case.
 func fieldName(f reflect.StructField) string {
 	if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag != "" {
 		return tag
@@ -55,9 +56,9 @@ func fieldName(f reflect.StructField) string {
 
 var tableType = reflect.TypeFor[*Table]()
 
-// read fills the fields of a structure from arguments such as share=0.2.
-func read(in reflect.Value, arguments []string) error {
-	var all, names []string // names are those that nobody has given
+// parseInputs sets the fields of a struct from arguments such as share=0.2.
+func parseInputs(in reflect.Value, arguments []string) error {
+	var all, names []string // names holds the fields not yet set
 	fields := make(map[string]reflect.Value)
 	for i := range in.NumField() {
 		if field := in.Type().Field(i); field.IsExported() {
@@ -72,7 +73,7 @@ func read(in reflect.Value, arguments []string) error {
 		if !known {
 			return fmt.Errorf("unknown input %q (available: %s)", name, strings.Join(all, ", "))
 		}
-		if err := set(field, text); err != nil {
+		if err := setField(field, text); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		names = slices.DeleteFunc(names, func(n string) bool { return n == name })
@@ -85,7 +86,7 @@ func read(in reflect.Value, arguments []string) error {
 	return nil
 }
 
-func set(field reflect.Value, text string) error {
+func setField(field reflect.Value, text string) error {
 	if field.Type() == tableType {
 		t, err := ReadTable(text)
 		field.Set(reflect.ValueOf(t))
@@ -119,11 +120,11 @@ func kindOf(t reflect.Type) string {
 	return "JSON value of this type"
 }
 
-// tableFile ends the names of the files to which tables go.
-const tableFile = ".parquet"
+// tableExtension is the file extension of output tables.
+const tableExtension = ".parquet"
 
-// write hands on the fields of a structure.
-func write(out reflect.Value) error {
+// writeOutputs publishes the fields of a struct as the step's files and outputs.
+func writeOutputs(out reflect.Value) error {
 	values := make(map[string]any)
 	for i := range out.NumField() {
 		field := out.Type().Field(i)
@@ -139,7 +140,7 @@ func write(out reflect.Value) error {
 		if t == nil {
 			return fmt.Errorf("the operator did not produce the table %s", name)
 		}
-		if err := t.Write(name + tableFile); err != nil {
+		if err := t.Write(name + tableExtension); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -148,14 +149,14 @@ func write(out reflect.Value) error {
 		return fmt.Errorf("outputs: %w", err)
 	}
 	path := os.Getenv("WEIR_OUTPUTS")
-	if path == "" { // tried by hand
+	if path == "" { // run outside a workflow
 		_, err := fmt.Println(string(content))
 		return err
 	}
 	return os.WriteFile(path, content, 0o600)
 }
 
-// describeOperator returns a step that uses one.
+// describeOperator returns an example workflow step for an operator.
 func describeOperator(name string, in, out reflect.Type) string {
 	command, files := []string{"./" + programName(), name}, []string{}
 	for i := range in.NumField() {
@@ -165,7 +166,7 @@ func describeOperator(name string, in, out reflect.Type) string {
 	}
 	for i := range out.NumField() {
 		if f := out.Field(i); f.IsExported() && f.Type == tableType {
-			files = append(files, fieldName(f)+": "+fieldName(f)+tableFile)
+			files = append(files, fieldName(f)+": "+fieldName(f)+tableExtension)
 		}
 	}
 	step := fmt.Sprintf("  %s:\n    operator: command\n    with:\n      command: [%s]\n", name, strings.Join(command, ", "))

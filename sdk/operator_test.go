@@ -73,7 +73,7 @@ func TestOperator(t *testing.T) {
 	}
 }
 
-func TestProgramSaysHowItIsUsed(t *testing.T) {
+func TestUsageShowsExampleSteps(t *testing.T) {
 	text := usage([]Part{
 		Operator("clean", clean, cleanInput{}),
 		Model("net", func(*Graph, *Value, struct{ Units, MaxDepth int }) *Value { return nil }, struct{ Units, MaxDepth int }{16, 2}),
@@ -85,7 +85,7 @@ func TestProgramSaysHowItIsUsed(t *testing.T) {
 	}
 }
 
-func TestMissingValuesAreNoNumbers(t *testing.T) {
+func TestMissingValuesAreNaN(t *testing.T) {
 	table := new(Table)
 	if err := table.SetTexts("x", []string{"1", "", "NA"}); err != nil {
 		t.Fatal(err)

@@ -16,15 +16,15 @@ import (
 	"github.com/weir-ml/weir/internal/glob"
 )
 
-// Table holds the records of a file. Every value is a text as the file has it, until somebody asks for numbers.
+// Table is an in-memory table of records. Values are stored as strings and parsed on demand by Numbers.
 type Table struct {
 	names   []string
 	columns [][]string
 	records int
 }
 
-// ReadTable reads a file, all files of a folder, or those that a pattern such as days/*.csv.gz names. They may have any format that the
-// operator split reads.
+// ReadTable reads a file, all files in a directory, or the files that match a glob such as days/*.csv.gz. It supports
+// the same formats as the split operator.
 func ReadTable(path string) (*Table, error) {
 	paths := glob.Find(path)
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
@@ -66,7 +66,7 @@ func ReadTable(path string) (*Table, error) {
 	})
 }
 
-// localFile is a file of this machine as dataloader reads it.
+// localFile adapts an os.File to dataloader.Input.
 type localFile struct {
 	*os.File
 	size int64
@@ -86,13 +86,13 @@ func openFile(_ context.Context, path string) (dataloader.Input, error) {
 	return localFile{file, info.Size()}, nil
 }
 
-// Names returns those of the columns, in their order.
+// Names returns the column names in order.
 func (t *Table) Names() []string { return slices.Clone(t.names) }
 
-// Records is their number.
+// Records returns the number of records.
 func (t *Table) Records() int { return t.records }
 
-// Texts returns the values of a column, an empty one where a record has none. The caller must not change them.
+// Texts returns a column's values as strings, with "" for missing values. The caller must not modify the slice.
 func (t *Table) Texts(column string) ([]string, error) {
 	i := slices.Index(t.names, column)
 	if i < 0 {
@@ -109,11 +109,11 @@ func (t *Table) Numbers(columns ...string) (*tensor.Dense, error) {
 	markers := dataloader.Source{}.Markers()
 	values := make([]float64, t.records*len(columns))
 	for i, name := range columns {
-		texts, err := t.Texts(name)
+		strs, err := t.Texts(name)
 		if err != nil {
 			return nil, err
 		}
-		for r, text := range texts {
+		for r, text := range strs {
 			if values[r*len(columns)+i], err = dataloader.Quantity(text, &markers); err != nil {
 				return nil, fmt.Errorf("record %d, column %s: %w", r+1, name, err)
 			}
@@ -122,8 +122,8 @@ func (t *Table) Numbers(columns ...string) (*tensor.Dense, error) {
 	return tensor.New(tensor.WithShape(t.records, len(columns)), tensor.WithBacking(values)), nil
 }
 
-// SetTexts puts values into a column, which is new if the table has none of this name. The first column of an empty table says how many
-// records it has.
+// SetTexts sets a column's values, adding the column if necessary. The first column of an empty table determines the
+// number of records.
 func (t *Table) SetTexts(column string, values []string) error {
 	if len(t.names) > 0 && len(values) != t.records {
 		return fmt.Errorf("column %s: length mismatch: got %d values for %d records", column, len(values), t.records)
@@ -137,18 +137,18 @@ func (t *Table) SetTexts(column string, values []string) error {
 	return nil
 }
 
-// SetNumbers does so with numbers; NaN is a missing value.
+// SetNumbers is like SetTexts for numbers. NaN is stored as a missing value.
 func (t *Table) SetNumbers(column string, values []float64) error {
-	texts := make([]string, len(values))
+	strs := make([]string, len(values))
 	for i, x := range values {
 		if x == x {
-			texts[i] = strconv.FormatFloat(x, 'g', -1, 64)
+			strs[i] = strconv.FormatFloat(x, 'g', -1, 64)
 		}
 	}
-	return t.SetTexts(column, texts)
+	return t.SetTexts(column, strs)
 }
 
-// Keep returns a table of the records for which the function says yes.
+// Keep returns a new table with the records for which wanted returns true.
 func (t *Table) Keep(wanted func(record int) bool) *Table {
 	kept := &Table{names: slices.Clone(t.names), columns: make([][]string, len(t.names))}
 	for r := range t.records {
@@ -163,7 +163,8 @@ func (t *Table) Keep(wanted func(record int) bool) *Table {
 	return kept
 }
 
-// Write makes a file of the table. The name tells the format: .csv, .tsv, .jsonl or .parquet, also with .gz or .zst.
+// Write writes the table to a file. The extension selects the format: .csv, .tsv, .jsonl or .parquet, optionally
+// followed by .gz or .zst.
 func (t *Table) Write(path string) error {
 	fields := make([]dataloader.Field, len(t.names))
 	for i, name := range t.names {

@@ -26,19 +26,19 @@ const (
 	legacyFiles = 64
 	// maxFiles keeps the description of a model below model.MaxDescriptionBytes.
 	maxFiles = 2_000_000
-	// wholeFile is the number of learned records of a file that was learned completely.
+	// wholeFile is the record count that marks a file as fully trained on.
 	wholeFile = math.MaxInt
 )
 
-// learned maps the digest of a file to the number of its leading records that a model was trained on.
-type learned map[string]int
+// seenRecords maps a file's digest to the number of its leading records that a model was trained on.
+type seenRecords map[string]int
 
 func digestOf(f dataloader.File) string { return f.SHA256[:min(digestDigits, len(f.SHA256))] }
 
-// readLearned decodes a history. files are those of the new job: if the history has a single digest for the first ones,
-// it recognizes them.
-func readLearned(history []string, files []dataloader.File) learned {
-	l := make(learned, len(history))
+// decodeHistory decodes model.History.Data. A legacy history has one combined digest for many files, which is matched
+// against each prefix of files, the new job's inputs.
+func decodeHistory(history []string, files []dataloader.File) seenRecords {
+	l := make(seenRecords, len(history))
 	for _, entry := range history {
 		digest, count, _ := strings.Cut(entry, ":")
 		records, err := strconv.Atoi(count)
@@ -47,21 +47,21 @@ func readLearned(history []string, files []dataloader.File) learned {
 		}
 		l[digest] = records
 	}
-	all, known := sha256.New(), 0
+	all, seen := sha256.New(), 0
 	for i, f := range files {
 		all.Write([]byte(f.SHA256))
 		if i >= legacyFiles && l[hex.EncodeToString(all.Sum(nil))[:digestDigits]] > 0 {
-			known = i + 1
+			seen = i + 1
 		}
 	}
-	for _, f := range files[:known] {
+	for _, f := range files[:seen] {
 		l[digestOf(f)] = wholeFile
 	}
 	return l
 }
 
-// add records a job on a dataset.
-func (l learned) add(data dataloader.Dataset) {
+// add marks the records of a dataset as seen.
+func (l seenRecords) add(data dataloader.Dataset) {
 	for i, records := range data.Covered() {
 		f := data.Files[i]
 		if records == f.Records {
@@ -74,7 +74,7 @@ func (l learned) add(data dataloader.Dataset) {
 }
 
 // encode returns the value of model.History.Data.
-func (l learned) encode() []string {
+func (l seenRecords) encode() []string {
 	var history []string
 	for digest, records := range l {
 		if records != wholeFile {
@@ -86,26 +86,26 @@ func (l learned) encode() []string {
 	return history
 }
 
-// selectNew removes the records that the earlier model was trained on from the job, and records the rest.
+// selectNew removes the records that the base model was trained on from the job, and adds the rest to the history.
 func (e *Model) selectNew(config *workflow.TrainConfig) error {
 	data := config.Data
-	l := readLearned(e.trained.History.Data, data.Files)
-	skip, known := make([]int, len(data.Files)), []string(nil)
+	l := decodeHistory(e.trained.History.Data, data.Files)
+	skip, seen := make([]int, len(data.Files)), []string(nil)
 	for i, f := range data.Files {
 		if skip[i] = min(l[digestOf(f)], f.Records); skip[i] > 0 {
-			known = append(known, path.Base(f.Path))
+			seen = append(seen, path.Base(f.Path))
 		}
 	}
 	switch {
 	case config.Again:
-	case len(known) > 0:
+	case len(seen) > 0:
 		rest := data.Without(skip)
 		if rest.Records == 0 {
-			return errKnown(known)
+			return errAlreadyTrained(seen)
 		}
 		config.SetData(rest)
 		e.notef("from: the model was already trained on %d of the %d files (%s); this job uses only the %d new records",
-			len(known), len(data.Files), listNames(known), rest.Records)
+			len(seen), len(data.Files), listNames(seen), rest.Records)
 		if data.HoldsOutAtRandom() {
 			e.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +
 				"before others, it includes records that the model was trained on; to avoid this, set 'test' in the split step")
@@ -122,19 +122,20 @@ func (e *Model) selectNew(config *workflow.TrainConfig) error {
 	return nil
 }
 
-// isLegacy reports whether the earlier model was trained before edition.ChainedJobs.
+// isLegacy reports whether the base model was trained before edition.ChainedJobs.
 func (e *Model) isLegacy() bool { return e.Exists() && e.trained.History.Steps == 0 }
 
-// continueCounters makes the job count on from the earlier model.
+// continueCounters continues the base model's step and epoch counts and, if possible, its learning rate schedule.
 func (e *Model) continueCounters(config *workflow.TrainConfig) {
 	past, now := e.trained.History, &e.History
 	now.Steps, now.Epochs = past.Steps, past.Epochs
 	if e.isLegacy() {
-		now.Steps = e.trained.Version // The checkpoint has the last use of each row in the versions of its own job.
+		now.Steps = e.trained.Version // The checkpoint records each row's last use as a version of the job that wrote it.
 	}
 	config.Table.Clock, config.EarlierEpochs = now.Steps, now.Epochs
 
-	// A chain that was set up when schedules restarted would otherwise decay to a rate of 0 after an upgrade.
+	// Chains that began under an edition that restarts schedules keep doing so. Otherwise their learning rate would
+	// decay to 0 after an upgrade.
 	now.RestartsSchedule = past.RestartsSchedule || e.isLegacy()
 	schedules := [...]*optim.Schedule{&config.Optimizer.Schedule, &config.Table.Optimizer.Schedule}
 	varies := func(s *optim.Schedule) bool { return s.WarmUp > 0 || s.Name != "" && s.Name != "constant" }
@@ -157,7 +158,7 @@ func (e *Model) continueCounters(config *workflow.TrainConfig) {
 	e.notef("from: the learning rate schedule continues after step %d; set 'optimizer_state: false' to restart it", past.ScheduleSteps)
 }
 
-// After returns the history of the model that a job has at a version, which took the given steps and began the given
+// After returns the model's history once the job has reached version, having run the given steps and started the given
 // epochs.
 func (e *Model) After(version, steps, epochs uint64) model.History {
 	history := e.History
@@ -176,7 +177,7 @@ func (e *Model) notef(format string, args ...any) {
 	e.Notes = append(e.Notes, fmt.Sprintf(format, args...))
 }
 
-func errKnown(files []string) error {
+func errAlreadyTrained(files []string) error {
 	return fmt.Errorf("the model was already trained on this data: %s; train on new data only, or set 'again: true'", listNames(files))
 }
 

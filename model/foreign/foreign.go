@@ -1,7 +1,7 @@
 // Package foreign describes imported models: their files, their runtime, and their inputs and outputs.
 //
-// The files of such a model are objects in the blob store, which package object names by their content. Its folder has nothing but the
-// DescriptionFile, as that of every model does. Start with Description.
+// The files are content-addressed objects in the blob store (see package cas). The model's directory holds only
+// model.DescriptionFile, which refers to them. Start with Description.
 package foreign
 
 import (
@@ -22,47 +22,47 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// format is the number of the layout of descriptions. Programs that know our own models alone refuse it.
+// format is the version of the description format. Releases that support only native models reject it.
 const format = 3
 
-// The runtimes: what can run a model.
+// Runtimes that execute imported models.
 const (
-	// ONNX runs the operators of package onnx, in the process that serves.
+	// ONNX is the built-in interpreter of package onnx, which runs in the serving process.
 	ONNX = "onnx"
-	// ONNXRuntime and Torch are programs of their own, in Python.
+	// ONNXRuntime and Torch run as Python subprocesses.
 	ONNXRuntime = "onnxruntime"
 	Torch       = "torch"
-	// Kept is none: the files are there for programs that know them.
+	// Kept means no runtime: the files are only stored, for MLflow clients.
 	Kept = "mlflow"
 )
 
-// Runtimes are all that answer requests.
+// Runtimes lists the runtimes that can serve predictions.
 var Runtimes = []string{ONNX, ONNXRuntime, Torch}
 
-// ONNXFile is the model itself among the files of the runtimes for ONNX. Its weights may be in others.
+// ONNXFile is the name of the main file of an ONNX model. Weights may be in other files.
 const ONNXFile = "model.onnx"
 
-// Description says what a model from elsewhere is. Equal descriptions are the same model.
+// Description defines an imported model. Equal descriptions denote the same model.
 type Description struct {
 	Format int `json:"format"`
-	// Runtime is one of the Runtimes.
+	// Runtime is one of Runtimes, or Kept.
 	Runtime string `json:"runtime"`
-	// Files has them by their paths in the folder of the model, with slashes.
+	// Files maps slash-separated paths, relative to the model's directory, to their content.
 	Files map[string]cas.File `json:"files"`
-	// Records is how many records the model takes at once; 0 stands for any number. For a model with a dynamic
-	// first axis, 1 means that its outputs depend on the other records of a batch.
+	// Records is the batch size that the model accepts, or 0 for any. For a model with a dynamic first axis, 1 means
+	// that its outputs depend on the other records of a batch.
 	Records int `json:"records,omitempty"`
-	// Settings are those of the runtime.
+	// Settings configures the runtime.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Signature tells what the model takes and answers.
+	// Signature describes the model's inputs and outputs.
 	Signature *model.Signature `json:"signature"`
-	// Source says where a logged model came from: two versions with the same files may come from two runs.
+	// Source is the origin of a logged model. It distinguishes versions with identical files from different runs.
 	Source string `json:"source,omitempty"`
-	// Reason says why a model is Kept although it has the form of one that could answer.
+	// Reason explains why a model in a servable format is nevertheless Kept.
 	Reason string `json:"reason,omitempty"`
 }
 
-// Parse reads and checks the description of a model that can answer.
+// Parse decodes and validates the description of a servable model.
 func Parse(content []byte) (*Description, error) {
 	d, err := parse(content)
 	if err == nil && d.Runtime == Kept {
@@ -71,7 +71,7 @@ func Parse(content []byte) (*Description, error) {
 	return d, err
 }
 
-// Unserved says why a model that is Kept answers no requests, and what to do.
+// Unserved returns a message that explains why a Kept model cannot be served.
 func (d *Description) Unserved() string {
 	if d.Reason != "" {
 		return "the model is stored for MLflow clients only and cannot be served: " + d.Reason
@@ -110,13 +110,13 @@ func parse(content []byte) (*Description, error) {
 	return d, nil
 }
 
-// Marshal returns the description as JSON: equal ones have equal bytes.
+// Marshal returns the canonical JSON encoding of the description.
 func (d *Description) Marshal() ([]byte, error) {
 	d.Format = format
 	return json.MarshalIndent(d, "", "  ")
 }
 
-// Bytes is the size of all files.
+// Bytes returns the total size of the files.
 func (d *Description) Bytes() (total int64) {
 	for _, file := range d.Files {
 		total += file.Bytes
@@ -124,8 +124,9 @@ func (d *Description) Bytes() (total int64) {
 	return total
 }
 
-// Register writes the description of a model whose files are stored, and returns what a version of it is. The digest names an object that
-// refers to the files, so they stay as long as somebody knows it.
+// Register stores the description of a model whose files are already uploaded, and returns the value to register as a
+// model version. Its digest names an object that references the files, which protects them from garbage collection as
+// long as the digest is referenced.
 func Register(ctx context.Context, store blob.Store, name string, d *Description) (model.Exported, error) {
 	content, err := d.Marshal()
 	if err != nil {
@@ -155,12 +156,14 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	if created, err := store.Create(ctx, key, content); err != nil || created {
 		return exported, err
 	}
-	// A garbage collection that has read the versions before this one is added spares only what is recent.
+	// Refresh the timestamp: a concurrent garbage collection that listed the versions before this one was added keeps
+	// only recent objects.
 	if _, err := store.Touch(ctx, key); err != nil {
 		return exported, err
 	}
 	existing, err := store.Get(ctx, key, model.MaxDescriptionBytes)
-	// It was just collected, or it is damaged: the folder is named by the content.
+	// Rewrite the file if it was just collected or is corrupt. The key is content-addressed, so any difference is
+	// corruption.
 	if errors.Is(err, blob.ErrNotFound) || err == nil && !bytes.Equal(existing, content) {
 		err = store.Put(ctx, key, content)
 	}
@@ -180,11 +183,11 @@ func Read(ctx context.Context, store blob.Store, prefix string) (*Description, e
 	return d, nil
 }
 
-// Fetch lays the files of a model into a folder that exists.
-func (d *Description) Fetch(ctx context.Context, store blob.Store, folder string) error {
+// Fetch downloads the model's files into an existing directory.
+func (d *Description) Fetch(ctx context.Context, store blob.Store, dir string) error {
 	objects := cas.In(store)
 	for name, file := range d.Files {
-		target := filepath.Join(folder, filepath.FromSlash(name))
+		target := filepath.Join(dir, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
 			return err
 		}

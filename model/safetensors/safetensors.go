@@ -29,11 +29,11 @@ const metadataKey = "__metadata__"
 // DType is the type of a tensor's elements.
 type DType string
 
-// Float32 is the type of all parameters of ours.
+// Float32 is the type of all parameters in Weir's native models.
 const Float32 DType = "F32"
 
-// widths has the size of an element in bytes.
-var widths = map[DType]int{
+// elementBytes is the element size of each type.
+var elementBytes = map[DType]int{
 	"BOOL": 1, "U8": 1, "I8": 1, "F8_E4M3": 1, "F8_E5M2": 1, "U16": 2, "I16": 2, "F16": 2, "BF16": 2,
 	"U32": 4, "I32": 4, Float32: 4, "U64": 8, "I64": 8, "F64": 8,
 }
@@ -43,18 +43,18 @@ type Tensor struct {
 	Name  string
 	DType DType
 	Shape []int
-	// Data has the elements in row-major order, little-endian.
+	// Data holds the elements in row-major order, little-endian.
 	Data []byte
 }
 
-// entry is what the header says of a tensor.
+// entry is a tensor's entry in the header.
 type entry struct {
 	DType   DType  `json:"dtype"`
 	Shape   []int  `json:"shape"`
 	Offsets [2]int `json:"data_offsets"`
 }
 
-// Encode returns a file with the tensors, their data in the order given. metadata may be nil.
+// Encode returns a safetensors file with the tensors in the given order. metadata may be nil.
 func Encode(tensors []Tensor, metadata map[string]string) ([]byte, error) {
 	header := make(map[string]any, len(tensors)+1)
 	if len(metadata) > 0 {
@@ -62,7 +62,7 @@ func Encode(tensors []Tensor, metadata map[string]string) ([]byte, error) {
 	}
 	offset := 0
 	for _, t := range tensors {
-		if _, twice := header[t.Name]; twice || t.Name == metadataKey {
+		if _, duplicate := header[t.Name]; duplicate || t.Name == metadataKey {
 			return nil, fmt.Errorf("safetensors: the tensor name %q is reserved or already used", t.Name)
 		}
 		e := entry{DType: t.DType, Shape: append([]int{}, t.Shape...), Offsets: [2]int{offset, offset + len(t.Data)}}
@@ -72,27 +72,27 @@ func Encode(tensors []Tensor, metadata map[string]string) ([]byte, error) {
 		header[t.Name] = e
 		offset += len(t.Data)
 	}
-	text, err := json.Marshal(header)
+	headerJSON, err := json.Marshal(header)
 	if err != nil {
 		return nil, fmt.Errorf("safetensors: header: %w", err)
 	}
-	// Readers that map the file want the data aligned.
-	for len(text)%8 != 0 {
-		text = append(text, ' ')
+	// Pad the header so that the data is aligned for readers that mmap the file.
+	for len(headerJSON)%8 != 0 {
+		headerJSON = append(headerJSON, ' ')
 	}
-	if len(text) > maxHeaderBytes {
-		return nil, fmt.Errorf("safetensors: the header is too large: got %d bytes, the limit is %d", len(text), maxHeaderBytes)
+	if len(headerJSON) > maxHeaderBytes {
+		return nil, fmt.Errorf("safetensors: the header is too large: got %d bytes, the limit is %d", len(headerJSON), maxHeaderBytes)
 	}
-	file := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(text)+offset), uint64(len(text)))
-	file = append(file, text...)
+	file := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(headerJSON)+offset), uint64(len(headerJSON)))
+	file = append(file, headerJSON...)
 	for _, t := range tensors {
 		file = append(file, t.Data...)
 	}
 	return file, nil
 }
 
-// Decode returns the tensors of a file in the order of their data, which is not copied and has the capacity of the file, and the metadata. Empty ones at the same place
-// are in the order of their names.
+// Decode returns a file's tensors, sorted by offset and then by name, and its metadata. Each tensor's Data aliases
+// file, and its capacity extends to the end of file.
 func Decode(file []byte) ([]Tensor, map[string]string, error) {
 	if len(file) < 8 {
 		return nil, nil, fmt.Errorf("safetensors: the file is too short for a header (%d bytes)", len(file))
@@ -130,10 +130,10 @@ type namedEntry struct {
 	entry
 }
 
-// decodeHeader returns the entries in the order of their data.
-func decodeHeader(text []byte) ([]namedEntry, map[string]string, error) {
-	// Token by token, because a map would hide a name that is there twice.
-	decoder := json.NewDecoder(bytes.NewReader(text))
+// decodeHeader returns the entries, sorted by offset, and the metadata.
+func decodeHeader(headerJSON []byte) ([]namedEntry, map[string]string, error) {
+	// Decode token by token, because a map would hide duplicate names.
+	decoder := json.NewDecoder(bytes.NewReader(headerJSON))
 	if token, err := decoder.Token(); err != nil || token != json.Delim('{') {
 		return nil, nil, errors.Join(errors.New("is not a JSON object"), err)
 	}
@@ -147,7 +147,7 @@ func decodeHeader(text []byte) ([]namedEntry, map[string]string, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		name, _ := token.(string) // a key is always one
+		name, _ := token.(string) // object keys are always strings
 		if seen[name] {
 			return nil, nil, fmt.Errorf("duplicate name %q", name)
 		}
@@ -175,9 +175,9 @@ func decodeHeader(text []byte) ([]namedEntry, map[string]string, error) {
 	return entries, metadata, nil
 }
 
-// check compares the shape with the offsets.
+// check verifies that the type and shape match the offsets.
 func (e entry) check() error {
-	width, known := widths[e.DType]
+	width, known := elementBytes[e.DType]
 	if !known {
 		return fmt.Errorf("unknown dtype %q", e.DType)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/model/safetensors"
 )
 
-// file puts the length before a header and data behind it.
+// file returns a file with the given header, followed by data zero bytes.
 func file(header string, data int) []byte {
 	f := binary.LittleEndian.AppendUint64(nil, uint64(len(header)))
 	return append(append(f, header...), make([]byte, data)...)
@@ -42,7 +42,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// The bytes are those that the reference implementation writes.
+// The encoding must match the reference implementation byte for byte.
 func TestLayout(t *testing.T) {
 	got, err := safetensors.Encode([]safetensors.Tensor{{Name: "a", DType: "U8", Shape: []int{2}, Data: []byte{7, 8}}}, nil)
 	if err != nil {
@@ -54,7 +54,7 @@ func TestLayout(t *testing.T) {
 	}
 }
 
-func TestEncodeRefuses(t *testing.T) {
+func TestEncodeRejectsInvalidTensors(t *testing.T) {
 	a := safetensors.Tensor{Name: "a", DType: "U8", Shape: []int{1}, Data: []byte{1}}
 	for name, tensors := range map[string][]safetensors.Tensor{
 		"a name twice":         {a, a},
@@ -68,7 +68,7 @@ func TestEncodeRefuses(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsMalformedFiles(t *testing.T) {
 	for _, c := range []struct {
 		name, want string
 		file       []byte
@@ -92,8 +92,8 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// FuzzDecode reads anything. An error names the format; what is accepted is written the same, and takes little more memory than it
-// has bytes.
+// FuzzDecode checks that errors have the package prefix, that accepted files round-trip, and that allocation is
+// proportional to the input size.
 func FuzzDecode(f *testing.F) {
 	f.Add(file(`{"a":{"dtype":"F32","shape":[1,2],"data_offsets":[0,8]},"__metadata__":{"k":"v"}}`, 8))
 	f.Add(file(`{"b":{"dtype":"F32","shape":[0],"data_offsets":[0,0]},"a":{"dtype":"U8","shape":[],"data_offsets":[0,1]}}`, 1))
@@ -105,13 +105,13 @@ func FuzzDecode(f *testing.F) {
 		allocs.Limit(t, len(content), 200, func() { tensors, metadata, err = safetensors.Decode(content) })
 		if err != nil {
 			if !strings.HasPrefix(err.Error(), "safetensors: ") {
-				t.Errorf("an error without its place: %v", err)
+				t.Errorf("error lacks the package prefix: %v", err)
 			}
 			return
 		}
 		again, err := safetensors.Encode(tensors, metadata)
 		if err != nil {
-			t.Fatalf("what was read cannot be written: %v", err)
+			t.Fatalf("cannot encode a decoded file: %v", err)
 		}
 		got, gotMetadata, err := safetensors.Decode(again)
 		same := slices.EqualFunc(got, tensors, func(a, b safetensors.Tensor) bool {

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// The operator "replicate" has a script that brings optimizer and length of the training, too.
+// In a replicate step, the script also defines the optimizer and the length of training.
 
-// KeyOfLoop is Key for that operator.
+// KeyOfLoop returns the Key for a replicate step.
 func KeyOfLoop(spec *weirv1.TaskSpec) (string, error) {
 	config, err := decodeLoop(spec)
 	if err != nil {
@@ -22,7 +22,7 @@ func KeyOfLoop(spec *weirv1.TaskSpec) (string, error) {
 	return Key(spec.GetTaskId(), []any{config.Command, config.Environment, config.Replicas, spec.GetFolder().GetCode().GetDigest(), spec.GetSeed()})
 }
 
-// Loop returns the settings of the training that scripts make together. The error is blob.ErrNotFound if none of them has described it yet.
+// Loop returns the training settings of a replicate step, or blob.ErrNotFound if no replica has reported them yet.
 func Loop(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (workflow.TrainConfig, error) {
 	key, err := KeyOfLoop(spec)
 	if err != nil {
@@ -35,7 +35,7 @@ func Loop(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (workflo
 	return d.Training(spec)
 }
 
-// Training returns the settings of the training that a script has described.
+// Training combines the step's settings with those that its script reported.
 func (d Description) Training(spec *weirv1.TaskSpec) (workflow.TrainConfig, error) {
 	config, err := decodeLoop(spec)
 	if err != nil {

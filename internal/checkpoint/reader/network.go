@@ -12,32 +12,32 @@ import (
 	"github.com/weir-ml/weir/model/onnx"
 )
 
-// Network reads what computes the model of a program, and opens it with the parameters of the bundle. The folder is that of an exported version;
-// without one, it is an object. If only the program itself can compute the model, the bundle gets its code and no network. Models with layers of
-// ours need neither.
-func Network(ctx context.Context, store blob.Store, folder string, b *model.Bundle, m *model.Model) (err error) {
+// Network loads the ONNX graph of a program's model and opens it with the bundle's parameters. It reads from dir, the
+// directory of an exported version, or from the content-addressed store if dir is empty. If the model has no graph,
+// Network loads the program's code into the bundle instead. It does nothing for built-in models.
+func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle, m *model.Model) (err error) {
 	p := b.Spec.Program
 	switch {
 	case p == nil:
 		return nil
-	case p.Layout.Network == "" && p.Code == "": // a program that the node has
+	case p.Layout.Network == "" && p.Code == "": // the program is installed on the node
 		return nil
 	case p.Layout.Network == "":
-		b.Code, err = part(ctx, store, folder, model.CodeFile, p.Code, model.MaxCodeBytes)
+		b.Code, err = readFile(ctx, store, dir, model.CodeFile, p.Code, model.MaxCodeBytes)
 		return err
 	}
-	if b.Graph, err = part(ctx, store, folder, model.NetworkFile, p.Layout.Network, model.MaxNetworkBytes); err == nil {
+	if b.Graph, err = readFile(ctx, store, dir, model.NetworkFile, p.Layout.Network, model.MaxNetworkBytes); err == nil {
 		b.Network, err = onnx.OpenNetwork(b.Graph, m, b.Parameters)
 	}
 	return err
 }
 
-// part reads a file of an exported version, or the object with the same content.
-func part(ctx context.Context, store blob.Store, folder, file, digest string, limit int64) (content []byte, err error) {
-	if folder == "" {
+// readFile reads and verifies a file of an exported version or, if dir is empty, the object with that digest.
+func readFile(ctx context.Context, store blob.Store, dir, file, digest string, limit int64) (content []byte, err error) {
+	if dir == "" {
 		content, err = cas.In(store).Get(ctx, digest, limit)
 	} else {
-		content, err = store.Get(ctx, path.Join(folder, file), limit)
+		content, err = store.Get(ctx, path.Join(dir, file), limit)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the model's code: %w", err)

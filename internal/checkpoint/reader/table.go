@@ -11,20 +11,21 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Table has the rows of a checkpoint without the state of their optimizer, and knows from which chunks they came. It never changes.
+// Table is an immutable embedding table loaded from a checkpoint, without optimizer state. It records the chunk that
+// each row came from, so that a later checkpoint can be loaded incrementally.
 type Table struct {
 	rows *model.Rows
-	keys map[string][]uint64 // of each chunk, by its digest
+	keys map[string][]uint64 // row keys by chunk digest
 }
 
-// unsorted are rows in the order in which they were read.
-type unsorted struct {
+// rowBuffer accumulates rows in the order they are read.
+type rowBuffer struct {
 	dimension int
 	keys      []uint64
 	values    []float32
 }
 
-// readTable fetches the chunks that an earlier table lacks, and takes all other rows from there.
+// readTable loads a checkpoint's table. It copies the rows of unchanged chunks from earlier and fetches the rest.
 func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model, earlier *Table) (*Table, error) {
 	if earlier == nil {
 		earlier = new(Table)
@@ -42,14 +43,14 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		total += parts[i].Rows
 	}
 	t := &Table{keys: make(map[string][]uint64)}
-	all := unsorted{d, make([]uint64, 0, total), make([]float32, 0, total*d)}
+	all := rowBuffer{d, make([]uint64, 0, total), make([]float32, 0, total*d)}
 	for _, part := range parts {
 		changed := checkpoint.TablePart{Width: part.Width}
 		for _, chunk := range part.Chunks {
 			if keys, ok := earlier.keys[chunk.SHA256]; ok {
 				var values []float32
 				t.keys[chunk.SHA256], values = all.add(keys)
-				earlier.rows.Read(values, keys, func(int) {}) // It has them all; the digest of the model shows that.
+				earlier.rows.Read(values, keys, func(int) {}) // No key can be missing, and the model digest verifies that.
 			} else {
 				changed.Chunks = append(changed.Chunks, chunk)
 			}
@@ -72,16 +73,16 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	return t, err
 }
 
-// add returns a copy of some keys, and room for their rows.
-func (u *unsorted) add(keys []uint64) ([]uint64, []float32) {
+// add appends keys and returns the stored keys and the slice to fill with their rows.
+func (u *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
 	first := len(u.keys)
 	u.keys = append(u.keys, keys...)
 	u.values = u.values[:len(u.keys)*u.dimension]
 	return u.keys[first:], u.values[first*u.dimension:]
 }
 
-// sorted returns copies of the keys and their rows, by key.
-func (u *unsorted) sorted() (keys []uint64, values []float32) {
+// sorted returns copies of the keys and rows, sorted by key.
+func (u *rowBuffer) sorted() (keys []uint64, values []float32) {
 	type row struct {
 		key   uint64
 		place int

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// Equal reports whether two reports of a partition have chunks of the same content. How well they were compressed does not count.
+// Equal reports whether two reports of a partition list chunks with identical content. Compressed sizes are ignored.
 func (p Part) Equal(q Part) bool { return p.hasShapeOf(q) && p.digest() == q.digest() }
 
 func (p Part) hasShapeOf(q Part) bool {
@@ -18,8 +18,9 @@ func (p Part) hasShapeOf(q Part) bool {
 		slices.EqualFunc(p.Tables, q.Tables, func(a, b TablePart) bool { return a.Rows == b.Rows && a.Width == b.Width })
 }
 
-// Same reports whether two reports of a partition hold the same state. They may without being Equal: where rows expire, a copy that has
-// joined later keeps its rows in other places, and so in other chunks. Then the tables of both are read.
+// Same reports whether two reports of a partition hold the same state. This is weaker than Equal: with row expiry, a
+// copy that joined later stores its rows at different positions and therefore in different chunks. In that case Same
+// reads and compares the tables.
 func Same(ctx context.Context, store blob.Store, training string, p, q Part) (bool, error) {
 	if p.Equal(q) || !p.hasShapeOf(q) {
 		return p.Equal(q), nil
@@ -27,7 +28,7 @@ func Same(ctx context.Context, store blob.Store, training string, p, q Part) (bo
 	both := &Manifest{Training: training, Lineage: p.Lineage, Version: p.Version, Parts: []Part{p, q}}
 	for i := range both.Parts {
 		var err error
-		if both.Parts[i], err = both.part(ctx, store, i); err != nil {
+		if both.Parts[i], err = both.loadPart(ctx, store, i); err != nil {
 			return false, err
 		}
 	}
@@ -47,7 +48,7 @@ func Same(ctx context.Context, store blob.Store, training string, p, q Part) (bo
 	return true, nil
 }
 
-// digestRows covers all that is stored of some rows, in whatever order they come.
+// digestRows returns an order-independent digest of the rows, including their usage counters.
 func digestRows(source Source) (digest sparse.Digest, err error) {
 	var hasher sparse.Hasher
 	var row []float32

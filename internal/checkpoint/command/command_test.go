@@ -35,11 +35,11 @@ func openStore(t *testing.T) blob.Store {
 	return store
 }
 
-func TestNewestWholeVersionComesBack(t *testing.T) {
+func TestFetchReturnsLatestIntactVersion(t *testing.T) {
 	store := openStore(t)
 	versions := []*weirv1.Checkpoint{put(t, store, 1, "one"), put(t, store, 2, "two"), put(t, store, 3, "three")}
 	if c := versions[0]; c.File != "model.bin" || c.RawBytes != 3 || c.Training != "R/clean" {
-		t.Errorf("the coordinators hear of %v", c)
+		t.Errorf("Put returned %v", c)
 	}
 	read := func() string {
 		t.Helper()
@@ -60,12 +60,13 @@ func TestNewestWholeVersionComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := read(); got != "two" {
-		t.Errorf("without version 3 there is %q", got)
+		t.Errorf("after deleting version 3: got %q, want two", got)
 	}
 }
 
-// The newest version may prove damaged when a part of it is there already, under the name that the one before has as well.
-func TestDamagedVersionGivesWayToTheOneBefore(t *testing.T) {
+// The latest version may turn out to be corrupt after part of it was downloaded under the name that the previous
+// version also uses.
+func TestFetchFallsBackAfterPartialDownload(t *testing.T) {
 	store := openStore(t)
 	one, two := put(t, store, 1, "one"), put(t, store, 2, strings.Repeat("two", cas.ChunkBytes/2))
 	objects, err := store.List(t.Context(), strings.TrimSuffix(two.Manifest, "saved.json")+cas.Prefix)
@@ -73,30 +74,30 @@ func TestDamagedVersionGivesWayToTheOneBefore(t *testing.T) {
 		t.Fatalf("version 2 has the objects %v, %v", objects, err)
 	}
 	for _, o := range objects {
-		if !strings.Contains(o.Key, two.ModelDigest) { // which lists the others
+		if !strings.Contains(o.Key, two.ModelDigest) { // keep the index object
 			if err := store.Delete(t.Context(), o.Key); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	found, file, problem := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{one, two}, t.TempDir())
+	found, file, fetchErr := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{one, two}, t.TempDir())
 	if found == nil {
-		t.Fatal(problem)
+		t.Fatal(fetchErr)
 	}
-	if content, err := os.ReadFile(file); err != nil || string(content) != "one" || problem == nil {
-		t.Errorf("version %d holds %q, %v; of version 2 it says %v", found.Version, content, err, problem)
+	if content, err := os.ReadFile(file); err != nil || string(content) != "one" || fetchErr == nil {
+		t.Errorf("version %d holds %q, %v; error for version 2: %v", found.Version, content, err, fetchErr)
 	}
 }
 
-func TestFoldersComeBack(t *testing.T) {
-	store, folder := openStore(t), filepath.Join(t.TempDir(), "epoch-3")
-	if err := os.MkdirAll(filepath.Join(folder, "inner"), 0o700); err != nil {
+func TestDirectoryRoundTrip(t *testing.T) {
+	store, dir := openStore(t), filepath.Join(t.TempDir(), "epoch-3")
+	if err := os.MkdirAll(filepath.Join(dir, "inner"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(folder, "inner", "a"), []byte("x"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "inner", "a"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, err := command.Put(t.Context(), store, command.Place{Step: "R/clean", Version: 1}, folder)
+	c, err := command.Put(t.Context(), store, command.Place{Step: "R/clean", Version: 1}, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +110,7 @@ func TestFoldersComeBack(t *testing.T) {
 	}
 }
 
-func TestSweepLeavesWhatIsKeptAndWhatIsNewer(t *testing.T) {
+func TestSweepKeepsRetainedAndNewerVersions(t *testing.T) {
 	store := openStore(t)
 	one, two, three, four := put(t, store, 1, "one"), put(t, store, 2, "two"), put(t, store, 3, "three"), put(t, store, 4, "four")
 	deleted, err := command.Sweep(t.Context(), store, "R/clean", []*weirv1.Checkpoint{two, three})

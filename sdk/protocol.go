@@ -14,43 +14,43 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// This is the program's side of docs/guides/plugins.md.
+// This file implements the program's side of the plugin protocol in docs/guides/plugins.md.
 
 type request struct {
 	Verb string `json:"verb"`
 
-	// Of describe:
+	// For describe:
 	Arguments json.RawMessage `json:"arguments"`
 	Features  int             `json:"features"`
 	Outputs   int             `json:"outputs"`
-	Seed      uint64          `json:"seed"` // also of gradient
+	Seed      uint64          `json:"seed"` // also for gradient
 
-	// Of gradient and outputs:
+	// For gradient and outputs:
 	Parameters     plugin.Place    `json:"parameters"`
 	Result         plugin.Place    `json:"result"`
 	Inputs         []plugin.Tensor `json:"inputs"`
 	Target         plugin.Tensor   `json:"target"`
 	InputGradients []*plugin.Place `json:"input_gradients"`
 
-	// Of share:
+	// For share:
 	Path string `json:"path"`
 }
 
-// description is the answer to describe.
+// description is the response to a describe request.
 type description struct {
-	Tensors    []tensorPlace     `json:"tensors"`
+	Tensors    []tensorSlot      `json:"tensors"`
 	Embeddings []model.Embedding `json:"embeddings,omitempty"`
 	Numerics   string            `json:"numerics"`
 	Repeatable bool              `json:"repeatable"`
 }
 
-// answer does what a worker asks until it asks no more. build makes the model with the arguments of the training.
-func answer(build func(arguments json.RawMessage) (function, error)) error {
-	requests, answers, file := os.NewFile(3, "requests"), os.NewFile(4, "answers"), os.NewFile(5, "memory")
-	if _, err := answers.Stat(); err != nil {
+// serve handles a worker's requests until EOF. build constructs the model from the job's arguments.
+func serve(build func(arguments json.RawMessage) (function, error)) error {
+	requests, responses, file := os.NewFile(3, "requests"), os.NewFile(4, "answers"), os.NewFile(5, "memory")
+	if _, err := responses.Stat(); err != nil {
 		return errors.New("a model can only be run by a training worker; reference it in a workflow (run this program without arguments for an example)")
 	}
-	c := &conversation{build: build, own: memory{file: file}}
+	c := &session{build: build, own: memory{file: file}}
 	lines := bufio.NewReader(requests)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -59,34 +59,34 @@ func answer(build func(arguments json.RawMessage) (function, error)) error {
 		} else if err != nil {
 			return err
 		}
-		reply, err := c.answer(line)
+		reply, err := c.handle(line)
 		if err != nil {
-			said := plugin.Reply{Error: err.Error()}
-			var p *panicked
+			failure := plugin.Reply{Error: err.Error()}
+			var p *panicError
 			if errors.As(err, &p) && p.lines != "" {
-				said.Traceback = p.lines + "\n" + p.Error()
+				failure.Traceback = p.lines + "\n" + p.Error()
 			}
-			reply = said
+			reply = failure
 		}
-		if err := json.NewEncoder(answers).Encode(reply); err != nil {
+		if err := json.NewEncoder(responses).Encode(reply); err != nil {
 			return err
 		}
 	}
 }
 
-// conversation is what a worker has said so far.
-type conversation struct {
+// session is the state of the connection to a worker.
+type session struct {
 	build       func(arguments json.RawMessage) (function, error)
-	trainee     *trainee
+	model       *tracedModel
 	own, shared memory
 }
 
-func (c *conversation) answer(line []byte) (any, error) {
+func (c *session) handle(line []byte) (any, error) {
 	var r request
 	if err := json.Unmarshal(line, &r); err != nil {
 		return nil, err
 	}
-	if c.trainee == nil && r.Verb != "describe" && r.Verb != "share" {
+	if c.model == nil && r.Verb != "describe" && r.Verb != "share" {
 		return nil, fmt.Errorf("protocol error: received a %s request before the initial \"describe\" request", r.Verb)
 	}
 	switch r.Verb {
@@ -99,12 +99,12 @@ func (c *conversation) answer(line []byte) (any, error) {
 	case "outputs":
 		return struct{}{}, c.outputs(&r)
 	case "network":
-		content, err := c.trainee.write()
+		content, err := c.model.exportONNX()
 		if err != nil {
 			return nil, err
 		}
-		place, err := c.own.room(0, len(content))
-		copy(place, content)
+		buf, err := c.own.slice(0, len(content))
+		copy(buf, content)
 		return struct {
 			Bytes int `json:"bytes"`
 		}{len(content)}, err
@@ -112,26 +112,26 @@ func (c *conversation) answer(line []byte) (any, error) {
 	return nil, fmt.Errorf("unknown request type %s", r.Verb)
 }
 
-func (c *conversation) describe(r *request) (any, error) {
+func (c *session) describe(r *request) (any, error) {
 	f, err := c.build(r.Arguments)
 	if err != nil {
 		return nil, err
 	}
-	t, err := newTrainee(f, r.Features, r.Outputs)
+	t, err := traceModel(f, r.Features, r.Outputs)
 	if err != nil {
 		return nil, err
 	}
-	c.trainee = t
-	start, err := c.own.room(0, 4*t.layout.size)
+	c.model = t
+	start, err := c.own.slice(0, 4*t.layout.size)
 	if err != nil {
 		return nil, err
 	}
-	t.layout.begin(raw.Floats(start), r.Seed)
+	t.layout.initialize(raw.Floats(start), r.Seed)
 	return description{Tensors: t.layout.tensors, Embeddings: t.embeddings, Numerics: numericsClass(), Repeatable: true}, nil
 }
 
-// share takes memory of the worker in the place of what was shared before.
-func (c *conversation) share(path string) error {
+// share opens the worker's shared memory file, replacing the previous one.
+func (c *session) share(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -141,27 +141,27 @@ func (c *conversation) share(path string) error {
 	return err
 }
 
-// at returns the bytes of a place.
-func (c *conversation) at(p plugin.Place) ([]byte, error) {
+// bytesAt returns the memory region that p refers to.
+func (c *session) bytesAt(p plugin.Place) ([]byte, error) {
 	if p.Shared {
-		return c.shared.room(int(p.Offset), int(p.Bytes))
+		return c.shared.slice(int(p.Offset), int(p.Bytes))
 	}
-	return c.own.room(int(p.Offset), int(p.Bytes))
+	return c.own.slice(int(p.Offset), int(p.Bytes))
 }
 
-func (c *conversation) floats(p plugin.Place) ([]float32, error) {
-	content, err := c.at(p)
+func (c *session) floats(p plugin.Place) ([]float32, error) {
+	content, err := c.bytesAt(p)
 	return raw.Floats(content), err
 }
 
-// read makes a batch of what a request names. All numbers stay where they are.
-func (c *conversation) read(r *request) (b *batch, err error) {
+// readBatch returns the batch that a request refers to, without copying the data.
+func (c *session) readBatch(r *request) (b *batch, err error) {
 	lists, gradients := make([][]float32, len(r.Inputs)), make([][]float32, len(r.Inputs))
 	for i, t := range r.Inputs {
 		if lists[i], err = c.floats(t.Place); err != nil {
 			return nil, err
 		}
-		if i > 0 && i <= len(r.InputGradients) && r.InputGradients[i-1] != nil { // The features have none.
+		if i > 0 && i <= len(r.InputGradients) && r.InputGradients[i-1] != nil { // Input 0, the features, has no gradient.
 			if gradients[i], err = c.floats(*r.InputGradients[i-1]); err != nil {
 				return nil, err
 			}
@@ -169,7 +169,7 @@ func (c *conversation) read(r *request) (b *batch, err error) {
 	}
 	b = &batch{records: int(r.Inputs[0].Shape[0]), features: lists[0], seed: r.Seed}
 	next := 1
-	for _, e := range c.trainee.embeddings {
+	for _, e := range c.model.embeddings {
 		rows := embeddedRows{values: lists[next], gradient: gradients[next]}
 		if next++; e.Length > 0 {
 			rows.mask = lists[next]
@@ -180,12 +180,12 @@ func (c *conversation) read(r *request) (b *batch, err error) {
 	return b, nil
 }
 
-func (c *conversation) gradient(r *request) (any, error) {
-	b, err := c.read(r)
+func (c *session) gradient(r *request) (any, error) {
+	b, err := c.readBatch(r)
 	if err != nil {
 		return nil, err
 	}
-	target, err := c.at(r.Target.Place)
+	target, err := c.bytesAt(r.Target.Place)
 	if err != nil {
 		return nil, err
 	}
@@ -205,14 +205,14 @@ func (c *conversation) gradient(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	sum, err := c.trainee.gradient(flat, gradient, b)
+	sum, err := c.model.gradient(flat, gradient, b)
 	return struct {
 		Loss plugin.Number `json:"loss"`
 	}{plugin.Number(sum)}, err
 }
 
-func (c *conversation) outputs(r *request) error {
-	b, err := c.read(r)
+func (c *session) outputs(r *request) error {
+	b, err := c.readBatch(r)
 	if err != nil {
 		return err
 	}
@@ -224,5 +224,5 @@ func (c *conversation) outputs(r *request) error {
 	if err != nil {
 		return err
 	}
-	return c.trainee.answer(flat, b, out)
+	return c.model.predict(flat, b, out)
 }

@@ -1,6 +1,6 @@
-// Package modelspec stores the model description that a user program reports. A training has many processes, and any of
-// them may be replaced: all go by one description, that of the first worker which had one. It lies beside the
-// checkpoints and goes with them. Whoever has a program calls Write, and the others call Read.
+// Package modelspec stores the model description that a user program reports. All processes of a training job,
+// including replacements, must agree on it, so the first description written wins. It is stored and deleted with the
+// checkpoints. Processes that run the program call Write, and the others call Read.
 package modelspec
 
 import (
@@ -19,24 +19,24 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Description is what a program has said.
+// Description is the model definition reported by a program.
 type Description struct {
 	Layout model.Layout `json:"layout"`
-	// Loop is what a program says of its training that has a loop of its own.
+	// Loop holds the training settings reported by a custom training loop.
 	Loop json.RawMessage `json:"loop,omitempty"`
 }
 
 const (
-	// maxBytes bounds a description without its values: some hundred thousand tensors.
+	// maxBytes bounds an encoded description, excluding parameter values. It allows several hundred thousand tensors.
 	maxBytes = 64 << 20
-	// maxStartBytes bounds the values of version 0.
+	// maxStartBytes bounds the initial parameters.
 	maxStartBytes = 1 << 34
 )
 
-// Key names the description that a training needs. purpose has all that it follows from, so another program, other data or other arguments
-// lead to another one.
+// Key returns the blob key of a training job's description. purpose must include every input that determines the
+// description, so that a different program, dataset or arguments yield a different key.
 func Key(taskID string, purpose any) (string, error) {
-	parts := strings.Split(taskID, "/") // run, step and more
+	parts := strings.Split(taskID, "/") // run, step, …
 	if len(parts) < 3 {
 		return "", fmt.Errorf("task %q does not belong to a step", taskID)
 	}
@@ -48,14 +48,15 @@ func Key(taskID string, purpose any) (string, error) {
 	return path.Join("checkpoints", parts[0], parts[1], "programs", hex.EncodeToString(sum[:16])), nil
 }
 
-// KeyOf is Key for the operator train. Its settings are those that the earlier model has changed, if there is one.
+// KeyOf returns the Key for a train step. With a warm start, config must already be adapted to the base model.
 func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) {
 	program := *config.Model.Program
 	program.Code, program.Layout = spec.GetFolder().GetCode().GetDigest(), nil
 	return Key(spec.GetTaskId(), []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()})
 }
 
-// Write stores a description with the values of version 0, unless there is one, and returns the one that counts.
+// Write stores a description and the initial parameters, unless key already has a description. It returns the stored
+// description.
 func Write(ctx context.Context, store blob.Store, key string, d Description, start []float32) (Description, error) {
 	content := raw.Bytes(start)
 	sum := sha256.Sum256(content)
@@ -80,7 +81,7 @@ func Write(ctx context.Context, store blob.Store, key string, d Description, sta
 	return d, nil
 }
 
-// Read returns a description, or blob.ErrNotFound if no program has given one yet.
+// Read returns the description at key, or blob.ErrNotFound if none has been written yet.
 func Read(ctx context.Context, store blob.Store, key string) (d Description, err error) {
 	content, err := store.Get(ctx, key+"/layout.json", maxBytes)
 	if err != nil {
@@ -92,7 +93,7 @@ func Read(ctx context.Context, store blob.Store, key string) (d Description, err
 	return d, nil
 }
 
-// ReadStart returns the values of version 0.
+// ReadStart returns the initial parameters.
 func ReadStart(ctx context.Context, store blob.Store, l *model.Layout) ([]float32, error) {
 	content, err := store.Get(ctx, l.Start, maxStartBytes)
 	if err != nil {
@@ -110,7 +111,7 @@ func ReadStart(ctx context.Context, store blob.Store, l *model.Layout) ([]float3
 	return values, nil
 }
 
-// Take lets the settings of a training go by a description.
+// ApplyTo updates config with the layout and embeddings of the description.
 func (d Description) Take(config *workflow.TrainConfig) {
 	program := *config.Model.Program
 	program.Layout = &d.Layout

@@ -1,8 +1,8 @@
 // Package warmstart implements warm starts: it finds the base model, encodes new data with its schema, and provides the
 // initial parameters to the parameter servers. Start with Open.
 //
-// What the servers begin with is a pure function of the earlier model and the settings, so every server finds its part by itself, and
-// again after a fault.
+// The initial state is a pure function of the base model and the settings, so each server computes its partitions
+// independently and can recompute them after a failure.
 package warmstart
 
 import (
@@ -22,45 +22,45 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// ErrUnfit marks reasons that a new try would meet again: the data, or the settings, do not go with the earlier model.
+// ErrIncompatible marks permanent errors: the data or settings are incompatible with the base model.
 var ErrUnfit = errors.New("cannot warm start from the earlier model")
 
-// Model is the model that a training goes on from.
+// Model is the base model of a warm start.
 type Model struct {
 	store blob.Store
-	// trained has what is known of it. Its checkpoint may be gone if there is an exported one.
+	// trained describes the base model. If the model was exported, its checkpoint may have been deleted.
 	trained  model.Trained
-	exported string // folder of its files, or ""
+	exported string // directory of the exported files, or ""
 
 	model *model.Model
-	// Notes say how the new data differs from that of the earlier model.
+	// Notes are warnings for the user, such as differences between the new data and the base model's.
 	Notes []string
-	// History is that of the new model, once this training is over.
+	// History is the training history of the new model; see After.
 	History model.History
-	// keepsState says whether the state of its optimizer is taken over, and updates is how many versions that has made.
+	// keepsState is set if the optimizer state is inherited, and updates is that optimizer's update count.
 	keepsState bool
 	updates    uint64
 	// chained is set if the job follows edition.ChainedJobs.
 	chained bool
 }
 
-// Open finds the model that the settings name, nil if there is none, and changes the settings so that the data is seen as the earlier model
-// sees it.
+// Open loads the base model named in config, if any (see Exists), and modifies config so that the data is encoded with
+// the base model's schema.
 func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (*Model, error) {
 	e := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
-	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes optimizers count by themselves.
+	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes, optimizers keep separate update counts.
 		e.History.Optimizer, e.History.RowOptimizer = config.Optimizer.Name, rowOptimizer(config)
 	}
 	if len(config.From) > 0 && string(config.From) != "null" {
-		if err := e.find(ctx, config.From); err != nil {
+		if err := e.resolve(ctx, config.From); err != nil {
 			return nil, fmt.Errorf("from: %w", err)
 		}
-		if err := e.fit(config); err != nil {
+		if err := e.adaptConfig(config); err != nil {
 			return nil, fmt.Errorf("from: %w: %w", ErrUnfit, err)
 		}
 	}
 	if !e.chained {
-		e.record(config)
+		e.recordData(config)
 		return e, nil
 	}
 	if err := e.selectNew(config); err != nil {
@@ -70,7 +70,7 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 	return e, e.checkTableState(ctx, config)
 }
 
-// checkTableState warns if the job depends on counts or ages of rows, and the checkpoint that had them is gone.
+// checkTableState warns if the job depends on row counts or ages, and the checkpoint that held them has been deleted.
 func (e *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
 	if e.exported == "" || e.keepsState || config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0 {
 		return nil
@@ -83,14 +83,14 @@ func (e *Model) checkTableState(ctx context.Context, config *workflow.TrainConfi
 	return err
 }
 
-// Exists reports whether there is an earlier model.
+// Exists reports whether the job has a base model.
 func (e *Model) Exists() bool { return e != nil && e.model != nil }
 
-// Updates is how many versions the optimizer had made whose state is taken over, else 0.
+// Updates returns the update count of the inherited optimizer state, or 0 if there is none.
 func (e *Model) Updates() uint64 { return e.updates }
 
-// find reads what a value says of a model.
-func (e *Model) find(ctx context.Context, value json.RawMessage) error {
+// resolve loads the metadata of the model that value, the 'from' setting, refers to.
+func (e *Model) resolve(ctx context.Context, value json.RawMessage) error {
 	if err := json.Unmarshal(value, &e.trained); err != nil {
 		return err
 	}
@@ -114,13 +114,13 @@ func (e *Model) find(ctx context.Context, value json.RawMessage) error {
 	return nil
 }
 
-// fit makes the settings of the training go with the model.
-func (e *Model) fit(config *workflow.TrainConfig) (err error) {
+// adaptConfig adapts config to the base model and decides whether to inherit the optimizer state.
+func (e *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	if e.model, err = model.New(e.trained.Spec, e.trained.Schema); err != nil {
 		return err
 	}
 	if !config.Again && !e.chained {
-		if err := e.refuseKnown(config); err != nil {
+		if err := e.rejectSeenFiles(config); err != nil {
 			return err
 		}
 	}
@@ -133,14 +133,14 @@ func (e *Model) fit(config *workflow.TrainConfig) (err error) {
 	}
 	past, now := e.trained.History, e.History
 	e.keepsState = past.Optimizer != "" && past.Optimizer == now.Optimizer && past.RowOptimizer == now.RowOptimizer
-	switch wish := config.OptimizerState; {
-	case wish != nil && !*wish:
+	switch requested := config.OptimizerState; {
+	case requested != nil && !*requested:
 		e.keepsState = false
-	case wish != nil && !e.keepsState && past.Optimizer == "":
+	case requested != nil && !e.keepsState && past.Optimizer == "":
 		return errors.New("the model has no recorded optimizer state; remove 'optimizer_state'")
-	case wish != nil && !e.keepsState:
+	case requested != nil && !e.keepsState:
 		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'", past.Optimizer, now.Optimizer)
-	case wish == nil && !e.keepsState:
+	case requested == nil && !e.keepsState:
 		e.Notes = append(e.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
 	}
 	if e.keepsState {
@@ -156,27 +156,27 @@ func rowOptimizer(config *workflow.TrainConfig) string {
 	return config.Optimizer.Name
 }
 
-// refuseKnown fails if the earlier model has learned from some of the files.
-func (e *Model) refuseKnown(config *workflow.TrainConfig) error {
-	var known []string
+// rejectSeenFiles returns an error if the base model was trained on any of the job's files.
+func (e *Model) rejectSeenFiles(config *workflow.TrainConfig) error {
+	var seen []string
 	for i, digest := range config.Data.Contents() {
 		if !slices.Contains(e.trained.History.Data, digest) {
 			continue
 		}
 		if len(config.Data.Contents()) != len(config.Data.Files) {
-			known = append(known, fmt.Sprintf("all %d files", len(config.Data.Files)))
+			seen = append(seen, fmt.Sprintf("all %d files", len(config.Data.Files)))
 			break
 		}
-		known = append(known, path.Base(config.Data.Files[i].Path))
+		seen = append(seen, path.Base(config.Data.Files[i].Path))
 	}
-	if len(known) == 0 {
+	if len(seen) == 0 {
 		return nil
 	}
-	return errKnown(known)
+	return errAlreadyTrained(seen)
 }
 
-// record adds what the new model will have learned from.
-func (e *Model) record(config *workflow.TrainConfig) {
+// recordData adds the job's files to the new model's history.
+func (e *Model) recordData(config *workflow.TrainConfig) {
 	e.History.Data = slices.Clone(e.trained.History.Data)
 	for _, digest := range config.Data.Contents() {
 		if !slices.Contains(e.History.Data, digest) {
@@ -185,24 +185,25 @@ func (e *Model) record(config *workflow.TrainConfig) {
 	}
 }
 
-// Start gives a model its first version. Its methods may be called for each partition.
+// Start is the initial state of a warm-started model. Its methods may be called once per partition.
 type Start struct {
 	*Model
-	heir     *model.Heir
+	mapping  *model.Heir
 	manifest *checkpoint.Manifest // nil if the values come from exported files
-	rows     *model.Rows          // of these
-	// Slots has the whole flat vector, and then what the optimizer keeps for each parameter, if that is taken over.
+	rows     *model.Rows          // embedding rows from the exported files
+	// Slots holds the flat parameter vector, followed by the optimizer state vectors if they are inherited.
 	Slots [][]float32
-	// Missed is the part of that state that counts skipped updates, see optim.Tensors. Asynchronous jobs count them
-	// in another unit, so it is empty unless both jobs are synchronous.
+	// Missed is the inherited count of skipped updates per tensor; see optim.Tensors. Asynchronous jobs count in a
+	// different unit, so it is empty unless both jobs are synchronous.
 	Missed map[int]uint64
 }
 
-// Begin reads the parameters for the model m of a training with these settings. initial has the values that it would begin with otherwise.
+// Begin returns the initial state for m. initial holds the cold-start parameters, and Begin overwrites those that are
+// inherited.
 func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model, initial []float32) (*Start, error) {
 	s := &Start{Model: e}
 	var err error
-	if s.heir, err = m.Inherit(config.Data.Schema, e.model, e.trained.Schema); err != nil {
+	if s.mapping, err = m.Inherit(config.Data.Schema, e.model, e.trained.Schema); err != nil {
 		return nil, fmt.Errorf("from: %w: %w", ErrUnfit, err)
 	}
 	var old []float32
@@ -210,11 +211,11 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 	if needed := e.exported == "" || e.keepsState; needed || e.chained && len(e.model.Tables()) > 0 {
 		s.manifest, err = checkpoint.Read(ctx, e.store, e.trained.Checkpoint)
 		if err != nil && (needed || !errors.Is(err, blob.ErrNotFound)) {
-			return nil, e.explain(err)
+			return nil, e.checkpointError(err)
 		}
 	}
 	if s.manifest != nil {
-		if old, err = s.slot(ctx, 0); err != nil {
+		if old, err = s.readSlot(ctx, 0); err != nil {
 			return nil, err
 		}
 	} else {
@@ -224,15 +225,15 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 		}
 		old, s.rows = bundle.Parameters, bundle.Rows
 	}
-	s.heir.Parameters(initial, old)
+	s.mapping.Parameters(initial, old)
 	s.Slots = [][]float32{initial}
 	if e.keepsState {
 		for slot := 1; slot < s.manifest.NumSlots(); slot++ {
-			if old, err = s.slot(ctx, slot); err != nil {
+			if old, err = s.readSlot(ctx, slot); err != nil {
 				return nil, err
 			}
 			kept := make([]float32, len(initial))
-			s.heir.Slot(kept, old)
+			s.mapping.Slot(kept, old)
 			s.Slots = append(s.Slots, kept)
 		}
 		s.Missed = make(map[int]uint64)
@@ -245,16 +246,16 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 	return s, nil
 }
 
-// explain says what to do if the checkpoint of an exported model is gone.
-func (e *Model) explain(err error) error {
+// checkpointError wraps an error from reading the checkpoint, and suggests a fix if only the exported model remains.
+func (e *Model) checkpointError(err error) error {
 	if e.exported != "" && errors.Is(err, blob.ErrNotFound) {
 		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrUnfit)
 	}
 	return fmt.Errorf("from: %w", err)
 }
 
-// slot reads one of the earlier model, in the order of its tensors.
-func (s *Start) slot(ctx context.Context, slot int) ([]float32, error) {
+// readSlot reads a slot of the base model's checkpoint, in tensor order.
+func (s *Start) readSlot(ctx context.Context, slot int) ([]float32, error) {
 	values, err := s.manifest.ReadSlot(ctx, s.store, slot)
 	if err != nil {
 		return nil, fmt.Errorf("from: %w", err)
@@ -279,8 +280,8 @@ func (e *Model) readExported(ctx context.Context) (*model.Bundle, error) {
 	return b, err
 }
 
-// Rows gives the rows of the model's table whose keys fall to a partition, piece by piece. width is that of a row with the state of its
-// optimizer, dimension that of its values alone; the state is 0 unless it is taken over.
+// Rows streams the initial embedding rows of a partition. dimension is the embedding size, and width also includes the
+// optimizer state, which is zero unless inherited.
 func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, width int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		before := s.model.Tables()
@@ -288,7 +289,7 @@ func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, widt
 			return
 		}
 		oldDimension := before[0].Dimension
-		for old, err := range s.sources(ctx, 0, partition, partitions, oldDimension) {
+		for old, err := range s.baseRows(ctx, 0, partition, partitions, oldDimension) {
 			if err != nil {
 				yield(nil, fmt.Errorf("from: %w", err))
 				return
@@ -299,9 +300,9 @@ func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, widt
 					continue
 				}
 				values := make([]float32, width)
-				s.heir.Row(values[:dimension], old.Row(i)[:oldDimension])
+				s.mapping.Row(values[:dimension], old.Row(i)[:oldDimension])
 				if s.keepsState {
-					s.rowState(values[dimension:], old.Row(i)[oldDimension:], dimension, oldDimension)
+					s.copyRowState(values[dimension:], old.Row(i)[oldDimension:], dimension, oldDimension)
 				}
 				used := uint64(0)
 				if s.chained {
@@ -317,14 +318,14 @@ func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, widt
 	}
 }
 
-// Waiting returns the keys of a partition that the earlier model has counted but not admitted.
+// Waiting streams a partition's keys that the base model counted but had not yet admitted to the table.
 func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		const table = 1 // See shard.State.Tables.
 		if !s.chained || s.manifest == nil || len(s.manifest.Parts[0].Tables) <= table {
 			return
 		}
-		for old, err := range s.sources(ctx, table, partition, partitions, 0) {
+		for old, err := range s.baseRows(ctx, table, partition, partitions, 0) {
 			if err != nil {
 				yield(nil, fmt.Errorf("from: %w", err))
 				return
@@ -343,19 +344,20 @@ func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoi
 	}
 }
 
-// rowState copies the slots of a row: each has a value for each one of the row, or one for all.
-func (s *Start) rowState(dst, earlier []float32, dimension, oldDimension int) {
+// copyRowState copies a row's optimizer state, which has either one value per element and slot, or values shared by the
+// whole row.
+func (s *Start) copyRowState(dst, earlier []float32, dimension, oldDimension int) {
 	if len(earlier)%oldDimension != 0 || len(dst)%dimension != 0 {
 		copy(dst, earlier)
 		return
 	}
 	for slot := range min(len(earlier)/oldDimension, len(dst)/dimension) {
-		s.heir.Row(dst[slot*dimension:(slot+1)*dimension], earlier[slot*oldDimension:(slot+1)*oldDimension])
+		s.mapping.Row(dst[slot*dimension:(slot+1)*dimension], earlier[slot*oldDimension:(slot+1)*oldDimension])
 	}
 }
 
-// sources gives the rows of all partitions of the earlier model that may have keys of one of the new model.
-func (s *Start) sources(ctx context.Context, table, partition, partitions, dimension int) checkpoint.Source {
+// baseRows streams the rows of those base model partitions whose key ranges overlap the given new partition.
+func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dimension int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		if s.manifest == nil {
 			keys, values := s.rows.All()

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// All processes go by the first description, and none by one that the others could not read.
-func TestFirstDescriptionThatCanBeReadCounts(t *testing.T) {
+// The first description wins, unless it is too large for readers to load.
+func TestFirstValidDescriptionWins(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -21,12 +21,12 @@ func TestFirstDescriptionThatCanBeReadCounts(t *testing.T) {
 		return err
 	}
 	if err := write(strings.Repeat("x", 64<<20)); err == nil {
-		t.Error("a description was stored that is too long for its readers")
+		t.Error("Write accepted a description that is too large to read")
 	}
 	if err := errors.Join(write("first"), write("second")); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := modelspec.Read(t.Context(), store, "k"); err != nil || d.Layout.Numerics != "first" {
-		t.Errorf("the others go by %q, %v", d.Layout.Numerics, err)
+		t.Errorf("Read returned %q, %v; want the first description", d.Layout.Numerics, err)
 	}
 }

@@ -1,6 +1,6 @@
 // Package reader loads models from training checkpoints, for downstream steps and for serving a job that is still
-// running. A checkpoint has numbers only. What they mean, the training writes beside them with Describe, so that Find
-// and Read need nothing but the name of a checkpoint and the blob store.
+// running. A checkpoint holds only parameter values, so the job stores the model definition separately with Describe.
+// Find, Open and Read then need only a checkpoint name and the blob store.
 package reader
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Describe writes what is needed to compute with the checkpoints of a lineage, unless it is there.
+// Describe stores the model definition for the checkpoints of a lineage, unless it already exists.
 func Describe(ctx context.Context, store blob.Store, run uint64, lineage uint32, b model.Bundle) error {
 	description, err := b.Describe()
 	if err != nil {
@@ -27,19 +27,18 @@ func Describe(ctx context.Context, store blob.Store, run uint64, lineage uint32,
 	return err
 }
 
-// Absent says why there is no checkpoint with a name.
+// NotFoundError explains why a checkpoint name does not resolve to a checkpoint.
 type Absent struct{ Message string }
 
 func (e *Absent) Error() string { return e.Message }
 
-// NoCheckpoint returns the *Absent error for a run that has no such training job.
+// NoCheckpoint returns the *NotFoundError for a run that has no such training job.
 func NoCheckpoint(p model.Point) error {
 	return &Absent{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
 }
 
-// Find returns the folder with the description of a checkpoint, and the name of its training, by which checkpoint.Key finds it. An error
-// may be *Absent.
-func Find(ctx context.Context, store blob.Store, p model.Point) (folder string, err error) {
+// Find returns the directory that holds the model definition of a checkpoint. The error may be a *NotFoundError.
+func Find(ctx context.Context, store blob.Store, p model.Point) (dir string, err error) {
 	root := model.TrainingsOf(p.Run) + "/"
 	objects, err := store.List(ctx, root)
 	if err != nil {
@@ -64,9 +63,9 @@ func Find(ctx context.Context, store blob.Store, p model.Point) (folder string, 
 	return model.TrainingFolder(p.Run, steps[0], p.Lineage), nil
 }
 
-// Open returns the manifest of a checkpoint, and its model without parameters. The folder is that of its description.
-func Open(ctx context.Context, store blob.Store, folder string, p model.Point) (*checkpoint.Manifest, *model.Bundle, *model.Model, error) {
-	description, err := store.Get(ctx, path.Join(folder, model.DescriptionFile), model.MaxDescriptionBytes)
+// Open returns a checkpoint's manifest and its model without parameters. dir is the result of Find.
+func Open(ctx context.Context, store blob.Store, dir string, p model.Point) (*checkpoint.Manifest, *model.Bundle, *model.Model, error) {
+	description, err := store.Get(ctx, path.Join(dir, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -84,14 +83,14 @@ func Open(ctx context.Context, store blob.Store, folder string, p model.Point) (
 	return manifest, bundle, m, nil
 }
 
-// Read sets the parameters of a model to those of a checkpoint. They have the digest that the bundle names.
+// Read loads a checkpoint's parameters into b and verifies them against b.Digest.
 func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
 	_, err := ReadAfter(ctx, store, manifest, b, m, nil)
 	return err
 }
 
-// ReadAfter is Read for whoever has the table of another checkpoint of the training, or nil: chunks of rows that both have are not
-// fetched again. It returns the table of this one; nil if the model has none.
+// ReadAfter is like Read, but reuses unchanged rows from earlier, the table of another checkpoint of the same job,
+// which may be nil. It returns the new table, or nil if the model has none.
 func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table) (table *Table, err error) {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
 		return nil, fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
@@ -117,7 +116,7 @@ func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	return table, nil
 }
 
-// MemoryBytes returns what the model of a checkpoint takes in memory, with its Table.
+// MemoryBytes returns the memory needed by a checkpoint's model, including its Table.
 func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
 	file, keys := 4*int64(manifest.NumParameters()), int64(0)
 	if len(m.Tables()) > 0 {

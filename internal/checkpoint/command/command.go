@@ -1,0 +1,181 @@
+// Package command stores the checkpoints of commands, each a file or a directory, so that they can resume.
+//
+//	checkpoints/<run>/<step>/saved/<version, 12 digits>-<attempt>-<start>/objects/…
+//	checkpoints/<run>/<step>/saved/<version, 12 digits>-<attempt>-<start>/saved.json
+//
+// The manifest, saved.json, is written last and commits the checkpoint. Each version has a separate directory, so one
+// can be deleted while the next is written. The package keeps no state. Start with Put.
+package command
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+const (
+	savedDir = "saved/"
+	// manifestFile is the file that describes a version.
+	manifestFile = "saved.json"
+	// partialMarker is an empty object that marks a version as lacking some of the command's files.
+	partialMarker = "partial"
+	// maxManifestBytes bounds manifestFile, which holds only a name and a digest.
+	maxManifestBytes = 64 << 10
+)
+
+// Location identifies a checkpoint and the process that writes it, so that uncoordinated processes never write the same
+// keys.
+type Place struct {
+	// Step is "<run>/<step>".
+	Step         string
+	Version      uint64
+	Try, Started uint32
+}
+
+func (p Place) prefix() string {
+	return fmt.Sprintf("checkpoints/%s/%s%012d-%d-%d/", p.Step, savedDir, p.Version, p.Try, p.Started)
+}
+
+// Put stores a local file or directory as a checkpoint and returns the record to report to the coordinators.
+func Put(ctx context.Context, store blob.Store, p Place, file string) (*weirv1.Checkpoint, error) {
+	return PutAs(ctx, store, p, file, nil)
+}
+
+// PutAs is like Put, but reads the file with the permissions of as.
+func PutAs(ctx context.Context, store blob.Store, p Place, file string, as cas.As) (*weirv1.Checkpoint, error) {
+	scoped := blob.Below(store, p.prefix())
+	stored, err := cas.In(scoped).ReadingAs(as).PutFile(ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	content, err := json.Marshal(stored)
+	if err != nil {
+		return nil, err
+	}
+	if err := scoped.Put(ctx, manifestFile, content); err != nil {
+		return nil, err
+	}
+	objects, err := scoped.List(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	c := &weirv1.Checkpoint{
+		Training: p.Step, Version: p.Version, Manifest: p.prefix() + manifestFile, File: stored.Name, ModelDigest: stored.Digest, RawBytes: uint64(stored.Bytes),
+	}
+	for _, o := range objects {
+		c.StoredBytes += uint64(o.Bytes)
+	}
+	return c, nil
+}
+
+// MarkPartial records that the checkpoint to be stored at p lacks files that the command may need to resume.
+func MarkPartial(ctx context.Context, store blob.Store, p Place) error {
+	return store.Put(ctx, p.prefix()+partialMarker, nil)
+}
+
+// IsPartial reports whether a version was marked by MarkPartial.
+func IsPartial(ctx context.Context, store blob.Store, c *weirv1.Checkpoint) (bool, error) {
+	_, err := store.Get(ctx, strings.TrimSuffix(c.GetManifest(), manifestFile)+partialMarker, 1)
+	if errors.Is(err, blob.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Fetch downloads the latest intact checkpoint among versions into dir and returns it with its path. The error
+// describes the newer versions that could not be read, so it may be non-nil even if found is set.
+func Fetch(ctx context.Context, store blob.Store, versions []*weirv1.Checkpoint, dir string) (found *weirv1.Checkpoint, file string, err error) {
+	versions = slices.SortedFunc(slices.Values(versions), func(a, b *weirv1.Checkpoint) int { return cmp.Compare(b.GetVersion(), a.GetVersion()) })
+	var damaged []error
+	for _, c := range versions {
+		file, err := fetch(ctx, store, c, dir)
+		if err == nil {
+			return c, file, errors.Join(damaged...)
+		}
+		damaged = append(damaged, fmt.Errorf("checkpoint %d: %w", c.GetVersion(), err))
+	}
+	return nil, "", errors.Join(damaged...)
+}
+
+func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) (string, error) {
+	scoped := blob.Below(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
+	content, err := scoped.Get(ctx, manifestFile, maxManifestBytes)
+	if err != nil {
+		return "", err
+	}
+	var f cas.File
+	if err := json.Unmarshal(content, &f); err != nil {
+		return "", fmt.Errorf("%w: %w", cas.ErrDamaged, err)
+	}
+	if f.Name != path.Base(f.Name) || f.Name == "." || f.Name == "/" || f.Name == ".." {
+		return "", fmt.Errorf("%w: invalid entry name %q", cas.ErrDamaged, f.Name)
+	}
+	target := path.Join(dir, f.Name)
+	if err := cas.In(scoped).Fetch(ctx, f, target); err != nil {
+		return "", errors.Join(err, os.RemoveAll(target)) // The previous version usually has the same name.
+	}
+	return target, nil
+}
+
+// Sweep deletes a step's checkpoints that are not in kept and returns their number. Versions after the latest kept one
+// remain, because they may still be uploading.
+func Sweep(ctx context.Context, store blob.Store, step string, kept []*weirv1.Checkpoint) (deleted int, err error) {
+	if len(kept) == 0 {
+		return 0, nil
+	}
+	newest := slices.MaxFunc(kept, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.GetVersion(), b.GetVersion()) }).GetVersion()
+	prefix := "checkpoints/" + step + "/" + savedDir
+	objects, err := store.List(ctx, prefix)
+	if err != nil {
+		return 0, err
+	}
+	removed := make(map[string]bool)
+	for _, o := range objects {
+		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
+		number, _, _ := strings.Cut(version, "-")
+		n, err := strconv.ParseUint(number, 10, 64)
+		if err != nil || n > newest || slices.ContainsFunc(kept, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+			continue
+		}
+		if err := store.Delete(ctx, o.Key); err != nil {
+			return len(removed), err
+		}
+		removed[version] = true
+	}
+	return len(removed), nil
+}
+
+// List returns a step's stored checkpoints, oldest first, omitting unreadable ones. The coordinators already know them
+// unless they have lost recent state.
+func List(ctx context.Context, store blob.Store, step string) (found []*weirv1.Checkpoint, err error) {
+	objects, err := store.List(ctx, "checkpoints/"+step+"/"+savedDir)
+	for _, o := range objects {
+		dir, isManifest := strings.CutSuffix(o.Key, "/"+manifestFile)
+		number, _, _ := strings.Cut(path.Base(dir), "-")
+		version, parseErr := strconv.ParseUint(number, 10, 64)
+		content, readErr := []byte(nil), error(nil)
+		if isManifest && parseErr == nil {
+			content, readErr = store.Get(ctx, o.Key, maxManifestBytes)
+		}
+		var f cas.File
+		if !isManifest || parseErr != nil || readErr != nil || json.Unmarshal(content, &f) != nil {
+			continue
+		}
+		found = append(found, &weirv1.Checkpoint{
+			Training: step, Version: version, Manifest: o.Key, File: f.Name, ModelDigest: f.Digest, RawBytes: uint64(f.Bytes), StoredBytes: uint64(f.Bytes),
+		})
+	}
+	slices.SortFunc(found, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.Version, b.Version) })
+	return found, err
+}
