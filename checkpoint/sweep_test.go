@@ -194,9 +194,9 @@ func TestSweepNeverDeletesLiveObjects(t *testing.T) {
 			frozen: make(map[uint64][]*checkpoint.Part), known: make([]*weirv1.Checkpoint, numServers),
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"freeze": h.freeze, "write": h.write, "hear": h.notifyServer, "pass": h.checkpoint,
-			"commit":  func(t *rapid.T) { h.commit(t, h.drawFrozen(t)) },
-			"go back": h.rollBack, "look": h.recordList, "sweep": h.sweep,
+			"freeze": h.freeze, "write": h.write, "notify": h.notifyServer, "checkpoint": h.checkpoint,
+			"commit":    func(t *rapid.T) { h.commit(t, h.drawFrozen(t)) },
+			"roll back": h.rollBack, "record list": h.recordList, "sweep": h.sweep,
 		})
 		if len(h.committed) == 0 {
 			return

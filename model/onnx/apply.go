@@ -8,15 +8,15 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// Apply computes a single node, as models do that have one like it. So whoever writes a model node by node gets the numbers that it will
-// have as a file.
+// Apply evaluates a single node with the same code that runs models, so a caller that builds a graph eagerly gets the
+// same results as from the exported file.
 func Apply(n *onnxpb.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tensor, err error) {
-	defer catch(&err)
+	defer recoverError(&err)
 	operator := operatorNamed(n.GetDomain(), n.GetOpType())
 	if operator == nil {
 		return nil, fmt.Errorf("unknown operator %s", n.GetOpType())
 	}
-	s := &step{node: node{NodeProto: n, version: writtenOpset, files: new(files), constants: make([]tensor.Tensor, len(inputs))}}
-	defer s.explain()
+	s := &step{node: node{NodeProto: n, version: exportOpset, files: new(tensorLoader), constants: make([]tensor.Tensor, len(inputs))}}
+	defer s.annotatePanic()
 	return operator(&s.node)(inputs), nil
 }

@@ -9,64 +9,65 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Operators that compute element by element.
+// Elementwise operators.
 
 type number interface{ float32 | float64 | int64 }
 
-// combine computes f for the elements of two tensors in turn, which are stretched to a common shape. f gets equally many of each.
-func combine[T, R element](a, b tensor.Tensor, f func(to []R, x, y []T)) tensor.Tensor {
-	shape := common(a.Shape(), b.Shape())
+// elementwise broadcasts a and b to a common shape and applies f, which receives one slice for the result and one per
+// operand.
+func elementwise[T, R element](a, b tensor.Tensor, f func(to []R, x, y []T)) tensor.Tensor {
+	shape := broadcastShape(a.Shape(), b.Shape())
 	to := make([]R, size(shape))
 	x, y := values[T](a), values[T](b)
-	const enough = 256 // elements in a call
+	const minBatch = 256 // minimum elements per call of f, to amortize its overhead
 	switch {
 	case len(x) == len(to) && len(y) == len(to):
 		f(to, x, y)
-	case len(x) == len(to) && repeats(b.Shape(), shape):
-		y = slices.Repeat(y, min(len(to), enough+len(y)-1)/len(y))
+	case len(x) == len(to) && tilesTo(b.Shape(), shape):
+		y = slices.Repeat(y, min(len(to), minBatch+len(y)-1)/len(y))
 		for i := 0; i < len(to); i += len(y) {
 			end := min(i+len(y), len(to))
 			f(to[i:end], x[i:end], y)
 		}
-	case len(y) == len(to) && repeats(a.Shape(), shape):
-		x = slices.Repeat(x, min(len(to), enough+len(x)-1)/len(x))
+	case len(y) == len(to) && tilesTo(a.Shape(), shape):
+		x = slices.Repeat(x, min(len(to), minBatch+len(x)-1)/len(x))
 		for i := 0; i < len(to); i += len(x) {
 			end := min(i+len(x), len(to))
 			f(to[i:end], x, y[i:end])
 		}
 	default:
-		f(to, values[T](stretch(a, shape)), values[T](stretch(b, shape)))
+		f(to, values[T](broadcastTo(a, shape)), values[T](broadcastTo(b, shape)))
 	}
 	return dense(shape, to)
 }
 
-// repeats reports whether a tensor, stretched to the shape, is its values again and again.
-func repeats(small, shape []int) bool {
+// tilesTo reports whether broadcasting from small to shape simply repeats the flat values.
+func tilesTo(small, shape []int) bool {
 	for len(small) > 0 && small[0] == 1 {
 		small = small[1:]
 	}
 	return size(shape) > 0 && slices.Equal(small, shape[len(shape)-len(small):])
 }
 
-func arithmetic(n *node) apply {
+func arithmetic(n *node) opFunc {
 	op, mod := n.GetOpType(), n.int("fmod", 0) == 1
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		result := in[0]
-		for i, next := range in[1:] { // Max, Min, Sum and Mean take any number.
+		for i, next := range in[1:] { // Max, Min, Sum and Mean are variadic.
 			last := i == len(in)-2
-			result = as(result, func([]float32) tensor.Tensor { return combine(result, next, calculate[float32](op, mod)) },
-				func([]float64) tensor.Tensor { return combine(result, next, calculate[float64](op, mod)) },
-				func([]int64) tensor.Tensor { return combine(result, next, calculate[int64](op, mod)) }, nil, nil)
+			result = dispatch(result, func([]float32) tensor.Tensor { return elementwise(result, next, binaryKernel[float32](op, mod)) },
+				func([]float64) tensor.Tensor { return elementwise(result, next, binaryKernel[float64](op, mod)) },
+				func([]int64) tensor.Tensor { return elementwise(result, next, binaryKernel[int64](op, mod)) }, nil, nil)
 			if op == "Mean" && last {
-				result = combine(result, dense(nil, []float32{float32(len(in))}), calculate[float32]("Div", false))
+				result = elementwise(result, dense(nil, []float32{float32(len(in))}), binaryKernel[float32]("Div", false))
 			}
 		}
 		return result
 	})
 }
 
-// calculate returns what an operator does with two numbers.
-func calculate[T number](op string, fmod bool) func(to, x, y []T) {
+// binaryKernel returns the elementwise loop for a binary operator.
+func binaryKernel[T number](op string, fmod bool) func(to, x, y []T) {
 	switch op {
 	case "Add", "Sum", "Mean":
 		return func(to, x, y []T) {
@@ -159,7 +160,7 @@ func power[T number](x, y T) T {
 	case y < 0:
 		return T(truncate(math.Pow(float64(x), float64(y))))
 	}
-	result := T(1) // by squaring, since float64 would round results above 2^53
+	result := T(1) // Exponentiate by squaring, since float64 would round results above 2^53.
 	for exponent := int64(y); exponent > 0; exponent, x = exponent/2, x*x {
 		if exponent%2 == 1 {
 			result *= x
@@ -168,10 +169,11 @@ func power[T number](x, y T) T {
 	return result
 }
 
-// powerOf has the type of the base. An exponent of another type is not converted to it, which would truncate 0.5.
-func powerOf(n *node) apply {
+// powerOf implements Pow. The result has the type of the base. An exponent of another type is not converted to it,
+// which would truncate 0.5.
+func powerOf(n *node) opFunc {
 	pow, convert := arithmetic(n), n.converter(typeDouble, n.inputType(0))
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		if in[0].Dtype() == in[1].Dtype() {
 			return pow(in)[0]
 		}
@@ -179,17 +181,17 @@ func powerOf(n *node) apply {
 	})
 }
 
-func compare(n *node) apply {
+func compare(n *node) opFunc {
 	op := n.GetOpType()
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		a, b := in[0], in[1]
-		return as(a, func([]float32) tensor.Tensor { return combine(a, b, holds[float32](op)) }, func([]float64) tensor.Tensor { return combine(a, b, holds[float64](op)) },
-			func([]int64) tensor.Tensor { return combine(a, b, holds[int64](op)) },
-			func([]bool) tensor.Tensor { return combine(a, b, logic(op)) }, func([]string) tensor.Tensor { return combine(a, b, holds[string](op)) })
+		return dispatch(a, func([]float32) tensor.Tensor { return elementwise(a, b, comparisonKernel[float32](op)) }, func([]float64) tensor.Tensor { return elementwise(a, b, comparisonKernel[float64](op)) },
+			func([]int64) tensor.Tensor { return elementwise(a, b, comparisonKernel[int64](op)) },
+			func([]bool) tensor.Tensor { return elementwise(a, b, logicKernel(op)) }, func([]string) tensor.Tensor { return elementwise(a, b, comparisonKernel[string](op)) })
 	})
 }
 
-func holds[T cmp.Ordered](op string) func(to []bool, x, y []T) {
+func comparisonKernel[T cmp.Ordered](op string) func(to []bool, x, y []T) {
 	var f func(x, y T) bool
 	switch op {
 	case "Equal":
@@ -212,7 +214,7 @@ func holds[T cmp.Ordered](op string) func(to []bool, x, y []T) {
 	}
 }
 
-func logic(op string) func(to, x, y []bool) {
+func logicKernel(op string) func(to, x, y []bool) {
 	var f func(x, y bool) bool
 	switch op {
 	case "And":
@@ -233,8 +235,8 @@ func logic(op string) func(to, x, y []bool) {
 	}
 }
 
-func not(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func not(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x := values[bool](in[0])
 		to := make([]bool, len(x))
 		for i := range x {
@@ -244,13 +246,13 @@ func not(*node) apply {
 	})
 }
 
-func isNaN(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		return as(in[0], func(x []float32) tensor.Tensor {
-			return combine(in[0], in[0], func(to []bool, x, _ []float32) { markNaN(to, x) })
+func isNaN(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		return dispatch(in[0], func(x []float32) tensor.Tensor {
+			return elementwise(in[0], in[0], func(to []bool, x, _ []float32) { markNaN(to, x) })
 		},
 			func(x []float64) tensor.Tensor {
-				return combine(in[0], in[0], func(to []bool, x, _ []float64) { markNaN(to, x) })
+				return elementwise(in[0], in[0], func(to []bool, x, _ []float64) { markNaN(to, x) })
 			}, nil, nil, nil)
 	})
 }
@@ -261,28 +263,29 @@ func markNaN[T float32 | float64](to []bool, x []T) {
 	}
 }
 
-// function returns an operator of one number. whole is nil if it is not defined for integers.
-func function(fast func(to, x []float32), slow func(float64) float64, whole func(int64) int64) func(*node) apply {
-	return func(*node) apply {
-		return one(func(in []tensor.Tensor) tensor.Tensor {
+// unary returns an elementwise operator. fast is an optional float32 kernel, slow handles other floats, and intFunc is
+// nil if integers are not supported.
+func unary(fast func(to, x []float32), slow func(float64) float64, intFunc func(int64) int64) func(*node) opFunc {
+	return func(*node) opFunc {
+		return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 			shape := in[0].Shape()
-			var wholeNumbers func([]int64) tensor.Tensor
-			if whole != nil {
-				wholeNumbers = func(x []int64) tensor.Tensor { return dense(shape, mapped(x, whole)) }
+			var intCase func([]int64) tensor.Tensor
+			if intFunc != nil {
+				intCase = func(x []int64) tensor.Tensor { return dense(shape, mapSlice(x, intFunc)) }
 			}
-			return as(in[0], func(x []float32) tensor.Tensor {
+			return dispatch(in[0], func(x []float32) tensor.Tensor {
 				if fast == nil {
-					return dense(shape, each(x, slow))
+					return dense(shape, mapFloat64(x, slow))
 				}
 				to := make([]float32, len(x))
 				fast(to, x)
 				return dense(shape, to)
-			}, func(x []float64) tensor.Tensor { return dense(shape, each(x, slow)) }, wholeNumbers, nil, nil)
+			}, func(x []float64) tensor.Tensor { return dense(shape, mapFloat64(x, slow)) }, intCase, nil, nil)
 		})
 	}
 }
 
-func each[T number](x []T, f func(float64) float64) []T {
+func mapFloat64[T number](x []T, f func(float64) float64) []T {
 	to := make([]T, len(x))
 	for i, v := range x {
 		to[i] = T(f(float64(v)))
@@ -290,7 +293,7 @@ func each[T number](x []T, f func(float64) float64) []T {
 	return to
 }
 
-func mapped[T, R any](x []T, f func(T) R) []R {
+func mapSlice[T, R any](x []T, f func(T) R) []R {
 	to := make([]R, len(x))
 	for i, v := range x {
 		to[i] = f(v)
@@ -300,7 +303,7 @@ func mapped[T, R any](x []T, f func(T) R) []R {
 
 func sigmoid(x float64) float64 { return 1 / (1 + math.Exp(-x)) }
 
-// erf is Abramowitz and Stegun, Handbook of Mathematical Functions, 7.1.26: its error is below 1.5e-7.
+// erf uses formula 7.1.26 of Abramowitz and Stegun, Handbook of Mathematical Functions. Its error is below 1.5e-7.
 func erf(to, x []float32) {
 	for i, v := range x {
 		to[i] = -v * v
@@ -315,9 +318,9 @@ func erf(to, x []float32) {
 	}
 }
 
-func gelu(n *node) apply {
-	approximate := n.text("approximate", "none") == "tanh"
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func gelu(n *node) opFunc {
+	approximate := n.str("approximate", "none") == "tanh"
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x := values[float32](in[0])
 		to := make([]float32, len(x))
 		if approximate {
@@ -338,23 +341,23 @@ func gelu(n *node) apply {
 	})
 }
 
-// bent returns an operator whose function has the settings alpha and beta.
-func bent(alpha, beta float32, f func(x, alpha, beta float64) float64) func(*node) apply {
-	return func(n *node) apply {
+// activation returns an elementwise operator with the attributes alpha and beta, given their defaults.
+func activation(alpha, beta float32, f func(x, alpha, beta float64) float64) func(*node) opFunc {
+	return func(n *node) opFunc {
 		alpha, beta := float64(n.float("alpha", alpha)), float64(n.float("beta", beta))
 		if n.GetOpType() == "Selu" {
 			beta = float64(n.float("gamma", float32(beta)))
 		}
-		return function(nil, func(x float64) float64 { return f(x, alpha, beta) }, nil)(n)
+		return unary(nil, func(x float64) float64 { return f(x, alpha, beta) }, nil)(n)
 	}
 }
 
-func clip(n *node) apply {
+func clip(n *node) opFunc {
 	low, high := n.float("min", float32(math.Inf(-1))), n.float("max", float32(math.Inf(1)))
 	if t := n.inputType(0); (n.has("min") || n.has("max")) && t != typeFloat && t != typeUnknown {
 		n.unsupported("%v input", t)
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		result := in[0]
 		if least := optional(in, 1); least != nil {
 			result = arithmetic(&node{NodeProto: opNamed("Max")})([]tensor.Tensor{result, least})[0]

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/model/onnx"
 )
 
-// BenchmarkPredict compares what a network takes with what the same layers of ours take.
+// BenchmarkPredict compares ONNX networks with the equivalent built-in layers.
 func BenchmarkPredict(b *testing.B) {
 	schema := func(features int) (s model.Schema) {
 		for range features {
@@ -60,12 +60,12 @@ func BenchmarkPredict(b *testing.B) {
 		}
 		for _, records := range []int{1, 32} {
 			b.Run(fmt.Sprintf("%s/records=%d", c.name, records), func(b *testing.B) {
-				asked := model.Records{Count: records, Features: make([]float32, records*c.features)}
-				random.Uniform(asked.Features, random.Key{Seed: 1}, 0)
+				request := model.Records{Count: records, Features: make([]float32, records*c.features)}
+				random.Uniform(request.Features, random.Key{Seed: 1}, 0)
 				out := make([]float32, records*10)
 				b.ReportAllocs()
 				for b.Loop() {
-					if err := p.Predict(b.Context(), asked, out, nil); err != nil {
+					if err := p.Predict(b.Context(), request, out, nil); err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -12,7 +12,7 @@ import (
 
 func opNamed(name string) *onnxpb.NodeProto { return &onnxpb.NodeProto{OpType: name} }
 
-// dtypeOf returns what a type of ONNX is here: whole numbers of all sizes are int64.
+// dtypeOf returns the run-time type for an ONNX type. Integers of all widths are represented as int64.
 func dtypeOf(kind int32) (tensor.Dtype, bool) {
 	switch onnxpb.TensorProto_DataType(kind) {
 	case onnxpb.TensorProto_FLOAT:
@@ -30,19 +30,19 @@ func dtypeOf(kind int32) (tensor.Dtype, bool) {
 	return tensor.Dtype{}, false
 }
 
-func castTo(n *node) apply {
+func castTo(n *node) opFunc {
 	kind := int32(n.int("to", 0))
 	to, known := dtypeOf(kind)
 	if !known {
 		fail("%w", &UnsupportedError{[]string{"values of the type " + onnxpb.TensorProto_DataType(kind).String()}})
 	}
 	convert := n.converter(n.inputType(0), elementType(kind))
-	return one(func(in []tensor.Tensor) tensor.Tensor { return convert(in[0], to) })
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return convert(in[0], to) })
 }
 
-func castLike(n *node) apply {
+func castLike(n *node) opFunc {
 	convert := n.converter(n.inputType(0), n.inputType(1))
-	return one(func(in []tensor.Tensor) tensor.Tensor { return convert(in[0], in[1].Dtype()) })
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return convert(in[0], in[1].Dtype()) })
 }
 
 // converter returns the cast between two declared types.
@@ -55,7 +55,7 @@ func (n *node) converter(from, to elementType) func(tensor.Tensor, tensor.Dtype)
 	}
 	// The standard leaves values out of range undefined. onnxruntime on x86-64 converts through int32.
 	return func(t tensor.Tensor, dtype tensor.Dtype) tensor.Tensor {
-		return dense(t.Shape(), mapped(values[int64](cast(t, dtype)), func(x int64) int64 {
+		return dense(t.Shape(), mapSlice(values[int64](cast(t, dtype)), func(x int64) int64 {
 			if x != int64(int32(x)) {
 				return math.MinInt32
 			}
@@ -64,13 +64,13 @@ func (n *node) converter(from, to elementType) func(tensor.Tensor, tensor.Dtype)
 	}
 }
 
-// wrapping makes the result of an operator wrap around if its type is an integer of fewer than 64 bits.
-func (n *node) wrapping(operator apply) apply {
+// wrapOverflow makes an operator's result wrap around if its declared type is an integer narrower than 64 bits.
+func (n *node) wrapOverflow(operator opFunc) opFunc {
 	switch n.GetOpType() {
 	case "Cast", "CastLike", "Add", "Sub", "Mul", "Div", "Sum", "Pow", "Neg", "Abs", "PRelu", "MatMul", "Einsum", "CumSum",
 		"ReduceSum", "ReduceProd", "ReduceL1", "ReduceSumSquare":
 	default:
-		return operator // Its results are among its inputs, or between them.
+		return operator // The results stay within the range of the inputs.
 	}
 	var wrap func(int64) int64
 	switch t, _ := n.outputType(0); t {
@@ -89,9 +89,9 @@ func (n *node) wrapping(operator apply) apply {
 	default:
 		return operator
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		result := operator(in)[0]
-		return dense(result.Shape(), mapped(values[int64](result), wrap))
+		return dense(result.Shape(), mapSlice(values[int64](result), wrap))
 	})
 }
 
@@ -111,30 +111,30 @@ func cast(t tensor.Tensor, to tensor.Dtype) tensor.Tensor {
 	}
 	shape := t.Shape()
 	if t.Dtype() == tensor.String && to == tensor.Int64 {
-		return dense(shape, mapped(values[string](t), parseInteger))
+		return dense(shape, mapSlice(values[string](t), parseInteger))
 	}
 	if t.Dtype() == tensor.String {
-		t = dense(shape, mapped(values[string](t), parseFloat))
+		t = dense(shape, mapSlice(values[string](t), parseFloat))
 	}
 	if t.Dtype() == tensor.Bool {
-		t = dense(shape, counted(values[bool](t)))
+		t = dense(shape, boolsToInts(values[bool](t)))
 	}
 	switch to {
 	case tensor.Float32:
-		return as(t, func([]float32) tensor.Tensor { return t }, func(x []float64) tensor.Tensor { return dense(shape, convert[float32](x)) }, func(x []int64) tensor.Tensor { return dense(shape, convert[float32](x)) }, nil, nil)
+		return dispatch(t, func([]float32) tensor.Tensor { return t }, func(x []float64) tensor.Tensor { return dense(shape, convert[float32](x)) }, func(x []int64) tensor.Tensor { return dense(shape, convert[float32](x)) }, nil, nil)
 	case tensor.Float64:
-		return as(t, func(x []float32) tensor.Tensor { return dense(shape, convert[float64](x)) }, func(x []float64) tensor.Tensor { return t }, func(x []int64) tensor.Tensor { return dense(shape, convert[float64](x)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, convert[float64](x)) }, func(x []float64) tensor.Tensor { return t }, func(x []int64) tensor.Tensor { return dense(shape, convert[float64](x)) }, nil, nil)
 	case tensor.Int64:
-		return as(t, func(x []float32) tensor.Tensor { return dense(shape, mapped(x, truncate)) }, func(x []float64) tensor.Tensor { return dense(shape, mapped(x, truncate)) }, func(x []int64) tensor.Tensor { return t }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []float64) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []int64) tensor.Tensor { return t }, nil, nil)
 	case tensor.Bool:
-		return as(t, func(x []float32) tensor.Tensor { return dense(shape, truths(x)) }, func(x []float64) tensor.Tensor { return dense(shape, truths(x)) }, func(x []int64) tensor.Tensor { return dense(shape, truths(x)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []float64) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []int64) tensor.Tensor { return dense(shape, toBools(x)) }, nil, nil)
 	}
-	return as(t, nil, nil, func(x []int64) tensor.Tensor {
-		texts := make([]string, len(x))
+	return dispatch(t, nil, nil, func(x []int64) tensor.Tensor {
+		strs := make([]string, len(x))
 		for i, v := range x {
-			texts[i] = strconv.FormatInt(v, 10)
+			strs[i] = strconv.FormatInt(v, 10)
 		}
-		return dense(shape, texts)
+		return dense(shape, strs)
 	}, nil, nil)
 }
 
@@ -146,7 +146,7 @@ func convert[R, T number](x []T) []R {
 	return to
 }
 
-func truths[T number](x []T) []bool {
+func toBools[T number](x []T) []bool {
 	to := make([]bool, len(x))
 	for i, v := range x {
 		to[i] = v != 0
@@ -154,7 +154,7 @@ func truths[T number](x []T) []bool {
 	return to
 }
 
-func counted(x []bool) []int64 {
+func boolsToInts(x []bool) []int64 {
 	to := make([]int64, len(x))
 	for i, v := range x {
 		if v {

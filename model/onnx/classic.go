@@ -10,10 +10,10 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Operators of classical models.
+// Preprocessing and linear model operators of the ai.onnx.ml domain.
 
-// columns applies a function to each value of records, with the number of its column.
-func columns(t tensor.Tensor, f func(column int, x float32) float32) tensor.Tensor {
+// mapColumns applies f to each element and its column index.
+func mapColumns(t tensor.Tensor, f func(column int, x float32) float32) tensor.Tensor {
 	x := values[float32](cast(t, tensor.Float32))
 	width := t.Shape()[t.Dims()-1]
 	to := make([]float32, len(x))
@@ -23,33 +23,33 @@ func columns(t tensor.Tensor, f func(column int, x float32) float32) tensor.Tens
 	return dense(t.Shape(), to)
 }
 
-// of returns the value for a column from a list that has one for each or one for all.
-func of[T any](list []T, column int) T {
+// forColumn returns a column's value from a list that has either one value per column or a single shared value.
+func forColumn[T any](list []T, column int) T {
 	if len(list) == 1 {
 		return list[0]
 	}
 	return list[column]
 }
 
-func scaler(n *node) apply {
+func scaler(n *node) opFunc {
 	offset, scale := n.floats("offset"), n.floats("scale")
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		if in[0].Dtype() == tensor.Float64 { // The offset is subtracted before the precision is lost.
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		if in[0].Dtype() == tensor.Float64 { // Subtract the offset before rounding to float32.
 			x, width := values[float64](in[0]), in[0].Shape()[in[0].Dims()-1]
 			to := make([]float32, len(x))
 			for i, v := range x {
-				to[i] = float32((v - float64(of(offset, i%width))) * float64(of(scale, i%width)))
+				to[i] = float32((v - float64(forColumn(offset, i%width))) * float64(forColumn(scale, i%width)))
 			}
 			return dense(in[0].Shape(), to)
 		}
-		return columns(in[0], func(c int, x float32) float32 { return (x - of(offset, c)) * of(scale, c) })
+		return mapColumns(in[0], func(c int, x float32) float32 { return (x - forColumn(offset, c)) * forColumn(scale, c) })
 	})
 }
 
-func binarizer(n *node) apply {
+func binarizer(n *node) opFunc {
 	threshold := n.float("threshold", 0)
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		return columns(in[0], func(_ int, x float32) float32 {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		return mapColumns(in[0], func(_ int, x float32) float32 {
 			if x > threshold {
 				return 1
 			}
@@ -58,10 +58,10 @@ func binarizer(n *node) apply {
 	})
 }
 
-func imputer(n *node) apply {
+func imputer(n *node) opFunc {
 	floats, ints := n.floats("imputed_value_floats"), n.ints("imputed_value_int64s")
 	missing, missingInt := n.float("replaced_value_float", 0), int64(n.int("replaced_value_int64", 0))
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		if count := max(len(floats), len(ints)); count > 1 && (in[0].Dims() > 2 || count != in[0].Shape()[in[0].Dims()-1]) {
 			fail("%w", &UnsupportedError{[]string{"imputed values that do not match the columns of a matrix"}})
 		}
@@ -70,23 +70,23 @@ func imputer(n *node) apply {
 			to := make([]int64, len(x))
 			for i, v := range x {
 				if to[i] = v; v == missingInt {
-					to[i] = int64(of(ints, i%width))
+					to[i] = int64(forColumn(ints, i%width))
 				}
 			}
 			return dense(in[0].Shape(), to)
 		}
-		return columns(in[0], func(c int, x float32) float32 {
+		return mapColumns(in[0], func(c int, x float32) float32 {
 			if x == missing || x != x && missing != missing {
-				return of(floats, c)
+				return forColumn(floats, c)
 			}
 			return x
 		})
 	})
 }
 
-func normalizer(n *node) apply {
-	norm := n.text("norm", "MAX")
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func normalizer(n *node) opFunc {
+	norm := n.str("norm", "MAX")
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x, width := values[float32](cast(in[0], tensor.Float32)), in[0].Shape()[in[0].Dims()-1]
 		to := make([]float32, len(x))
 		for i := 0; i < len(x); i += width {
@@ -120,88 +120,88 @@ func normalizer(n *node) apply {
 	})
 }
 
-func oneHotEncoder(n *node) apply {
-	ints, texts := n.ints("cats_int64s"), n.texts("cats_strings")
-	places := make(map[string]int)
+func oneHotEncoder(n *node) opFunc {
+	ints, strs := n.ints("cats_int64s"), n.strs("cats_strings")
+	positions := make(map[string]int)
 	for i, x := range ints {
-		places[strconv.Itoa(x)] = i
+		positions[strconv.Itoa(x)] = i
 	}
-	for i, x := range texts {
-		places[x] = i
+	for i, x := range strs {
+		positions[x] = i
 	}
-	if len(places) != len(ints)+len(texts) {
+	if len(positions) != len(ints)+len(strs) {
 		n.unsupported("duplicate categories")
 	}
 	zeros := n.int("zeros", 1) != 0
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		t := in[0]
 		if t.Dtype() != tensor.String {
 			t = cast(cast(t, tensor.Int64), tensor.String)
 		}
 		x := values[string](t)
-		to := make([]float32, len(x)*len(places))
+		to := make([]float32, len(x)*len(positions))
 		for i, text := range x {
-			place, known := places[text]
+			pos, known := positions[text]
 			if known {
-				to[i*len(places)+place] = 1
+				to[i*len(positions)+pos] = 1
 			} else if !zeros {
 				fail("%w: %q is not one of its categories", ErrValue, text)
 			}
 		}
-		return dense(append(append([]int{}, in[0].Shape()...), len(places)), to)
+		return dense(append(append([]int{}, in[0].Shape()...), len(positions)), to)
 	})
 }
 
-// labelEncoder looks values up in a table.
-func labelEncoder(n *node) apply {
+// labelEncoder maps keys to values through a lookup table.
+func labelEncoder(n *node) opFunc {
 	list := func(kind string) tensor.Tensor {
 		switch {
 		case n.has(kind + "_strings"):
-			return dense([]int{len(n.texts(kind + "_strings"))}, n.texts(kind+"_strings"))
+			return dense([]int{len(n.strs(kind + "_strings"))}, n.strs(kind+"_strings"))
 		case n.has(kind + "_int64s"):
-			return wholes(n.ints(kind + "_int64s"))
+			return intTensor(n.ints(kind + "_int64s"))
 		case n.has(kind + "_floats"):
 			return dense([]int{len(n.floats(kind + "_floats"))}, n.floats(kind+"_floats"))
 		}
 		return n.tensor(kind + "_tensor")
 	}
 	keys, found := list("keys"), list("values")
-	if n.has("classes_strings") { // version 1: names and their numbers, in either direction
-		names := n.texts("classes_strings")
+	if n.has("classes_strings") { // Version 1 maps between names and their indexes, in either direction.
+		names := n.strs("classes_strings")
 		numbers := make([]int, len(names))
 		for i := range numbers {
 			numbers[i] = i
 		}
-		keys, found = dense([]int{len(names)}, names), wholes(numbers)
+		keys, found = dense([]int{len(names)}, names), intTensor(numbers)
 	}
 	if keys == nil || found == nil || keys.Size() != found.Size() {
 		fail("its keys and values do not match")
 	}
-	if as(keys, hasDuplicates[float32], nil, hasDuplicates[int64], nil, hasDuplicates[string]) {
-		n.unsupported("duplicate keys") // Runtimes disagree on which one counts.
+	if dispatch(keys, hasDuplicates[float32], nil, hasDuplicates[int64], nil, hasDuplicates[string]) {
+		n.unsupported("duplicate keys") // Runtimes disagree on which one wins.
 	}
 	if n.version < 4 && slices.ContainsFunc(n.floats("keys_floats"), func(key float32) bool { return key != key }) {
 		n.unsupported("NaN as a key before version 4") // onnxruntime never matches it.
 	}
-	textDefault, wholeDefault, floatDefault := n.text("default_string", "_Unused"), int64(n.int("default_int64", -1)), n.float("default_float", 0)
+	stringDefault, intDefault, floatDefault := n.str("default_string", "_Unused"), int64(n.int("default_int64", -1)), n.float("default_float", 0)
 	if t := n.tensor("default_tensor"); t != nil {
-		as(t, func(x []float32) any { floatDefault = x[0]; return nil }, nil, func(x []int64) any { wholeDefault = x[0]; return nil }, nil, func(x []string) any { textDefault = x[0]; return nil })
+		dispatch(t, func(x []float32) any { floatDefault = x[0]; return nil }, nil, func(x []int64) any { intDefault = x[0]; return nil }, nil, func(x []string) any { stringDefault = x[0]; return nil })
 	}
 	encode := func(keys, found tensor.Tensor) func(t tensor.Tensor) tensor.Tensor {
-		return as(found, func(v []float32) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, floatDefault) }, nil,
-			func(v []int64) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, wholeDefault) }, nil,
-			func(v []string) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, textDefault) })
+		return dispatch(found, func(v []float32) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, floatDefault) }, nil,
+			func(v []int64) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, intDefault) }, nil,
+			func(v []string) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, stringDefault) })
 	}
-	there := encode(keys, found)
-	back := there
+	forward := encode(keys, found)
+	back := forward
 	if n.has("classes_strings") {
 		back = encode(found, keys)
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		if in[0].Dtype() != keys.Dtype() {
 			return back(in[0])
 		}
-		return there(in[0])
+		return forward(in[0])
 	})
 }
 
@@ -209,15 +209,15 @@ func hasDuplicates[T cmp.Ordered](list []T) bool {
 	return len(slices.Compact(slices.Sorted(slices.Values(list)))) < len(list)
 }
 
-// lookUp returns a function that finds values by their keys.
-func lookUp[V element](keys tensor.Tensor, found []V, otherwise V) func(tensor.Tensor) tensor.Tensor {
-	return as(keys, func(k []float32) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, otherwise) }, nil,
-		func(k []int64) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, otherwise) }, nil,
-		func(k []string) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, otherwise) })
+// lookUp returns a function that maps each element of a tensor from keys to found, or to the fallback value.
+func lookUp[V element](keys tensor.Tensor, found []V, fallback V) func(tensor.Tensor) tensor.Tensor {
+	return dispatch(keys, func(k []float32) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) }, nil,
+		func(k []int64) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) }, nil,
+		func(k []string) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) })
 }
 
-func tableOf[K, V element](keys []K, found []V, otherwise V) func(tensor.Tensor) tensor.Tensor {
-	table, nan := make(map[K]V, len(keys)), otherwise
+func tableOf[K, V element](keys []K, found []V, fallback V) func(tensor.Tensor) tensor.Tensor {
+	table, nan := make(map[K]V, len(keys)), fallback
 	for i, k := range keys {
 		if table[k] = found[i]; k != k {
 			nan = found[i]
@@ -234,15 +234,15 @@ func tableOf[K, V element](keys []K, found []V, otherwise V) func(tensor.Tensor)
 			case k != k:
 				to[i] = nan
 			default:
-				to[i] = otherwise
+				to[i] = fallback
 			}
 		}
 		return dense(t.Shape(), to)
 	}
 }
 
-func arrayFeatureExtractor(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func arrayFeatureExtractor(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		t := in[0]
 		if t.Dims() < 2 {
 			t = reshape(t, []int{1, t.Size()})
@@ -253,7 +253,7 @@ func arrayFeatureExtractor(*node) apply {
 	})
 }
 
-// linear is X·coefficientsᵀ + intercepts.
+// linear returns X·coefficientsᵀ + intercepts and the number of records.
 func linear(in tensor.Tensor, coefficients, intercepts []float32, outputs int) ([]float32, int) {
 	x := values[float32](cast(in, tensor.Float32))
 	width := len(coefficients) / max(outputs, 1)
@@ -269,38 +269,38 @@ func linear(in tensor.Tensor, coefficients, intercepts []float32, outputs int) (
 	return to, count
 }
 
-func linearRegressor(n *node) apply {
+func linearRegressor(n *node) opFunc {
 	coefficients, intercepts, targets := n.floats("coefficients"), n.floats("intercepts"), n.int("targets", 1)
 	transform := n.regressorTransform(targets)
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		to, count := linear(in[0], coefficients, intercepts, targets)
-		return dense([]int{count, targets}, transformed(transform, to, targets))
+		return dense([]int{count, targets}, postTransform(transform, to, targets))
 	})
 }
 
 // regressorTransform returns the post_transform of a regressor. With one target, the standard applies it and
 // onnxruntime does not.
 func (n *node) regressorTransform(targets int) string {
-	transform := n.text("post_transform", "NONE")
+	transform := n.str("post_transform", "NONE")
 	if transform != "NONE" && targets == 1 {
 		n.unsupported("one target and post_transform=%s", transform)
 	}
 	if transform != "LOGISTIC" && transform != "SOFTMAX" && n.GetOpType() == "LinearRegressor" {
-		return "NONE" // Check reports the others; earlier releases have ignored them.
+		return "NONE" // Check reports other transforms; earlier releases ignored them.
 	}
 	return transform
 }
 
-func linearClassifier(n *node) apply {
+func linearClassifier(n *node) opFunc {
 	coefficients, intercepts := n.floats("coefficients"), n.floats("intercepts")
 	labels, classes := n.labels(), len(intercepts)
-	transform := n.text("post_transform", "NONE")
+	transform := n.str("post_transform", "NONE")
 	if labels.size() != max(classes, 2) || classes == 0 {
 		n.unsupported("%d intercepts for %d classes", classes, labels.size())
 	}
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		scores, count := linear(in[0], coefficients, intercepts, classes)
-		if classes == 1 && labels.size() == 2 { // One score says which of two it is.
+		if classes == 1 && labels.size() == 2 { // Binary classification with a single score.
 			both := make([]float32, 2*count)
 			chosen := make([]int, count)
 			for i, s := range scores {
@@ -313,16 +313,18 @@ func linearClassifier(n *node) apply {
 			}
 			return []tensor.Tensor{labels.choose(chosen), dense([]int{count, 2}, both)}
 		}
-		chosen := labels.choose(best(scores, classes))
-		return []tensor.Tensor{chosen, dense([]int{count, classes}, transformed(transform, scores, classes))}
+		chosen := labels.choose(bestClasses(scores, classes))
+		return []tensor.Tensor{chosen, dense([]int{count, classes}, postTransform(transform, scores, classes))}
 	}
 }
 
-// best returns the place of the largest score of each record.
-func best(scores []float32, classes int) []int { return toInts(places(scores, classes, true, false)) }
+// bestClasses returns the index of each record's highest score.
+func bestClasses(scores []float32, classes int) []int {
+	return toInts(argExtremes(scores, classes, true, false))
+}
 
-// transformed makes probabilities of scores.
-func transformed(transform string, scores []float32, classes int) []float32 {
+// postTransform applies a post_transform to scores in place.
+func postTransform(transform string, scores []float32, classes int) []float32 {
 	switch transform {
 	case "NONE":
 	case "LOGISTIC":
@@ -335,41 +337,41 @@ func transformed(transform string, scores []float32, classes int) []float32 {
 	return scores
 }
 
-// labels are the classes of a classifier: texts or numbers.
+// labels holds a classifier's class labels, either strings or integers.
 type labels struct {
-	texts []string
-	ints  []int
+	strs []string
+	ints []int
 }
 
 func (n *node) labels() labels {
-	l := labels{texts: n.texts("classlabels_strings"), ints: n.ints("classlabels_int64s")}
+	l := labels{strs: n.strs("classlabels_strings"), ints: n.ints("classlabels_int64s")}
 	if len(l.ints) == 0 {
 		l.ints = n.ints("classlabels_ints")
 	}
 	return l
 }
 
-func (l labels) size() int { return max(len(l.texts), len(l.ints)) }
+func (l labels) size() int { return max(len(l.strs), len(l.ints)) }
 
 func (l labels) names() []string {
-	names := l.texts
+	names := l.strs
 	for _, x := range l.ints {
 		names = append(names, strconv.Itoa(x))
 	}
 	return names
 }
 
-func (l labels) choose(places []int) tensor.Tensor {
-	if len(l.texts) > 0 {
-		to := make([]string, len(places))
-		for i, place := range places {
-			to[i] = l.texts[place]
+func (l labels) choose(positions []int) tensor.Tensor {
+	if len(l.strs) > 0 {
+		to := make([]string, len(positions))
+		for i, pos := range positions {
+			to[i] = l.strs[pos]
 		}
 		return dense([]int{len(to)}, to)
 	}
-	to := make([]int64, len(places))
-	for i, place := range places {
-		to[i] = int64(l.ints[place])
+	to := make([]int64, len(positions))
+	for i, pos := range positions {
+		to[i] = int64(l.ints[pos])
 	}
 	return dense([]int{len(to)}, to)
 }

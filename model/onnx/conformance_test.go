@@ -21,16 +21,16 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// nodeCase is a line of testdata/node_cases.py. Tensors are serialized TensorProtos.
+// nodeCase is one line of output from testdata/node_cases.py. Tensors are serialized TensorProtos.
 type nodeCase struct {
 	Name    string
 	Model   []byte
 	Inputs  [][]byte
-	Results [][][]byte // each of them is correct
+	Results [][][]byte // alternative correct results
 }
 
-// Every case is either reported as unsupported before the model runs, or has the result of the standard or of
-// onnxruntime. WEIR_SEED selects other random values and attributes.
+// Each case must either be reported as unsupported before it runs, or match the standard or onnxruntime. WEIR_SEED
+// varies the random values and attributes.
 func TestPythonNodeCases(t *testing.T) {
 	seed := cmp.Or(os.Getenv("WEIR_SEED"), "1")
 	arguments := append([]string{"testdata/node_cases.py", seed}, operatorNames(t)...)
@@ -104,7 +104,7 @@ func decodeAll(t *testing.T, serialized [][]byte) (tensors []tensor.Tensor) {
 		if err := proto.Unmarshal(content, message); err != nil {
 			t.Fatal(err)
 		}
-		decoded, err := new(files).tensor(message)
+		decoded, err := new(tensorLoader).tensor(message)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +113,7 @@ func decodeAll(t *testing.T, serialized [][]byte) (tensors []tensor.Tensor) {
 	return tensors
 }
 
-// difference allows floats an error of 1e-5, relative above 1. All other values must be equal.
+// difference compares floats with a tolerance of 1e-5, relative for magnitudes above 1, and other values exactly.
 func difference(got, want []tensor.Tensor) error {
 	for i, w := range want {
 		g := got[i]

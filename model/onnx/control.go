@@ -9,9 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// Operators that run other graphs.
+// Control flow operators.
 
-// body prepares a graph that the node has as an attribute.
+// body builds the subgraph in the named attribute.
 func (n *node) body(name string, inputTypes ...elementType) *graph {
 	a := n.attribute(name)
 	if a.GetG() == nil {
@@ -22,8 +22,8 @@ func (n *node) body(name string, inputTypes ...elementType) *graph {
 	return g
 }
 
-func choice(n *node) apply {
-	if c := n.constant(0); c != nil { // as in most exports, which ask for shapes that are known
+func ifThenElse(n *node) opFunc {
+	if c := n.constant(0); c != nil { // Common in exports, which branch on static shapes.
 		name := "else_branch"
 		if values[bool](c)[0] {
 			name = "then_branch"
@@ -40,35 +40,35 @@ func choice(n *node) apply {
 	}
 }
 
-// maxRounds bounds a loop, since a few bytes of a file can ask for any number.
-const maxRounds = 1 << 20
+// maxIterations bounds a loop, since a tiny file can request any trip count.
+const maxIterations = 1 << 20
 
-// loop runs its body again and again. Some values go from one round to the next, others are collected.
-func loop(n *node) apply {
+// loop implements Loop, with loop-carried values and scan outputs.
+func loop(n *node) opFunc {
 	own := len(n.GetInput())
 	g := n.body("body", append([]elementType{typeInt64, typeBool}, n.types[min(2, own):]...)...)
-	var empty []tensor.Tensor // what is collected in no rounds
+	var empty []tensor.Tensor // the scan outputs after zero iterations
 	for i, output := range n.attribute("body").GetG().GetOutput() {
 		if i > own-2 {
 			empty = append(empty, emptyStack(output, g.outputType(i)))
 		}
 	}
 	return func(in []tensor.Tensor) []tensor.Tensor {
-		rounds, goesOn := int64(math.MaxInt64), true
+		tripCount, keepGoing := int64(math.MaxInt64), true
 		if in[0] != nil {
-			rounds = values[int64](in[0])[0]
+			tripCount = values[int64](in[0])[0]
 		}
 		if in[1] != nil {
-			goesOn = values[bool](in[1])[0]
+			keepGoing = values[bool](in[1])[0]
 		}
 		carried, captured := slices.Clone(in[2:own]), slices.Clone(in[own:])
 		collected := make([][]tensor.Tensor, max(len(g.outputs)-1-len(carried), 0))
-		for i := int64(0); i < rounds && goesOn; i++ {
-			if i == maxRounds {
-				fail("it exceeds the limit of %d iterations", maxRounds)
+		for i := int64(0); i < tripCount && keepGoing; i++ {
+			if i == maxIterations {
+				fail("it exceeds the limit of %d iterations", maxIterations)
 			}
 			results := g.run(append([]tensor.Tensor{dense(nil, []int64{i}), dense(nil, []bool{true})}, carried...), captured)
-			goesOn = values[bool](results[0])[0]
+			keepGoing = values[bool](results[0])[0]
 			carried = results[1 : 1+len(carried)]
 			for j, value := range results[1+len(carried):] {
 				collected[j] = append(collected[j], reshape(value, append([]int{1}, value.Shape()...)))
@@ -86,7 +86,7 @@ func loop(n *node) apply {
 	}
 }
 
-// emptyStack returns a stack of no tensors of the declared shape.
+// emptyStack returns the scan output of zero iterations, with the declared shape.
 func emptyStack(output *onnxpb.ValueInfoProto, t elementType) tensor.Tensor {
 	shape := []int{0}
 	for _, d := range output.GetType().GetTensorType().GetShape().GetDim() {
@@ -99,11 +99,11 @@ func emptyStack(output *onnxpb.ValueInfoProto, t elementType) tensor.Tensor {
 	return empty
 }
 
-// stack joins tensors of one shape along their first dimension.
+// stack concatenates tensors of equal shape along their first dimension, which must be 1.
 func stack(list []tensor.Tensor) tensor.Tensor {
 	shape := slices.Clone([]int(list[0].Shape()))
 	shape[0] = len(list)
-	return as(list[0], func([]float32) tensor.Tensor { return join[float32](list, shape, 0) }, func([]float64) tensor.Tensor { return join[float64](list, shape, 0) },
+	return dispatch(list[0], func([]float32) tensor.Tensor { return join[float32](list, shape, 0) }, func([]float64) tensor.Tensor { return join[float64](list, shape, 0) },
 		func([]int64) tensor.Tensor { return join[int64](list, shape, 0) }, func([]bool) tensor.Tensor { return join[bool](list, shape, 0) },
 		func([]string) tensor.Tensor { return join[string](list, shape, 0) })
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/model/onnx"
 )
 
-// A few bytes of a file can ask for more memory than a machine has, which no caller could survive.
-func TestHugeConstantsAreRefused(t *testing.T) {
+// A tiny file can request more memory than the machine has, and Go cannot recover from that.
+func TestHugeConstantsAreRejected(t *testing.T) {
 	shape := &onnxpb.TensorProto{Name: "shape", DataType: int32(onnxpb.TensorProto_INT64), Dims: []int64{2}, Int64Data: []int64{1 << 20, 1 << 20}}
 	content, err := proto.Marshal(&onnxpb.ModelProto{
 		OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: 13}},
@@ -33,7 +33,7 @@ func TestHugeConstantsAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzOpen reads anything as a model. What is wrong with it is an error, and a small file takes little memory, whatever it claims.
+// FuzzOpen checks that arbitrary input never causes a panic and that allocation is proportional to the input size.
 func FuzzOpen(f *testing.F) {
 	paths, err := filepath.Glob("testdata/*.onnx")
 	if err != nil {

@@ -12,62 +12,61 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// graph is a list of steps. Each value has a number, so that nobody looks for names while it runs.
+// graph is a compiled graph: a list of steps that refer to values by index, which avoids name lookups at run time.
 type graph struct {
 	steps           []*step
 	inputs, outputs []int
-	// constants has what is known of the values before the graph runs, and nil for the others.
+	// constants holds the values known at build time, and nil for the others.
 	constants []tensor.Tensor
-	// captured are values of the graph around this one, which is the body of one of its steps.
+	// captured lists the values that a subgraph reads from the enclosing graph.
 	captured []capture
-	// shapely is nil for the bodies of steps.
-	shapely *shapely
+	// shapeCache is nil for subgraphs.
+	shapeCache *shapeCache
 
-	// Only while it is built:
-	numbers map[string]int
-	types   []elementType // of the values
+	// Used only while building:
+	indexes map[string]int
+	types   []elementType // by value index
 	outer   *graph
 }
 
-// capture is a value that two graphs know by different numbers.
+// capture pairs a value's indexes in the enclosing graph and in the subgraph.
 type capture struct{ outer, inner int }
 
-// step is a node that is ready to run.
+// step is a compiled node.
 type step struct {
 	node
-	apply apply
-	// from and to are its inputs and outputs; -1 for those that are left out.
+	apply opFunc
+	// from and to are the value indexes of the inputs and outputs, or -1 for omitted ones.
 	from, to []int
 }
 
-// apply computes the outputs of a node. What it cannot do it says by fail.
-type apply func(inputs []tensor.Tensor) []tensor.Tensor
+// opFunc computes the outputs of a node. It reports errors by calling fail.
+type opFunc func(inputs []tensor.Tensor) []tensor.Tensor
 
-// builder makes graphs of those of a file.
+// builder compiles the graphs of a model file.
 type builder struct {
-	versions map[string]int64 // of the operators, by their domains
-	files    *files
+	versions map[string]int64 // opset version by domain
+	files    *tensorLoader
 	batch    int
-	missing  map[string]bool // operators that there are not
+	missing  map[string]bool // unimplemented operators
 	classes  []string
-	// unsupported has the features that Model.Check reports.
+	// unsupported holds the features that Model.Check reports.
 	unsupported map[string]bool
 	// omitted describes, by name, the optional outputs that their operators do not compute. They matter only if used.
 	omitted map[string]string
 }
 
 func (b *builder) buildMain(content *onnxpb.GraphProto) (g *graph, err error) {
-	defer catch(&err)
+	defer recoverError(&err)
 	return b.build(content, nil, nil), nil
 }
 
-// build prepares the nodes of a graph. Those that need nothing but constants are computed now. inputTypes applies to
-// inputs that declare no type.
+// build compiles a graph and folds constant nodes. inputTypes applies to inputs that declare no type.
 func (b *builder) build(content *onnxpb.GraphProto, outer *graph, inputTypes []elementType) *graph {
 	if len(content.GetSparseInitializer()) > 0 {
 		fail("%w", &UnsupportedError{[]string{"sparse weights"}})
 	}
-	g := &graph{numbers: make(map[string]int), outer: outer}
+	g := &graph{indexes: make(map[string]int), outer: outer}
 	for _, t := range content.GetInitializer() {
 		value, err := b.files.tensor(t)
 		if err != nil {
@@ -81,7 +80,7 @@ func (b *builder) build(content *onnxpb.GraphProto, outer *graph, inputTypes []e
 		if t == typeUnknown && i < len(inputTypes) {
 			t = inputTypes[i]
 		}
-		if _, isWeight := g.numbers[input.GetName()]; !isWeight { // Old files list weights among the inputs, too.
+		if _, isWeight := g.indexes[input.GetName()]; !isWeight { // Old files also list initializers as inputs.
 			g.inputs = append(g.inputs, g.add(input.GetName(), t))
 		}
 	}
@@ -97,7 +96,7 @@ func (b *builder) build(content *onnxpb.GraphProto, outer *graph, inputTypes []e
 	return g
 }
 
-// use returns the number of a value that a node or the caller of the graph reads.
+// use returns the index of a value that a node or graph output reads, and records any use of an omitted output.
 func (b *builder) use(g *graph, name string) int {
 	if output := b.omitted[name]; output != "" {
 		b.unsupported[output] = true
@@ -105,22 +104,22 @@ func (b *builder) use(g *graph, name string) int {
 	return g.find(name)
 }
 
-// add returns the number of a value that is new in the graph.
+// add defines a value and returns its index.
 func (g *graph) add(name string, t elementType) int {
 	if name == "" {
 		return -1
 	}
 	g.constants, g.types = append(g.constants, nil), append(g.types, t)
-	g.numbers[name] = len(g.constants) - 1
+	g.indexes[name] = len(g.constants) - 1
 	return len(g.constants) - 1
 }
 
-// find returns the number of a value, which may be one of the graph around this one.
+// find returns the index of a value, capturing it from the enclosing graph if necessary.
 func (g *graph) find(name string) int {
 	if name == "" {
 		return -1
 	}
-	if i, known := g.numbers[name]; known {
+	if i, known := g.indexes[name]; known {
 		return i
 	}
 	if g.outer == nil {
@@ -141,7 +140,7 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 		b.missing[strings.TrimPrefix(domain+"."+n.GetOpType(), ".")] = true
 	}
 	if len(b.missing) > 0 {
-		return // Only their names matter now.
+		return // The build has failed; only collect the names of other missing operators.
 	}
 	s := &step{node: node{NodeProto: n, batch: b.batch, version: b.versions[domain], files: b.files, builder: b, graph: g}}
 	known := true
@@ -157,10 +156,10 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 	}
 	s.check()
 	func() {
-		defer s.explain()
-		s.apply = s.wrapping(operator(&s.node))
+		defer s.annotatePanic()
+		s.apply = s.wrapOverflow(operator(&s.node))
 	}()
-	b.learnClasses(&s.node)
+	b.recordClasses(&s.node)
 	for _, body := range s.bodies {
 		known = known && len(body.captured) == 0
 		for _, c := range body.captured {
@@ -174,7 +173,7 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 		}
 		s.to = append(s.to, g.add(name, t))
 	}
-	if len(b.missing) > 0 { // in a body
+	if len(b.missing) > 0 { // A subgraph uses a missing operator.
 		return
 	}
 	if !known {
@@ -184,7 +183,7 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 	s.run(g.constants, nil)
 }
 
-// unsupportedError returns nil if there are no parts.
+// unsupportedError returns an *UnsupportedError for parts, or nil if it is empty.
 func unsupportedError(parts map[string]bool) error {
 	if len(parts) == 0 {
 		return nil
@@ -192,9 +191,9 @@ func unsupportedError(parts map[string]bool) error {
 	return &UnsupportedError{slices.Sorted(maps.Keys(parts))}
 }
 
-// run computes the outputs of a step. buffer is memory for the list of its inputs, which is returned.
+// run computes the outputs of a step. buffer is scratch space for the input list, and is returned for reuse.
 func (s *step) run(values, buffer []tensor.Tensor) []tensor.Tensor {
-	defer s.explain()
+	defer s.annotatePanic()
 	buffer = buffer[:0]
 	for _, i := range s.from {
 		if i < 0 {
@@ -205,15 +204,15 @@ func (s *step) run(values, buffer []tensor.Tensor) []tensor.Tensor {
 	}
 	outputs := s.apply(buffer)
 	for i, to := range s.to {
-		if to >= 0 && i < len(outputs) { // Only a training looks at the others.
+		if to >= 0 && i < len(outputs) { // Further outputs are used only in training.
 			values[to] = outputs[i]
 		}
 	}
 	return buffer
 }
 
-// explain adds the node to whatever has failed in it.
-func (s *step) explain() {
+// annotatePanic adds the node's name to a panic in progress. It must be deferred.
+func (s *step) annotatePanic() {
 	switch r := recover().(type) {
 	case nil:
 	case failure:
@@ -223,7 +222,7 @@ func (s *step) explain() {
 	}
 }
 
-// finish forgets what is needed no more, and the constants that no step looks at. It returns the memory that the others take.
+// finish releases build-time state and unused constants. It returns the size of the remaining constants in bytes.
 func (g *graph) finish() (bytes int64) {
 	used := make([]bool, len(g.constants))
 	for _, s := range g.steps {
@@ -232,7 +231,7 @@ func (g *graph) finish() (bytes int64) {
 			case from < 0:
 			case i < len(s.packed) && s.packed[i]:
 				s.from[i] = -1
-				bytes += memory(g.constants[from]) // It takes as much in the other form.
+				bytes += tensorBytes(g.constants[from]) // The packed form has the same size.
 			default:
 				used[from] = true
 			}
@@ -249,20 +248,20 @@ func (g *graph) finish() (bytes int64) {
 		if !isUsed {
 			g.constants[i] = nil
 		}
-		bytes += memory(g.constants[i])
+		bytes += tensorBytes(g.constants[i])
 	}
-	g.numbers, g.types, g.outer = nil, nil, nil
+	g.indexes, g.types, g.outer = nil, nil, nil
 	return bytes
 }
 
-func memory(t tensor.Tensor) int64 {
+func tensorBytes(t tensor.Tensor) int64 {
 	if t == nil {
 		return 0
 	}
 	return int64(t.Size()) * int64(t.Dtype().Size())
 }
 
-// run computes the outputs for the inputs and the captured values, both in their order.
+// run executes the graph. inputs and captured are in the order of g.inputs and g.captured.
 func (g *graph) run(inputs, captured []tensor.Tensor) []tensor.Tensor {
 	values := slices.Clone(g.constants)
 	for i, to := range g.inputs {
@@ -273,20 +272,20 @@ func (g *graph) run(inputs, captured []tensor.Tensor) []tensor.Tensor {
 	}
 	var known []tensor.Tensor
 	var shapes string
-	if g.shapely != nil {
-		known, shapes = g.shapely.find(inputs)
+	if g.shapeCache != nil {
+		known, shapes = g.shapeCache.lookup(inputs)
 	}
 	for i, value := range known {
-		values[g.shapely.values[i]] = value
+		values[g.shapeCache.values[i]] = value
 	}
 	var buffer []tensor.Tensor
 	for i, s := range g.steps {
-		if known == nil || !g.shapely.steps[i] {
+		if known == nil || !g.shapeCache.steps[i] {
 			buffer = s.run(values, buffer)
 		}
 	}
-	if g.shapely != nil && known == nil {
-		g.shapely.keep(shapes, values)
+	if g.shapeCache != nil && known == nil {
+		g.shapeCache.store(shapes, values)
 	}
 	outputs := make([]tensor.Tensor, len(g.outputs))
 	for i, from := range g.outputs {

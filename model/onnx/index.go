@@ -8,16 +8,16 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Operators that go by the places of values.
+// Operators that depend on element positions.
 
-func rangeOf(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		return as(in[0], func([]float32) tensor.Tensor { return count[float32](in) }, func([]float64) tensor.Tensor { return count[float64](in) },
-			func([]int64) tensor.Tensor { return count[int64](in) }, nil, nil)
+func rangeOf(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		return dispatch(in[0], func([]float32) tensor.Tensor { return arange[float32](in) }, func([]float64) tensor.Tensor { return arange[float64](in) },
+			func([]int64) tensor.Tensor { return arange[int64](in) }, nil, nil)
 	})
 }
 
-func count[T number](in []tensor.Tensor) tensor.Tensor {
+func arange[T number](in []tensor.Tensor) tensor.Tensor {
 	start, end, step := values[T](in[0])[0], values[T](in[1])[0], values[T](in[2])[0]
 	if step == 0 {
 		fail("the step is 0")
@@ -33,10 +33,10 @@ func count[T number](in []tensor.Tensor) tensor.Tensor {
 	return dense([]int{len(list)}, list)
 }
 
-// triangle keeps one side of the diagonal of matrices.
-func triangle(n *node) apply {
+// triangle implements Trilu, which keeps the upper or lower triangle of each matrix.
+func triangle(n *node) opFunc {
 	upper := n.int("upper", 1) != 0
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape, diagonal := in[0].Shape(), 0
 		if k := optional(in, 1); k != nil {
 			diagonal = int(values[int64](k)[0])
@@ -46,12 +46,12 @@ func triangle(n *node) apply {
 			row, col := i/cols%rows, i%cols
 			return upper && col-row >= diagonal || !upper && col-row <= diagonal
 		}
-		return as(in[0], func(x []float32) tensor.Tensor { return dense(shape, keep(x, isKept)) }, func(x []float64) tensor.Tensor { return dense(shape, keep(x, isKept)) },
-			func(x []int64) tensor.Tensor { return dense(shape, keep(x, isKept)) }, func(x []bool) tensor.Tensor { return dense(shape, keep(x, isKept)) }, nil)
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, func(x []float64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
+			func(x []int64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, func(x []bool) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, nil)
 	})
 }
 
-func keep[T element](x []T, isKept func(int) bool) []T {
+func maskElements[T element](x []T, isKept func(int) bool) []T {
 	to := make([]T, len(x))
 	for i := range x {
 		if isKept(i) {
@@ -61,29 +61,29 @@ func keep[T element](x []T, isKept func(int) bool) []T {
 	return to
 }
 
-// cumulate adds up values along an axis.
-func cumulate(n *node) apply {
+// cumSum computes the cumulative sum along an axis.
+func cumSum(n *node) opFunc {
 	exclusive, backward := n.int("exclusive", 0) != 0, n.int("reverse", 0) != 0
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		at := axis(int(values[int64](in[1])[0]), len(shape))
-		return as(in[0], func(x []float32) tensor.Tensor { return dense(shape, sums(x, shape, at, exclusive, backward)) },
-			func(x []float64) tensor.Tensor { return dense(shape, sums(x, shape, at, exclusive, backward)) },
-			func(x []int64) tensor.Tensor { return dense(shape, sums(x, shape, at, exclusive, backward)) }, nil, nil)
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) },
+			func(x []float64) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) },
+			func(x []int64) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) }, nil, nil)
 	})
 }
 
-func sums[T number](x []T, shape []int, at int, exclusive, backward bool) []T {
+func prefixSums[T number](x []T, shape []int, at int, exclusive, backward bool) []T {
 	to := make([]T, len(x))
 	inner, length := size(shape[at+1:]), shape[at]
 	for first := range len(x) / max(length, 1) {
-		place := first/inner*inner*length + first%inner
+		pos := first/inner*inner*length + first%inner
 		var sum T
 		for i := range length {
 			if backward {
 				i = length - 1 - i
 			}
-			now := place + i*inner
+			now := pos + i*inner
 			if exclusive {
 				to[now] = sum
 			}
@@ -95,16 +95,16 @@ func sums[T number](x []T, shape []int, at int, exclusive, backward bool) []T {
 	return to
 }
 
-// gatherElements takes one value for each index, at its place but for one axis.
-func gatherElements(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+// gatherElements selects one element per index. The index replaces the element's coordinate along the axis.
+func gatherElements(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		from, shape := in[0].Shape(), in[1].Shape()
 		at := axis(n.int("axis", 0), len(from))
 		if len(from) != len(shape) {
 			fail("incompatible ranks %d and %d", len(from), len(shape))
 		}
 		indices, steps := values[int64](in[1]), strides(from)
-		places := make([]int, len(indices))
+		positions := make([]int, len(indices))
 		for i, index := range indices {
 			if index < 0 {
 				index += int64(from[at])
@@ -114,28 +114,28 @@ func gatherElements(n *node) apply {
 			}
 			rest := i
 			for d := len(shape) - 1; d >= 0; d-- {
-				place := rest % shape[d]
+				pos := rest % shape[d]
 				if rest /= shape[d]; d == at {
-					place = int(index)
+					pos = int(index)
 				}
-				places[i] += place * steps[d]
+				positions[i] += pos * steps[d]
 			}
 		}
-		return as(in[0], func(x []float32) tensor.Tensor { return dense(shape, pickAll(x, places)) }, func(x []float64) tensor.Tensor { return dense(shape, pickAll(x, places)) },
-			func(x []int64) tensor.Tensor { return dense(shape, pickAll(x, places)) }, func(x []bool) tensor.Tensor { return dense(shape, pickAll(x, places)) }, nil)
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, func(x []float64) tensor.Tensor { return dense(shape, pickAll(x, positions)) },
+			func(x []int64) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, func(x []bool) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, nil)
 	})
 }
 
-func pickAll[T element](x []T, places []int) []T {
-	to := make([]T, len(places))
-	for i, place := range places {
-		to[i] = x[place]
+func pickAll[T element](x []T, positions []int) []T {
+	to := make([]T, len(positions))
+	for i, pos := range positions {
+		to[i] = x[pos]
 	}
 	return to
 }
 
-// greatest returns the greatest or smallest values along an axis, with their places.
-func greatest(n *node) apply {
+// topK returns the k largest or smallest values along an axis, with their indexes.
+func topK(n *node) opFunc {
 	most := n.int("largest", 1) != 0
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
@@ -147,7 +147,7 @@ func greatest(n *node) apply {
 		result[at] = k
 		x := values[float32](in[0])
 		inner, length := size(shape[at+1:]), shape[at]
-		best, places := make([]float32, size(result)), make([]int64, size(result))
+		best, positions := make([]float32, size(result)), make([]int64, size(result))
 		order := make([]int64, length)
 		for first := range len(x) / max(length, 1) {
 			block, column := first/inner, first%inner
@@ -159,24 +159,24 @@ func greatest(n *node) apply {
 				if most {
 					a, b = b, a
 				}
-				return cmp.Compare(-value(b), -value(a)) // NaN is the greatest, as in onnxruntime and PyTorch.
+				return cmp.Compare(-value(b), -value(a)) // NaN sorts as the largest, as in onnxruntime and PyTorch.
 			})
-			for i, place := range order[:k] {
-				best[(block*k+i)*inner+column], places[(block*k+i)*inner+column] = value(place), place
+			for i, pos := range order[:k] {
+				best[(block*k+i)*inner+column], positions[(block*k+i)*inner+column] = value(pos), pos
 			}
 		}
-		return []tensor.Tensor{dense(result, best), dense(result, places)}
+		return []tensor.Tensor{dense(result, best), dense(result, positions)}
 	}
 }
 
-// einsum sums products over the letters that the result lacks. It brings both tensors into the form of matrices.
-func einsum(n *node) apply {
-	left, result, isExplicit := strings.Cut(strings.ReplaceAll(n.text("equation", ""), " ", ""), "->")
+// einsum implements Einsum for one or two operands by reducing it to a batched matrix product.
+func einsum(n *node) opFunc {
+	left, result, isExplicit := strings.Cut(strings.ReplaceAll(n.str("equation", ""), " ", ""), "->")
 	terms := strings.Split(left, ",")
 	if !isExplicit || len(terms) > 2 || strings.Contains(left, ".") {
-		fail("%w", &UnsupportedError{[]string{"Einsum with the equation " + n.text("equation", "")}})
+		fail("%w", &UnsupportedError{[]string{"Einsum with the equation " + n.str("equation", "")}})
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		sizes := make(map[rune]int)
 		for i, term := range terms {
 			if len(term) != in[i].Dims() {
@@ -198,7 +198,8 @@ func einsum(n *node) apply {
 	})
 }
 
-// sumProducts sorts the letters into those of both that stay, of one alone, and those that are summed.
+// sumProducts contracts a and b. It classifies the subscripts as batch (both), row, column or summed (inner)
+// dimensions.
 func sumProducts(a, b tensor.Tensor, first, second, result string, sizes map[rune]int) tensor.Tensor {
 	var both, rows, cols, inner []rune
 	for i, letter := range first {
@@ -228,8 +229,8 @@ func sumProducts(a, b tensor.Tensor, first, second, result string, sizes map[run
 		}
 		return n
 	}
-	x := spread(a, first, slices.Concat(both, rows, inner), sizes, []int{extent(both), extent(rows), extent(inner)})
-	y := spread(b, second, slices.Concat(both, inner, cols), sizes, []int{extent(both), extent(inner), extent(cols)})
+	x := arrangeOperand(a, first, slices.Concat(both, rows, inner), sizes, []int{extent(both), extent(rows), extent(inner)})
+	y := arrangeOperand(b, second, slices.Concat(both, inner, cols), sizes, []int{extent(both), extent(inner), extent(cols)})
 	product := matMul(nil)([]tensor.Tensor{x, y})[0]
 	letters := slices.Concat(both, rows, cols)
 	shape, order := make([]int, len(letters)), make([]int, len(letters))
@@ -244,17 +245,18 @@ func sumProducts(a, b tensor.Tensor, first, second, result string, sizes map[run
 	return transpose(reshape(product, shape), order)
 }
 
-// spread puts the dimensions of a tensor in the order of the letters, repeats it along those that it lacks, and gives it a shape.
-func spread(t tensor.Tensor, names string, letters []rune, sizes map[rune]int, shape []int) tensor.Tensor {
+// arrangeOperand permutes the dimensions of t into the order of letters, broadcasts the missing ones and reshapes the
+// result.
+func arrangeOperand(t tensor.Tensor, names string, letters []rune, sizes map[rune]int, shape []int) tensor.Tensor {
 	v, steps := view{}, strides(t.Shape())
 	for _, letter := range letters {
 		stride := 0
-		for d, name := range names { // A letter twice in one term means the diagonal.
+		for d, name := range names { // A repeated subscript selects the diagonal.
 			if name == letter && t.Shape()[d] != 1 { // A dimension of 1 is broadcast.
 				stride += steps[d]
 			}
 		}
 		v.shape, v.strides = append(v.shape, sizes[letter]), append(v.strides, stride)
 	}
-	return reshape(v.of(t), shape)
+	return reshape(v.materialize(t), shape)
 }

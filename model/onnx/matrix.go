@@ -12,8 +12,8 @@ func transposed(x []float32, rows, cols int) []float32 {
 	return pick(view{shape: []int{cols, rows}, strides: []int{1, cols}}, x)
 }
 
-// gemm is α·A·B + β·C. Weights that are known are kept in the form that products want.
-func gemm(n *node) apply {
+// gemm computes α·A·B + β·C. A constant B that needs transposing is transposed once, at build time.
+func gemm(n *node) opFunc {
 	alpha, beta := n.float("alpha", 1), n.float("beta", 1)
 	transA, transB := n.int("transA", 0) != 0, n.int("transB", 0) != 0
 	var packed []float32
@@ -23,7 +23,7 @@ func gemm(n *node) apply {
 		packed = transposed(values[float32](b), b.Shape()[0], depth)
 		n.pack(1)
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		a, b := in[0], in[1]
 		if a.Dims() != 2 || b != nil && b.Dims() != 2 {
 			fail("its inputs must be matrices")
@@ -65,12 +65,12 @@ func gemm(n *node) apply {
 			kernel.AddRow(to, m, width, row)
 			return dense([]int{m, width}, to)
 		}
-		return combine(dense([]int{m, width}, to), dense(c.Shape(), row), calculate[float32]("Add", false))
+		return elementwise(dense([]int{m, width}, to), dense(c.Shape(), row), binaryKernel[float32]("Add", false))
 	})
 }
 
-func matMul(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func matMul(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		a, b := in[0], in[1]
 		vectorA, vectorB := a.Dims() == 1, b.Dims() == 1
 		if vectorA {
@@ -82,9 +82,9 @@ func matMul(*node) apply {
 		if a.Dims() < 2 || b.Dims() < 2 {
 			fail("its inputs must be matrices")
 		}
-		result := as(a, func([]float32) tensor.Tensor {
-			return products(a, b, func(m, n, k int, a, b, c []float32) { kernel.Product(false, false, m, n, k, a, k, b, n, c, n) })
-		}, func([]float64) tensor.Tensor { return products(a, b, product[float64]) }, func([]int64) tensor.Tensor { return products(a, b, product[int64]) }, nil, nil)
+		result := dispatch(a, func([]float32) tensor.Tensor {
+			return batchMatMul(a, b, func(m, n, k int, a, b, c []float32) { kernel.Product(false, false, m, n, k, a, k, b, n, c, n) })
+		}, func([]float64) tensor.Tensor { return batchMatMul(a, b, product[float64]) }, func([]int64) tensor.Tensor { return batchMatMul(a, b, product[int64]) }, nil, nil)
 		shape := slices.Clone([]int(result.Shape()))
 		if vectorB {
 			shape = shape[:len(shape)-1]
@@ -100,21 +100,21 @@ func matMul(*node) apply {
 	})
 }
 
-// products multiplies all matrices of two tensors.
-func products[T number](a, b tensor.Tensor, multiply func(m, n, k int, a, b, c []T)) tensor.Tensor {
+// batchMatMul multiplies the matrices of two tensors, broadcasting the leading dimensions.
+func batchMatMul[T number](a, b tensor.Tensor, multiply func(m, n, k int, a, b, c []T)) tensor.Tensor {
 	as, bs := []int(a.Shape()), []int(b.Shape())
 	m, k, n := as[len(as)-2], as[len(as)-1], bs[len(bs)-1]
 	if bs[len(bs)-2] != k {
 		fail("incompatible shapes %v and %v", as, bs)
 	}
-	if size(bs[:len(bs)-2]) == 1 && len(bs) <= len(as) { // One matrix for all rows.
+	if size(bs[:len(bs)-2]) == 1 && len(bs) <= len(as) { // All rows share one matrix, so a single product suffices.
 		rows := size(as[:len(as)-1])
 		to := make([]T, rows*n)
 		multiply(rows, n, k, values[T](a), values[T](b), to)
 		return dense(append(slices.Clone(as[:len(as)-1]), n), to)
 	}
-	lead := common(as[:len(as)-2], bs[:len(bs)-2])
-	x, y := values[T](stretch(a, slices.Concat(lead, []int{m, k}))), values[T](stretch(b, slices.Concat(lead, []int{k, n})))
+	lead := broadcastShape(as[:len(as)-2], bs[:len(bs)-2])
+	x, y := values[T](broadcastTo(a, slices.Concat(lead, []int{m, k}))), values[T](broadcastTo(b, slices.Concat(lead, []int{k, n})))
 	to := make([]T, size(lead)*m*n)
 	for i := range size(lead) {
 		multiply(m, n, k, x[i*m*k:(i+1)*m*k], y[i*k*n:(i+1)*k*n], to[i*m*n:(i+1)*m*n])

@@ -11,32 +11,31 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// The inputs of a network are the features of some records, and for each embedding its rows and its mask. One that has no use for an input may
-// lack it.
+// A network's inputs are the features and, for each embedding, its rows and its mask. Unused inputs may be absent.
 const (
 	featuresInput = "features" // [records, features]
-	maskSuffix    = ".mask"    // [records, length], behind the name of an embedding, which is the input with its rows
+	maskSuffix    = ".mask"    // [records, length]; appended to the embedding's name, which names the input for its rows
 )
 
-// Network computes a model of somebody's own program. It is a model.Network. Its file is the graph of the program's function, whose inputs are
-// also the tensors of the model, by their names. So all versions of a training share one file.
+// Network is a model.Network that runs the ONNX graph exported from a user's program. The graph takes the model's
+// tensors as named inputs, so all versions from a training job share one file.
 type Network struct {
 	graph *Model
-	of    *model.Model
+	model *model.Model
 }
 
-// OpenNetwork gives a network the parameters of a model, which must not change any more.
+// OpenNetwork binds a graph to a model's parameters, which must not be modified afterward.
 func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network, error) {
 	read, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", errNoModel)
 	}
-	placeParameters(read.GetGraph(), m.Tensors())
+	bindParameters(read.GetGraph(), m.Tensors())
 	graph, err := prepare(read, func(string) ([]byte, error) { return raw.Bytes(parameters), nil })
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", err)
 	}
-	n := &Network{graph: graph, of: m}
+	n := &Network{graph: graph, model: m}
 	if len(graph.outputs) != 1 {
 		return nil, fmt.Errorf("the network of the model has %d outputs, want 1", len(graph.outputs))
 	}
@@ -48,8 +47,9 @@ func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network
 	return n, nil
 }
 
-// placeParameters makes weights of those inputs that are tensors of the model. Their values are in the flat vector, as if that were a file.
-func placeParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
+// bindParameters turns the graph inputs that name model tensors into initializers, whose external data file is the flat
+// parameter vector.
+func bindParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 	byName := make(map[string]*model.Tensor, len(tensors))
 	for i := range tensors {
 		byName[tensors[i].Name] = &tensors[i]
@@ -62,7 +62,7 @@ func placeParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 			continue
 		}
 		graph.Initializer = append(graph.Initializer, &onnxpb.TensorProto{
-			Name: t.Name, DataType: int32(onnxpb.TensorProto_FLOAT), Dims: wide(t.Shape), DataLocation: onnxpb.TensorProto_EXTERNAL,
+			Name: t.Name, DataType: int32(onnxpb.TensorProto_FLOAT), Dims: toInt64s(t.Shape), DataLocation: onnxpb.TensorProto_EXTERNAL,
 			ExternalData: []*onnxpb.StringStringEntryProto{{Key: "offset", Value: strconv.Itoa(4 * t.Offset)}, {Key: "length", Value: strconv.Itoa(4 * t.Size)}},
 		})
 	}
@@ -71,12 +71,12 @@ func placeParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 	}
 }
 
-// input returns the tensor for an input of the graph, or nil if there is none with the name.
+// input returns the tensor for the named graph input, or nil if the name is unknown.
 func (n *Network) input(name string, in model.Arrays) tensor.Tensor {
 	if name == featuresInput {
-		return dense([]int{in.Rows, n.of.NumFeatures()}, in.Features)
+		return dense([]int{in.Rows, n.model.NumFeatures()}, in.Features)
 	}
-	for i, e := range n.of.Embeddings() {
+	for i, e := range n.model.Embeddings() {
 		switch name {
 		case e.Name:
 			return dense(e.Shape(in.Rows), in.Embedded[i].Values)
@@ -87,7 +87,7 @@ func (n *Network) input(name string, in model.Arrays) tensor.Tensor {
 	return nil
 }
 
-// Outputs is that of model.Network.
+// Outputs implements model.Network.
 func (n *Network) Outputs(in model.Arrays, out []float32) error {
 	inputs := make([]tensor.Tensor, len(n.graph.inputs))
 	for i, input := range n.graph.inputs {
@@ -104,5 +104,5 @@ func (n *Network) Outputs(in model.Arrays, out []float32) error {
 	return nil
 }
 
-// Bytes is about the memory that the weights take in the form that products want.
+// Bytes returns the approximate memory use of the prepared weights.
 func (n *Network) Bytes() int64 { return n.graph.Bytes() }

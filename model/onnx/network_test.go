@@ -15,7 +15,8 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// readNetwork returns the graph of a PyTorch module, its model with values, and some records with the module's answers.
+// readNetwork returns the graph of a PyTorch module, its model and parameters, and sample inputs with PyTorch's
+// outputs.
 func readNetwork(t *testing.T) (content []byte, b *model.Bundle, m *model.Model, features, outputs []float32) {
 	t.Helper()
 	var e struct {
@@ -44,7 +45,7 @@ func readNetwork(t *testing.T) (content []byte, b *model.Bundle, m *model.Model,
 	return content, b, m, e.Features, e.Answers
 }
 
-func TestANetworkComputesWhatTheModuleDoes(t *testing.T) {
+func TestNetworkMatchesPyTorch(t *testing.T) {
 	content, b, m, features, want := readNetwork(t)
 	n, err := onnx.OpenNetwork(content, m, b.Parameters)
 	if err != nil {
@@ -56,17 +57,17 @@ func TestANetworkComputesWhatTheModuleDoes(t *testing.T) {
 	}
 	for i := range want {
 		if math.Abs(float64(got[i]-want[i])) > 1e-5 {
-			t.Fatalf("the network gives %v, the module %v", got, want)
+			t.Fatalf("got %v, want PyTorch's %v", got, want)
 		}
 	}
-	// Whoever asks for one record has the bits that all have together.
+	// A record's outputs are bit-for-bit identical alone and in a batch.
 	one := make([]float32, 3)
 	if err := n.Outputs(model.Arrays{Rows: 1, Features: features[:16]}, one); err != nil || !slices.Equal(one, got[:3]) {
-		t.Errorf("a record alone has %v, and among others %v (%v)", one, got[:3], err)
+		t.Errorf("got %v alone and %v in a batch (%v)", one, got[:3], err)
 	}
 }
 
-func TestANetworkOfAnotherModelIsRefused(t *testing.T) {
+func TestOpenNetworkRejectsMismatchedModel(t *testing.T) {
 	content, b, _, _, _ := readNetwork(t)
 	b.Spec.Program.Layout.Tensors = slices.Clone(b.Spec.Program.Layout.Tensors)
 	b.Spec.Program.Layout.Tensors[0].Name = "another"
@@ -79,13 +80,13 @@ func TestANetworkOfAnotherModelIsRefused(t *testing.T) {
 	}
 	for _, content := range [][]byte{nil, content[:100], []byte("{}")} {
 		if _, err := onnx.OpenNetwork(content, m, b.Parameters); err == nil {
-			t.Errorf("%q became a network", content)
+			t.Errorf("OpenNetwork accepted %q", content)
 		}
 	}
 }
 
-// A file for other programs has normalisation, parameters and network in one, and answers what a server of ours does.
-func TestAWrittenNetworkAnswersLikeWeir(t *testing.T) {
+// An exported file combines normalization, parameters and network, and predicts the same as Weir.
+func TestExportedNetworkMatchesWeir(t *testing.T) {
 	content, b, m, features, _ := readNetwork(t)
 	missing := float32(0.5)
 	for i := range b.Schema.Features {
@@ -109,8 +110,8 @@ func TestAWrittenNetworkAnswersLikeWeir(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if folder := os.Getenv("WEIR_ONNX_FOLDER"); folder != "" {
-		if err := os.WriteFile(filepath.Join(folder, "program.onnx"), written, 0o600); err != nil {
+	if dir := os.Getenv("WEIR_ONNX_FOLDER"); dir != "" {
+		if err := os.WriteFile(filepath.Join(dir, "program.onnx"), written, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -124,7 +125,7 @@ func TestAWrittenNetworkAnswersLikeWeir(t *testing.T) {
 	}
 	for i, got := range outputs[1].Data().([]float32) {
 		if math.Abs(float64(got-want[i])) > 1e-5 {
-			t.Fatalf("the file says %v, Weir %v", outputs[1], want)
+			t.Fatalf("the exported model predicts %v, want %v", outputs[1], want)
 		}
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// node is what an operator knows before it runs.
+// node is the information available to an operator at build time.
 type node struct {
 	*onnxpb.NodeProto
-	version   int64 // of the operators of its domain
-	batch     int   // how many records the file was written for; 0 for any number
-	files     *files
-	constants []tensor.Tensor // its inputs, where they are known
-	types     []elementType   // of its inputs; empty for Apply
-	packed    []bool          // inputs that the operator has in a form of its own
-	bodies    []*graph        // graphs that the operator runs; what these capture follows the inputs
+	version   int64 // opset version of the node's domain
+	batch     int   // batch size declared in the file; 0 if dynamic
+	files     *tensorLoader
+	constants []tensor.Tensor // constant inputs; nil for the others
+	types     []elementType   // input types; empty for Apply
+	packed    []bool          // inputs that the operator has prepacked
+	bodies    []*graph        // subgraphs; their captured values follow the inputs
 
 	builder *builder
-	graph   *graph // around the node
+	graph   *graph // the containing graph
 }
 
 func (n *node) String() string {
@@ -41,40 +41,40 @@ func (n *node) attribute(name string) *onnxpb.AttributeProto {
 
 func (n *node) has(name string) bool { return n.attribute(name) != nil }
 
-func (n *node) int(name string, otherwise int) int {
+func (n *node) int(name string, fallback int) int {
 	if a := n.attribute(name); a != nil {
 		return int(a.GetI())
 	}
-	return otherwise
+	return fallback
 }
 
-func (n *node) float(name string, otherwise float32) float32 {
+func (n *node) float(name string, fallback float32) float32 {
 	if a := n.attribute(name); a != nil {
 		return a.GetF()
 	}
-	return otherwise
+	return fallback
 }
 
-func (n *node) text(name, otherwise string) string {
+func (n *node) str(name, fallback string) string {
 	if a := n.attribute(name); a != nil {
 		return string(a.GetS())
 	}
-	return otherwise
+	return fallback
 }
 
 func (n *node) ints(name string) []int { return toInts(n.attribute(name).GetInts()) }
 
 func (n *node) floats(name string) []float32 { return n.attribute(name).GetFloats() }
 
-func (n *node) texts(name string) []string {
-	var texts []string
+func (n *node) strs(name string) []string {
+	var strs []string
 	for _, text := range n.attribute(name).GetStrings() {
-		texts = append(texts, string(text))
+		strs = append(strs, string(text))
 	}
-	return texts
+	return strs
 }
 
-// tensor returns an attribute that is one, or nil.
+// tensor returns a tensor attribute, or nil.
 func (n *node) tensor(name string) tensor.Tensor {
 	a := n.attribute(name)
 	if a.GetT() == nil {
@@ -87,7 +87,7 @@ func (n *node) tensor(name string) tensor.Tensor {
 	return t
 }
 
-// constant returns an input that is known before the model runs, or nil.
+// constant returns input i if it is known at build time, or nil.
 func (n *node) constant(i int) tensor.Tensor {
 	if i >= len(n.constants) {
 		return nil
@@ -95,10 +95,10 @@ func (n *node) constant(i int) tensor.Tensor {
 	return n.constants[i]
 }
 
-// given reports whether the node has an optional input.
-func (n *node) given(i int) bool { return i < len(n.GetInput()) && n.GetInput()[i] != "" }
+// hasInput reports whether optional input i is present.
+func (n *node) hasInput(i int) bool { return i < len(n.GetInput()) && n.GetInput()[i] != "" }
 
-// pack marks an input that the operator keeps in a form of its own, so that the model can forget the other one.
+// pack marks input i as prepacked by the operator, so that the original can be released.
 func (n *node) pack(i int) {
 	if n.packed == nil {
 		n.packed = make([]bool, len(n.constants))
@@ -106,7 +106,7 @@ func (n *node) pack(i int) {
 	n.packed[i] = true
 }
 
-// optional returns an input that may be missing.
+// optional returns input i, or nil if it is omitted.
 func optional(inputs []tensor.Tensor, i int) tensor.Tensor {
 	if i >= len(inputs) {
 		return nil
@@ -114,7 +114,7 @@ func optional(inputs []tensor.Tensor, i int) tensor.Tensor {
 	return inputs[i]
 }
 
-// axes returns the setting that was an attribute in earlier versions of an operator and is an input now.
+// axes returns an integer list that is the named attribute in older opsets and input i in newer ones.
 func (n *node) axes(name string, inputs []tensor.Tensor, i int) []int {
 	if n.has(name) {
 		return n.ints(name)

@@ -1,12 +1,12 @@
-// Package onnx runs ONNX models that use the common operators of opsets 13 to 22 (see operatorNamed). It says which
-// operators a model needs beyond these, and never guesses: whatever else is in a file is an error of Open or of
-// Model.Check.
+// Package onnx runs ONNX models that use the common operators of opsets 13 to 22 (see operatorNamed). It never guesses:
+// Open or Model.Check reports any operator or feature that is not implemented.
 //
-// Operators exchange gorgonia tensors. The operators are ours: products are those of
-// package kernel, and weights are prepared once, when a model is opened. Start with Open, or with OpenNetwork for what Weir has trained.
+// Operators exchange gorgonia tensors but are implemented here, with matrix products from package kernel. Weights are
+// prepared once, when a model is opened. Start with Open, with OpenNetwork for graphs exported from a training program,
+// or with Write to export a native model.
 //
-// Results are within 1e-5 of those of onnxruntime; docs/guides/models.md has the exceptions. They have no promise beyond that: the same bits on every machine are for what Weir
-// trains.
+// Results are within 1e-5 of onnxruntime's; docs/guides/models.md lists the exceptions. Unlike those of native models,
+// they are not guaranteed to be bit-for-bit identical across machines.
 package onnx
 
 import (
@@ -22,10 +22,9 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// Model is a graph that is ready to run. Several goroutines may run it at once.
+// Model is a compiled ONNX model. It is safe for concurrent use.
 type Model struct {
-	graph *graph
-	// inputs and outputs are those of the graph.
+	graph           *graph
 	inputs, outputs []port
 	classes         []string
 	bytes           int64
@@ -33,7 +32,7 @@ type Model struct {
 	unsupported     error // see Check
 }
 
-// UnsupportedError says what of a model this package lacks. onnxruntime may run it.
+// UnsupportedError lists the features of a model that this package does not implement. onnxruntime may support them.
 type UnsupportedError struct {
 	// Parts are operators, attributes, types and versions.
 	Parts []string
@@ -45,13 +44,14 @@ func (e *UnsupportedError) Error() string {
 
 var errNoModel = errors.New("not an ONNX model")
 
-// The versions of the standard operators whose meaning the package knows. Classical models of fewer ones name the oldest that would do.
+// The range of supported standard opsets. It starts below 13 because converters of classical models declare the oldest
+// opset that suffices.
 const (
 	firstVersion = 7
 	lastVersion  = 22
 )
 
-// Open reads a model. Weights may lie in files beside it, which open reads.
+// Open parses and compiles a model. It calls open to read external data files.
 func Open(content []byte, open func(name string) ([]byte, error)) (m *Model, err error) {
 	read, err := onnxpb.Parse(content)
 	if err != nil {
@@ -61,7 +61,7 @@ func Open(content []byte, open func(name string) ([]byte, error)) (m *Model, err
 }
 
 func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m *Model, err error) {
-	defer catch(&err)
+	defer recoverError(&err)
 	content := read.GetGraph()
 	if len(content.GetNode()) == 0 {
 		return nil, errNoModel
@@ -85,7 +85,7 @@ func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m
 		return nil, err
 	}
 	b := &builder{
-		versions: versions, files: &files{open: open}, batch: m.Batch(),
+		versions: versions, files: &tensorLoader{open: open}, batch: m.Batch(),
 		missing: make(map[string]bool), unsupported: make(map[string]bool), omitted: make(map[string]string),
 	}
 	for _, input := range m.inputs {
@@ -98,13 +98,13 @@ func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m
 		return nil, unsupportedError(b.missing)
 	}
 	if m.unsupported = unsupportedError(b.unsupported); err != nil {
-		return nil, cmp.Or(m.unsupported, err) // The former is the likely cause.
+		return nil, cmp.Or(m.unsupported, err) // An unsupported feature is the likely root cause.
 	}
-	m.graph.shapely = m.graph.findShapely()
+	m.graph.shapeCache = m.graph.newShapeCache()
 	m.classes, m.bytes = b.classes, m.graph.finish()
 	for _, note := range read.GetMetadataProps() {
 		if note.GetKey() == classesKey && m.classes == nil {
-			_ = json.Unmarshal([]byte(note.GetValue()), &m.classes) // Others may mean something else by it.
+			_ = json.Unmarshal([]byte(note.GetValue()), &m.classes) // Other producers may use this key differently.
 		}
 	}
 	return m, nil
@@ -117,29 +117,29 @@ func domainOf(name string) string {
 	return name
 }
 
-// Bytes is about the memory that the weights take.
+// Bytes returns the approximate memory use of the weights.
 func (m *Model) Bytes() int64 { return m.bytes }
 
-// Run computes the outputs for the inputs, both in the order of the graph.
+// Run computes the model's outputs. Inputs and outputs are in graph order.
 func (m *Model) Run(inputs []tensor.Tensor) (outputs []tensor.Tensor, err error) {
-	defer catch(&err)
+	defer recoverError(&err)
 	if len(inputs) != len(m.inputs) {
 		return nil, fmt.Errorf("the model has %d inputs, got %d", len(m.inputs), len(inputs))
 	}
 	return m.graph.run(inputs, nil), nil
 }
 
-// failure is what fail panics with.
+// failure is the panic value of fail.
 type failure struct{ error }
 
-// fail ends the work at a node.
+// fail aborts the current node with an error, which recoverError returns from the public entry point.
 func fail(format string, args ...any) {
 	panic(failure{fmt.Errorf(format, args...)})
 }
 
-// catch turns a panic into an error. A graph can be wrong in more ways than anybody checks: shapes that do not fit end in the checks of
-// package kernel, or beyond a slice.
-func catch(err *error) {
+// recoverError converts a panic into an error. Not every invalid graph is validated up front, so mismatched shapes can
+// also surface as panics in package kernel or in slice bounds checks.
+func recoverError(err *error) {
 	switch r := recover().(type) {
 	case nil:
 	case failure:

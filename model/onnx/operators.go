@@ -6,9 +6,9 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// operatorNamed returns what prepares the nodes of an operator, or nil if it is none of ours. The list is closed: what is not here is run by
-// onnxruntime. It is no table, so that programs which run no such model do not pay for it when they start.
-func operatorNamed(domain, name string) func(*node) apply {
+// operatorNamed returns the constructor for an operator, or nil if it is not implemented and the model needs
+// onnxruntime. It uses switches rather than a map to avoid initialization cost at program startup.
+func operatorNamed(domain, name string) func(*node) opFunc {
 	switch domain {
 	case "":
 		return standardOperator(name)
@@ -18,7 +18,7 @@ func operatorNamed(domain, name string) func(*node) apply {
 	return nil
 }
 
-func standardOperator(name string) func(*node) apply {
+func standardOperator(name string) func(*node) opFunc {
 	switch name {
 	case "Identity":
 		return identity
@@ -81,7 +81,7 @@ func standardOperator(name string) func(*node) apply {
 	case "ReduceMean", "ReduceSum", "ReduceMax", "ReduceMin", "ReduceProd", "ReduceL1", "ReduceL2", "ReduceSumSquare", "ReduceLogSumExp":
 		return reduce
 	case "ArgMax", "ArgMin":
-		return extreme
+		return argMinMax
 	case "Add", "Sub", "Mul", "Div", "Max", "Min", "Sum", "Mean", "Mod", "PRelu":
 		return arithmetic
 	case "Pow":
@@ -99,7 +99,7 @@ func standardOperator(name string) func(*node) apply {
 	case "LSTM", "GRU", "RNN":
 		return recurrent
 	case "If":
-		return choice
+		return ifThenElse
 	case "Loop":
 		return loop
 	case "Range":
@@ -107,52 +107,52 @@ func standardOperator(name string) func(*node) apply {
 	case "Trilu":
 		return triangle
 	case "CumSum":
-		return cumulate
+		return cumSum
 	case "GatherElements":
 		return gatherElements
 	case "TopK":
-		return greatest
+		return topK
 	case "Einsum":
 		return einsum
 	}
-	return functionNamed(name)
+	return unaryOperator(name)
 }
 
-// functionNamed returns operators that are a function of one number.
-func functionNamed(name string) func(*node) apply {
+// unaryOperator returns the constructor for an elementwise function of one input, or nil.
+func unaryOperator(name string) func(*node) opFunc {
 	switch name {
 	case "Relu":
-		return function(kernel.Relu, func(x float64) float64 { return max(x, 0) }, func(x int64) int64 { return max(x, 0) })
+		return unary(kernel.Relu, func(x float64) float64 { return max(x, 0) }, func(x int64) int64 { return max(x, 0) })
 	case "Sigmoid":
-		return function(kernel.Sigmoid, sigmoid, nil)
+		return unary(kernel.Sigmoid, sigmoid, nil)
 	case "Tanh":
-		return function(kernel.Tanh, math.Tanh, nil)
+		return unary(kernel.Tanh, math.Tanh, nil)
 	case "Exp":
-		return function(kernel.Exp, math.Exp, nil)
+		return unary(kernel.Exp, math.Exp, nil)
 	case "Log":
-		return function(kernel.Log, math.Log, nil)
+		return unary(kernel.Log, math.Log, nil)
 	case "Erf":
-		return function(erf, math.Erf, nil)
+		return unary(erf, math.Erf, nil)
 	case "Sqrt":
-		return function(nil, math.Sqrt, nil)
+		return unary(nil, math.Sqrt, nil)
 	case "Reciprocal":
-		return function(nil, func(x float64) float64 { return 1 / x }, nil)
+		return unary(nil, func(x float64) float64 { return 1 / x }, nil)
 	case "Neg":
-		return function(nil, func(x float64) float64 { return -x }, func(x int64) int64 { return -x })
+		return unary(nil, func(x float64) float64 { return -x }, func(x int64) int64 { return -x })
 	case "Abs":
-		return function(nil, math.Abs, func(x int64) int64 { return max(x, -x) })
+		return unary(nil, math.Abs, func(x int64) int64 { return max(x, -x) })
 	case "Floor":
-		return function(nil, math.Floor, nil)
+		return unary(nil, math.Floor, nil)
 	case "Ceil":
-		return function(nil, math.Ceil, nil)
+		return unary(nil, math.Ceil, nil)
 	case "Round":
-		return function(nil, math.RoundToEven, nil)
+		return unary(nil, math.RoundToEven, nil)
 	case "Sin":
-		return function(nil, math.Sin, nil)
+		return unary(nil, math.Sin, nil)
 	case "Cos":
-		return function(nil, math.Cos, nil)
+		return unary(nil, math.Cos, nil)
 	case "Sign":
-		return function(nil, func(x float64) float64 {
+		return unary(nil, func(x float64) float64 {
 			if x == 0 {
 				return 0
 			}
@@ -162,27 +162,28 @@ func functionNamed(name string) func(*node) apply {
 			return math.Copysign(1, x)
 		}, func(x int64) int64 { return min(max(x, -1), 1) })
 	case "Softplus":
-		return function(nil, func(x float64) float64 { return max(x, 0) + math.Log1p(math.Exp(-math.Abs(x))) }, nil)
+		return unary(nil, func(x float64) float64 { return max(x, 0) + math.Log1p(math.Exp(-math.Abs(x))) }, nil)
 	case "Softsign":
-		return function(nil, func(x float64) float64 { return x / (1 + math.Abs(x)) }, nil)
+		return unary(nil, func(x float64) float64 { return x / (1 + math.Abs(x)) }, nil)
 	case "Mish":
-		return function(nil, func(x float64) float64 { return x * math.Tanh(max(x, 0)+math.Log1p(math.Exp(-math.Abs(x)))) }, nil)
+		return unary(nil, func(x float64) float64 { return x * math.Tanh(max(x, 0)+math.Log1p(math.Exp(-math.Abs(x)))) }, nil)
 	case "HardSwish":
-		return function(nil, func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }, nil)
+		return unary(nil, func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }, nil)
 	case "HardSigmoid":
-		return bent(0.2, 0.5, func(x, a, b float64) float64 { return min(max(float64(a*x)+b, 0), 1) })
+		return activation(0.2, 0.5, func(x, a, b float64) float64 { return min(max(float64(a*x)+b, 0), 1) })
 	case "LeakyRelu":
-		return bent(0.01, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*min(x, 0)) })
+		return activation(0.01, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*min(x, 0)) })
 	case "Elu":
-		return bent(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*math.Expm1(min(x, 0))) })
+		return activation(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*math.Expm1(min(x, 0))) })
 	case "Selu":
-		return bent(1.67326319217681884765625, 1.05070102214813232421875, func(x, a, b float64) float64 { return b * (max(x, 0) + float64(a*math.Expm1(min(x, 0)))) })
+		return activation(1.67326319217681884765625, 1.05070102214813232421875, func(x, a, b float64) float64 { return b * (max(x, 0) + float64(a*math.Expm1(min(x, 0)))) })
 	}
 	return nil
 }
 
-// classicOperator returns those of classical models, as converters of scikit-learn, XGBoost and LightGBM write them.
-func classicOperator(name string) func(*node) apply {
+// classicOperator returns the constructor for an ai.onnx.ml operator, as emitted by converters for scikit-learn,
+// XGBoost and LightGBM, or nil.
+func classicOperator(name string) func(*node) opFunc {
 	switch name {
 	case "Scaler":
 		return scaler
@@ -206,7 +207,7 @@ func classicOperator(name string) func(*node) apply {
 		return treeRegressor
 	case "TreeEnsembleClassifier":
 		return treeClassifier
-	case "ZipMap": // The signature has the names of the classes.
+	case "ZipMap": // The class names are reported in the signature instead.
 		return identity
 	}
 	return nil

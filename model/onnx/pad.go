@@ -6,10 +6,10 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// pad makes tensors larger on all sides, or smaller.
-func pad(n *node) apply {
-	mode := n.text("mode", "constant")
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+// pad implements Pad. Negative pads crop.
+func pad(n *node) opFunc {
+	mode := n.str("mode", "constant")
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		pads, before, axes := n.axes("pads", in, 1), []int(in[0].Shape()), n.axes("", in, 3)
 		shape, first, last := slices.Clone(before), make([]int, len(before)), make([]int, len(before))
 		for i := range len(pads) / 2 {
@@ -20,36 +20,36 @@ func pad(n *node) apply {
 			first[at], last[at] = pads[i], pads[i+len(pads)/2]
 			shape[at] += first[at] + last[at]
 		}
-		_ = room(shape) // It fails if that is too much.
-		// For each place of the result the one that its value comes from, dimension by dimension; -1 for none.
-		places := []int{0}
+		_ = checkedSize(shape) // Fails if the result is too large.
+		// Compute the source index of each output element, one dimension at a time. -1 selects the fill value.
+		positions := []int{0}
 		for d := range shape {
 			var next []int
-			// Negative pads crop first: what they remove is not repeated.
+			// Negative pads crop first, so cropped elements are not repeated.
 			cropped := max(-first[d], 0)
 			kept := max(before[d]-cropped-max(-last[d], 0), 0)
-			for _, place := range places {
+			for _, pos := range positions {
 				for i := range max(shape[d], 0) {
-					from := source(i-max(first[d], 0), kept, mode)
-					if place < 0 || from < 0 {
+					from := padSource(i-max(first[d], 0), kept, mode)
+					if pos < 0 || from < 0 {
 						next = append(next, -1)
 					} else {
-						next = append(next, place*before[d]+cropped+from)
+						next = append(next, pos*before[d]+cropped+from)
 					}
 				}
 			}
-			places = next
+			positions = next
 		}
 		fill := optional(in, 2)
-		return as(in[0], func(x []float32) tensor.Tensor { return dense(shape, filled(x, places, fill, n.float("value", 0))) },
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, filled(x, positions, fill, n.float("value", 0))) },
 			func(x []float64) tensor.Tensor {
-				return dense(shape, filled(x, places, fill, float64(n.float("value", 0))))
-			}, func(x []int64) tensor.Tensor { return dense(shape, filled(x, places, fill, 0)) }, nil, nil)
+				return dense(shape, filled(x, positions, fill, float64(n.float("value", 0))))
+			}, func(x []int64) tensor.Tensor { return dense(shape, filled(x, positions, fill, 0)) }, nil, nil)
 	})
 }
 
-// source returns the place within a dimension that a place beyond its ends repeats, or -1.
-func source(i, size int, mode string) int {
+// padSource maps a possibly out-of-range coordinate to its source coordinate, or to -1 for the fill value.
+func padSource(i, size int, mode string) int {
 	if i >= 0 && i < size {
 		return i
 	}
@@ -69,14 +69,14 @@ func source(i, size int, mode string) int {
 	return -1
 }
 
-func filled[T element](x []T, places []int, fill tensor.Tensor, otherwise T) []T {
+func filled[T element](x []T, positions []int, fill tensor.Tensor, fallback T) []T {
 	if fill != nil {
-		otherwise = values[T](fill)[0]
+		fallback = values[T](fill)[0]
 	}
-	to := make([]T, len(places))
-	for i, place := range places {
-		if to[i] = otherwise; place >= 0 {
-			to[i] = x[place]
+	to := make([]T, len(positions))
+	for i, pos := range positions {
+		if to[i] = fallback; pos >= 0 {
+			to[i] = x[pos]
 		}
 	}
 	return to

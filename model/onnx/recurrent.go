@@ -7,30 +7,30 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// cell is a layer that goes through sequences. Its weights are those of one direction, in the form that products want.
+// cell is one direction of a recurrent layer, with its weights transposed for kernel.Product.
 type cell struct {
-	kind          string
-	inputs, units int
-	gates         int
-	input, state  []float32 // [inputs, gates × units] and [units, gates × units]
-	biasInput     []float32 // [gates × units]
-	biasState     []float32
-	activate      []func(to, x []float32)
-	resetsLater   bool // of a GRU: the reset gate applies to the product
+	kind              string
+	inputs, units     int
+	gates             int
+	input, state      []float32 // [inputs, gates × units] and [units, gates × units]
+	biasInput         []float32 // [gates × units]
+	biasState         []float32
+	activate          []func(to, x []float32)
+	linearBeforeReset bool // GRU only: apply the reset gate after the matrix product
 }
 
-// recurrent is an LSTM, a GRU or a plain recurrent layer, in one or both directions.
-func recurrent(n *node) apply {
+// recurrent implements LSTM, GRU and RNN, in one or both directions.
+func recurrent(n *node) opFunc {
 	if n.int("layout", 0) != 0 || n.has("clip") || n.int("input_forget", 0) != 0 {
 		fail("%w", &UnsupportedError{[]string{"layout, clip or input_forget in a recurrent layer"}})
 	}
-	if n.given(7) {
+	if n.hasInput(7) {
 		fail("%w", &UnsupportedError{[]string{"LSTM with peepholes"}})
 	}
-	for _, name := range n.texts("activations") {
+	for _, name := range n.strs("activations") {
 		activationNamed(name) // fails for unsupported ones
 	}
-	direction := n.text("direction", "forward")
+	direction := n.str("direction", "forward")
 	known := n.constant(1) != nil && n.constant(2) != nil && (len(n.constants) < 4 || n.GetInput()[3] == "" || n.constant(3) != nil)
 	var cells []*cell
 	if known {
@@ -62,7 +62,7 @@ func recurrent(n *node) apply {
 			if m := optional(in, 6); m != nil {
 				copy(kept, part(values[float32](m)))
 			}
-			c.through(values[float32](in[0]), length, lengths, direction == "reverse" || d == 1, state, kept, func(t, r int) {
+			c.run(values[float32](in[0]), length, lengths, direction == "reverse" || d == 1, state, kept, func(t, r int) {
 				copy(all[((t*len(of)+d)*records+r)*units:], state[r*units:(r+1)*units])
 			})
 			for r, l := range lengths {
@@ -77,17 +77,17 @@ func recurrent(n *node) apply {
 	}
 }
 
-// cells reads the weights of both directions, or of the one that there is.
+// cells returns one cell per direction.
 func (n *node) cells(in []tensor.Tensor) []*cell {
 	gates := map[string]int{"LSTM": 4, "GRU": 3, "RNN": 1}[n.GetOpType()]
 	w, r := in[1], in[2]
 	units, inputs := r.Shape()[2], w.Shape()[2]
 	width := gates * units
-	names := n.texts("activations")
+	names := n.strs("activations")
 	var cells []*cell
 	for d := range w.Shape()[0] {
 		c := &cell{
-			kind: n.GetOpType(), inputs: inputs, units: units, gates: gates, resetsLater: n.int("linear_before_reset", 0) != 0,
+			kind: n.GetOpType(), inputs: inputs, units: units, gates: gates, linearBeforeReset: n.int("linear_before_reset", 0) != 0,
 			input:     transposed(values[float32](w)[d*width*inputs:(d+1)*width*inputs], width, inputs),
 			state:     transposed(values[float32](r)[d*width*units:(d+1)*width*units], width, units),
 			biasInput: make([]float32, width), biasState: make([]float32, width),
@@ -125,9 +125,9 @@ func activationNamed(name string) func(to, x []float32) {
 	return nil
 }
 
-// through takes sequences [length, records, inputs] through the layer. state and memory are changed from step to step; done is called after
-// each step t of each record r. Steps beyond the length of a record are skipped.
-func (c *cell) through(x []float32, length int, lengths []int64, backward bool, state, memory []float32, done func(t, r int)) {
+// run processes sequences of shape [length, records, inputs]. It updates state and memory, the hidden and cell states,
+// in place, and calls done after time step t of record r. Steps beyond a record's length are skipped.
+func (c *cell) run(x []float32, length int, lengths []int64, backward bool, state, memory []float32, done func(t, r int)) {
 	width, records := c.gates*c.units, len(lengths)
 	given := make([]float32, length*records*width)
 	kernel.Product(false, false, length*records, width, c.inputs, x, c.inputs, c.input, width, given, width)
@@ -152,14 +152,14 @@ func (c *cell) through(x []float32, length int, lengths []int64, backward bool, 
 	}
 }
 
-// step computes the next state of a record. x is what its input gives to the gates, h what its state gives.
+// step advances one record by one time step. x and h are the gate contributions of the input and the hidden state.
 func (c *cell) step(x, h, state, memory, scratch []float32) {
 	n := c.units
 	switch c.kind {
 	case "RNN":
 		kernel.Add(x, h)
 		c.activate[0](state, x)
-	case "LSTM": // the gates for input, output and forgetting, and what is new
+	case "LSTM": // gate order: input, output, forget, cell
 		kernel.Add(x, h)
 		c.activate[0](x[:3*n], x[:3*n])
 		c.activate[1](x[3*n:], x[3*n:])
@@ -170,11 +170,11 @@ func (c *cell) step(x, h, state, memory, scratch []float32) {
 		for i := range state {
 			state[i] *= x[n+i]
 		}
-	case "GRU": // the gates for keeping and resetting, and what is new
+	case "GRU": // gate order: update, reset, hidden
 		kernel.Add(x[:2*n], h[:2*n])
 		c.activate[0](x[:2*n], x[:2*n])
 		fresh, reset := x[2*n:], x[n:2*n]
-		if c.resetsLater {
+		if c.linearBeforeReset {
 			for i := range fresh {
 				fresh[i] += float32(reset[i] * h[2*n+i])
 			}

@@ -10,11 +10,11 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// Operators that make one number of many.
+// Reduction and normalization operators.
 
-// rows puts the axes last, so that each row of so many elements is one result. rest has the other dimensions, and kept all of them with 1 in
-// the place of the axes.
-func rows(t tensor.Tensor, axes []int) (arranged tensor.Tensor, width int, rest, kept []int) {
+// moveAxesLast transposes t so that each run of width elements reduces to one result. rest is the result shape without
+// the reduced axes, and kept is the shape with those axes set to 1.
+func moveAxesLast(t tensor.Tensor, axes []int) (arranged tensor.Tensor, width int, rest, kept []int) {
 	shape := t.Shape()
 	var order, last []int
 	width, kept = 1, slices.Clone([]int(shape))
@@ -32,9 +32,9 @@ func rows(t tensor.Tensor, axes []int) (arranged tensor.Tensor, width int, rest,
 	return transpose(t, order), width, rest, kept
 }
 
-func reduce(n *node) apply {
+func reduce(n *node) opFunc {
 	op, keep := n.GetOpType(), n.int("keepdims", 1) != 0
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		axes := n.axes("axes", in, 1)
 		if len(axes) == 0 && n.int("noop_with_empty_axes", 0) == 0 { // Otherwise each element is reduced alone.
 			for i := range in[0].Shape() {
@@ -44,12 +44,12 @@ func reduce(n *node) apply {
 		for i := range axes {
 			axes[i] = axis(axes[i], in[0].Dims())
 		}
-		t, width, shape, kept := rows(in[0], axes)
+		t, width, shape, kept := moveAxesLast(in[0], axes)
 		if keep {
 			shape = kept
 		}
 		count, inf := size(shape), math.Inf(1)
-		return as(t, func(x []float32) tensor.Tensor {
+		return dispatch(t, func(x []float32) tensor.Tensor {
 			return dense(shape, fold(op, x, count, width, float32(-inf), float32(inf)))
 		},
 			func(x []float64) tensor.Tensor { return dense(shape, fold(op, x, count, width, -inf, inf)) },
@@ -74,15 +74,16 @@ func integerRange(t elementType) (least, most int64) {
 	return math.MinInt64, math.MaxInt64 // Reductions are not defined for 16 bits.
 }
 
-// fold makes one number of each of count rows. least and most are the maximum and the minimum of an empty row.
-func fold[T number](op string, x []T, count, width int, least, most T) []T {
-	to := make([]T, room([]int{count}))
+// fold reduces each of count rows to one value. lowest and highest are the results of ReduceMax and ReduceMin for an
+// empty row.
+func fold[T number](op string, x []T, count, width int, lowest, highest T) []T {
+	to := make([]T, checkedSize([]int{count}))
 	for i := range to {
 		switch row := x[i*width : (i+1)*width]; {
 		case width == 0 && (op == "ReduceMax" || op == "ReduceLogSumExp"):
-			to[i] = least
+			to[i] = lowest
 		case width == 0 && op == "ReduceMin":
-			to[i] = most
+			to[i] = highest
 		case width == 0 && op == "ReduceMean": // undefined; as in onnxruntime
 		default:
 			to[i] = foldRow(op, row)
@@ -91,7 +92,7 @@ func fold[T number](op string, x []T, count, width int, least, most T) []T {
 	return to
 }
 
-// foldIntegers is exact above 2^53 too.
+// foldIntegers reduces in integer arithmetic, which is exact even above 2^53.
 func foldIntegers[T number](op string, x []T) T {
 	var result T
 	if op == "ReduceProd" {
@@ -156,19 +157,19 @@ func foldRow[T number](op string, x []T) T {
 	return T(sum)
 }
 
-func extreme(n *node) apply {
+func argMinMax(n *node) opFunc {
 	most, keep, last := n.GetOpType() == "ArgMax", n.int("keepdims", 1) != 0, n.int("select_last_index", 0) != 0
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		t, width, shape, kept := rows(in[0], []int{axis(n.int("axis", 0), in[0].Dims())})
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		t, width, shape, kept := moveAxesLast(in[0], []int{axis(n.int("axis", 0), in[0].Dims())})
 		if keep {
 			shape = kept
 		}
-		return as(t, func(x []float32) tensor.Tensor { return dense(shape, places(x, width, most, last)) }, func(x []float64) tensor.Tensor { return dense(shape, places(x, width, most, last)) },
-			func(x []int64) tensor.Tensor { return dense(shape, places(x, width, most, last)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) }, func(x []float64) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) },
+			func(x []int64) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) }, nil, nil)
 	})
 }
 
-func places[T number](x []T, width int, most, last bool) []int64 {
+func argExtremes[T number](x []T, width int, most, last bool) []int64 {
 	var to []int64
 	for ; len(x) > 0; x = x[width:] {
 		best := 0
@@ -182,10 +183,10 @@ func places[T number](x []T, width int, most, last bool) []int64 {
 	return to
 }
 
-// softmax is that of one axis. Until version 13, it was that of all axes from there on.
-func softmax(n *node) apply {
+// softmax normalizes over one axis or, before opset 13, over all axes from that one on.
+func softmax(n *node) opFunc {
 	logarithm := n.GetOpType() == "LogSoftmax"
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		if in[0].Size() == 0 {
 			return in[0]
@@ -198,7 +199,7 @@ func softmax(n *node) apply {
 				axes = append(axes, i)
 			}
 		}
-		t, width, rest, _ := rows(in[0], axes)
+		t, width, rest, _ := moveAxesLast(in[0], axes)
 		x := values[float32](t)
 		to := make([]float32, len(x))
 		kernel.Softmax(to, x, len(x)/width, width)
@@ -208,7 +209,7 @@ func softmax(n *node) apply {
 		if t == in[0] {
 			return dense(shape, to)
 		}
-		// Back to the place where the axis was.
+		// Move the axis back to its original position.
 		back, at := make([]int, 0, len(shape)), axes[0]
 		for i := range shape {
 			switch {
@@ -236,10 +237,10 @@ func logSoftmax(to, x []float32, width int) {
 	}
 }
 
-// layerNormalization makes the mean of each record 0 and its deviation 1.
-func layerNormalization(n *node) apply {
+// layerNormalization normalizes the trailing dimensions to zero mean and unit variance, then scales and shifts them.
+func layerNormalization(n *node) opFunc {
 	epsilon := float64(n.float("epsilon", 1e-5))
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		x, scale := values[float32](in[0]), values[float32](in[1])
 		width := size(shape[axis(n.int("axis", -1), len(shape)):])
@@ -247,10 +248,10 @@ func layerNormalization(n *node) apply {
 		for i := 0; i < len(x); i += width {
 			normalize(to[i:i+width], x[i:i+width], epsilon)
 		}
-		if slices.ContainsFunc(in[1:], func(t tensor.Tensor) bool { return t != nil && (t.Size() != width || !repeats(t.Shape(), shape)) }) {
-			result := combine(dense(shape, to), in[1], calculate[float32]("Mul", false)) // with broadcasting
+		if slices.ContainsFunc(in[1:], func(t tensor.Tensor) bool { return t != nil && (t.Size() != width || !tilesTo(t.Shape(), shape)) }) {
+			result := elementwise(dense(shape, to), in[1], binaryKernel[float32]("Mul", false)) // with broadcasting
 			if bias := optional(in, 2); bias != nil {
-				result = combine(result, bias, calculate[float32]("Add", false))
+				result = elementwise(result, bias, binaryKernel[float32]("Add", false))
 			}
 			return result
 		}
@@ -276,8 +277,8 @@ func normalize(to, x []float32, epsilon float64) {
 	kernel.Scale(scale, to)
 }
 
-// channels applies x·scale + offset to each channel, which is the second dimension.
-func channels(in tensor.Tensor, scale, offset []float32) tensor.Tensor {
+// scaleChannels computes x·scale + offset per channel, which is the second dimension.
+func scaleChannels(in tensor.Tensor, scale, offset []float32) tensor.Tensor {
 	shape := in.Shape()
 	if len(shape) > 1 && shape[1] != len(scale) {
 		fail("the input has %d channels, but the weights expect %d", shape[1], len(scale))
@@ -293,7 +294,7 @@ func channels(in tensor.Tensor, scale, offset []float32) tensor.Tensor {
 	return dense(shape, to)
 }
 
-func batchNormalization(n *node) apply {
+func batchNormalization(n *node) opFunc {
 	if n.int("training_mode", 0) != 0 {
 		fail("%w", &UnsupportedError{[]string{"BatchNormalization in training mode (call model.eval() before the export)"}})
 	}
@@ -317,20 +318,20 @@ func batchNormalization(n *node) apply {
 		}
 		prepare = func([]tensor.Tensor) ([]float32, []float32) { return scale, offset }
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		scale, offset := prepare(in)
-		return channels(in[0], scale, offset)
+		return scaleChannels(in[0], scale, offset)
 	})
 }
 
-func instanceNormalization(n *node) apply {
+func instanceNormalization(n *node) opFunc {
 	epsilon := float64(n.float("epsilon", 1e-5))
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x, width := values[float32](in[0]), size(in[0].Shape()[2:])
 		to := make([]float32, len(x))
 		for i := 0; i < len(x); i += width {
 			normalize(to[i:i+width], x[i:i+width], epsilon)
 		}
-		return channels(dense(in[0].Shape(), to), values[float32](in[1]), values[float32](in[2]))
+		return scaleChannels(dense(in[0].Shape(), to), values[float32](in[1]), values[float32](in[2]))
 	})
 }

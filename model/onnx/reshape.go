@@ -6,10 +6,10 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Operators about the shapes of tensors.
+// Operators that query or change shapes.
 
-func shapeOf(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func shapeOf(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		clip := func(at int) int {
 			if at < 0 {
@@ -18,27 +18,27 @@ func shapeOf(n *node) apply {
 			return min(max(at, 0), len(shape))
 		}
 		from, to := clip(n.int("start", 0)), clip(n.int("end", len(shape)))
-		return wholes(shape[from:max(from, to)])
+		return intTensor(shape[from:max(from, to)])
 	})
 }
 
-func sizeOf(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor { return dense(nil, []int64{int64(in[0].Size())}) })
+func sizeOf(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return dense(nil, []int64{int64(in[0].Size())}) })
 }
 
-func constantOfShape(n *node) apply {
+func constantOfShape(n *node) opFunc {
 	value := n.tensor("value")
 	if value == nil {
 		value = dense([]int{1}, []float32{0})
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := toInts(values[int64](in[0]))
-		return stretch(reshape(value, nil), shape)
+		return broadcastTo(reshape(value, nil), shape)
 	})
 }
 
-func reshapeTo(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func reshapeTo(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape, before := slices.Clone(n.axes("shape", in, 1)), in[0].Shape()
 		rest, free := 1, -1
 		for i, d := range shape {
@@ -61,16 +61,16 @@ func reshapeTo(n *node) apply {
 			shape[free] = in[0].Size() / rest
 		}
 		if n.batch > 0 {
-			widen(shape, before)
+			scaleBatch(shape, before)
 		}
 		return reshape(in[0], shape)
 	})
 }
 
-// widen makes room for more records in a shape that was written down for those of an example: in the first dimension that differs from what
-// comes. That is right for images that become rows, and wrong in some transformers; so whoever uses it compares the answers of many records
-// with those of few.
-func widen(shape, before []int) {
+// scaleBatch adapts a target shape that has the batch size of the export example baked in, by scaling the first
+// dimension that differs from the input shape. The heuristic is right for flattening images but wrong for some
+// transformers, so callers must verify the outputs of large batches against small ones.
+func scaleBatch(shape, before []int) {
 	if have, want := size(before), size(shape); want > 0 && have != want && have%want == 0 {
 		for i := range shape {
 			if i >= len(before) || shape[i] != before[i] {
@@ -81,8 +81,8 @@ func widen(shape, before []int) {
 	}
 }
 
-func flatten(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func flatten(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		at := n.int("axis", 1)
 		if at < 0 {
@@ -92,8 +92,8 @@ func flatten(n *node) apply {
 	})
 }
 
-func squeeze(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func squeeze(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		axes, before := n.axes("axes", in, 1), in[0].Shape()
 		for i := range axes {
 			axes[i] = axis(axes[i], len(before))
@@ -115,8 +115,8 @@ func squeeze(n *node) apply {
 	})
 }
 
-func unsqueeze(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func unsqueeze(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		axes := n.axes("axes", in, 1)
 		shape, rest := make([]int, in[0].Dims()+len(axes)), []int(in[0].Shape())
 		for i := range axes {

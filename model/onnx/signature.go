@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// ErrValue marks what is wrong with a value of a request, not with the model.
+// ErrValue marks errors caused by a request's values rather than by the model.
 var ErrValue = errors.New("invalid input value")
 
 func attributeOf(name string, value int) *onnxpb.NodeProto {
@@ -22,11 +22,11 @@ func attributeOf(name string, value int) *onnxpb.NodeProto {
 type port struct {
 	name     string
 	datatype string
-	// shape has -1 for what is free; none if the file does not tell.
+	// shape has -1 for dynamic dimensions, and is nil if the file declares none.
 	shape []int64
 }
 
-// datatypes are the names that the Open Inference Protocol has for the types.
+// datatypeOf returns the Open Inference Protocol name of an ONNX type, or "" if it is unsupported.
 func datatypeOf(kind int32) string {
 	switch onnxpb.TensorProto_DataType(kind) {
 	case onnxpb.TensorProto_FLOAT:
@@ -42,7 +42,7 @@ func datatypeOf(kind int32) string {
 	return ""
 }
 
-// portsOf describes inputs or outputs. Old files list weights among the inputs, too.
+// portsOf describes graph inputs or outputs. It skips weights, which old files also list as inputs.
 func portsOf(infos []*onnxpb.ValueInfoProto, weights map[string]bool) ([]port, error) {
 	var ports []port
 	for _, info := range infos {
@@ -67,8 +67,8 @@ func portsOf(infos []*onnxpb.ValueInfoProto, weights map[string]bool) ([]port, e
 	return ports, nil
 }
 
-// learnClasses remembers the names that the last classifier of the graph has for its outputs.
-func (b *builder) learnClasses(n *node) {
+// recordClasses records the class names of a classifier node. The last classifier in the graph wins.
+func (b *builder) recordClasses(n *node) {
 	switch n.GetOpType() {
 	case "ZipMap", "LinearClassifier", "TreeEnsembleClassifier":
 		if names := n.labels().names(); len(names) > 0 {
@@ -77,7 +77,8 @@ func (b *builder) learnClasses(n *node) {
 	}
 }
 
-// Batch is how many records a model takes at once: any number if it is 0. Exporters write the number of their example into the graph.
+// Batch returns the batch size declared in the file, or 0 if it is dynamic. Exporters often bake in the size of their
+// example input.
 func (m *Model) Batch() int {
 	for _, input := range m.inputs {
 		if len(input.shape) > 0 && input.shape[0] > 0 {
@@ -87,7 +88,7 @@ func (m *Model) Batch() int {
 	return 0
 }
 
-// Signature says what a model takes and answers, as far as its file tells.
+// Signature returns the model's inputs and outputs as declared in the file.
 func (m *Model) Signature() (*model.Signature, error) {
 	s := &model.Signature{Classes: m.classes}
 	for _, input := range m.inputs {
@@ -106,7 +107,8 @@ func (m *Model) Signature() (*model.Signature, error) {
 	return s, nil
 }
 
-// MakeUp returns a tensor of values that most models can take: small numbers, places 0 and 1 of tables, short texts.
+// Synthesize returns a pseudorandom tensor that most models accept: floats between -1 and 1, or 0 and 1 as integers,
+// booleans or strings.
 func MakeUp(datatype string, shape []int, seed uint64) tensor.Tensor {
 	draw := func() float64 { // splitmix64
 		seed += 0x9e3779b97f4a7c15

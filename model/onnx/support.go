@@ -8,8 +8,8 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// This file lists what each operator implements: attributes, element types and outputs. The lists are closed. A node
-// that uses anything else is reported by Model.Check, also if it is in a branch that sample inputs do not reach.
+// This file lists the attributes, element types and outputs that each operator implements. Model.Check reports any node
+// that uses something else, even in a branch that sample inputs do not reach.
 
 // elementType is the type of a tensor as the file declares it. At run time, integers of all widths are int64.
 type elementType = onnxpb.TensorProto_DataType
@@ -23,7 +23,7 @@ const (
 	typeString  = onnxpb.TensorProto_STRING
 )
 
-// typeSet has a bit for each element type.
+// typeSet is a bit set of element types.
 type typeSet uint64
 
 const (
@@ -59,7 +59,7 @@ func inputTypes(op string) typeSet {
 	case "IsNaN", "ReduceMean", "ReduceL2", "ReduceLogSumExp", "Normalizer":
 		return floatTypes
 	}
-	if functionNamed(op) != nil {
+	if unaryOperator(op) != nil {
 		return floatTypes
 	}
 	return onlyFloat
@@ -207,14 +207,14 @@ func (n *node) check() {
 	}
 	types := inputTypes(n.GetOpType())
 	for i, t := range n.types {
-		// Later inputs are indices, flags or of the first one's type, except in operators that mix precisions.
+		// Later inputs are indexes or flags, or share the first input's type, except in operators that mix precisions.
 		if t != typeUnknown && !types.has(t) && (i == 0 || t == typeDouble && types == onlyFloat) {
 			n.unsupported("%v input", t)
 		}
 	}
 }
 
-// inputType returns typeUnknown for an omitted input.
+// inputType returns the declared type of input i, or typeUnknown if it is omitted.
 func (n *node) inputType(i int) elementType {
 	if i >= len(n.types) {
 		return typeUnknown
@@ -295,7 +295,7 @@ func (g *graph) outputType(i int) elementType {
 	return g.types[g.outputs[i]]
 }
 
-// Check returns an *UnsupportedError if the model uses an attribute, a type, an output or a tree shape that this
-// package does not implement. Run may then fail or differ from onnxruntime. Open accepts such a model only so that
-// versions which earlier releases have registered keep running.
+// Check returns an *UnsupportedError if the model uses an attribute, type, output or tree shape that this package does
+// not implement. Run may then fail or differ from onnxruntime. Open accepts such a model only so that versions
+// registered by earlier releases keep running.
 func (m *Model) Check() error { return m.unsupported }

@@ -9,27 +9,27 @@ import (
 
 // forest is an ensemble of decision trees.
 type forest struct {
-	nodes   []branch
+	nodes   []treeNode
 	roots   []int32
-	leaves  []weight // of all leaves, one after the other
+	leaves  []weight // the weights of all leaves, concatenated
 	targets int
-	base    []float32 // for each target, one for all, or none
+	base    []float32 // base values: one per target, one shared, or none
 	// average divides by the number of trees.
 	average  bool
-	features int // that records need at least
+	features int // minimum number of features per record
 }
 
-// branch is a node of a tree. A leaf has the weights from low to high.
-type branch struct {
+// treeNode is a split or a leaf. A leaf's weights are forest.leaves[low:high].
+type treeNode struct {
 	value     float64
 	feature   int32
 	mode      mode
-	missing   bool // whether a missing value goes the way of yes
+	missing   bool // whether a missing value follows the yes branch
 	yes, no   int32
 	low, high int32
 }
 
-// weight is what a leaf adds to a target.
+// weight is a leaf's contribution to one target.
 type weight struct {
 	target int32
 	value  float32
@@ -55,27 +55,27 @@ func modeOf(name string) mode {
 	return mode(i)
 }
 
-// forest reads the trees. kind begins the names of the attributes for weights, "target" or "class".
+// forest decodes a tree ensemble. kind, "target" or "class", is the prefix of the weight attributes.
 func (n *node) forest(kind string, targets int) *forest {
 	trees, ids := n.ints("nodes_treeids"), n.ints("nodes_nodeids")
-	features, modes := n.ints("nodes_featureids"), n.texts("nodes_modes")
+	features, modes := n.ints("nodes_featureids"), n.strs("nodes_modes")
 	yes, no, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
-	thresholds := n.numbers("nodes_values")
+	thresholds := n.float64s("nodes_values")
 	if count := len(ids); len(trees) != count || len(features) != count || len(modes) != count || len(yes) != count || len(no) != count || len(thresholds) != count {
 		fail("its node attributes have different lengths")
 	}
-	f := &forest{nodes: make([]branch, len(ids)), targets: targets, average: n.text("aggregate_function", "SUM") == "AVERAGE"}
-	for _, x := range n.numbers("base_values") {
+	f := &forest{nodes: make([]treeNode, len(ids)), targets: targets, average: n.str("aggregate_function", "SUM") == "AVERAGE"}
+	for _, x := range n.float64s("base_values") {
 		f.base = append(f.base, float32(x))
 	}
-	if a := n.text("aggregate_function", "SUM"); a != "SUM" && a != "AVERAGE" {
+	if a := n.str("aggregate_function", "SUM"); a != "SUM" && a != "AVERAGE" {
 		fail("unknown aggregate_function %s", a)
 	}
-	places := make(map[[2]int]int32, len(ids))
+	positions := make(map[[2]int]int32, len(ids))
 	for i := range ids {
-		places[[2]int{trees[i], ids[i]}] = int32(i)
+		positions[[2]int{trees[i], ids[i]}] = int32(i)
 	}
-	if len(places) != len(ids) {
+	if len(positions) != len(ids) {
 		n.unsupported("duplicate node ids")
 	}
 	if len(f.base) != 0 && len(f.base) != targets && (kind != "class" || targets != 2) {
@@ -84,15 +84,15 @@ func (n *node) forest(kind string, targets int) *forest {
 	// A node can have several parents: LightGBM writes a split on a set of categories as a chain of tests.
 	parents := make([]int, len(ids))
 	child := func(i, id int) int32 {
-		place, known := places[[2]int{trees[i], id}]
+		pos, known := positions[[2]int{trees[i], id}]
 		if !known {
 			fail("tree %d has no node %d", trees[i], id)
 		}
-		parents[place]++
-		return place
+		parents[pos]++
+		return pos
 	}
 	for i := range ids {
-		b := branch{value: thresholds[i], feature: int32(features[i]), mode: modeOf(modes[i]), missing: len(missing) > i && missing[i] != 0}
+		b := treeNode{value: thresholds[i], feature: int32(features[i]), mode: modeOf(modes[i]), missing: len(missing) > i && missing[i] != 0}
 		if b.mode != leaf {
 			if f.features = max(f.features, features[i]+1); features[i] < 0 {
 				fail("invalid feature index %d", features[i])
@@ -116,11 +116,11 @@ func (n *node) forest(kind string, targets int) *forest {
 	if f.hasCycle(parents) {
 		fail("a tree has a cycle")
 	}
-	f.readLeaves(n, kind, places)
+	f.readLeaves(n, kind, positions)
 	return f
 }
 
-// hasCycle sorts the nodes topologically. parents has the number of edges into each node, and is used up.
+// hasCycle detects cycles by topological sort. parents holds each node's in-degree and is overwritten.
 func (f *forest) hasCycle(parents []int) bool {
 	sorted := slices.Clone(f.roots)
 	for i := 0; i < len(sorted); i++ {
@@ -161,22 +161,22 @@ func (f *forest) alwaysScored() int {
 	return len(scored)
 }
 
-func (f *forest) readLeaves(n *node, kind string, places map[[2]int]int32) {
-	trees, ids, targets, values := n.ints(kind+"_treeids"), n.ints(kind+"_nodeids"), n.ints(kind+"_ids"), n.numbers(kind+"_weights")
+func (f *forest) readLeaves(n *node, kind string, positions map[[2]int]int32) {
+	trees, ids, targets, values := n.ints(kind+"_treeids"), n.ints(kind+"_nodeids"), n.ints(kind+"_ids"), n.float64s(kind+"_weights")
 	if len(ids) != len(trees) || len(targets) != len(trees) || len(values) != len(trees) {
 		fail("its weight attributes have different lengths")
 	}
 	order := make([]int, len(ids))
 	for i := range order {
 		order[i] = i
-		if _, known := places[[2]int{trees[i], ids[i]}]; !known || targets[i] < 0 || targets[i] >= f.targets {
+		if _, known := positions[[2]int{trees[i], ids[i]}]; !known || targets[i] < 0 || targets[i] >= f.targets {
 			fail("a weight refers to node %d of tree %d and output %d, which do not exist", ids[i], trees[i], targets[i])
 		}
 	}
-	place := func(i int) int32 { return places[[2]int{trees[i], ids[i]}] }
-	slices.SortStableFunc(order, func(a, b int) int { return int(place(a)) - int(place(b)) })
+	pos := func(i int) int32 { return positions[[2]int{trees[i], ids[i]}] }
+	slices.SortStableFunc(order, func(a, b int) int { return int(pos(a)) - int(pos(b)) })
 	for _, i := range order {
-		b := &f.nodes[place(i)]
+		b := &f.nodes[pos(i)]
 		if b.high == 0 {
 			b.low = int32(len(f.leaves))
 		}
@@ -185,15 +185,15 @@ func (f *forest) readLeaves(n *node, kind string, places map[[2]int]int32) {
 	}
 }
 
-// numbers returns a list that may be a tensor of more exact ones.
-func (n *node) numbers(name string) []float64 {
+// float64s returns a list attribute, preferring its higher-precision "_as_tensor" variant.
+func (n *node) float64s(name string) []float64 {
 	if t := n.tensor(name + "_as_tensor"); t != nil {
 		return values[float64](cast(t, tensor.Float64))
 	}
 	return convert[float64](n.floats(name))
 }
 
-// sums adds the weights of the leaves that each record reaches.
+// sums returns the total leaf weight per record and target, and the number of records.
 func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
 	width := in.Shape()[in.Dims()-1]
 	if f.features > width {
@@ -205,16 +205,16 @@ func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
 	x := values[float64](cast(in, tensor.Float64))
 	count = len(x) / width
 	sums = make([]float64, count*f.targets)
-	for _, root := range f.roots { // One tree for all records, so that it stays in the cache.
+	for _, root := range f.roots { // Iterate over trees in the outer loop, so that each stays in the CPU cache.
 		for r := range count {
 			record, b := x[r*width:(r+1)*width], &f.nodes[root]
 			for b.mode != leaf {
 				next := b.no
 				if value := record[b.feature]; b.mode == lessOrEqual && value == value {
-					if value <= b.value { // as nearly all trees have it
+					if value <= b.value { // fast path for the most common mode
 						next = b.yes
 					}
-				} else if b.takes(value) {
+				} else if b.matches(value) {
 					next = b.yes
 				}
 				b = &f.nodes[next]
@@ -232,7 +232,7 @@ func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
 	return sums, count
 }
 
-func (b *branch) takes(x float64) bool {
+func (b *treeNode) matches(x float64) bool {
 	if x != x {
 		return b.missing || b.mode == notEqual
 	}
@@ -251,30 +251,31 @@ func (b *branch) takes(x float64) bool {
 	return x != b.value
 }
 
-func treeRegressor(n *node) apply {
+func treeRegressor(n *node) opFunc {
 	f := n.forest("target", max(n.int("n_targets", 1), 1))
 	transform := n.regressorTransform(f.targets)
 	if f.targets > 1 && len(f.base) > 0 && f.alwaysScored() < f.targets { // onnxruntime drops their base values.
 		n.unsupported("base values when some targets may have no score")
 	}
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		sums, count := f.sums(in[0])
 		for i := range sums {
 			if len(f.base) > 0 {
-				sums[i] += float64(of(f.base, i%f.targets))
+				sums[i] += float64(forColumn(f.base, i%f.targets))
 			}
 		}
-		return dense([]int{count, f.targets}, transformed(transform, convert[float32](sums), f.targets))
+		return dense([]int{count, f.targets}, postTransform(transform, convert[float32](sums), f.targets))
 	})
 }
 
-// treeClassifier has a weight for each class, or for two classes also a single one that tells them apart. What onnxruntime does then is what
-// converters count on: weights that are never negative are the probability of the second class.
-func treeClassifier(n *node) apply {
+// treeClassifier implements TreeEnsembleClassifier. Leaves have a weight per class or, for two classes, a single score.
+// Converters rely on onnxruntime's handling of the latter: if no weight is negative, the score is the probability of
+// the second class.
+func treeClassifier(n *node) opFunc {
 	labels := n.labels()
 	classes := labels.size()
 	f := n.forest("class", classes)
-	transform := n.text("post_transform", "NONE")
+	transform := n.str("post_transform", "NONE")
 	single, positive := classes == 2, true
 	for _, w := range f.leaves {
 		single = single && w.target == f.leaves[0].target
@@ -294,11 +295,11 @@ func treeClassifier(n *node) apply {
 		if !single {
 			for i := range sums {
 				if len(f.base) > 0 {
-					sums[i] += float64(of(f.base, i%classes))
+					sums[i] += float64(forColumn(f.base, i%classes))
 				}
 			}
 			scores := convert[float32](sums)
-			return []tensor.Tensor{labels.choose(best(scores, classes)), dense([]int{count, classes}, transformed(transform, scores, classes))}
+			return []tensor.Tensor{labels.choose(bestClasses(scores, classes)), dense([]int{count, classes}, postTransform(transform, scores, classes))}
 		}
 		scores, chosen := make([]float32, 2*count), make([]int, count)
 		for i := range count {

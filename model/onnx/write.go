@@ -12,31 +12,31 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Versions of what Write writes: that of the operators, and of the format that has them.
+// The ONNX opset and IR versions that Write emits.
 const (
-	writtenOpset  = 17
-	writtenFormat = 8
+	exportOpset     = 17
+	exportIRVersion = 8
 )
 
-// classesKey names the classes of a classifier in the notes of a file.
+// classesKey is the metadata key for a classifier's class names.
 const classesKey = "classes"
 
-// Write returns one of our own models as an ONNX file. It takes the numbers of a record as the input model.FeaturesInput, as they come, and
-// each column of categories as texts. It answers as a server of ours does.
+// Write exports a native model as an ONNX file that predicts the same as Weir's serving. Its inputs are the
+// unnormalized numeric features, named model.FeaturesInput, and one string input per categorical column.
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
-	defer catch(&err)
+	defer recoverError(&err)
 	w := &writer{bundle: b, model: m, graph: &onnxpb.GraphProto{Name: b.Name}}
-	opset, format := int64(writtenOpset), int64(writtenFormat)
+	opset, format := int64(exportOpset), int64(exportIRVersion)
 	if x := w.features(); b.Spec.Program != nil {
 		x, opset, format = w.program(x)
-		w.answer(x)
+		w.predictions(x)
 	} else {
 		categories := w.categories()
 		if m.Tables() != nil && b.Spec.Factors > 0 && len(b.Spec.Layers) > 0 {
-			x = w.node("Concat", integer("axis", 1), append(present(x), categories.factors...)...)
+			x = w.node("Concat", intAttribute("axis", 1), append(nonEmpty(x), categories.factors...)...)
 		}
 		x = w.layers(x)
-		w.answer(categories.add(w, x))
+		w.predictions(categories.add(w, x))
 	}
 	columns, err := json.Marshal(featureNames(b.Schema))
 	if err != nil {
@@ -60,7 +60,7 @@ func featureNames(s model.Schema) []string {
 	return names
 }
 
-// writer adds nodes to a graph. Names of values are numbers, but for inputs, outputs and weights.
+// writer builds an ONNX graph. Intermediate values and weights get sequential names.
 type writer struct {
 	bundle *model.Bundle
 	model  *model.Model
@@ -73,32 +73,32 @@ func (w *writer) name() string {
 	return fmt.Sprint("value", w.values)
 }
 
-// present returns a list with the value, unless there is none.
-func present(x string) []string {
+// nonEmpty returns a list containing x, or nil if x is empty.
+func nonEmpty(x string) []string {
 	if x == "" {
 		return nil
 	}
 	return []string{x}
 }
 
-// node adds a node with a single output, and returns the name of that.
+// node adds a node with one output and returns the output's name.
 func (w *writer) node(operator string, attributes []*onnxpb.AttributeProto, inputs ...string) string {
 	name := w.name()
 	w.graph.Node = append(w.graph.Node, &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Input: inputs, Output: []string{name}})
 	return name
 }
 
-func integer(name string, value int) []*onnxpb.AttributeProto {
+func intAttribute(name string, value int) []*onnxpb.AttributeProto {
 	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INT, I: int64(value)}}
 }
 
-func integers(name string, values ...int64) []*onnxpb.AttributeProto {
+func intsAttribute(name string, values ...int64) []*onnxpb.AttributeProto {
 	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INTS, Ints: values}}
 }
 
-// floats adds a weight.
+// floats adds a float initializer and returns its name.
 func (w *writer) floats(shape []int, values []float32) string {
-	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_FLOAT), Dims: wide(shape)}
+	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_FLOAT), Dims: toInt64s(shape)}
 	for _, x := range values {
 		t.RawData = binary.LittleEndian.AppendUint32(t.RawData, math.Float32bits(x))
 	}
@@ -112,7 +112,7 @@ func (w *writer) ints(values ...int64) string {
 	return t.Name
 }
 
-func (w *writer) texts(values []string) string {
+func (w *writer) strs(values []string) string {
 	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_STRING), Dims: []int64{int64(len(values))}}
 	for _, text := range values {
 		t.StringData = append(t.StringData, []byte(text))
@@ -121,7 +121,7 @@ func (w *writer) texts(values []string) string {
 	return t.Name
 }
 
-func wide(shape []int) []int64 {
+func toInt64s(shape []int) []int64 {
 	result := make([]int64, len(shape))
 	for i, n := range shape {
 		result[i] = int64(n)
@@ -129,7 +129,7 @@ func wide(shape []int) []int64 {
 	return result
 }
 
-// port describes an input or output, whose first dimension is free.
+// portOf describes a graph input or output with a dynamic first dimension.
 func portOf(name string, kind onnxpb.TensorProto_DataType, shape ...int64) *onnxpb.ValueInfoProto {
 	dims := []*onnxpb.TensorShapeProto_Dimension{{Value: &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
 	for _, n := range shape {
@@ -140,7 +140,7 @@ func portOf(name string, kind onnxpb.TensorProto_DataType, shape ...int64) *onnx
 	}}}}
 }
 
-// features normalises the numbers of a record, as Schema.Normalize does. It returns "" if there are none.
+// features adds nodes that normalize the numeric features, as Schema.Normalize does. It returns "" if there are none.
 func (w *writer) features() string {
 	schema := w.bundle.Schema
 	numeric := schema.Numeric()
@@ -179,22 +179,22 @@ func (w *writer) features() string {
 	if len(schema.Features) == len(numeric) {
 		return x
 	}
-	// Behind the numbers come the marks of missing ones; then each feature has its place.
-	both := w.node("Concat", integer("axis", 1), x, w.node("Cast", integer("to", int(onnxpb.TensorProto_FLOAT)), missing))
-	var places []int64
+	// Append the missing-value indicators, then gather the columns in schema order.
+	both := w.node("Concat", intAttribute("axis", 1), x, w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_FLOAT)), missing))
+	var positions []int64
 	column := -1
 	for _, f := range schema.Features {
 		if f.Indicator {
-			places = append(places, int64(len(numeric)+column))
+			positions = append(positions, int64(len(numeric)+column))
 			continue
 		}
 		column++
-		places = append(places, int64(column))
+		positions = append(positions, int64(column))
 	}
-	return w.node("Gather", integer("axis", 1), both, w.ints(places...))
+	return w.node("Gather", intAttribute("axis", 1), both, w.ints(positions...))
 }
 
-// parameter returns a tensor of the model.
+// parameter returns the values and shape of the named model tensor.
 func (w *writer) parameter(name string) (values []float32, shape []int) {
 	for _, t := range w.model.Tensors() {
 		if t.Name == name {
@@ -205,20 +205,20 @@ func (w *writer) parameter(name string) (values []float32, shape []int) {
 	return nil, nil
 }
 
-// weight adds a tensor of the model.
+// weight adds the named model tensor as an initializer.
 func (w *writer) weight(name string) string {
 	values, shape := w.parameter(name)
 	return w.floats(shape, values)
 }
 
-// layers adds all layers and the last one. Values of images stay in our order, which has the channels last.
+// layers adds the hidden layers and the output layer. Between layers, images keep Weir's channels-last layout.
 func (w *writer) layers(x string) string {
 	spec := w.bundle.Spec
 	image := append([]int{}, spec.Image...)
 	if len(image) == 2 {
 		image = append(image, 1)
 	}
-	first := "" // input of the first of some cross layers
+	first := "" // input of the current run of cross layers
 	for i, l := range spec.Layers {
 		name := fmt.Sprintf("layer%0*d", len(fmt.Sprint(len(spec.Layers)-1)), i)
 		if l.Type != "cross" {
@@ -247,7 +247,7 @@ func (w *writer) layers(x string) string {
 			image = nil
 		}
 	}
-	if x == "" { // The model has categories alone.
+	if x == "" { // The model has only categorical inputs.
 		return ""
 	}
 	return w.node("Gemm", nil, x, w.weight("output/weight"), w.weight("output/bias"))
@@ -265,7 +265,7 @@ func (w *writer) activate(name, x string) string {
 	return x
 }
 
-// batchNorm is a product and a sum for each channel, which is the last dimension: so it fits images as they are.
+// batchNorm adds batch normalization as a per-channel scale and offset. Channels are last, so images need no transpose.
 func (w *writer) batchNorm(name, x string) string {
 	weight, _ := w.parameter(name + "/weight")
 	bias, _ := w.parameter(name + "/bias")
@@ -282,27 +282,27 @@ func (w *writer) batchNorm(name, x string) string {
 	return w.node("Reshape", nil, rows, w.node("Shape", nil, x))
 }
 
-// image adds a layer that looks at images, between two changes of the order.
+// image adds a convolution or pooling layer, transposing to channels-first and back.
 func (w *writer) image(name, x string, in []int, l model.Layer) (string, []int) {
 	x = w.node("Reshape", nil, x, w.ints(-1, int64(in[0]), int64(in[1]), int64(in[2])))
-	x = w.node("Transpose", integers("perm", 0, 3, 1, 2), x)
+	x = w.node("Transpose", intsAttribute("perm", 0, 3, 1, 2), x)
 	side := int64(l.Size)
 	var out []int
 	if l.Type == "max_pool" {
 		out = []int{in[0] / l.Size, in[1] / l.Size, in[2]}
-		x = w.node("MaxPool", append(integers("kernel_shape", side, side), integers("strides", side, side)...), x)
+		x = w.node("MaxPool", append(intsAttribute("kernel_shape", side, side), intsAttribute("strides", side, side)...), x)
 	} else {
 		out = []int{in[0] - l.Size + 1, in[1] - l.Size + 1, l.Units}
 		weight, shape := w.parameter(name + "/weight") // [height, width, channels, units]
-		turned := pick(view{shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{1, shape[3], shape[1] * shape[2] * shape[3], shape[2] * shape[3]}}, weight)
-		x = w.activate(l.Activation, w.node("Conv", nil, x, w.floats([]int{shape[3], shape[2], shape[0], shape[1]}, turned), w.weight(name+"/bias")))
+		permuted := pick(view{shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{1, shape[3], shape[1] * shape[2] * shape[3], shape[2] * shape[3]}}, weight)
+		x = w.activate(l.Activation, w.node("Conv", nil, x, w.floats([]int{shape[3], shape[2], shape[0], shape[1]}, permuted), w.weight(name+"/bias")))
 	}
-	x = w.node("Transpose", integers("perm", 0, 2, 3, 1), x)
+	x = w.node("Transpose", intsAttribute("perm", 0, 2, 3, 1), x)
 	return w.node("Reshape", nil, x, w.ints(-1, int64(size(out)))), out
 }
 
-// answer adds the model's link function, which converts the outputs of the last layer to predictions.
-func (w *writer) answer(x string) {
+// predictions adds the model's link function, which converts the outputs of the last layer to predictions.
+func (w *writer) predictions(x string) {
 	schema, link := w.bundle.Schema, w.model.Link()
 	if link.Op == "" {
 		fail("the predictions of the %s loss cannot be expressed in ONNX", w.model.Loss().Name)
@@ -323,13 +323,13 @@ func (w *writer) answer(x string) {
 	}
 	if link == model.SigmoidLink {
 		p := w.node("Sigmoid", nil, x)
-		w.node("Concat", integer("axis", 1), w.node("Sub", nil, w.floats(nil, []float32{1}), p), p)
+		w.node("Concat", intAttribute("axis", 1), w.node("Sub", nil, w.floats(nil, []float32{1}), p), p)
 	} else {
-		w.node("Softmax", integer("axis", 1), x)
+		w.node("Softmax", intAttribute("axis", 1), x)
 	}
 	output(model.ProbabilitiesOutput, onnxpb.TensorProto_FLOAT, int64(len(schema.Classes)))
-	best := w.node("ArgMax", append(integer("axis", 1), integer("keepdims", 0)...), model.ProbabilitiesOutput)
-	w.node("Gather", nil, w.texts(schema.Classes), best)
+	best := w.node("ArgMax", append(intAttribute("axis", 1), intAttribute("keepdims", 0)...), model.ProbabilitiesOutput)
+	w.node("Gather", nil, w.strs(schema.Classes), best)
 	output(model.LabelOutput, onnxpb.TensorProto_STRING)
 	w.graph.Output[0], w.graph.Output[1] = w.graph.Output[1], w.graph.Output[0]
 }

@@ -21,23 +21,23 @@ import (
 
 func layers(list ...model.Layer) model.Spec { return model.Spec{Layers: list} }
 
-// trained returns a model with made-up parameters, and a row for most values that its vocabulary allows.
-func trained(t *testing.T, spec model.Spec, schema model.Schema) *model.Predictor {
+// randomPredictor returns a model with random parameters and embedding rows for most values in its vocabulary.
+func randomPredictor(t *testing.T, spec model.Spec, schema model.Schema) *model.Predictor {
 	t.Helper()
 	schema.Edition = edition.Newest
 	m, err := model.New(spec, schema)
 	if err != nil {
 		t.Fatal(err)
 	}
-	draws := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	b := &model.Bundle{Name: "m", Spec: spec, Schema: schema, Parameters: make([]float32, m.NumParameters())}
 	for i := range b.Parameters {
-		b.Parameters[i] = draws.Float32() - 0.4 // Variances must not be below 0.
+		b.Parameters[i] = rng.Float32() - 0.4 // Variances are overwritten below, since they must not be negative.
 	}
 	for _, tensor := range m.Tensors() {
 		if strings.HasSuffix(tensor.Name, "/variance") {
 			for i := range tensor.Size {
-				b.Parameters[tensor.Offset+i] = 0.5 + draws.Float32()
+				b.Parameters[tensor.Offset+i] = 0.5 + rng.Float32()
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func trained(t *testing.T, spec model.Spec, schema model.Schema) *model.Predicto
 		for range 12 {
 			fields := make([]string, len(columns))
 			for i, column := range columns {
-				fields[i] = schema.Vocabulary[column][draws.IntN(len(schema.Vocabulary[column]))]
+				fields[i] = schema.Vocabulary[column][rng.IntN(len(schema.Vocabulary[column]))]
 			}
 			if named, _, err = keys.Read(named, fields); err != nil {
 				t.Fatal(err)
@@ -66,7 +66,7 @@ func trained(t *testing.T, spec model.Spec, schema model.Schema) *model.Predicto
 		named = slices.Compact(named)
 		values := make([]float32, len(named)*m.Tables()[0].Dimension)
 		for i := range values {
-			values[i] = draws.Float32() - 0.5
+			values[i] = rng.Float32() - 0.5
 		}
 		if b.Rows, err = m.NewRows(named, values); err != nil {
 			t.Fatal(err)
@@ -87,8 +87,8 @@ func trained(t *testing.T, spec model.Spec, schema model.Schema) *model.Predicto
 	return p
 }
 
-// A model answers as an ONNX file what it answers here. With WEIR_ONNX_FOLDER the files are kept there, for other programs.
-func TestWrittenModelsAnswerAlike(t *testing.T) {
+// An exported model predicts the same as the native one. Set WEIR_ONNX_FOLDER to keep the files for other runtimes.
+func TestExportedModelsMatchNative(t *testing.T) {
 	filler := float32(0.25)
 	numbers := func(n int) []model.Feature {
 		features := make([]model.Feature, n)
@@ -131,13 +131,13 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			c.schema.Label = "y"
-			p := trained(t, c.spec, c.schema)
+			p := randomPredictor(t, c.spec, c.schema)
 			content, err := onnx.Write(p.Bundle, p.Model)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if folder := os.Getenv("WEIR_ONNX_FOLDER"); folder != "" {
-				if err := os.WriteFile(filepath.Join(folder, name+".onnx"), content, 0o600); err != nil {
+			if dir := os.Getenv("WEIR_ONNX_FOLDER"); dir != "" {
+				if err := os.WriteFile(filepath.Join(dir, name+".onnx"), content, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -151,10 +151,10 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 			const count = 20
 			records := model.Records{Count: count}
 			var inputs []tensor.Tensor
-			draws := rand.New(rand.NewPCG(3, 4))
+			rng := rand.New(rand.NewPCG(3, 4))
 			if n := len(p.Numeric); n > 0 {
 				for i := range count * n {
-					x := 2*draws.Float32() - 1
+					x := 2*rng.Float32() - 1
 					if f := p.Numeric[i%n]; f.Missing != nil && i%3 == 0 {
 						x = []float32{float32(math.NaN()), -999}[i/3%2]
 					}
@@ -163,12 +163,12 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 				inputs = append(inputs, tensor.New(tensor.WithShape(count, n), tensor.WithBacking(slices.Clone(records.Features))))
 			}
 			for _, column := range p.Columns {
-				texts := make([]string, count)
-				for i := range texts {
-					texts[i] = append(slices.Clone(words[column]), "", "NA", "stranger")[draws.IntN(len(words[column])+3)]
+				strs := make([]string, count)
+				for i := range strs {
+					strs[i] = append(slices.Clone(words[column]), "", "NA", "stranger")[rng.IntN(len(words[column])+3)]
 				}
-				records.Columns = append(records.Columns, texts)
-				inputs = append(inputs, tensor.New(tensor.WithShape(count), tensor.WithBacking(slices.Clone(texts))))
+				records.Columns = append(records.Columns, strs)
+				inputs = append(inputs, tensor.New(tensor.WithShape(count), tensor.WithBacking(slices.Clone(strs))))
 			}
 			outputs, err := written.Run(inputs)
 			if err != nil {
@@ -198,7 +198,7 @@ func TestWrittenModelsAnswerAlike(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeWrittenIsRefused(t *testing.T) {
+func TestWriteRejectsUnexportableModels(t *testing.T) {
 	for want, schema := range map[string]model.Schema{
 		"only hashes":             {Categories: []string{"city"}},
 		"needs string operations": {Categories: []string{"hash(city, 10)"}, Vocabulary: map[string][]string{"city": {"oslo"}}},
@@ -219,7 +219,7 @@ func TestWhatCannotBeWrittenIsRefused(t *testing.T) {
 	}
 }
 
-// The reader in docs/guides/models.md predicts what Weir predicts.
+// The Python reader in docs/guides/models.md must predict the same as Weir.
 func TestPythonReaderOfTheDocumentation(t *testing.T) {
 	interpreter := python.With(t, "numpy", "safetensors", "xxhash")
 	page, err := os.ReadFile("../../docs/guides/models.md")
@@ -233,20 +233,20 @@ func TestPythonReaderOfTheDocumentation(t *testing.T) {
 		Categories: []string{"city", "user", "city * user"}, Vocabulary: map[string][]string{"city": {"bern", "oslo", "rome"}, "user": {"1", "2", "3", "4"}},
 	}
 	for _, spec := range []model.Spec{{}, {Factors: 3}, {Factors: 2, Layers: []model.Layer{{Type: "dense", Units: 4}}}} {
-		p := trained(t, spec, schema)
+		p := randomPredictor(t, spec, schema)
 		p.Bundle.Digest = p.Model.Digest(p.Bundle.Parameters, p.Bundle.Rows.Digest()...)
 		description, weights, err := p.Bundle.Marshal()
-		folder := t.TempDir()
-		err = errors.Join(err, os.WriteFile(filepath.Join(folder, model.DescriptionFile), description, 0o600), os.WriteFile(filepath.Join(folder, model.WeightsFile), weights, 0o600))
+		dir := t.TempDir()
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, model.DescriptionFile), description, 0o600), os.WriteFile(filepath.Join(dir, model.WeightsFile), weights, 0o600))
 		if err != nil {
 			t.Fatal(err)
 		}
-		said, err := exec.Command(interpreter, "-c", reader+"\nimport sys\nprint(predict(sys.argv[1], {'a': 0.5, 'b': 2, 'city': 'oslo', 'user': '3'})['yes'])", folder).CombinedOutput()
+		output, err := exec.Command(interpreter, "-c", reader+"\nimport sys\nprint(predict(sys.argv[1], {'a': 0.5, 'b': 2, 'city': 'oslo', 'user': '3'})['yes'])", dir).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %s", err, said)
+			t.Fatalf("%v: %s", err, output)
 		}
 		var got float64
-		if _, err := fmt.Sscan(string(said), &got); err != nil {
+		if _, err := fmt.Sscan(string(output), &got); err != nil {
 			t.Fatal(err)
 		}
 		want := make([]float32, 2)
@@ -254,7 +254,7 @@ func TestPythonReaderOfTheDocumentation(t *testing.T) {
 			t.Fatal(err)
 		}
 		if math.Abs(got-float64(want[1])) > 1e-5 {
-			t.Errorf("%+v: it says %g, want %g", spec, got, want[1])
+			t.Errorf("%+v: got %g, want %g", spec, got, want[1])
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// networkPrefix begins the names of values that a network has brought along.
+// networkPrefix namespaces the values of an inlined network.
 const networkPrefix = "network/"
 
-// program adds the network of a program, with its parameters. x are the normalised features.
+// program inlines a program's network with its parameters. x names the normalized features.
 func (w *writer) program(x string) (outputs string, opset, format int64) {
 	if w.bundle.Graph == nil {
 		fail("the model has no ONNX graph and runs only in its program: %s", w.bundle.Spec.Program.Layout.WhyNoNetwork())
@@ -34,7 +34,7 @@ func (w *writer) program(x string) (outputs string, opset, format int64) {
 	w.graph.Node = append(w.graph.Node, read.GetGraph().GetNode()...)
 	add.weights(read.GetGraph().GetInitializer())
 	w.graph.Initializer = append(w.graph.Initializer, read.GetGraph().GetInitializer()...)
-	opset, format = writtenOpset, max(writtenFormat, read.GetIrVersion())
+	opset, format = exportOpset, max(exportIRVersion, read.GetIrVersion())
 	for _, set := range read.GetOpsetImport() {
 		if domainOf(set.GetDomain()) == "" {
 			opset = max(opset, set.GetVersion())
@@ -43,7 +43,7 @@ func (w *writer) program(x string) (outputs string, opset, format int64) {
 	return add.name(read.GetGraph().GetOutput()[0].GetName()), opset, format
 }
 
-// embeddings finds what each embedding of the program sees of a record.
+// embeddings adds the lookup for each of the program's embeddings and returns the value names by embedding.
 func (w *writer) embeddings() map[string]string {
 	names := make(map[string]string)
 	embeddings := w.model.Embeddings()
@@ -58,15 +58,15 @@ func (w *writer) embeddings() map[string]string {
 	for i := range embeddings {
 		isSeen[w.model.EmbeddedCategory(i)] = true
 	}
-	var seen []model.Category // in the order of the data, as in requests
+	var seen []model.Category // in schema order, as in requests
 	for i, c := range categories {
 		if isSeen[i] {
 			seen = append(seen, c)
 		}
 	}
-	places, width := w.columns(seen), w.model.Tables()[0].Dimension
+	positions, width := w.columns(seen), w.model.Tables()[0].Dimension
 	for i, e := range embeddings {
-		rows := w.rowsOf(categories[w.model.EmbeddedCategory(i)], places, width)
+		rows := w.lookupRows(categories[w.model.EmbeddedCategory(i)], positions, width)
 		if e.Dimension < width {
 			rows = w.node("Slice", nil, rows, w.ints(0), w.ints(int64(e.Dimension)), w.ints(1))
 		}
@@ -75,7 +75,7 @@ func (w *writer) embeddings() map[string]string {
 	return names
 }
 
-// renamer gives the values of a graph names that nothing around it has.
+// renamer renames the values of an inlined graph to avoid conflicts with the enclosing graph.
 type renamer struct{ names map[string]string }
 
 func (r *renamer) name(name string) string {

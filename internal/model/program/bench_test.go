@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// BenchmarkGradient says what a gradient of an MLP 784-128-10 costs through the bridge and in PyTorch alone. Both take turns, and a figure is
-// the time that a tenth of the gradients needs at most, so that other work on the machine matters little. It needs WEIR_PYTHON.
+// BenchmarkGradient compares the cost of a gradient of a 784-128-10 MLP through this package and in plain PyTorch. It
+// interleaves the two and reports the 10th percentile, to reduce noise from other load. It requires WEIR_PYTHON.
 func BenchmarkGradient(b *testing.B) {
 	interpreter := os.Getenv("WEIR_PYTHON")
 	if interpreter == "" {
@@ -48,31 +48,31 @@ func BenchmarkGradient(b *testing.B) {
 			if err := p.Share(memory); err != nil {
 				b.Fatal(err)
 			}
-			room := wire.Floats(memory.Bytes())
-			parameters, gradient := room[:len(d.Start)], room[len(d.Start):2*len(d.Start)]
+			buf := wire.Floats(memory.Bytes())
+			parameters, gradient := buf[:len(d.Start)], buf[len(d.Start):2*len(d.Start)]
 			copy(parameters, d.Start)
 			drawn := batch(rows, s, 1)
-			features := room[2*len(d.Start):]
+			features := buf[2*len(d.Start):]
 			copy(features, drawn.Features)
 			drawn.Features = features
 
 			alone := exec.Command(interpreter, "alone.py", strconv.Itoa(rows))
 			alone.Dir, alone.Stderr = "testdata", os.Stderr
 			alone.Env = append(os.Environ(), "PYTHONPATH=../../../python")
-			ask, err := alone.StdinPipe()
+			stdin, err := alone.StdinPipe()
 			if err != nil {
 				b.Fatal(err)
 			}
-			told, err := alone.StdoutPipe()
+			stdout, err := alone.StdoutPipe()
 			if err != nil {
 				b.Fatal(err)
 			}
 			if err := alone.Start(); err != nil {
 				b.Fatal(err)
 			}
-			answers := bufio.NewReader(told)
-			defer alone.Wait() // ends with its input
-			defer ask.Close()
+			responses := bufio.NewReader(stdout)
+			defer alone.Wait() // It exits when its stdin is closed.
+			defer stdin.Close()
 			const turn = 50
 			var bridged, others []float64
 			for b.Loop() {
@@ -84,10 +84,10 @@ func BenchmarkGradient(b *testing.B) {
 					}
 					bridged = append(bridged, float64(time.Since(began).Microseconds()))
 				}
-				if _, err := io.WriteString(ask, strconv.Itoa(turn)+"\n"); err != nil {
+				if _, err := io.WriteString(stdin, strconv.Itoa(turn)+"\n"); err != nil {
 					b.Fatal(err)
 				}
-				line, err := answers.ReadString('\n')
+				line, err := responses.ReadString('\n')
 				if err != nil {
 					b.Fatal(err)
 				}

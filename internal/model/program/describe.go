@@ -13,13 +13,13 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Description is what a program says of itself.
+// Description is a program's response to Describe.
 type Description struct {
-	// Layout lacks Start, Network and NoNetwork: objects that the caller stores.
+	// Layout is complete except for Start, Network and NoNetwork, which the caller sets.
 	Layout model.Layout
-	// Start has the values of version 0.
+	// Start holds the initial parameters.
 	Start []float32
-	// Notes are for people.
+	// Notes are warnings for the user.
 	Notes []string
 }
 
@@ -34,13 +34,13 @@ type describeRequest struct {
 	Classes   int             `json:"classes"`
 	Seed      uint64          `json:"seed"`
 	Threads   int             `json:"threads"`
-	// Only the Python package receives these; they are not part of the contract with other programs.
+	// Only the Python package receives these fields; they are not part of the public protocol.
 	Sample       *sample `json:"sample,omitempty"`
 	LazyFromData bool    `json:"lazy_from_data,omitempty"`
 	Scaled       bool    `json:"scaled,omitempty"` // whether normalization changes any feature
 }
 
-// sample is Config.Sample in a request.
+// sample is the wire form of Config.Sample.
 type sample struct {
 	Records  int       `json:"records"`
 	Features []float32 `json:"features,omitempty"`
@@ -54,7 +54,8 @@ type description struct {
 	Notes []string `json:"notes"`
 }
 
-// Describe makes the model and says what it has. It is called once, before all else.
+// Describe has the program build its model and returns the description. It must be called once, before any other
+// request.
 func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	schema := &p.cfg.Schema
 	r := describeRequest{
@@ -74,7 +75,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
 	var a description
-	if err := p.ask(r, &a); err != nil {
+	if err := p.call(r, &a); err != nil {
 		return nil, err
 	}
 	described := p.cfg.Program
@@ -84,32 +85,33 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		return nil, &Fault{p.cfg.Program.Title(), strings.TrimPrefix(err.Error(), "model: ")}
 	}
 	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, a.Embeddings
-	if unseen := unseen(schema, a.Embeddings); p.cfg.Program.Class != "" && len(unseen) > 0 {
+	if unused := unusedCategories(schema, a.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {
 		a.Notes = append(a.Notes, fmt.Sprintf("the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
-			strings.Join(unseen, ", "), unseen[0]))
+			strings.Join(unused, ", "), unused[0]))
 	}
 	return &Description{Layout: a.Layout, Start: slices.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: a.Notes}, nil
 }
 
-// unseen returns the categories that no embedding looks at.
-func unseen(schema *model.Schema, embeddings []model.Embedding) []string {
+// unusedCategories returns the categories that no embedding reads.
+func unusedCategories(schema *model.Schema, embeddings []model.Embedding) []string {
 	read := schema.Reading(embeddings).Categories
 	return slices.DeleteFunc(slices.Clone(schema.Categories), func(category string) bool { return slices.Contains(read, category) })
 }
 
-// Network returns the model as an ONNX graph whose parameters are inputs or lie in other files. A Fault says why there is none.
+// Network exports the model as an ONNX graph whose parameters are inputs or external data. If the program cannot export
+// it, the error is a *Fault.
 func (p *Program) Network(ctx context.Context) ([]byte, error) {
 	defer context.AfterFunc(ctx, p.process.Kill)()
 	var a struct {
 		plugin.Reply
 		Bytes int `json:"bytes"`
 	}
-	if err := p.ask(struct {
+	if err := p.call(struct {
 		Verb string `json:"verb"`
 	}{"network"}, &a); err != nil {
 		return nil, err
 	}
-	if a.Bytes < 0 || a.Bytes > model.MaxNetworkBytes { // Nobody would read it.
+	if a.Bytes < 0 || a.Bytes > model.MaxNetworkBytes { // Readers would reject it.
 		return nil, &Fault{p.cfg.Program.Title(), fmt.Sprintf("a network of %d bytes", a.Bytes)}
 	}
 	return slices.Clone(p.memory.Bytes()[:a.Bytes]), nil

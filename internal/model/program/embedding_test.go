@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// The gradient of rows and parameters has to be how the loss changes with them.
+// The gradients of embedding rows and parameters must match finite differences.
 func TestPythonGradientReachesTheRowsOfEmbeddings(t *testing.T) {
 	const rows, features = 5, 2
 	s := schema(features, 3)
@@ -47,7 +47,7 @@ func TestPythonGradientReachesTheRowsOfEmbeddings(t *testing.T) {
 			change -= loss()
 			part.values[i] = value
 			if want := change / (2 * step); math.Abs(want-float64(part.gradient[i])) > 2e-3 {
-				t.Errorf("value %d of %s has the gradient %v, and changes the loss by %v", i, name, part.gradient[i], want)
+				t.Errorf("value %d of %s: got gradient %v, want %v by finite differences", i, name, part.gradient[i], want)
 			}
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// The program in docs/guides/plugins.md works as it stands there.
-func TestPythonExampleOfTheContractWorks(t *testing.T) {
+// The example program in docs/guides/plugins.md must work as written.
+func TestPythonProtocolExampleWorks(t *testing.T) {
 	interpreter := python.With(t)
 	page, err := os.ReadFile("../../../docs/guides/plugins.md")
 	if err != nil {
@@ -24,12 +24,12 @@ func TestPythonExampleOfTheContractWorks(t *testing.T) {
 	if !found {
 		t.Fatal("there is no line.py on the page")
 	}
-	folder := t.TempDir()
-	if err := os.WriteFile(filepath.Join(folder, "line.py"), []byte("#"+code), 0o600); err != nil {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "line.py"), []byte("#"+code), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p, err := program.Start(t.Context(), program.Config{
-		Program: model.Program{Command: []string{interpreter, "line.py"}}, Folder: folder, Output: t.Output(),
+		Program: model.Program{Command: []string{interpreter, "line.py"}}, Folder: dir, Output: t.Output(),
 		Schema: model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
 	})
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// Fault is a mistake in the program itself, which another try would meet again. Its traceback was written to Config.Output.
+// Fault is an error in the user's code, which a retry would not fix. Its traceback has been written to Config.Output.
 type Fault struct {
-	// Program is its name, such as net:Net.
+	// Program is the program's name, such as net:Net.
 	Program string
 	Message string
 }
@@ -19,33 +19,33 @@ type Fault struct {
 func (f *Fault) Error() string { return f.Program + ": " + f.Message }
 
 const (
-	// A program that computes for so long tells where it stands.
-	slowTime = time.Minute
-	// One that computes for so long is ended.
-	defaultPatience = 15 * time.Minute
+	// slowRequestTime is how long a request may run before the program's stack is logged.
+	slowRequestTime = time.Minute
+	// defaultTimeout is how long a request may run before the program is killed.
+	defaultTimeout = 15 * time.Minute
 )
 
-// ask sends a request and waits for the answer.
-func (p *Program) ask(request any, answer plugin.Answer) error {
-	stop := p.watch()
-	err := p.process.Ask(request, answer, p.cfg.Patience)
+// call sends a request and waits for the response.
+func (p *Program) call(request any, response plugin.Answer) error {
+	stop := p.watchSlowRequest()
+	err := p.process.Ask(request, response, p.cfg.Patience)
 	stop()
-	var told *plugin.Error
+	var reported *plugin.Error
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &told):
-		if told.Traceback != "" {
-			fmt.Fprintln(p.cfg.Output, told.Traceback)
+	case errors.As(err, &reported):
+		if reported.Traceback != "" {
+			fmt.Fprintln(p.cfg.Output, reported.Traceback)
 		}
-		return &Fault{p.cfg.Program.Title(), told.Reply.Error}
+		return &Fault{p.cfg.Program.Title(), reported.Reply.Error}
 	}
 	stack := p.stack()
-	if how := p.process.How(); how != "" && len(stack) > 0 { // It says more than what was printed last.
-		if !p.isDead {
+	if how := p.process.How(); how != "" && len(stack) > 0 { // The stack is more informative than the last line of output.
+		if !p.exitLogged {
 			fmt.Fprintf(p.cfg.Output, "%s\n%s\n", stack, how)
 		}
-		p.isDead = true
+		p.exitLogged = true
 		err = fmt.Errorf("exited (%s)", how)
 	}
 	if len(stack) > 0 {
@@ -54,18 +54,18 @@ func (p *Program) ask(request any, answer plugin.Answer) error {
 	return fmt.Errorf("%s %w", p.cfg.Program.Title(), err)
 }
 
-// watch lets a program in Python say where it stands if it computes for long, until stop is called.
-func (p *Program) watch() (stop func()) {
+// watchSlowRequest logs the stack of a Python program if a request is slow. Call stop when the request completes.
+func (p *Program) watchSlowRequest() (stop func()) {
 	if p.cfg.Program.Class == "" {
-		return func() {} // Others may end by that signal.
+		return func() {} // SIGUSR1 could kill other programs.
 	}
-	answered, told := make(chan struct{}), make(chan struct{})
-	timer := time.AfterFunc(min(slowTime, p.cfg.Patience/2), func() {
-		defer close(told)
+	done, logged := make(chan struct{}), make(chan struct{})
+	timer := time.AfterFunc(min(slowRequestTime, p.cfg.Patience/2), func() {
+		defer close(logged)
 		p.process.Signal(syscall.SIGUSR1)
 		select {
-		case <-time.After(min(time.Second, p.cfg.Patience/4)): // It writes the stack meanwhile.
-		case <-answered:
+		case <-time.After(min(time.Second, p.cfg.Patience/4)): // Give the program time to write its stack.
+		case <-done:
 			return
 		}
 		if stack := p.stack(); len(stack) > 0 {
@@ -73,8 +73,8 @@ func (p *Program) watch() (stop func()) {
 		}
 	})
 	return func() {
-		if close(answered); !timer.Stop() {
-			<-told // It looks at memory that goes with the program.
+		if close(done); !timer.Stop() {
+			<-logged // Wait for the timer function: it reads memory that Close unmaps.
 		}
 	}
 }

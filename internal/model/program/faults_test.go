@@ -12,14 +12,14 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// What is wrong with a module is said in words of its author: before the first training step if it can be known, and with the line.
-func TestPythonTellsWhatIsWrongWithAModule(t *testing.T) {
+// Errors in a module are reported in terms of the user's code, with line numbers, and before training if possible.
+func TestPythonModuleErrorsAreReported(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	for _, c := range []struct {
 		class string
-		want  []string // parts of the error and of what it prints
-		dies  bool     // the process, so that another one may be tried
-		late  bool     // only a training step shows it
+		want  []string // substrings of the error or the output
+		dies  bool     // the process exits, so the error is retryable
+		late  bool     // the error occurs only in a training step
 	}{
 		{class: "nothing:Net", want: []string{"nothing.py: not found in the model's directory (available: ", "faults.py, "}},
 		{class: "faults:None", want: []string{"faults: no torch.nn.Module subclass named None (available: Base, Wide,"}},
@@ -36,7 +36,7 @@ func TestPythonTellsWhatIsWrongWithAModule(t *testing.T) {
 		{class: "faults:Hangs", late: true, dies: true, want: []string{"has not responded for 2s", "at faults.py:6", ", in fail", "current stack:"}},
 	} {
 		t.Run(c.class, func(t *testing.T) {
-			var printed transcript
+			var printed syncBuffer
 			p, err := program.Start(t.Context(), program.Config{
 				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Folder: "testdata", Output: &printed,
 				Python: interpreter, Parent: openParent(t, interpreter),
@@ -54,38 +54,38 @@ func TestPythonTellsWhatIsWrongWithAModule(t *testing.T) {
 				_, err = p.Gradient(d.Start, batch(5, schema(7, 3), 1), make([]float32, len(d.Start)))
 			}
 			if err == nil {
-				t.Fatal("nothing is wrong")
+				t.Fatal("got no error")
 			}
 			if dies := !errors.As(err, new(*program.Fault)); dies != c.dies {
-				t.Errorf("another process may be tried: %v, want %v", dies, c.dies)
+				t.Errorf("retryable = %v, want %v", dies, c.dies)
 			}
 			all := err.Error() + "\n" + printed.String()
 			for _, part := range c.want {
 				if !strings.Contains(all, part) {
-					t.Errorf("it lacks %q", part)
+					t.Errorf("the output lacks %q", part)
 				}
 			}
 			if strings.Contains(printed.String(), "weir/training") {
-				t.Error("the traceback shows what lies around the user's code")
+				t.Error("the traceback includes frames outside the user's code")
 			}
 			t.Log(all)
 		})
 	}
 }
 
-func TestPythonTellsWhereNumbersGoWrong(t *testing.T) {
+func TestPythonReportsFirstNonFiniteLayer(t *testing.T) {
 	p, d := start(t, program.Config{Program: model.Program{Class: "faults:Infinite"}, Schema: schema(7, 3)})
 	loss, err := p.Gradient(d.Start, batch(5, schema(7, 3), 1), make([]float32, len(d.Start)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := "out (Linear) is the first layer whose outputs are not finite"; !math.IsNaN(loss) || p.Reason() != want {
-		t.Errorf("the loss is %g, since %q, want %q", loss, p.Reason(), want)
+		t.Errorf("got loss %g with reason %q, want NaN with %q", loss, p.Reason(), want)
 	}
 }
 
-// What a model could learn from and does not see is no mistake, but people have to know.
-func TestPythonTellsWhatAModelMisses(t *testing.T) {
+// Unused inputs and unregistered layers cause warnings, not errors.
+func TestPythonWarnsOfUnusedInputsAndLayers(t *testing.T) {
 	withCity := schema(7, 3)
 	withCity.Categories = []string{"city"}
 	for _, c := range []struct {
@@ -101,14 +101,14 @@ func TestPythonTellsWhatAModelMisses(t *testing.T) {
 	}
 }
 
-// Some operations have no repeatable form. Then a description says so, and the training goes on.
-func TestPythonSaysWhichModulesAreNotRepeatable(t *testing.T) {
+// An operation with no deterministic implementation is noted in the description, but is not an error.
+func TestPythonReportsNondeterministicModules(t *testing.T) {
 	cfg := program.Config{Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3)}
 	if _, d := start(t, cfg); !d.Layout.Repeatable || len(d.Notes) > 0 || !strings.HasPrefix(d.Layout.Numerics, "torch ") {
-		t.Errorf("of an ordinary module it says %+v, %q", d.Layout, d.Notes)
+		t.Errorf("ordinary module: got %+v, %q", d.Layout, d.Notes)
 	}
 	cfg.Program.Class = "faults:Unrepeatable"
 	if _, d := start(t, cfg); d.Layout.Repeatable || len(d.Notes) != 1 || !strings.Contains(d.Notes[0], "put_ does not have a deterministic implementation") {
-		t.Errorf("of put_ it says %+v, %q", d.Layout, d.Notes)
+		t.Errorf("module with put_: got %+v, %q", d.Layout, d.Notes)
 	}
 }

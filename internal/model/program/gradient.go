@@ -10,41 +10,41 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// Batch is what a program computes a gradient of.
+// Batch is the input of one gradient computation.
 type Batch struct {
 	model.Arrays
-	// Labels has a class for each record, or Targets a number.
+	// Labels holds each record's class. For regression, Targets is set instead.
 	Labels  []int32
 	Targets []float32
-	// Draws names the random numbers: others for every training step and replica.
+	// Draws is the key of the random stream, distinct for each training step and replica.
 	Draws random.Key
-	// Step is the number of training steps before this one, including those of earlier models. It is nil before
-	// edition.TensorControl.
+	// Step counts the preceding training steps, including those of base models. It is nil before edition.TensorControl.
 	Step *uint64
-	// EmbeddedGradients take those of the values in Arrays.Embedded.
+	// EmbeddedGradients receives the gradients of the values in Arrays.Embedded.
 	EmbeddedGradients [][]float32
 }
 
 type request struct {
 	Verb       string          `json:"verb"`
 	Parameters plugin.Place    `json:"parameters"`
-	Result     plugin.Place    `json:"result"` // where the gradient, or the outputs, shall be
+	Result     plugin.Place    `json:"result"` // where to write the gradient or outputs
 	Inputs     []plugin.Tensor `json:"inputs"`
 	Target     *plugin.Tensor  `json:"target,omitempty"`
-	// InputGradients are places for the gradients of all inputs but the first; nil for a mask.
+	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Place `json:"input_gradients,omitempty"`
 	Step           *uint64         `json:"step,omitempty"`
 	Seed           uint64          `json:"seed"` // Step and Seed come last: see python/weir/training/lines.py
 }
 
-// Gradient overwrites gradient with that of the loss with respect to parameters, and returns the loss: both are sums over the records, as
-// those of model.Model.Gradient. The last values stand for running averages, see model.Model.NumAverages.
+// Gradient returns the loss and overwrites gradient with its gradient with respect to parameters. Both are summed over
+// the records, as in model.Model.Gradient. The trailing values correspond to running averages; see
+// model.Model.NumAverages.
 func (p *Program) Gradient(parameters []float32, b Batch, gradient []float32) (loss float64, err error) {
 	loss, _, err = p.GradientWithAbsent(parameters, b, gradient)
 	return loss, err
 }
 
-// GradientWithAbsent is Gradient that also returns the tensors which no gradient reached, in ascending order.
+// GradientWithAbsent is like Gradient, but also returns the ascending indexes of the tensors that received no gradient.
 func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []float32) (loss float64, absent []int, err error) {
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("gradient", len(gradient), p.size)
@@ -55,19 +55,19 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		}
 		return 0, nil, nil
 	}
-	r, copyBack := p.request("gradient", parameters, gradient)
+	r, copyBack := p.newRequest("gradient", parameters, gradient)
 	p.addInputs(r, b.Arrays)
 	target := plugin.Tensor{Datatype: "INT32", Shape: []int64{int64(b.Rows)}}
 	if len(b.Targets) > 0 {
-		target.Datatype, target.Place = "FP32", p.lend(raw.Bytes(b.Targets))
+		target.Datatype, target.Place = "FP32", p.inputRegion(raw.Bytes(b.Targets))
 	} else {
-		target.Place = p.lend(raw.Bytes(b.Labels))
+		target.Place = p.inputRegion(raw.Bytes(b.Labels))
 	}
 	r.Target, r.Step = &target, b.Step
-	r.Seed = random.Uint64(b.Draws, 0) >> 11 // Every language has such numbers.
+	r.Seed = random.Uint64(b.Draws, 0) >> 11 // 53 bits are exact in any language's JSON parser.
 	copies := []func(){copyBack}
 	for i, g := range b.EmbeddedGradients {
-		place, copyBack := p.borrow(g)
+		place, copyBack := p.outputRegion(g)
 		copies, r.InputGradients = append(copies, copyBack), append(r.InputGradients, &place)
 		if p.embeddings[i].Length > 0 {
 			r.InputGradients = append(r.InputGradients, nil)
@@ -79,7 +79,7 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		Reason string        `json:"reason"`
 		Absent []int         `json:"absent"`
 	}
-	if err := p.ask(r, &a); err != nil {
+	if err := p.call(r, &a); err != nil {
 		return 0, nil, err
 	}
 	if err := (&optim.Control{Absent: a.Absent}).Validate(0); err != nil {
@@ -94,26 +94,26 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	return float64(a.Loss), a.Absent, nil
 }
 
-// Reason says where the first loss came from that was no number, if the program knows.
+// Reason returns the program's explanation of the first non-finite loss, if any.
 func (p *Program) Reason() string { return p.reason }
 
-// Outputs writes the logits of the records, or numbers, to out.
+// Outputs writes the records' logits or regression values to out.
 func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) error {
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("out", len(out), b.Rows*p.outputs)
 	if b.Rows == 0 {
 		return nil
 	}
-	r, copyBack := p.request("outputs", parameters, out)
+	r, copyBack := p.newRequest("outputs", parameters, out)
 	p.addInputs(r, b)
-	if err := p.ask(r, new(plugin.Reply)); err != nil {
+	if err := p.call(r, new(plugin.Reply)); err != nil {
 		return err
 	}
 	copyBack()
 	return nil
 }
 
-// With returns a network that computes with these parameters as they are at each call.
+// With returns a model.Network backed by the program. It does not copy parameters, so later changes take effect.
 func (p *Program) With(parameters []float32) model.Network { return network{p, parameters} }
 
 type network struct {
@@ -125,18 +125,19 @@ func (n network) Outputs(in model.Arrays, out []float32) error {
 	return n.program.Outputs(n.parameters, in, out)
 }
 
-// request begins a request with parameters and the place of its result. These two lie at the same places every time.
-func (p *Program) request(verb string, parameters, result []float32) (r *request, copyBack func()) {
+// newRequest starts a request and places its parameters and result first, so that their offsets are the same in every
+// request.
+func (p *Program) newRequest(verb string, parameters, result []float32) (r *request, copyBack func()) {
 	p.used = 0
-	r = &request{Verb: verb, Parameters: p.lend(raw.Bytes(parameters))}
-	r.Result, copyBack = p.borrow(result)
+	r = &request{Verb: verb, Parameters: p.inputRegion(raw.Bytes(parameters))}
+	r.Result, copyBack = p.outputRegion(result)
 	return r, copyBack
 }
 
 func (p *Program) addInputs(r *request, b model.Arrays) {
 	rows := int64(b.Rows)
 	add := func(values []float32, shape ...int64) {
-		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: "FP32", Shape: shape, Place: p.lend(raw.Bytes(values))})
+		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: "FP32", Shape: shape, Place: p.inputRegion(raw.Bytes(values))})
 	}
 	add(b.Features, rows, int64(len(b.Features)/b.Rows))
 	for i, e := range b.Embedded {
@@ -152,33 +153,34 @@ func (p *Program) addInputs(r *request, b model.Arrays) {
 	}
 }
 
-// lend returns where the program sees some bytes, and copies them only if it has to.
-func (p *Program) lend(values []byte) plugin.Place {
-	if place, seen := p.find(values); seen {
+// inputRegion makes values visible to the program, copying them only if they are not in shared memory.
+func (p *Program) inputRegion(values []byte) plugin.Place {
+	if place, seen := p.findShared(values); seen {
 		return place
 	}
-	place, room := p.take(len(values))
-	copy(room, values)
+	place, buf := p.allocate(len(values))
+	copy(buf, values)
 	return place
 }
 
-// borrow returns where the program writes what shall be in values. copyBack brings it there.
-func (p *Program) borrow(values []float32) (place plugin.Place, copyBack func()) {
+// outputRegion returns a region for the program to write to. Afterward, copyBack moves the result into values if
+// necessary.
+func (p *Program) outputRegion(values []float32) (place plugin.Place, copyBack func()) {
 	bytes := raw.Bytes(values)
-	if place, seen := p.find(bytes); seen {
+	if place, seen := p.findShared(bytes); seen {
 		return place, func() {}
 	}
-	place, room := p.take(len(bytes))
-	return place, func() { copy(bytes, room) }
+	place, buf := p.allocate(len(bytes))
+	return place, func() { copy(bytes, buf) }
 }
 
-func (p *Program) find(values []byte) (place plugin.Place, seen bool) {
+func (p *Program) findShared(values []byte) (place plugin.Place, seen bool) {
 	at, seen := p.shared.Offset(values)
 	return plugin.Place{Offset: int64(at), Bytes: int64(len(values)), Shared: true}, seen
 }
 
-// take returns room for this request.
-func (p *Program) take(size int) (plugin.Place, []byte) {
+// allocate reserves 64-byte aligned memory for the current request.
+func (p *Program) allocate(size int) (plugin.Place, []byte) {
 	at := p.used
 	p.used += (size + 63) &^ 63
 	return plugin.Place{Offset: int64(at), Bytes: int64(size)}, p.memory.Bytes()[at:][:size]

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-ml/weir/model/onnx"
 )
 
-// SampleRecords is a good size for Config.Sample. A graph must predict that many records as the program does.
+// SampleRecords is the recommended size of Config.Sample, and the number of records on which Graph verifies an export.
 const SampleRecords = 16
 
-// Graph returns the function of the program as an ONNX graph by which Weir computes it, see onnx.OpenNetwork. Without one, reason says why: the
-// program cannot write it, Weir cannot run it, or it gives other answers.
+// Graph exports the model as an ONNX graph for onnx.OpenNetwork and verifies it against the program. It returns a
+// reason instead if the export fails, Weir cannot run the graph, or the outputs differ.
 func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, reason string, err error) {
 	if p.cfg.Sample.Rows == 0 {
 		return nil, "", errors.New("cannot verify the exported graph: no sample records")
@@ -32,7 +32,8 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if err != nil {
 		return nil, "", err
 	}
-	// Other values than those of the export, which may not have become a part of the graph. None is smaller, so variances stay positive.
+	// Perturb the parameters to detect values that were baked into the graph. They only increase, so variances stay
+	// positive.
 	parameters := make([]float32, len(d.Start))
 	random.Uniform(parameters, random.Key{Stream: 1}, 0)
 	for i, v := range parameters {
@@ -48,7 +49,7 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	return content, "", nil
 }
 
-// compare says how a network differs from the program, if it does.
+// compare describes how the network's outputs differ from the program's, or returns "" if they match.
 func (p *Program) compare(m *model.Model, parameters []float32, network model.Network) (reason string, err error) {
 	in := p.sampleInputs(m, SampleRecords)
 	width := m.NumOutputs()
@@ -71,8 +72,8 @@ func (p *Program) compare(m *model.Model, parameters []float32, network model.Ne
 	return "", nil
 }
 
-// sampleInputs returns the features of the sample, repeated if it is too short, with random embedding rows. The first
-// records are the same whatever their number.
+// sampleInputs returns the sample's features, repeated as needed, with random embedding rows. The leading records do
+// not depend on the number requested.
 func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 	draw := func(size int, stream uint64) []float32 {
 		values := make([]float32, size)
@@ -85,7 +86,7 @@ func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 	}
 	for i, e := range m.Embeddings() {
 		rows := model.Embedded{Values: draw(records*e.Rows()*e.Dimension, uint64(i+1)), Mask: make([]float32, records*e.Length)}
-		for j := range rows.Mask { // Each record has one value fewer than the one before, as far as that goes.
+		for j := range rows.Mask { // Each record's list is one shorter than the previous, down to length 1.
 			if record, place := j/e.Length, j%e.Length; place >= min(record, e.Length-1) {
 				rows.Mask[j] = 1
 				continue
@@ -97,7 +98,7 @@ func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 	return in
 }
 
-// differ reports whether numbers differ by more than roundings.
+// differ reports whether a and b differ by more than rounding errors.
 func differ(a, b []float32) bool {
 	for i, x := range a {
 		if off := math.Abs(float64(x - b[i])); !(off <= 1e-4*max(1, math.Abs(float64(x)))) {

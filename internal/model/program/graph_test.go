@@ -9,12 +9,12 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Graph compares the answers itself, so a graph is one that gives those of PyTorch.
+// Graph verifies its result, so any graph that it returns matches PyTorch.
 func TestPythonModulesBecomeGraphs(t *testing.T) {
 	for _, test := range []struct {
 		class, arguments string
 		classes          int
-		reason           string // of one that cannot
+		reason           string // expected reason if the export must fail
 	}{
 		{"Image", "", 2, ""},
 		{"Sequence", `{"kind": "LSTM"}`, 3, ""},

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// gradientOf is what a class of testdata/kinds.py gives for its own first values.
+// gradientOf returns the loss and gradient of a class in testdata/kinds.py at its initial parameters.
 func gradientOf(t *testing.T, class string, s model.Schema, b program.Batch) (p *program.Program, d *program.Description, loss float64, gradient []float32) {
 	t.Helper()
 	p, d = start(t, program.Config{Program: model.Program{Class: "kinds:" + class}, Schema: s, Seed: 3})
@@ -22,8 +22,9 @@ func gradientOf(t *testing.T, class string, s model.Schema, b program.Batch) (p 
 	return p, d, loss, gradient
 }
 
-// A loss may be a mean, a sum or a value for each record. Where a module puts its parameters and gradients makes no difference either.
-func TestPythonGradientsAreSumsHoweverALossIsWritten(t *testing.T) {
+// The result is the same whether the loss is a mean, a sum or per record, and wherever the module stores its parameters
+// and gradients.
+func TestPythonGradientIsSummedForAnyReduction(t *testing.T) {
 	s := schema(7, 3)
 	b := batch(33, s, 5)
 	_, _, wantLoss, want := gradientOf(t, "Plain", s, b)
@@ -34,8 +35,8 @@ func TestPythonGradientsAreSumsHoweverALossIsWritten(t *testing.T) {
 	}
 }
 
-// Running averages are told as Weir's own layers tell them. A single record is no reason to fail.
-func TestPythonRunningAveragesAreThoseOfOwnLayers(t *testing.T) {
+// Running averages are reported as for built-in layers, and a batch of one record is accepted.
+func TestPythonRunningAveragesMatchBuiltInLayers(t *testing.T) {
 	const features, classes = 7, 3
 	s := schema(features, classes)
 	s.Edition = edition.Newest
@@ -45,7 +46,7 @@ func TestPythonRunningAveragesAreThoseOfOwnLayers(t *testing.T) {
 	}
 	b := batch(33, s, 5)
 	p, d, loss, gradient := gradientOf(t, "Normal", s, b)
-	// In both the order is bias and weight of the norm, those of the output, then mean and variance.
+	// Both use the order: norm bias and weight, output bias and weight, mean, variance.
 	at := 2*features + classes
 	convert := func(v []float32) []float32 {
 		return slices.Concat(v[:at], transposed(v[at:][:classes*features], classes, features), v[at+classes*features:])
@@ -59,12 +60,12 @@ func TestPythonRunningAveragesAreThoseOfOwnLayers(t *testing.T) {
 		t.Errorf("loss %g, want %g; the gradient is off by %g", loss, wantLoss, distance(convert(gradient), want))
 	}
 	if _, err := p.Gradient(d.Start, batch(1, s, 5), gradient); err != nil {
-		t.Errorf("of one record: %v", err)
+		t.Errorf("single record: %v", err)
 	}
 }
 
-// A parameter that somebody has frozen is kept like an average that never moves, so no optimizer changes it.
-func TestPythonFrozenParametersStayAsTheyAre(t *testing.T) {
+// A frozen parameter is treated as a running average that never changes, so the optimizer skips it.
+func TestPythonFrozenParametersAreNotUpdated(t *testing.T) {
 	s := schema(7, 3)
 	_, d, _, gradient := gradientOf(t, "Frozen", s, batch(33, s, 5))
 	if last := d.Layout.Tensors[1]; last.Name != "out.bias" || d.Layout.Averages != 3 || !slices.Equal(gradient[21:], make([]float32, 3)) {
@@ -100,14 +101,14 @@ func TestPythonTwoClassesMayHaveOneLogit(t *testing.T) {
 	}
 }
 
-// What is random follows from the name of the draws: so a training step that is repeated has the same bits, in any process.
-func TestPythonRandomNumbersFollowFromTheirName(t *testing.T) {
+// Random numbers depend only on Batch.Draws, so a repeated training step is bit-for-bit identical in any process.
+func TestPythonRandomNumbersAreDeterministic(t *testing.T) {
 	s := schema(7, 3)
 	b := batch(33, s, 5)
 	p, d, _, want := gradientOf(t, "Random", s, b)
 	_, _, _, other := gradientOf(t, "Random", s, b)
 	if !slices.Equal(other, want) {
-		t.Error("another process gives another gradient")
+		t.Error("the gradient differs in another process")
 	}
 	b.Draws.Stream++
 	if _, err := p.Gradient(d.Start, b, other); err != nil || slices.Equal(other, want) {

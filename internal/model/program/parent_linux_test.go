@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// parent is a process that has imported PyTorch, for all tests. It ends with them.
+// parent is a fork server with PyTorch imported, shared by all tests. TestMain stops it.
 var parent struct {
 	once    sync.Once
 	address string
@@ -35,12 +35,12 @@ func openParent(t *testing.T, interpreter string) (address string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		folder, err := os.MkdirTemp("", "weir-parent-")
+		dir, err := os.MkdirTemp("", "weir-parent-")
 		if err != nil {
 			t.Fatal(err)
 		}
 		opened, err := plugin.OpenParent(plugin.ParentConfig{
-			Folder: folder, Command: []string{interpreter, "-m", "weir.training.parent"},
+			Folder: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
 			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
 			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		})
@@ -54,14 +54,14 @@ func openParent(t *testing.T, interpreter string) (address string) {
 		parent.end = func() {
 			cancel()
 			running.Wait()
-			_ = errors.Join(source.Close(), os.RemoveAll(folder)) // Nobody needs it any more.
+			_ = errors.Join(source.Close(), os.RemoveAll(dir)) // Best-effort cleanup.
 		}
 	})
 	return parent.address
 }
 
-// Programs that are forked give the bits of those that are started, and one that was killed has a successor at once.
-func TestPythonProgramsBeginAtOnce(t *testing.T) {
+// Forked programs compute the same results as freshly started ones, including replacements for killed programs.
+func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
 	cfg := program.Config{Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Seed: 3}
 	cfg.Python, cfg.Parent = python.With(t, "torch"), "none"
 	b := batch(33, cfg.Schema, 5)
@@ -80,12 +80,12 @@ func TestPythonProgramsBeginAtOnce(t *testing.T) {
 	cfg.Output = &printed
 	first, p, _ := gradient(cfg)
 	if !slices.Equal(first, want) {
-		t.Error("a forked program computes other bits")
+		t.Error("the forked program's gradient differs")
 	}
 	for range 3 {
 		group, err := unix.Getpgid(p.PID())
 		if err != nil || group != unix.Getpgrp() {
-			t.Errorf("it is in process group %d, %v", group, err)
+			t.Errorf("the program is in process group %d, %v", group, err)
 		}
 		if err := unix.Kill(p.PID(), unix.SIGKILL); err != nil {
 			t.Fatal(err)
@@ -97,14 +97,14 @@ func TestPythonProgramsBeginAtOnce(t *testing.T) {
 		var took time.Duration
 		again, p, took = gradient(cfg)
 		if !slices.Equal(again, first) {
-			t.Error("its successor computes other bits")
+			t.Error("the replacement's gradient differs")
 		}
 		t.Logf("the next gradient after %s, and %s without a parent", took, alone)
 	}
 }
 
-// A program does not outlive its worker, whatever that died from.
-func TestPythonProgramsEndWithTheirWorker(t *testing.T) {
+// A program must not outlive its worker, even if the worker is killed.
+func TestPythonProgramsExitWithTheirWorker(t *testing.T) {
 	address := openParent(t, python.With(t, "torch"))
 	self, err := os.Executable()
 	if err != nil {
@@ -126,9 +126,9 @@ func TestPythonProgramsEndWithTheirWorker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(program)
-	_ = worker.Wait()       // It was killed.
-	const patience = 30_000 // ms
-	if n, err := unix.Poll([]unix.PollFd{{Fd: int32(program), Events: unix.POLLIN}}, patience); n != 1 {
-		t.Errorf("the program lives on: %d, %v", n, err)
+	_ = worker.Wait()      // It was killed.
+	const timeout = 30_000 // ms
+	if n, err := unix.Poll([]unix.PollFd{{Fd: int32(program), Events: unix.POLLIN}}, timeout); n != 1 {
+		t.Errorf("the program is still running: %d, %v", n, err)
 	}
 }

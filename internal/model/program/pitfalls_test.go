@@ -14,7 +14,7 @@ import (
 )
 
 func TestPythonLossThatDependsOnReplicasGetsANote(t *testing.T) {
-	// try returns the notes, and how far the gradient of a batch is from the sum of the gradients of its parts.
+	// try returns the notes, and the distance between a batch's gradient and the sum of the gradients of its parts.
 	try := func(form string) (notes string, difference float64) {
 		p, d, b := startOnTokens(t, "Normalized", fmt.Sprintf(`{"form": %q}`, form))
 		gradient := func(from, to int) []float32 {

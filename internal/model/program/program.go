@@ -1,8 +1,8 @@
-// Package program runs a user-defined model, such as a PyTorch module, in a process beside the worker. It has the
-// methods of a model.Model that a training needs. Parameters and gradients lie in memory that both see; where that is
-// the memory of the parameter servers' client, too, nothing is copied on the way from PyTorch to a server.
+// Package program runs a user-defined model, such as a PyTorch module, in a process beside the worker. Program provides
+// the methods of model.Model that training needs. Parameters and gradients are exchanged in shared memory; if the
+// parameter server client uses the same memory, the path from PyTorch to the servers is zero-copy.
 //
-// A Program is used by one goroutine at a time, except for Close. Start with Start, and call Describe first.
+// A Program is not safe for concurrent use, except for Close. Call Start, then Describe.
 package program
 
 import (
@@ -21,56 +21,57 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Config says which program is run, and for what.
+// Config configures a Program.
 type Config struct {
-	// Program is a class or a command. Its Layout is not looked at.
+	// Program names a Python class or a command. Its Layout is ignored.
 	Program model.Program
-	// Schema has the columns that the program gets and what it predicts.
+	// Schema describes the program's input columns and its label.
 	Schema model.Schema
 	// Sample has the features and labels of a few training records. A module is checked and exported with them, because
 	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
-	// Folder has its code, and is where it runs.
+	// Folder is the working directory, which contains the code.
 	Folder string
-	// Seed is that of version 0.
+	// Seed seeds the initial parameters.
 	Seed uint64
-	// Threads is how many processors it computes on; default 1. Their number is a part of the numerics class.
+	// Threads is the number of compute threads; default 1. It is part of the numerics class.
 	Threads int
-	// Numerics is the class of the training, once that is known: Layout.Numerics. The program computes in it if this machine can.
+	// Numerics is the job's numerics class (Layout.Numerics), if already known. The program uses it if this machine
+	// supports it.
 	Numerics string
-	// Output takes what it prints, and tracebacks, from two goroutines at once; nil means the standard error of this process.
+	// Output receives the program's output and tracebacks, and must be safe for concurrent use. Nil means os.Stderr.
 	Output io.Writer
 	// Python is the interpreter for classes; default: $WEIR_PYTHON, or else python3.
 	Python string
-	// Patience is how long it may compute for one answer before it is ended; default 15 minutes.
+	// Timeout bounds one request, after which the program is killed; default 15 minutes.
 	Patience time.Duration
-	// Parent is the address of a plugin.Parent that has imported PyTorch; default: $WEIR_PARENT.
+	// Parent is the address of a fork server (plugin.Parent) that has imported PyTorch; default: $WEIR_PARENT.
 	Parent string
 }
 
-// Program is a program that runs.
+// Program is a running model process.
 type Program struct {
-	cfg     Config
-	process *plugin.Process
-	source  *shm.Memory // of the Python package
-	memory  *shm.Memory // that it got when it started
-	used    int         // bytes of it that the present request has taken
-	shared  *shm.Memory // see Share
-	reason  string      // see Reason
-	isDead  bool        // and that was told
+	cfg        Config
+	process    *plugin.Process
+	source     *shm.Memory // holds the Python package
+	memory     *shm.Memory // scratch memory, passed to the process at startup
+	used       int         // bytes of memory allocated to the current request
+	shared     *shm.Memory // see Share
+	reason     string      // see Reason
+	exitLogged bool        // the exit has been written to cfg.Output
 
-	// As it has described itself:
-	size       int // of the flat vector
+	// Set by Describe:
+	size       int // length of the flat parameter vector
 	outputs    int
 	embeddings []model.Embedding
 }
 
-// memoryBytes bounds what a program exchanges with a worker. Pages take no room before they are written to.
+// memoryBytes bounds the data exchanged with the program. Pages are allocated only when written.
 const memoryBytes = 64 << 30
 
-// Start runs the program. It ends with Close, or when this process does.
+// Start starts the program. It runs until Close is called or this process exits.
 func Start(_ context.Context, cfg Config) (*Program, error) {
-	cfg.Threads, cfg.Patience = max(cfg.Threads, 1), cmp.Or(cfg.Patience, defaultPatience)
+	cfg.Threads, cfg.Patience = max(cfg.Threads, 1), cmp.Or(cfg.Patience, defaultTimeout)
 	if cfg.Output == nil {
 		cfg.Output = os.Stderr
 	}
@@ -97,7 +98,7 @@ func (p *Program) start() (err error) {
 		if cfg.Parent = p.cfg.Parent; p.cfg.Python == "" && cfg.Parent == "" {
 			cfg.Parent = os.Getenv("WEIR_PARENT")
 		}
-		if capability != plugin.Capability() { // The parent has that of this machine.
+		if capability != plugin.Capability() { // The fork server is fixed to this machine's default instruction set.
 			cfg.Parent = ""
 		}
 	}
@@ -108,8 +109,8 @@ func (p *Program) start() (err error) {
 	return nil
 }
 
-// capabilityOf returns the instructions that a numerics class names, such as "torch 2.13.0 cpu avx2 threads 1", if this machine has them; else
-// those that it uses.
+// capabilityOf returns the instruction set named in a numerics class such as "torch 2.13.0 cpu avx2 threads 1", or this
+// machine's default if it does not support that one.
 func capabilityOf(numerics string) string {
 	_, rest, _ := strings.Cut(numerics, " cpu ")
 	if capability, _, _ := strings.Cut(rest, " "); plugin.Has(capability) {
@@ -118,14 +119,14 @@ func capabilityOf(numerics string) string {
 	return plugin.Capability()
 }
 
-// Share names memory in which parameters and gradients of later calls lie: these are not copied then. It takes the place of what was
-// shared before. A program that cannot use it gets copies.
+// Share maps memory into the program, replacing any earlier mapping, so that parameters and gradients located there
+// need not be copied. If the program cannot map it, later calls fall back to copying.
 func (p *Program) Share(memory *shm.Memory) error {
 	p.shared = nil
-	if memory == nil || uid.Current() != nil { // Another user cannot open it.
+	if memory == nil || uid.Current() != nil { // A program running as another user cannot open it.
 		return nil
 	}
-	err := p.ask(struct {
+	err := p.call(struct {
 		Verb string `json:"verb"`
 		Path string `json:"path"`
 	}{"share", memory.Path()}, new(plugin.Reply))
@@ -137,13 +138,13 @@ func (p *Program) Share(memory *shm.Memory) error {
 	return err
 }
 
-// SetPatience changes Config.Patience for what is asked from now on.
-func (p *Program) SetPatience(patience time.Duration) { p.cfg.Patience = patience }
+// SetTimeout changes Config.Timeout for subsequent requests.
+func (p *Program) SetPatience(timeout time.Duration) { p.cfg.Patience = timeout }
 
-// PID is the number of its process.
+// PID returns the process ID.
 func (p *Program) PID() int { return p.process.PID() }
 
-// Close ends the program.
+// Close stops the program and releases its memory.
 func (p *Program) Close() (err error) {
 	if p.process != nil {
 		err = p.process.End()

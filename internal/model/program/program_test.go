@@ -17,14 +17,14 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TestMain is the program of these tests as well: it speaks the contract as docs/guides/plugins.md has it.
+// TestMain lets the test binary double as a model program (see docs/guides/plugins.md) and as a worker.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "model" {
-		line()
+		runLinearModel()
 		return
 	}
 	if len(os.Args) == 3 && os.Args[1] == "worker" {
-		work(os.Args[2])
+		runFakeWorker(os.Args[2])
 		return
 	}
 	code := m.Run()
@@ -34,8 +34,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// work is a worker that does nothing but to have a program, whose number it prints.
-func work(parent string) {
+// runFakeWorker starts a program, prints its PID and blocks.
+func runFakeWorker(parent string) {
 	p, err := program.Start(context.Background(), program.Config{
 		Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Folder: "testdata", Parent: parent,
 	})
@@ -46,12 +46,13 @@ func work(parent string) {
 	select {}
 }
 
-type place struct{ Offset, Bytes int64 }
+type region struct{ Offset, Bytes int64 }
 
-// line is a model a·x + b of one number. A label of -1 makes it fail, and -2 ends it. So does a record of -2, and the first one of -1.
-func line() {
-	requests, answers, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
-	read := func(p place) []float64 {
+// runLinearModel implements the model a·x + b. A label of -1 causes an error, and -2 an exit. When predicting, an input
+// of -2 always causes an exit, and -1 does so once.
+func runLinearModel() {
+	requests, responses, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
+	read := func(p region) []float64 {
 		bytes := make([]byte, p.Bytes)
 		if _, err := memory.ReadAt(bytes, p.Offset); err != nil {
 			panic(err)
@@ -75,18 +76,18 @@ func line() {
 		var r struct {
 			Verb                       string
 			Arguments                  struct{ Slope float64 }
-			Parameters, Result, Target place
-			Inputs                     []place
+			Parameters, Result, Target region
+			Inputs                     []region
 		}
 		if err := json.Unmarshal(requests.Bytes(), &r); err != nil {
 			panic(err)
 		}
-		fmt.Println("what it prints disturbs nobody")
-		answer := "{}"
+		fmt.Println("stdout must not interfere with the protocol")
+		response := "{}"
 		switch r.Verb {
 		case "describe":
 			write(0, r.Arguments.Slope, 1)
-			answer = `{"tensors": [{"name": "a", "shape": [1]}, {"name": "b", "shape": []}], "outputs": 1}`
+			response = `{"tensors": [{"name": "a", "shape": [1]}, {"name": "b", "shape": []}], "outputs": 1}`
 		case "gradient":
 			p, x, y := read(r.Parameters), read(r.Inputs[0]), read(r.Target)
 			loss, a, b := 0.0, 0.0, 0.0
@@ -95,10 +96,10 @@ func line() {
 				loss, a, b = loss+off*off, a+2*off*x[i], b+2*off
 			}
 			write(r.Result.Offset, a, b)
-			answer = fmt.Sprintf(`{"loss": %g}`, loss)
+			response = fmt.Sprintf(`{"loss": %g}`, loss)
 			switch y[0] {
 			case -1:
-				answer = `{"error": "Oops: no such number", "traceback": "Traceback (most recent call last):\n  File \"line.py\", line 7, in forward\nOops: no such number"}`
+				response = `{"error": "Oops: no such number", "traceback": "Traceback (most recent call last):\n  File \"line.py\", line 7, in forward\nOops: no such number"}`
 			case -2:
 				fmt.Fprintln(os.Stderr, "out of paper")
 				os.Exit(3)
@@ -113,37 +114,37 @@ func line() {
 			}
 			write(r.Result.Offset, x...)
 		default:
-			answer = `{"error": "no such verb"}`
+			response = `{"error": "no such verb"}`
 		}
-		fmt.Fprintln(answers, answer)
+		fmt.Fprintln(responses, response)
 	}
 }
 
-// transcript is a Config.Output that can be read while the program runs.
-type transcript struct {
+// syncBuffer is a Config.Output that can be read while the program runs.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (t *transcript) Write(b []byte) (int, error) {
+func (t *syncBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.Write(b)
 }
 
-func (t *transcript) String() string {
+func (t *syncBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.String()
 }
 
-func startLine(t *testing.T) (p *program.Program, printed *transcript) {
+func startLinearModel(t *testing.T) (p *program.Program, printed *syncBuffer) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	printed = new(transcript)
+	printed = new(syncBuffer)
 	p, err = program.Start(t.Context(), program.Config{
 		Program: model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`)},
 		Schema:  model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
@@ -162,7 +163,7 @@ func startLine(t *testing.T) (p *program.Program, printed *transcript) {
 		t.Fatal(err)
 	}
 	if len(d.Layout.Tensors) != 2 || len(d.Start) != 2 || d.Start[0] != 2 || d.Start[1] != 1 {
-		t.Fatalf("it has described %+v", d)
+		t.Fatalf("Describe returned %+v", d)
 	}
 	return p, printed
 }
@@ -176,14 +177,14 @@ func points(targets ...float32) program.Batch {
 }
 
 func TestAnyProgramCanBeAModel(t *testing.T) {
-	p, _ := startLine(t)
+	p, _ := startLinearModel(t)
 	gradient := make([]float32, 2)
 	loss, err := p.Gradient([]float32{2, 1}, points(3, 4, 8), gradient)
 	if err != nil || loss != 2 || gradient[0] != -2 || gradient[1] != 0 {
 		t.Errorf("loss %g, gradient %v, %v", loss, gradient, err)
 	}
 	if loss, err := p.Gradient([]float32{2, 1}, points(), gradient); err != nil || loss != 0 || gradient[0] != 0 {
-		t.Errorf("of no records: loss %g, gradient %v, %v", loss, gradient, err)
+		t.Errorf("empty batch: loss %g, gradient %v, %v", loss, gradient, err)
 	}
 	out := make([]float32, 3)
 	if err := p.With([]float32{3, 0}).Outputs(points(0, 0, 0).Arrays, out); err != nil || out[2] != 9 {
@@ -195,22 +196,23 @@ func TestAnyProgramCanBeAModel(t *testing.T) {
 	}
 }
 
-// A mistake in a program is told with its traceback, and the program goes on. One that ends is told with its last words.
-func TestMistakesOfProgramsAreTheirUsers(t *testing.T) {
-	p, printed := startLine(t)
+// An error in a program is reported with its traceback, and the program keeps running. An exit is reported with the
+// last line of output.
+func TestUserErrorsAndExitsAreReported(t *testing.T) {
+	p, printed := startLinearModel(t)
 	gradient := make([]float32, 2)
 	var fault *program.Fault
 	if _, err := p.Gradient([]float32{2, 1}, points(-1), gradient); !errors.As(err, &fault) || fault.Message != "Oops: no such number" {
-		t.Errorf("a mistake: %v", err)
+		t.Errorf("user error: got %v", err)
 	}
 	if !strings.Contains(printed.String(), "\n  File \"line.py\", line 7, in forward\nOops: no such number\n") {
-		t.Errorf("it printed %q", printed)
+		t.Errorf("got output %q, want the traceback", printed)
 	}
 	if _, err := p.Gradient([]float32{2, 1}, points(3), gradient); err != nil {
-		t.Errorf("after a mistake: %v", err)
+		t.Errorf("after a user error: %v", err)
 	}
 	_, err := p.Gradient([]float32{2, 1}, points(-2), gradient)
 	if err == nil || errors.As(err, &fault) || !strings.Contains(err.Error(), "exited (exit status 3): out of paper") {
-		t.Errorf("an end: %v", err)
+		t.Errorf("exit: got %v", err)
 	}
 }

@@ -9,46 +9,46 @@ import (
 	"strings"
 )
 
-// stackBytes at the end of the memory are for stacks that Python writes when it crashes, or when it is asked where it stands.
+// stackBytes is the size of the region at the end of the memory where Python dumps its stack on a crash or on SIGUSR1.
 const stackBytes = 1 << 16
 
-// stack has the calls in the user's code, the innermost one last.
-type stack []call
+// stack lists the frames in the user's code, innermost last.
+type stack []stackFrame
 
-type call struct{ file, line, function string }
+type stackFrame struct{ file, line, function string }
 
-// stack returns the last one that the program has written. One that speaks another language has none.
+// stack returns the program's latest stack dump. It is empty for programs not written in Python.
 func (p *Program) stack() stack {
 	text, _, _ := bytes.Cut(p.memory.Bytes()[memoryBytes-stackBytes:], []byte{0})
-	folder, err := filepath.Abs(p.cfg.Folder)
+	dir, err := filepath.Abs(p.cfg.Folder)
 	if err != nil {
 		return nil
 	}
-	return readStack(string(text), folder)
+	return parseStack(string(text), dir)
 }
 
-// frame is a line of a stack as Python's faulthandler writes it.
-var frame = regexp.MustCompile(`(?m)^  File "([^"]+)", line (\d+) in (.+)$`)
+// framePattern matches a frame in the output of Python's faulthandler.
+var framePattern = regexp.MustCompile(`(?m)^  File "([^"]+)", line (\d+) in (.+)$`)
 
-// readStack returns the calls of the last stack in a text that are in files of a folder.
-func readStack(text, folder string) (calls stack) {
+// parseStack returns those frames of the last stack dump in text whose files are under dir.
+func parseStack(text, dir string) (calls stack) {
 	text = text[max(strings.LastIndex(text, "(most recent call first):"), 0):]
-	for _, found := range frame.FindAllStringSubmatch(text, -1) {
-		if file, own := strings.CutPrefix(found[1], folder+"/"); own {
-			calls = append(calls, call{file, found[2], found[3]})
+	for _, found := range framePattern.FindAllStringSubmatch(text, -1) {
+		if file, own := strings.CutPrefix(found[1], dir+"/"); own {
+			calls = append(calls, stackFrame{file, found[2], found[3]})
 		}
 	}
 	slices.Reverse(calls)
 	return calls
 }
 
-// innermost says where the last call is.
+// innermost returns the location of the innermost frame.
 func (s stack) innermost() string {
 	last := s[len(s)-1]
 	return fmt.Sprintf("%s:%s, in %s", last.file, last.line, last.function)
 }
 
-// String writes a stack as Python does.
+// String formats the stack as a Python traceback.
 func (s stack) String() string {
 	lines := []string{"Traceback (most recent call last):"}
 	for _, c := range s {

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// schema has numbers x0, x1 … and a label of some classes.
+// schema returns a schema with numeric features x0, x1, … and the given number of classes.
 func schema(features, classes int) model.Schema {
 	s := model.Schema{Label: "kind"}
 	for i := range features {
@@ -39,7 +39,7 @@ func sampleOf(s model.Schema) model.Batch {
 	return model.Batch{Rows: b.Rows, Features: b.Features, Labels: b.Labels}
 }
 
-// start runs a class of testdata/net.py and lets it describe itself.
+// start starts a class from testdata and calls Describe.
 func start(t *testing.T, cfg program.Config) (*program.Program, *program.Description) {
 	t.Helper()
 	cfg.Python, cfg.Folder = python.With(t, "torch"), "testdata"
@@ -68,7 +68,7 @@ func start(t *testing.T, cfg program.Config) (*program.Program, *program.Descrip
 	return p, d
 }
 
-// transposed are the tensors of a layer as Weir's own model has them: PyTorch keeps one row for each output.
+// transposed converts a weight matrix from PyTorch's layout, with one row per output, to Weir's.
 func transposed(weight []float32, outputs, inputs int) []float32 {
 	result := make([]float32, len(weight))
 	for o := range outputs {
@@ -86,8 +86,8 @@ func distance(a, b []float32) (most float64) {
 	return most
 }
 
-// The gradient of a module in PyTorch is that of the same layers in Weir, but for roundings.
-func TestPythonGradientIsThatOfTheSameLayers(t *testing.T) {
+// A PyTorch module has the same gradient as the equivalent built-in layers, up to rounding.
+func TestPythonGradientMatchesBuiltInLayers(t *testing.T) {
 	const features, hidden, classes, rows = 7, 16, 3, 33
 	s := schema(features, classes)
 	p, d := start(t, program.Config{Program: model.Program{Class: "net:Net"}, Schema: s, Seed: 3})
@@ -95,7 +95,7 @@ func TestPythonGradientIsThatOfTheSameLayers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In both the order is hidden.bias, hidden.weight, out.bias, out.weight.
+	// Both use the order hidden.bias, hidden.weight, out.bias, out.weight.
 	convert := func(vector []float32) []float32 {
 		weight, out := vector[hidden:][:hidden*features], vector[hidden+hidden*features:]
 		result := append(append([]float32(nil), vector[:hidden]...), transposed(weight, hidden, features)...)
@@ -122,7 +122,7 @@ func TestPythonGradientIsThatOfTheSameLayers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 2 { // What the first one leaves behind is not added to the second.
+		for range 2 { // Gradients must not accumulate across calls.
 			loss, err := p.Gradient(parameters, b, gradient)
 			if err != nil {
 				t.Fatal(err)

@@ -7,10 +7,11 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// Models of tables have an input of the shape [records, 1] for each column. Callers see columns of single values, as with our own models.
+// Tabular models have one input of shape [records, 1] per column. Clients see scalar columns instead, as with native
+// models.
 
-// narrowed returns a signature with such columns.
-func narrowed(s *model.Signature) *model.Signature {
+// squeezeColumns returns a copy of s in which inputs of shape [1] are scalars.
+func squeezeColumns(s *model.Signature) *model.Signature {
 	result := *s
 	result.Inputs = slices.Clone(s.Inputs)
 	for i := range result.Inputs {
@@ -25,8 +26,8 @@ func narrowed(s *model.Signature) *model.Signature {
 
 func isColumn(p *model.Port) bool { return len(p.Shape) == 1 && p.Shape[0] == 1 }
 
-// widened gives columns the shape that the model itself wants.
-func widened(inputs []protocol.Tensor, own *model.Signature) []protocol.Tensor {
+// unsqueezeColumns restores the trailing dimension that squeezeColumns hid from clients.
+func unsqueezeColumns(inputs []protocol.Tensor, own *model.Signature) []protocol.Tensor {
 	result := slices.Clone(inputs)
 	for i := range result {
 		if isColumn(&own.Inputs[i]) && len(result[i].Shape) == 1 {

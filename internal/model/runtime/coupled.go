@@ -12,7 +12,7 @@ import (
 // or a softmax over the first axis. Each request runs as one batch.
 type coupled struct {
 	Model
-	size int // of the first axis, if the model's file fixes it; otherwise 0
+	size int // size of the first axis if the model file fixes it; otherwise 0
 }
 
 func (c coupled) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
@@ -31,18 +31,18 @@ func CanMerge(m Model) bool {
 	return !isCoupled
 }
 
-// batching adapts a model to the sizes of requests. records is foreign.Description.Records, and declared is the size of
-// the first axis in the model's file, or 0 if that is dynamic.
-func batching(ctx context.Context, m Model, records, declared int) Model {
+// adaptBatching wraps m to handle arbitrary request sizes. records is foreign.Description.Records, and declared is the
+// size of the first axis in the model file, or 0 if it is dynamic.
+func adaptBatching(ctx context.Context, m Model, records, declared int) Model {
 	switch {
 	case records == 0:
 		return m
-	case declared == 0: // It accepts any size, so its outputs were found to change with the batch.
+	case declared == 0: // The axis is dynamic, so records is set only because the outputs depend on the batch.
 		return coupled{m, 0}
 	case mixesRecords(ctx, m, records):
 		return coupled{m, records}
 	}
-	return groups{m, records}
+	return fixedBatch{m, records}
 }
 
 // mixesRecords reports whether, in a batch of a fixed size, the outputs for the first or last record change when all
@@ -52,7 +52,7 @@ func mixesRecords(ctx context.Context, m Model, size int) bool {
 		return false
 	}
 	for _, sample := range probes {
-		inputs, err := madeUp(m.Signature(), size, sample)
+		inputs, err := syntheticInputs(m.Signature(), size, sample)
 		if err != nil {
 			return false
 		}
@@ -61,8 +61,8 @@ func mixesRecords(ctx context.Context, m Model, size int) bool {
 			continue
 		}
 		for _, index := range []int{0, size - 1} {
-			alone, err := groups{m, size}.Run(ctx, recordAt(inputs, index))
-			if err == nil && !slices.EqualFunc(alone, recordAt(together, index), alike) {
+			alone, err := fixedBatch{m, size}.Run(ctx, recordAt(inputs, index))
+			if err == nil && !slices.EqualFunc(alone, recordAt(together, index), approxEqual) {
 				return true
 			}
 		}
@@ -75,8 +75,8 @@ func mixesRecords(ctx context.Context, m Model, size int) bool {
 func recordAt(tensors []protocol.Tensor, index int) []protocol.Tensor {
 	record := make([]protocol.Tensor, len(tensors))
 	for i, t := range tensors {
-		_, rest, _ := cut(t, index) // Both results are empty after an error.
-		record[i], _, _ = cut(rest, 1)
+		_, rest, _ := splitRecords(t, index) // Both results are empty after an error.
+		record[i], _, _ = splitRecords(rest, 1)
 	}
 	return record
 }

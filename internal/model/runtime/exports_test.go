@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Exports of scikit-learn, XGBoost, LightGBM and PyTorch are registered, loaded and predict what onnxruntime does.
-// WEIR_SOAK adds those of PyTorch's slow default exporter.
+// Models exported by scikit-learn, XGBoost, LightGBM and PyTorch must predict the same as in onnxruntime. WEIR_SOAK
+// adds models from PyTorch's slow default exporter.
 func TestPythonExportsMatchONNXRuntime(t *testing.T) {
 	interpreter := python.With(t, "onnxruntime", "skl2onnx", "onnxmltools", "xgboost", "lightgbm", "torch", "onnxscript")
 	t.Setenv("WEIR_PYTHON", interpreter)
@@ -38,7 +38,7 @@ func TestPythonExportsMatchONNXRuntime(t *testing.T) {
 		name := strings.TrimSuffix(filepath.Base(path), ".onnx")
 		outcome, err := predictExport(t, path)
 		counts[outcome]++
-		if outcome == "fallback" && !strings.HasPrefix(name, "lightgbm") { // Those must not need Python.
+		if outcome == "fallback" && !strings.HasPrefix(name, "lightgbm") { // LightGBM models must not need Python.
 			t.Logf("%s: fallback: %v", name, err)
 		} else if err != nil {
 			t.Errorf("%s: %s: %v", name, outcome, err)
@@ -49,7 +49,7 @@ func TestPythonExportsMatchONNXRuntime(t *testing.T) {
 	}
 }
 
-// predictExport returns how a model fared, and the reason unless that is "native".
+// predictExport runs a model and returns the outcome, with a reason unless the outcome is "native".
 func predictExport(t *testing.T, path string) (outcome string, reason error) {
 	var want struct{ Inputs, Outputs []protocol.Tensor }
 	content, err := os.ReadFile(strings.TrimSuffix(path, ".onnx") + ".json")
@@ -87,7 +87,7 @@ func predictExport(t *testing.T, path string) (outcome string, reason error) {
 	return "native", nil
 }
 
-// compareTensors allows floats an error of 1e-5, relative above 1. All other values must be equal.
+// compareTensors compares floats with a tolerance of 1e-5, relative for magnitudes above 1, and other values exactly.
 func compareTensors(got, want protocol.Tensor) error {
 	if got.Datatype != want.Datatype || !slices.Equal(got.Shape, want.Shape) {
 		return fmt.Errorf("got %s%v, want %s%v", got.Datatype, got.Shape, want.Datatype, want.Shape)
@@ -98,7 +98,7 @@ func compareTensors(got, want protocol.Tensor) error {
 	if !strings.HasPrefix(want.Datatype, "FP") {
 		return fmt.Errorf("got the bytes %x, want %x", got.Data, want.Data)
 	}
-	for i := 0; i < len(want.Data); i += widthOf(want.Datatype) {
+	for i := 0; i < len(want.Data); i += elementSize(want.Datatype) {
 		x, y := floatAt(got, i), floatAt(want, i)
 		if x != y && !(math.Abs(x-y) <= 1e-5*max(1, math.Abs(y))) {
 			return fmt.Errorf("got %v, want %v", x, y)

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// attributes are those of a node, by name.
+// attributes holds a node's attributes by name.
 type attributes map[string]any
 
 // node returns a node. Inputs and outputs are names separated by spaces.
@@ -56,7 +56,7 @@ func node(op, inputs, outputs string, all attributes) *onnxpb.NodeProto {
 	return n
 }
 
-// writeModel writes a model with the input x, whose records have the shape, and the output y.
+// writeModel writes a model with input x, of the given per-record shape, and output y.
 func writeModel(t *testing.T, kind onnxpb.TensorProto_DataType, shape []int, nodes ...*onnxpb.NodeProto) string {
 	dimensions := []*onnxpb.TensorShapeProto_Dimension{{Value: &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
 	for _, size := range shape {
@@ -77,7 +77,7 @@ func writeModel(t *testing.T, kind onnxpb.TensorProto_DataType, shape []int, nod
 	return path
 }
 
-// load registers a model and loads it until the end of the test.
+// load registers and loads a model, and closes it when the test ends.
 func load(t *testing.T, found *Found, logger *slog.Logger) Model {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
@@ -88,7 +88,7 @@ func load(t *testing.T, found *Found, logger *slog.Logger) Model {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.Close() }) // The test is over.
+	t.Cleanup(func() { _ = m.Close() }) // Best-effort cleanup.
 	return m
 }
 
@@ -109,7 +109,8 @@ func predict(t *testing.T, m Model, record any) (any, error) {
 	return output.Data(), nil
 }
 
-// tree returns a regressor whose nodes 0 and 1 test the first value for 3 and 5, and whose leaves 2 and 3 are 10 and 20.
+// tree returns a regressor whose nodes 0 and 1 compare the first feature with 3 and 5, and whose leaves 2 and 3 yield
+// 10 and 20.
 func tree(yes, no []int64) *onnxpb.NodeProto {
 	return node("ml.TreeEnsembleRegressor", "x", "y", attributes{
 		"n_targets": 1, "nodes_treeids": []int64{0, 0, 0, 0}, "nodes_nodeids": []int64{0, 1, 2, 3}, "nodes_featureids": []int64{0, 0, 0, 0},
@@ -180,12 +181,13 @@ func TestBuiltInRuntimeIsExact(t *testing.T) {
 	}
 }
 
-// trainingDropout has a ratio of 0, so that its result is defined.
+// trainingDropout uses a ratio of 0, so that its result is deterministic.
 func trainingDropout() []*onnxpb.NodeProto {
 	return nodes(constant(0.0), node("Equal", "c c", "training", nil), node("Dropout", "x c training", "y", nil))
 }
 
-// unsupportedModels returns valid models by what the built-in runtime reports about them.
+// unsupportedModels returns the paths of valid models, keyed by the unsupported feature that the built-in runtime must
+// report.
 func unsupportedModels(t *testing.T) map[string]string {
 	branch := func(n *onnxpb.NodeProto) *onnxpb.GraphProto {
 		return &onnxpb.GraphProto{Name: n.Output[0], Node: nodes(n), Output: []*onnxpb.ValueInfoProto{{Name: n.Output[0]}}}

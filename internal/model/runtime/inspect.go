@@ -26,13 +26,13 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Found is a model on this machine that can be registered: it has answered made-up records.
+// Found describes a local model that passed a test on synthetic records and can be registered.
 type Found struct {
-	// Description lacks the files.
+	// Description is complete except for Files.
 	Description foreign.Description
-	// Paths are those of its files, by their names in the folder of the model.
+	// Paths maps file names within the model to local paths.
 	Paths map[string]string
-	// Fallback is why onnxruntime runs the model although the caller did not ask for it; nil otherwise.
+	// Fallback is the reason for choosing onnxruntime if the caller did not request it, and otherwise nil.
 	Fallback error
 	// Coupled is set if the output for one record depends on the other records of a request.
 	Coupled bool
@@ -42,8 +42,8 @@ type Found struct {
 const CoupledNote = "the model's outputs depend on other entries along the first axis, so each request runs as one batch " +
 	"and is never split or merged with others; if that axis is meant to hold independent records, export the model batch-first"
 
-// Inspect looks at a model: a file, or a folder with one. runtime is one of foreign.Runtimes, or empty for the one that fits. Every error is
-// something that its user can mend.
+// Inspect validates the model at path, a file or directory, and infers its signature. runtime is one of
+// foreign.Runtimes, or empty to choose automatically. All errors are user errors.
 func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 	if info, err := os.Stat(filepath.Join(path, TorchFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Torch) {
 		return inspectTorch(ctx, path)
@@ -95,7 +95,7 @@ func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 	}
 }
 
-// tryNative describes the model if the built-in runtime implements all of it. relaxed is from onnx.ForProbe.
+// tryNative describes the model if the built-in runtime fully supports it. relaxed is the result of onnx.ForProbe.
 func (f *Found) tryNative(ctx context.Context, content, relaxed []byte) error {
 	if relaxed != nil {
 		content = relaxed
@@ -113,7 +113,7 @@ func (f *Found) tryNative(ctx context.Context, content, relaxed []byte) error {
 		return err
 	}
 	f.Description.Runtime = foreign.ONNX
-	if err := f.try(ctx, n, n.graph.Batch()); err != nil {
+	if err := f.runProbes(ctx, n, n.graph.Batch()); err != nil {
 		return fmt.Errorf("the built-in ONNX runtime fails on synthetic records: %w", err)
 	}
 	return nil
@@ -122,57 +122,58 @@ func (f *Found) tryNative(ctx context.Context, content, relaxed []byte) error {
 func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 	paths := f.Paths
 	if relaxed != nil {
-		folder, err := os.MkdirTemp("", "weir-probe-*")
+		dir, err := os.MkdirTemp("", "weir-probe-*")
 		if err != nil {
 			return err
 		}
-		defer func() { _ = os.RemoveAll(folder) }() // Nothing depends on it.
+		defer func() { _ = os.RemoveAll(dir) }() // Best-effort cleanup.
 		paths = maps.Clone(paths)
-		paths[foreign.ONNXFile] = filepath.Join(folder, foreign.ONNXFile)
+		paths[foreign.ONNXFile] = filepath.Join(dir, foreign.ONNXFile)
 		if err := os.WriteFile(paths[foreign.ONNXFile], relaxed, 0o644); err != nil {
 			return err
 		}
 	}
-	p, err := startFrom(paths, foreign.ONNXRuntime)
+	p, err := startWithFiles(paths, foreign.ONNXRuntime)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) { // The runtime itself reports a missing package.
 		return fmt.Errorf("%w; install numpy and onnxruntime for %s, or set WEIR_PYTHON to a Python that has them", err, plugin.Interpreter())
 	}
 	if err != nil {
 		return err
 	}
-	defer p.Close() // It has no part in what follows.
+	defer p.Close() // A close error does not affect the result.
 	f.Description.Runtime = foreign.ONNXRuntime
-	if err := f.try(ctx, p, p.records); err != nil {
+	if err := f.runProbes(ctx, p, p.records); err != nil {
 		return fmt.Errorf("the model failed a test in onnxruntime with synthetic inputs: %w", err)
 	}
 	return nil
 }
 
-// TorchFile says what a folder with a PyTorch model has, see docs/guides/plugins.md.
+// TorchFile is the manifest of a PyTorch model directory; see docs/guides/plugins.md.
 const TorchFile = "torch.json"
 
-func inspectTorch(ctx context.Context, folder string) (*Found, error) {
-	paths, err := filesBelow(folder)
+func inspectTorch(ctx context.Context, dir string) (*Found, error) {
+	paths, err := listFiles(dir)
 	if err != nil {
 		return nil, err
 	}
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
-	p, err := startFrom(paths, foreign.Torch)
+	p, err := startWithFiles(paths, foreign.Torch)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", folder, err)
+		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
-	defer p.Close() // It has no part in what follows.
-	if err := found.try(ctx, p, 0); err != nil {
-		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", folder, err)
+	defer p.Close() // A close error does not affect the result.
+	if err := found.runProbes(ctx, p, 0); err != nil {
+		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", dir, err)
 	}
 	return found, nil
 }
 
-// startFrom starts a program with copies of these files, so that it sees what it will see when it serves.
-func startFrom(paths map[string]string, runtime string) (*program, error) {
-	return startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, runtime, nil, func(folder string) error {
+// startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
+// serving.
+func startWithFiles(paths map[string]string, runtime string) (*program, error) {
+	return startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, runtime, nil, func(dir string) error {
 		for name, path := range paths {
-			to := filepath.Join(folder, filepath.FromSlash(name))
+			to := filepath.Join(dir, filepath.FromSlash(name))
 			if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 				return err
 			}
@@ -186,22 +187,22 @@ func startFrom(paths map[string]string, runtime string) (*program, error) {
 	})
 }
 
-// try lets a model answer made-up records, to learn the outputs that its file does not describe and how many records it takes at once.
-// declared is the number that its file has.
-func (f *Found) try(ctx context.Context, m Model, declared int) error {
+// runProbes runs the model on synthetic records to infer its output types and shapes and its batch size. declared is
+// the batch size in the model file.
+func (f *Found) runProbes(ctx context.Context, m Model, declared int) error {
 	s := m.Signature()
-	isFree := func(p model.Port) bool { return slices.Contains(p.Shape, -1) }
-	anyFree := slices.ContainsFunc(s.Inputs, isFree)
+	isDynamic := func(p model.Port) bool { return slices.Contains(p.Shape, -1) }
+	anyDynamic := slices.ContainsFunc(s.Inputs, isDynamic)
 	var outputs []protocol.Tensor
 	var err error
 	var sample probe
 	count := cmp.Or(declared, 2)
 	for _, sample = range probes {
 		var inputs []protocol.Tensor
-		if inputs, err = madeUp(s, count, sample); err != nil {
+		if inputs, err = syntheticInputs(s, count, sample); err != nil {
 			return err
 		}
-		if outputs, err = m.Run(ctx, inputs); err == nil || !anyFree && sample.nonzero {
+		if outputs, err = m.Run(ctx, inputs); err == nil || !anyDynamic && sample.nonzero {
 			break
 		}
 	}
@@ -216,44 +217,44 @@ func (f *Found) try(ctx context.Context, m Model, declared int) error {
 		declared := p.Shape
 		p.Datatype, p.Shape = t.Datatype, t.Shape[1:]
 		for d := range p.Shape {
-			if anyFree && d < len(declared) && declared[d] < 0 {
+			if anyDynamic && d < len(declared) && declared[d] < 0 {
 				p.Shape[d] = -1
 			}
 		}
 	}
-	f.Description.Signature = narrowed(s)
+	f.Description.Signature = squeezeColumns(s)
 	size := max(declared, 1)
-	if f.Description.Records, err = atOnce(ctx, m, size, size+1, sample); err != nil {
+	if f.Description.Records, err = detectBatchSize(ctx, m, size, size+1, sample); err != nil {
 		return err
 	}
 	if f.Description.Records == 0 && declared == 0 { // Two records may not show a dependence, as with ranks or a median.
-		f.Description.Records, _ = atOnce(ctx, m, 1, 6, sample) // The model may reject the additional values.
+		f.Description.Records, _ = detectBatchSize(ctx, m, 1, 6, sample) // The model may reject the additional values.
 	}
-	f.Coupled = !CanMerge(batching(ctx, m, f.Description.Records, declared))
+	f.Coupled = !CanMerge(adaptBatching(ctx, m, f.Description.Records, declared))
 	return ctx.Err()
 }
 
-// probes are tried in order until a model accepts one. Some models take large images only.
-var probes = []probe{{free: 16}, {free: 16, nonzero: true}, {free: 64}, {free: 224}}
+// probes are tried in order until the model accepts one. Some models accept only large images.
+var probes = []probe{{dynamicSize: 16}, {dynamicSize: 16, nonzero: true}, {dynamicSize: 64}, {dynamicSize: 224}}
 
 // probe describes synthetic records.
 type probe struct {
-	free    int64 // the size of dimensions that callers choose
-	nonzero bool  // integers are 1 or 2 instead of 0 or 1, for models that divide by them
+	dynamicSize int64 // size to use for dynamic dimensions
+	nonzero     bool  // integers are 1 or 2 instead of 0 or 1, for models that divide by them
 }
 
-func madeUp(s *model.Signature, count int, sample probe) (inputs []protocol.Tensor, err error) {
+func syntheticInputs(s *model.Signature, count int, sample probe) (inputs []protocol.Tensor, err error) {
 	for i, input := range s.Inputs {
 		shape := []int{count}
 		for _, n := range input.Shape {
 			if n < 0 {
-				n = sample.free
+				n = sample.dynamicSize
 			}
 			shape = append(shape, int(n))
 		}
 		values := onnx.MakeUp(input.Datatype, shape, uint64(i))
 		if sample.nonzero && values.Dtype() == tensor.Int64 && values.Size() > 0 {
-			integers, _ := values.Data().([]int64) // It has a dimension, so this is a slice.
+			integers, _ := values.Data().([]int64) // Data returns a slice because the tensor is not a scalar.
 			for j := range integers {
 				integers[j]++
 			}
@@ -267,7 +268,7 @@ func madeUp(s *model.Signature, count int, sample probe) (inputs []protocol.Tens
 	return inputs, nil
 }
 
-// findModel returns the ONNX file that a path means.
+// findModel resolves path to an ONNX file.
 func findModel(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -292,15 +293,15 @@ func findModel(path string) (string, error) {
 	return files[0], nil
 }
 
-// atOnce finds out how many records a model takes at once: 0 if any number has the answers of few, which is so for most models whose file
-// has the size of an example. It compares count records in one batch with the same in batches of size. sample describes
-// records that it accepts.
-func atOnce(ctx context.Context, m Model, size, count int, sample probe) (int, error) {
-	inputs, err := madeUp(m.Signature(), count, sample)
+// detectBatchSize compares the outputs for count records in one batch with those in batches of size. It returns 0 (any
+// size) if they agree, and otherwise size. Most models whose file declares the batch size of an export example actually
+// accept any size. sample must be a probe that the model accepts.
+func detectBatchSize(ctx context.Context, m Model, size, count int, sample probe) (int, error) {
+	inputs, err := syntheticInputs(m.Signature(), count, sample)
 	if err != nil {
 		return 0, err
 	}
-	few, err := groups{m, size}.Run(ctx, inputs)
+	few, err := fixedBatch{m, size}.Run(ctx, inputs)
 	if err != nil {
 		return 0, err
 	}
@@ -309,22 +310,22 @@ func atOnce(ctx context.Context, m Model, size, count int, sample probe) (int, e
 		return size, nil
 	}
 	for i := range all {
-		if !alike(all[i], few[i]) {
+		if !approxEqual(all[i], few[i]) {
 			return size, nil
 		}
 	}
 	return 0, nil
 }
 
-// alike reports whether two tensors are equal but for roundings.
-func alike(a, b protocol.Tensor) bool {
+// approxEqual reports whether two tensors are equal up to rounding errors.
+func approxEqual(a, b protocol.Tensor) bool {
 	if fmt.Sprint(a.Shape) != fmt.Sprint(b.Shape) || len(a.Data) != len(b.Data) {
 		return false
 	}
 	if a.Datatype != "FP32" && a.Datatype != "FP64" {
 		return bytes.Equal(a.Data, b.Data)
 	}
-	for i := 0; i < len(a.Data); i += widthOf(a.Datatype) {
+	for i := 0; i < len(a.Data); i += elementSize(a.Datatype) {
 		x, y := floatAt(a, i), floatAt(b, i)
 		if x != y && !(math.Abs(x-y) <= 1e-4*max(1, math.Abs(x))) && (x == x || y == y) {
 			return false
@@ -341,15 +342,15 @@ func floatAt(t protocol.Tensor, offset int) float64 {
 	return math.Float64frombits(binary.LittleEndian.Uint64(t.Data[offset:]))
 }
 
-// filesBelow returns the files in a folder by their names in it.
-func filesBelow(folder string) (map[string]string, error) {
+// listFiles maps the relative names of the files under dir to their paths. It skips hidden directories and __pycache__.
+func listFiles(dir string) (map[string]string, error) {
 	paths := make(map[string]string)
-	err := filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() && path != folder && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__") {
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() && path != dir && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__") {
 			return errors.Join(err, skipIf(err == nil))
 		}
 		if entry.Type().IsRegular() {
-			name, err := filepath.Rel(folder, path)
+			name, err := filepath.Rel(dir, path)
 			paths[filepath.ToSlash(name)] = path
 			return err
 		}

@@ -15,11 +15,11 @@ import (
 // native runs an ONNX model in this process.
 type native struct {
 	graph     *onnx.Model
-	own       *model.Signature // as the file has it
+	declared  *model.Signature // as declared in the model file
 	signature *model.Signature
 }
 
-// openNative reads a model whose files read returns.
+// openNative loads an ONNX model, calling read for each of its files.
 func openNative(read func(name string) ([]byte, error)) (*native, error) {
 	content, err := read(foreign.ONNXFile)
 	if err != nil {
@@ -33,7 +33,7 @@ func openNative(read func(name string) ([]byte, error)) (*native, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &native{graph: graph, own: own, signature: own}, nil
+	return &native{graph: graph, declared: own, signature: own}, nil
 }
 
 func (n *native) Signature() *model.Signature { return n.signature }
@@ -49,14 +49,14 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 		return nil, err
 	}
 	all := make([]tensor.Tensor, len(inputs))
-	for i, t := range widened(inputs, n.own) {
+	for i, t := range unsqueezeColumns(inputs, n.declared) {
 		var err error
 		if all[i], err = toDense(t); err != nil {
-			return nil, refuse(n.signature, i, err)
+			return nil, inputError(n.signature, i, err)
 		}
 	}
 	results, err := n.graph.Run(all)
-	if err != nil { // It has answered before it was registered, so this comes from the values, or from a size that the caller chose.
+	if err != nil { // The model passed a test at registration, so blame the request's values or sizes.
 		return nil, protocol.Refuse(http.StatusBadRequest, "prediction failed: %v", err)
 	}
 	outputs := make([]protocol.Tensor, len(results))
@@ -68,6 +68,6 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 	return outputs, nil
 }
 
-func refuse(s *model.Signature, input int, err error) error {
+func inputError(s *model.Signature, input int, err error) error {
 	return protocol.Refuse(http.StatusBadRequest, "input %q: %v", s.Inputs[input].Name, err)
 }

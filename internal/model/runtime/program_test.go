@@ -19,18 +19,18 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// TestMain is the runtime process of these tests as well: it speaks the contract as docs/guides/plugins.md has it.
+// TestMain lets the test binary double as a runtime process; see docs/guides/plugins.md.
 func TestMain(m *testing.M) {
 	if os.Getenv("WEIR_PYTHON") == os.Args[0] && len(os.Args) > 1 && os.Args[1] == "-m" {
-		standIn()
+		fakeRuntime()
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// standIn doubles numbers. It refuses -1, fails at -2 and dies at -3.
-func standIn() {
-	requests, answers, memory := bufio.NewReader(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
+// fakeRuntime doubles its inputs. It rejects -1, returns an error for -2 and exits on -3.
+func fakeRuntime() {
+	requests, responses, memory := bufio.NewReader(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
 	loaded := ""
 	for {
 		line, err := requests.ReadBytes('\n')
@@ -41,7 +41,7 @@ func standIn() {
 		if err := json.Unmarshal(line, &r); err != nil {
 			panic(err)
 		}
-		fmt.Println("what a model prints disturbs nobody")
+		fmt.Println("stdout must not interfere with the protocol")
 		switch r.Verb {
 		case "load":
 			content, err := os.ReadFile(filepath.Join(r.Folder, "weights"))
@@ -49,9 +49,9 @@ func standIn() {
 				panic(err)
 			}
 			loaded = string(content)
-			fmt.Fprintln(answers, `{"inputs": [{"name": "x", "datatype": "FP32", "shape": [2]}], "outputs": [{"name": "y"}]}`)
+			fmt.Fprintln(responses, `{"inputs": [{"name": "x", "datatype": "FP32", "shape": [2]}], "outputs": [{"name": "y"}]}`)
 		case "stats":
-			fmt.Fprintln(answers, `{"bytes": 4096}`)
+			fmt.Fprintln(responses, `{"bytes": 4096}`)
 		case "run":
 			in := r.Inputs[0]
 			data := make([]byte, in.Bytes)
@@ -74,7 +74,7 @@ func standIn() {
 				binary.LittleEndian.PutUint32(data[i:], math.Float32bits(2*x))
 			}
 			if problem != "" {
-				fmt.Fprintln(answers, problem)
+				fmt.Fprintln(responses, problem)
 				continue
 			}
 			if _, err := memory.WriteAt(data, 0); err != nil {
@@ -84,7 +84,7 @@ func standIn() {
 			if err != nil {
 				panic(err)
 			}
-			fmt.Fprintln(answers, string(described))
+			fmt.Fprintln(responses, string(described))
 		}
 	}
 }
@@ -97,11 +97,11 @@ func floats(records int, values ...float32) protocol.Tensor {
 	return t
 }
 
-func startStandIn(t *testing.T) *program {
+func startFakeRuntime(t *testing.T) *program {
 	t.Helper()
 	t.Setenv("WEIR_PYTHON", os.Args[0])
-	p, err := startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, foreign.Torch, nil, func(folder string) error {
-		return os.WriteFile(filepath.Join(folder, "weights"), []byte("w"), 0o600)
+	p, err := startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, foreign.Torch, nil, func(dir string) error {
+		return os.WriteFile(filepath.Join(dir, "weights"), []byte("w"), 0o600)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -110,19 +110,19 @@ func startStandIn(t *testing.T) *program {
 		if err := p.Close(); err != nil {
 			t.Error(err)
 		}
-		if _, err := os.Stat(p.folder); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s is left over", p.folder)
+		if _, err := os.Stat(p.dir); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s is left over", p.dir)
 		}
 	})
 	return p
 }
 
-func TestProgramsAnswerThroughSharedMemory(t *testing.T) {
-	p := startStandIn(t)
+func TestProgramPredictsThroughSharedMemory(t *testing.T) {
+	p := startFakeRuntime(t)
 	if s := p.Signature(); s.Inputs[0].Name != "x" || s.Outputs[0].Name != "y" {
 		t.Errorf("signature %+v", s)
 	}
-	for records := 1; records < 1<<16; records *= 7 { // The memory grows.
+	for records := 1; records < 1<<16; records *= 7 { // Force the shared memory to grow.
 		out, err := p.Run(t.Context(), []protocol.Tensor{floats(records, make([]float32, 2*records)...)})
 		if err != nil || out[0].Shape[0] != int64(records) {
 			t.Fatal(out, err)
@@ -133,72 +133,72 @@ func TestProgramsAnswerThroughSharedMemory(t *testing.T) {
 		t.Errorf("got %v, %v", out, err)
 	}
 	if p.Bytes() != 4096 {
-		t.Errorf("it takes %d bytes", p.Bytes())
+		t.Errorf("Bytes = %d, want 4096", p.Bytes())
 	}
 }
 
-func TestWhatGoesWrongInAProgramStaysThere(t *testing.T) {
-	p := startStandIn(t)
+func TestProgramFailuresAreIsolated(t *testing.T) {
+	p := startFakeRuntime(t)
 	var refusal *protocol.Refusal
 	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -1, 0)}); !errors.As(err, &refusal) || refusal.Code != 400 {
-		t.Errorf("a value that the model refuses: %v", err)
+		t.Errorf("rejected input: got %v, want status 400", err)
 	}
 	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -2, 0)}); err == nil || errors.As(err, &refusal) {
-		t.Errorf("a model that fails: %v", err)
+		t.Errorf("model error: got %v, want an internal error", err)
 	}
-	before := p.live.PID()
+	before := p.proc.PID()
 	_, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -3, 0)})
 	if ended := new(EndedError); !errors.As(err, &ended) || !strings.Contains(err.Error(), "the runtime exited (exit status 3)") {
-		t.Errorf("a model that dies: %v", err)
+		t.Errorf("crash: got %v, want an EndedError", err)
 	}
-	p.reviving.Wait()
-	if p.live == nil {
-		t.Error("it begins again only with the next request")
+	p.restarts.Wait()
+	if p.proc == nil {
+		t.Error("the process was not restarted in the background")
 	}
 	if out, err := p.Run(t.Context(), []protocol.Tensor{floats(1, 5, 0)}); err != nil || string(out[0].Data) != string(floats(1, 10, 0).Data) {
-		t.Errorf("after its death: %v, %v", out, err)
+		t.Errorf("after the crash: %v, %v", out, err)
 	}
-	if p.live.PID() == before {
-		t.Error("the process is the one that died")
+	if p.proc.PID() == before {
+		t.Error("the PID did not change after the crash")
 	}
 }
 
-// Programs that ended while they had nothing to do are started again, and the next request is answered.
-func TestRequestsOutliveTheirProgram(t *testing.T) {
-	p := startStandIn(t)
-	p.live.Kill()
-	<-p.live.Ended()
+// A process that exits while idle is restarted, and the next request succeeds.
+func TestIdleProgramIsRestarted(t *testing.T) {
+	p := startFakeRuntime(t)
+	p.proc.Kill()
+	<-p.proc.Ended()
 	if out, err := p.Run(t.Context(), []protocol.Tensor{floats(1, 5, 0)}); err != nil || len(out) != 1 {
 		t.Errorf("got %v, %v", out, err)
 	}
 }
 
-// Requests are refused with the reason while a program rests that ends again and again.
-func TestProgramsThatEndAgainAndAgainRest(t *testing.T) {
-	p := startStandIn(t)
+// During crash backoff, requests are rejected with the cause of the crash.
+func TestCrashLoopRejectsRequests(t *testing.T) {
+	p := startFakeRuntime(t)
 	var refusal *protocol.Refusal
-	deaths := 0
-	for ; deaths < 10; deaths++ {
+	crashes := 0
+	for ; crashes < 10; crashes++ {
 		if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -3, 0)}); errors.As(err, &refusal) {
 			break
 		}
 	}
-	if deaths != freeDeaths+1 || refusal.Code != 503 || !strings.Contains(refusal.Message, "restarts in 1s: the runtime exited (exit status 3)") {
-		t.Errorf("after %d deaths: %v", deaths, refusal)
+	if crashes != immediateRestarts+1 || refusal.Code != 503 || !strings.Contains(refusal.Message, "restarts in 1s: the runtime exited (exit status 3)") {
+		t.Errorf("after %d crashes: %v", crashes, refusal)
 	}
 }
 
-func TestPausesOfProgramsGrow(t *testing.T) {
+func TestCrashBackoffGrows(t *testing.T) {
 	now := time.Now()
-	var d deaths
+	var d crashBackoff
 	for i, want := range []time.Duration{0, 0, 1, 2, 4, 8, 16, 32, 60, 60} {
 		d.add(now, nil)
 		if pause := d.next.Sub(now); pause != want*time.Second {
-			t.Errorf("death %d: a pause of %s, want %d s", i+1, pause, want)
+			t.Errorf("crash %d: got backoff %s, want %d s", i+1, pause, want)
 		}
 	}
 	d.began = now
-	if d.add(now.Add(2*steadyTime), nil); d.next != now.Add(2*steadyTime) {
-		t.Error("one that has lived for long is not started at once")
+	if d.add(now.Add(2*stableUptime), nil); d.next != now.Add(2*stableUptime) {
+		t.Error("the backoff was not reset after a stable uptime")
 	}
 }

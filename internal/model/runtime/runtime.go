@@ -1,8 +1,8 @@
 // Package runtime executes imported models for a serving process, which remains responsible for the listener, queue,
 // batching, deadlines and versions.
 //
-// ONNX models of common operators run in this process. All others run in a program of their own, a *runtime process*, by the contract
-// of docs/guides/plugins.md. Start with Load; Inspect is for models that are not registered yet.
+// ONNX models that use common operators run in-process. All others run in a separate runtime process, using the
+// protocol in docs/guides/plugins.md. Start with Load, or with Inspect for a model that is not yet registered.
 package runtime
 
 import (
@@ -19,31 +19,31 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// Model answers for records. Its methods may be called from several goroutines at once.
+// Model is a loaded imported model. It is safe for concurrent use.
 type Model interface {
-	// Signature is what requests are held against.
+	// Signature returns the signature against which requests are validated.
 	Signature() *model.Signature
-	// Run computes the outputs for a batch: a tensor for each input, in the order of the signature, all with the same number of
-	// records. Those of several requests may be concatenated if CanMerge allows it.
-	// An error that a *protocol.Refusal is in is the caller's fault. The inputs are not kept.
+	// Run computes the outputs for a batch. inputs has one tensor per input, in signature order, all with the same
+	// number of records. Several requests may be concatenated if CanMerge allows it. An error that wraps a
+	// *protocol.Refusal is a client error. Run does not retain inputs.
 	Run(ctx context.Context, inputs []protocol.Tensor) (outputs []protocol.Tensor, err error)
-	// TakesTurns reports whether it computes one batch after the other, whoever asks.
+	// TakesTurns reports whether calls to Run are serialized.
 	TakesTurns() bool
-	// Bytes is the memory that it takes.
+	// Bytes returns the model's memory use.
 	Bytes() int64
-	// Close ends it, after the last Run.
+	// Close releases the model. It must be called after the last Run.
 	Close() error
 }
 
-// Config is what models need from the process that serves them.
+// Config holds the dependencies that the serving process provides.
 type Config struct {
 	Store  blob.Store
 	Logger *slog.Logger
-	// Folder is where the files of models lie that a runtime process reads. Empty stands for that of the system.
+	// Folder is the directory for the model files of runtime processes. Empty means the system's temporary directory.
 	Folder string
 }
 
-// Load makes a version ready. It is one with a runtime.
+// Load loads a version of an imported model.
 func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model, error) {
 	d, err := foreign.Read(ctx, cfg.Store, version.GetPrefix())
 	if err != nil {
@@ -66,14 +66,14 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
 		}
-		if err := n.graph.Check(); err != nil && cfg.Logger != nil { // An earlier release has registered it.
+		if err := n.graph.Check(); err != nil && cfg.Logger != nil { // An earlier release registered it without this check.
 			cfg.Logger.Warn("predictions may be wrong; register the model again to serve it with onnxruntime",
 				"model", version.GetPrefix(), "error", err)
 		}
 		n.signature = d.Signature
 		m, declared = n, n.graph.Batch()
 	default:
-		p, err := startProgram(cfg, d.Runtime, d.Settings, func(folder string) error { return d.Fetch(ctx, cfg.Store, folder) })
+		p, err := startProgram(cfg, d.Runtime, d.Settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
 		}
@@ -81,5 +81,5 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		m, declared = p, p.records
 	}
 	// A cancelled probe would make a coupled model look independent.
-	return batching(context.WithoutCancel(ctx), m, d.Records, declared), nil
+	return adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared), nil
 }

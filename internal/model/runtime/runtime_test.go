@@ -17,7 +17,7 @@ import (
 
 const models = "../../../model/onnx/testdata/"
 
-// register stores what Inspect has found, as a client and the leader do it.
+// register uploads and registers an inspected model, as the client and the leader do.
 func register(t *testing.T, store blob.Store, found *Found) *weirv1.ServedVersion {
 	t.Helper()
 	found.Description.Files = make(map[string]cas.File)
@@ -35,14 +35,14 @@ func register(t *testing.T, store blob.Store, found *Found) *weirv1.ServedVersio
 	return &weirv1.ServedVersion{Prefix: exported.Prefix, Digest: exported.Digest, Runtime: exported.Runtime}
 }
 
-func TestRegisteredModelsAnswer(t *testing.T) {
+func TestRegisteredModelsPredict(t *testing.T) {
 	for name, want := range map[string]struct {
 		records int
 		inputs  string
 	}{
 		"torch-mlp":                {0, "input FP32[6]"},
 		"torch-convolution":        {0, "input FP32[1 12 12]"},
-		"torch-transformer-traced": {1, "input.1 INT64[5]"}, // The number of records is part of its shapes.
+		"torch-transformer-traced": {1, "input.1 INT64[5]"}, // The batch size is baked into its shapes.
 		"scikit-forest":            {0, "X FP32[4]"},
 		"scikit-columns":           {0, "age FP32[], income FP32[], city BYTES[]"},
 	} {
@@ -56,7 +56,7 @@ func TestRegisteredModelsAnswer(t *testing.T) {
 				inputs = append(inputs, fmt.Sprint(p.Name, " ", p.Datatype, p.Shape))
 			}
 			if got := strings.Join(inputs, ", "); found.Description.Records != want.records || got != want.inputs {
-				t.Errorf("takes %d records of %s, want %d of %s", found.Description.Records, got, want.records, want.inputs)
+				t.Errorf("got batch size %d and inputs %s, want %d and %s", found.Description.Records, got, want.records, want.inputs)
 			}
 			store, err := blob.Open(t.Context(), "mem://")
 			if err != nil {
@@ -70,7 +70,7 @@ func TestRegisteredModelsAnswer(t *testing.T) {
 				t.Error("its records are independent, but requests are not merged")
 			}
 			const records = 5
-			batch, err := madeUp(m.Signature(), records, probe{free: 16})
+			batch, err := syntheticInputs(m.Signature(), records, probe{dynamicSize: 16})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,22 +78,22 @@ func TestRegisteredModelsAnswer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Each record has the answer that it has alone.
+			// Batching must not change any record's prediction.
 			for r := range records {
 				alone := make([]protocol.Tensor, len(batch))
 				for i := range batch {
-					if alone[i], batch[i], err = cut(batch[i], 1); err != nil {
+					if alone[i], batch[i], err = splitRecords(batch[i], 1); err != nil {
 						t.Fatal(err)
 					}
 				}
-				answers, err := m.Run(t.Context(), alone)
+				responses, err := m.Run(t.Context(), alone)
 				if err != nil {
 					t.Fatal(err)
 				}
-				for i := range answers {
+				for i := range responses {
 					var own protocol.Tensor
-					if own, all[i], err = cut(all[i], 1); err != nil || !alike(own, answers[i]) {
-						t.Errorf("record %d, output %d: %v together, %v alone (%v)", r, i, own, answers[i], err)
+					if own, all[i], err = splitRecords(all[i], 1); err != nil || !approxEqual(own, responses[i]) {
+						t.Errorf("record %d, output %d: %v together, %v alone (%v)", r, i, own, responses[i], err)
 					}
 				}
 			}
@@ -104,10 +104,10 @@ func TestRegisteredModelsAnswer(t *testing.T) {
 	}
 }
 
-func TestInspectSaysWhatToDo(t *testing.T) {
-	folder := t.TempDir()
+func TestInspectErrorsSuggestFixes(t *testing.T) {
+	dir := t.TempDir()
 	write := func(name, content string) string {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +123,7 @@ func TestInspectSaysWhatToDo(t *testing.T) {
 		write("broken.onnx", "x"):                 "not an ONNX model",
 		write("no-weights.onnx", string(content)): "cannot read its external weights file",
 		write("other.onnx.data", "shr"):           "contains only the weights",
-		folder:                                    "has 2 .onnx files",
+		dir:                                       "has 2 .onnx files",
 	} {
 		if _, err := Inspect(t.Context(), path, ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", filepath.Base(path), err, want)
@@ -131,7 +131,7 @@ func TestInspectSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// The Python programs are tried where their libraries are installed.
+// The Python runtimes are tested only if their libraries are installed.
 func TestPythonRuntimes(t *testing.T) {
 	python := os.Getenv("WEIR_PYTHON")
 	if python == "" {

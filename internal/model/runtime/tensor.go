@@ -9,8 +9,8 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// widths has the size of a value in bytes. Texts have a length each.
-func widthOf(datatype string) int {
+// elementSize returns the size of an element in bytes, or 0 for strings, which are length-prefixed.
+func elementSize(datatype string) int {
 	switch datatype {
 	case "BOOL", "INT8", "UINT8":
 		return 1
@@ -24,62 +24,62 @@ func widthOf(datatype string) int {
 	return 0
 }
 
-// toDense returns the values of a tensor as package onnx computes with them.
+// toDense converts a protocol tensor to the representation of package onnx.
 func toDense(t protocol.Tensor) (tensor.Tensor, error) {
 	shape, count := make([]int, len(t.Shape)), 1
 	for i, n := range t.Shape {
 		shape[i] = int(n)
 		count *= int(n)
 	}
-	data, width := t.Data, widthOf(t.Datatype)
+	data, width := t.Data, elementSize(t.Datatype)
 	if width > 0 && len(data) != count*width || count == 0 {
 		return nil, fmt.Errorf("tensor size mismatch: %d bytes do not match shape %v and data type %s", len(data), t.Shape, t.Datatype)
 	}
 	little := binary.LittleEndian
 	switch t.Datatype {
 	case "FP32":
-		return read(shape, count, func(i int) float32 { return math.Float32frombits(little.Uint32(data[4*i:])) }), nil
+		return buildTensor(shape, count, func(i int) float32 { return math.Float32frombits(little.Uint32(data[4*i:])) }), nil
 	case "FP64":
-		return read(shape, count, func(i int) float64 { return math.Float64frombits(little.Uint64(data[8*i:])) }), nil
+		return buildTensor(shape, count, func(i int) float64 { return math.Float64frombits(little.Uint64(data[8*i:])) }), nil
 	case "BOOL":
-		return read(shape, count, func(i int) bool { return data[i] != 0 }), nil
+		return buildTensor(shape, count, func(i int) bool { return data[i] != 0 }), nil
 	case "INT64", "UINT64":
-		return read(shape, count, func(i int) int64 { return int64(little.Uint64(data[8*i:])) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(little.Uint64(data[8*i:])) }), nil
 	case "INT32":
-		return read(shape, count, func(i int) int64 { return int64(int32(little.Uint32(data[4*i:]))) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(int32(little.Uint32(data[4*i:]))) }), nil
 	case "UINT32":
-		return read(shape, count, func(i int) int64 { return int64(little.Uint32(data[4*i:])) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(little.Uint32(data[4*i:])) }), nil
 	case "INT16":
-		return read(shape, count, func(i int) int64 { return int64(int16(little.Uint16(data[2*i:]))) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(int16(little.Uint16(data[2*i:]))) }), nil
 	case "UINT16":
-		return read(shape, count, func(i int) int64 { return int64(little.Uint16(data[2*i:])) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(little.Uint16(data[2*i:])) }), nil
 	case "INT8":
-		return read(shape, count, func(i int) int64 { return int64(int8(data[i])) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(int8(data[i])) }), nil
 	case "UINT8":
-		return read(shape, count, func(i int) int64 { return int64(data[i]) }), nil
+		return buildTensor(shape, count, func(i int) int64 { return int64(data[i]) }), nil
 	case "BYTES":
-		texts := make([]string, count)
-		for i := range texts {
-			end, err := textEnd(data)
+		strs := make([]string, count)
+		for i := range strs {
+			end, err := stringEnd(data)
 			if err != nil {
 				return nil, err
 			}
-			texts[i], data = string(data[4:end]), data[end:]
+			strs[i], data = string(data[4:end]), data[end:]
 		}
-		return tensor.New(tensor.WithShape(shape...), tensor.WithBacking(texts)), nil
+		return tensor.New(tensor.WithShape(shape...), tensor.WithBacking(strs)), nil
 	}
 	return nil, fmt.Errorf("unsupported input datatype %s", t.Datatype)
 }
 
-// textEnd returns where the first text ends, with its length before it.
-func textEnd(data []byte) (int, error) {
+// stringEnd returns the end offset of the length-prefixed string at the start of data.
+func stringEnd(data []byte) (int, error) {
 	if len(data) < 4 || uint64(binary.LittleEndian.Uint32(data)) > uint64(len(data)-4) {
 		return 0, fmt.Errorf("corrupt BYTES tensor: a string is shorter than its declared length")
 	}
 	return 4 + int(binary.LittleEndian.Uint32(data)), nil
 }
 
-func read[T any](shape []int, count int, value func(i int) T) tensor.Tensor {
+func buildTensor[T any](shape []int, count int, value func(i int) T) tensor.Tensor {
 	list := make([]T, count)
 	for i := range list {
 		list[i] = value(i)
@@ -87,7 +87,7 @@ func read[T any](shape []int, count int, value func(i int) T) tensor.Tensor {
 	return tensor.New(tensor.WithShape(shape...), tensor.WithBacking(list))
 }
 
-// fromDense returns what package onnx has computed as a tensor of that type, or of the one that it has here if the type is empty.
+// fromDense converts a tensor of package onnx to a protocol tensor. An empty datatype is inferred from t.
 func fromDense(t tensor.Tensor, datatype string) (protocol.Tensor, error) {
 	if datatype == "" {
 		datatype = map[tensor.Dtype]string{tensor.Float32: "FP32", tensor.Float64: "FP64", tensor.Int64: "INT64", tensor.Bool: "BOOL", tensor.String: "BYTES"}[t.Dtype()]
@@ -117,11 +117,11 @@ func fromDense(t tensor.Tensor, datatype string) (protocol.Tensor, error) {
 			}
 		}
 	case []int64:
-		width := widthOf(datatype)
+		width := elementSize(datatype)
 		for _, x := range list {
 			var whole [8]byte
 			little.PutUint64(whole[:], uint64(x))
-			result.Data = append(result.Data, whole[:width]...) // The lowest bytes come first.
+			result.Data = append(result.Data, whole[:width]...) // Little-endian, so this truncates to the low bytes.
 		}
 	case []string:
 		for _, x := range list {

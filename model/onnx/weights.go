@@ -13,13 +13,13 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-// files reads the tensors of a model, also those whose values lie in other files.
-type files struct {
-	open func(name string) ([]byte, error)
-	read map[string][]byte
+// tensorLoader decodes a model's tensors and caches its external data files.
+type tensorLoader struct {
+	open  func(name string) ([]byte, error)
+	cache map[string][]byte
 }
 
-// Files returns the names of the files that have the weights of a model, beside the model itself.
+// Files returns the names of a model's external data files.
 func Files(content []byte) ([]string, error) {
 	read, err := onnxpb.Parse(content)
 	if err != nil {
@@ -42,8 +42,8 @@ func Files(content []byte) ([]string, error) {
 	return names, nil
 }
 
-// tensor returns the values of one. Whole numbers of all types become int64.
-func (f *files) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
+// tensor decodes t. Integers of all widths become int64.
+func (f *tensorLoader) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
 	content, err := f.content(t)
 	if err != nil {
 		return nil, fmt.Errorf("weight %q: %w", t.GetName(), err)
@@ -55,8 +55,8 @@ func (f *files) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
 	return result, nil
 }
 
-// content returns the bytes of a tensor that has them as such.
-func (f *files) content(t *onnxpb.TensorProto) ([]byte, error) {
+// content returns the raw bytes of t, inline or external, or nil if t uses the typed fields.
+func (f *tensorLoader) content(t *onnxpb.TensorProto) ([]byte, error) {
 	if t.GetDataLocation() != onnxpb.TensorProto_EXTERNAL {
 		return t.GetRawData(), nil
 	}
@@ -75,16 +75,16 @@ func (f *files) content(t *onnxpb.TensorProto) ([]byte, error) {
 			return nil, fmt.Errorf("external data location: %w", err)
 		}
 	}
-	content, known := f.read[name]
+	content, known := f.cache[name]
 	if !known {
 		var err error
 		if content, err = f.open(name); err != nil {
 			return nil, fmt.Errorf("external data file %s: %w", name, err)
 		}
-		if f.read == nil {
-			f.read = make(map[string][]byte)
+		if f.cache == nil {
+			f.cache = make(map[string][]byte)
 		}
-		f.read[name] = content
+		f.cache[name] = content
 	}
 	if length < 0 {
 		length = len(content) - offset
@@ -110,33 +110,33 @@ func decode(t *onnxpb.TensorProto, raw []byte) (tensor.Tensor, error) {
 	case int32(onnxpb.TensorProto_FLOAT):
 		list := t.GetFloatData()
 		if raw != nil {
-			list = numbers[float32](raw, 4, func(b []byte) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(b)) })
+			list = decodeRaw[float32](raw, 4, func(b []byte) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(b)) })
 		}
-		count, result = len(list), checked(shape, size, list)
+		count, result = len(list), denseIfSized(shape, size, list)
 	case int32(onnxpb.TensorProto_DOUBLE):
 		list := t.GetDoubleData()
 		if raw != nil {
-			list = numbers[float64](raw, 8, func(b []byte) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(b)) })
+			list = decodeRaw[float64](raw, 8, func(b []byte) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(b)) })
 		}
-		count, result = len(list), checked(shape, size, list)
+		count, result = len(list), denseIfSized(shape, size, list)
 	case int32(onnxpb.TensorProto_STRING):
 		list := make([]string, len(t.GetStringData()))
 		for i, text := range t.GetStringData() {
 			list[i] = string(text)
 		}
-		count, result = len(list), checked(shape, size, list)
+		count, result = len(list), denseIfSized(shape, size, list)
 	case int32(onnxpb.TensorProto_BOOL):
 		list := make([]bool, max(len(raw), len(t.GetInt32Data())))
 		for i := range list {
 			list[i] = raw != nil && raw[i] != 0 || raw == nil && t.GetInt32Data()[i] != 0
 		}
-		count, result = len(list), checked(shape, size, list)
+		count, result = len(list), denseIfSized(shape, size, list)
 	default:
-		list, err := wholeNumbers(t, raw)
+		list, err := decodeIntegers(t, raw)
 		if err != nil {
 			return nil, err
 		}
-		count, result = len(list), checked(shape, size, list)
+		count, result = len(list), denseIfSized(shape, size, list)
 	}
 	if count != size {
 		return nil, fmt.Errorf("it has %d values, but its shape %v needs %d", count, shape, size)
@@ -144,16 +144,16 @@ func decode(t *onnxpb.TensorProto, raw []byte) (tensor.Tensor, error) {
 	return result, nil
 }
 
-// checked returns a tensor, or nil if the values do not fill it.
-func checked[T element](shape []int, size int, list []T) tensor.Tensor {
+// denseIfSized returns a tensor, or nil if the length of list does not match size.
+func denseIfSized[T element](shape []int, size int, list []T) tensor.Tensor {
 	if len(list) != size {
 		return nil
 	}
 	return dense(shape, list)
 }
 
-// numbers reads values of some bytes each. Where the memory allows it, they stay where they are.
-func numbers[T float32 | float64 | int64](raw []byte, width int, read func([]byte) T) []T {
+// decodeRaw decodes fixed-width values. It aliases raw if alignment and byte order allow.
+func decodeRaw[T float32 | float64 | int64](raw []byte, width int, read func([]byte) T) []T {
 	count := len(raw) / width
 	if len(raw)%width != 0 {
 		return nil
@@ -170,11 +170,11 @@ func numbers[T float32 | float64 | int64](raw []byte, width int, read func([]byt
 
 var littleEndian = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 
-func wholeNumbers(t *onnxpb.TensorProto, raw []byte) ([]int64, error) {
+func decodeIntegers(t *onnxpb.TensorProto, raw []byte) ([]int64, error) {
 	kind := onnxpb.TensorProto_DataType(t.GetDataType())
 	if kind == onnxpb.TensorProto_INT64 {
 		if raw != nil {
-			return numbers[int64](raw, 8, func(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b)) }), nil
+			return decodeRaw[int64](raw, 8, func(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b)) }), nil
 		}
 		return t.GetInt64Data(), nil
 	}
@@ -201,7 +201,7 @@ func wholeNumbers(t *onnxpb.TensorProto, raw []byte) ([]int64, error) {
 		for _, x := range t.GetInt32Data() {
 			list = append(list, int64(x))
 		}
-		for _, x := range t.GetUint64Data() { // of UINT32
+		for _, x := range t.GetUint64Data() { // UINT32 values are stored here.
 			list = append(list, int64(x))
 		}
 		return list, nil

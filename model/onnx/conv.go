@@ -10,17 +10,18 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// window says which places of an image each place of the result looks at, in both directions. Lines are images of height 1.
+// window is the geometry of a convolution or pooling window, as (height, width) pairs. 1-D inputs are treated as images
+// of height 1.
 type window struct {
 	size, stride, dilation, before, after [2]int
 	out                                   [2]int
 }
 
-// pair turns a setting for lines or images into one for images.
-func pair(list []int, otherwise, line int) [2]int {
+// pair converts a 1-D or 2-D attribute to a (height, width) pair. line is the height to use in the 1-D case.
+func pair(list []int, fallback, line int) [2]int {
 	switch len(list) {
 	case 0:
-		return [2]int{otherwise, otherwise}
+		return [2]int{fallback, fallback}
 	case 1:
 		return [2]int{line, list[0]}
 	case 2:
@@ -30,7 +31,7 @@ func pair(list []int, otherwise, line int) [2]int {
 	return [2]int{}
 }
 
-// images returns a tensor of images, [records, channels, height, width].
+// images reshapes t to [records, channels, height, width].
 func images(t tensor.Tensor) tensor.Tensor {
 	switch shape := t.Shape(); len(shape) {
 	case 3:
@@ -51,7 +52,7 @@ func (n *node) window(kernel, image []int) window {
 	if pads := n.ints("pads"); len(pads) > 0 {
 		w.before, w.after = pair(pads[:len(pads)/2], 0, 0), pair(pads[len(pads)/2:], 0, 0)
 	}
-	auto := n.text("auto_pad", "NOTSET")
+	auto := n.str("auto_pad", "NOTSET")
 	for i := range 2 {
 		reach := (w.size[i]-1)*w.dilation[i] + 1
 		if auto == "SAME_UPPER" || auto == "SAME_LOWER" {
@@ -61,13 +62,13 @@ func (n *node) window(kernel, image []int) window {
 				w.before[i], w.after[i] = w.after[i], w.before[i]
 			}
 		}
-		room := image[i] + w.before[i] + w.after[i] - reach
-		if room < 0 {
+		slack := image[i] + w.before[i] + w.after[i] - reach
+		if slack < 0 {
 			fail("an image of shape %v is too small", image)
 		}
-		if w.out[i] = room/w.stride[i] + 1; n.int("ceil_mode", 0) != 0 {
-			w.out[i] = (room+w.stride[i]-1)/w.stride[i] + 1
-			if (w.out[i]-1)*w.stride[i] >= image[i]+w.before[i] { // A window begins within the image.
+		if w.out[i] = slack/w.stride[i] + 1; n.int("ceil_mode", 0) != 0 {
+			w.out[i] = (slack+w.stride[i]-1)/w.stride[i] + 1
+			if (w.out[i]-1)*w.stride[i] >= image[i]+w.before[i] { // The last window must not start in the trailing padding.
 				w.out[i]--
 			}
 		}
@@ -75,10 +76,10 @@ func (n *node) window(kernel, image []int) window {
 	return w
 }
 
-// at returns the place in an image that element k of the window for place o looks at. It may be beyond the ends.
+// at returns the input coordinate, in dimension i, of window element k at output position o. It may be in the padding.
 func (w *window) at(i, o, k int) int { return o*w.stride[i] - w.before[i] + k*w.dilation[i] }
 
-// span returns the places of the result whose element k of the window lies within the image: from first to end.
+// span returns the range [first, end) of output positions for which window element k is inside the image.
 func (w *window) span(i, k, size int) (first, end int) {
 	shift := w.before[i] - k*w.dilation[i]
 	first = max(0, (shift+w.stride[i]-1)/w.stride[i])
@@ -89,8 +90,8 @@ func (w *window) span(i, k, size int) (first, end int) {
 	return first, max(first, end)
 }
 
-// reach returns how many elements of the window for place o are within the image or its padding.
-func (w *window) reach(i, o, size int) (count int) {
+// paddedCount returns the number of window elements at output position o that are inside the padded image.
+func (w *window) paddedCount(i, o, size int) (count int) {
 	for k := range w.size[i] {
 		if w.at(i, o, k) < size+w.after[i] {
 			count++
@@ -99,7 +100,7 @@ func (w *window) reach(i, o, size int) (count int) {
 	return count
 }
 
-// checkWindow records the windows that are not implemented. If only the input shows its rank, images reports it.
+// checkWindow records unsupported window attributes. If the rank is known only at run time, images reports it.
 func (n *node) checkWindow() {
 	dimensions := len(n.ints("kernel_shape"))
 	if weights := n.constant(1); weights != nil {
@@ -109,35 +110,35 @@ func (n *node) checkWindow() {
 		n.unsupported("%d spatial dimensions", dimensions)
 	}
 	dilated := slices.ContainsFunc(n.ints("dilations"), func(d int) bool { return d != 1 })
-	if auto := n.text("auto_pad", "NOTSET"); strings.HasPrefix(auto, "SAME") && dilated { // onnxruntime deviates from the standard.
+	if auto := n.str("auto_pad", "NOTSET"); strings.HasPrefix(auto, "SAME") && dilated { // onnxruntime deviates from the standard.
 		n.unsupported("auto_pad=%s and dilations", auto)
 	}
 }
 
-func convolution(n *node) apply {
+func convolution(n *node) opFunc {
 	groups := n.int("group", 1)
 	n.checkWindow()
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x, weight := images(in[0]), values[float32](in[1])
 		shape, units := x.Shape(), in[1].Shape()[0]
 		w := n.window(in[1].Shape()[2:], shape[2:])
-		depth, places := in[1].Shape()[1]*w.size[0]*w.size[1], w.out[0]*w.out[1]
+		depth, positions := in[1].Shape()[1]*w.size[0]*w.size[1], w.out[0]*w.out[1]
 		if in[1].Shape()[1]*groups != shape[1] {
 			fail("the input has %d channels, but the weights expect %d", shape[1], in[1].Shape()[1]*groups)
 		}
-		to, patches := make([]float32, shape[0]*units*places), make([]float32, depth*places)
+		to, patches := make([]float32, shape[0]*units*positions), make([]float32, depth*positions)
 		image, each := shape[1]*shape[2]*shape[3], units/groups
 		pixels := values[float32](x)
 		for r := range shape[0] {
 			for g := range groups {
-				w.gather(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
-				kernel.Product(false, false, each, places, depth, weight[g*each*depth:], depth, patches, places, to[(r*units+g*each)*places:], places)
+				w.im2col(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
+				kernel.Product(false, false, each, positions, depth, weight[g*each*depth:], depth, patches, positions, to[(r*units+g*each)*positions:], positions)
 			}
 		}
 		if bias := optional(in, 2); bias != nil {
 			for i, b := range values[float32](bias) {
 				for r := range shape[0] {
-					row := to[(r*units+i)*places:][:places]
+					row := to[(r*units+i)*positions:][:positions]
 					for j := range row {
 						row[j] += b
 					}
@@ -148,7 +149,7 @@ func convolution(n *node) apply {
 	})
 }
 
-// shape is that of a result with so many channels.
+// shape returns the output shape for the given number of channels.
 func (w *window) shape(in tensor.Tensor, channels int) []int {
 	if in.Dims() == 3 {
 		return []int{in.Shape()[0], channels, w.out[1]}
@@ -156,10 +157,10 @@ func (w *window) shape(in tensor.Tensor, channels int) []int {
 	return []int{in.Shape()[0], channels, w.out[0], w.out[1]}
 }
 
-// gather writes a row for each element of the window: what it looks at from each place.
-func (w *window) gather(patches, image []float32, height, width int) {
-	clear(patches) // That is what lies around the image.
-	places, row := w.out[0]*w.out[1], patches
+// im2col fills patches with one row per channel and window element, holding the input value at each output position.
+func (w *window) im2col(patches, image []float32, height, width int) {
+	clear(patches) // Padding is zero.
+	positions, row := w.out[0]*w.out[1], patches
 	for ; len(image) > 0; image = image[height*width:] {
 		for ky := range w.size[0] {
 			for kx := range w.size[1] {
@@ -174,16 +175,16 @@ func (w *window) gather(patches, image []float32, height, width int) {
 						line[i] = from[w.at(1, first+i, kx)]
 					}
 				}
-				row = row[places:]
+				row = row[positions:]
 			}
 		}
 	}
 }
 
-func pool(n *node) apply {
+func pool(n *node) opFunc {
 	mean, all, global := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool", n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
 	n.checkWindow()
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x := in[0]
 		if global {
 			x = reshape(x, []int{x.Shape()[0], x.Shape()[1], size(x.Shape()[2:])})
@@ -195,21 +196,21 @@ func pool(n *node) apply {
 			size = slices.Clone([]int(shape[2:]))
 		}
 		w := n.window(size, shape[2:])
-		places := w.out[0] * w.out[1]
-		to, pixels := make([]float32, shape[0]*shape[1]*places), values[float32](x)
+		positions := w.out[0] * w.out[1]
+		to, pixels := make([]float32, shape[0]*shape[1]*positions), values[float32](x)
 		counts := w.counts(shape[2], shape[3], all)
-		for row := to; len(row) > 0; row, pixels = row[places:], pixels[shape[2]*shape[3]:] {
+		for row := to; len(row) > 0; row, pixels = row[positions:], pixels[shape[2]*shape[3]:] {
 			if mean {
-				w.pool(row[:places], pixels, shape[2], shape[3], true)
+				w.pool(row[:positions], pixels, shape[2], shape[3], true)
 				for i, count := range counts {
 					row[i] /= count
 				}
 				continue
 			}
-			for i := range row[:places] {
+			for i := range row[:positions] {
 				row[i] = float32(math.Inf(-1))
 			}
-			w.pool(row[:places], pixels, shape[2], shape[3], false)
+			w.pool(row[:positions], pixels, shape[2], shape[3], false)
 		}
 		if global {
 			return dense(append([]int{shape[0], shape[1]}, slices.Repeat([]int{1}, in[0].Dims()-2)...), to)
@@ -218,7 +219,7 @@ func pool(n *node) apply {
 	})
 }
 
-// pool adds what the windows see of an image to what is there, or keeps the larger one.
+// pool accumulates the sum (if add is set) or the maximum of each window into to.
 func (w *window) pool(to, image []float32, height, width int, add bool) {
 	for ky := range w.size[0] {
 		for kx := range w.size[1] {
@@ -240,7 +241,7 @@ func (w *window) pool(to, image []float32, height, width int, add bool) {
 	}
 }
 
-// counts returns how many values the mean of each window is made of: those within the image, or within its padding too.
+// counts returns each window's divisor for average pooling. It includes the padding if all is set.
 func (w *window) counts(height, width int, all bool) []float32 {
 	counts, ones := make([]float32, w.out[0]*w.out[1]), make([]float32, height*width)
 	for i := range ones {
@@ -251,7 +252,7 @@ func (w *window) counts(height, width int, all bool) []float32 {
 		return counts
 	}
 	for i := range counts {
-		counts[i] = float32(w.reach(0, i/w.out[1], height) * w.reach(1, i%w.out[1], width))
+		counts[i] = float32(w.paddedCount(0, i/w.out[1], height) * w.paddedCount(1, i%w.out[1], width))
 	}
 	return counts
 }

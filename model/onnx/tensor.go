@@ -7,12 +7,12 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// element is what tensors consist of.
+// element is the set of run-time element types.
 type element interface {
 	float32 | float64 | int64 | bool | string
 }
 
-// dense returns a tensor of these values, which it keeps.
+// dense returns a tensor backed by list.
 func dense[T element](shape []int, list []T) tensor.Tensor {
 	if len(shape) == 0 {
 		return tensor.New(tensor.FromScalar(list[0]))
@@ -20,28 +20,28 @@ func dense[T element](shape []int, list []T) tensor.Tensor {
 	return tensor.New(tensor.WithShape(shape...), tensor.WithBacking(list))
 }
 
-// values returns those of a tensor, which must have that type.
+// values returns the elements of t, which must have type T.
 func values[T element](t tensor.Tensor) []T {
 	if t == nil {
 		fail("an input is missing")
 	}
 	if t.Size() == 0 {
-		return nil // Data would fail.
+		return nil // Data would panic.
 	}
 	data := t.Data()
-	runtime.KeepAlive(t) // Data holds its memory by a number for a moment.
+	runtime.KeepAlive(t) // Data briefly holds the memory only as a uintptr.
 	switch list := data.(type) {
 	case []T:
 		return list
-	case T: // a single one, without dimensions
+	case T: // scalar
 		return []T{list}
 	}
 	fail("an input has the unexpected type %v", t.Dtype())
 	return nil
 }
 
-// as calls the function for the type of a tensor. Some may be nil.
-func as[R any](t tensor.Tensor, float func([]float32) R, double func([]float64) R, whole func([]int64) R, truth func([]bool) R, text func([]string) R) (result R) {
+// dispatch calls the function that matches the element type of t. It fails if that function is nil.
+func dispatch[R any](t tensor.Tensor, float func([]float32) R, double func([]float64) R, intFunc func([]int64) R, boolFunc func([]bool) R, text func([]string) R) (result R) {
 	if t == nil {
 		fail("an input is missing")
 	}
@@ -55,12 +55,12 @@ func as[R any](t tensor.Tensor, float func([]float32) R, double func([]float64) 
 			return double(values[float64](t))
 		}
 	case tensor.Int64:
-		if whole != nil {
-			return whole(values[int64](t))
+		if intFunc != nil {
+			return intFunc(values[int64](t))
 		}
 	case tensor.Bool:
-		if truth != nil {
-			return truth(values[bool](t))
+		if boolFunc != nil {
+			return boolFunc(values[bool](t))
 		}
 	case tensor.String:
 		if text != nil {
@@ -79,11 +79,11 @@ func size(shape []int) int {
 	return n
 }
 
-// maxValues bounds a tensor that is made larger than what it comes from: a few bytes of a file can ask for any size.
+// maxValues bounds the size of an expanded tensor, since a tiny file can request any size.
 const maxValues = 1 << 28
 
-// room returns the size of a shape that somebody has asked for.
-func room(shape []int) int {
+// checkedSize returns the number of elements of an untrusted shape. It fails if the shape is invalid or too large.
+func checkedSize(shape []int) int {
 	n := 1
 	for _, d := range shape {
 		if d < 0 || d > 0 && n > maxValues/d {
@@ -94,7 +94,7 @@ func room(shape []int) int {
 	return n
 }
 
-// strides returns how far apart the elements of each dimension are.
+// strides returns the row-major strides of a shape.
 func strides(shape []int) []int {
 	s, n := make([]int, len(shape)), 1
 	for i := len(shape) - 1; i >= 0; i-- {
@@ -104,7 +104,7 @@ func strides(shape []int) []int {
 	return s
 }
 
-// axis turns a number that may count from the end into one from 0.
+// axis normalizes a possibly negative axis and checks its range.
 func axis(a, dimensions int) int {
 	if a < 0 {
 		a += dimensions
@@ -115,29 +115,29 @@ func axis(a, dimensions int) int {
 	return a
 }
 
-// reshape returns the same values in another shape.
+// reshape returns a tensor that shares the values of t but has the given shape.
 func reshape(t tensor.Tensor, shape []int) tensor.Tensor {
 	if size(shape) != t.Size() {
 		fail("cannot reshape %d values to %v", t.Size(), shape)
 	}
-	return as(t, func(x []float32) tensor.Tensor { return dense(shape, x) }, func(x []float64) tensor.Tensor { return dense(shape, x) },
+	return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, x) }, func(x []float64) tensor.Tensor { return dense(shape, x) },
 		func(x []int64) tensor.Tensor { return dense(shape, x) }, func(x []bool) tensor.Tensor { return dense(shape, x) }, func(x []string) tensor.Tensor { return dense(shape, x) })
 }
 
-// view is a way through the values of a tensor: the element at (i, j, …) of the result is the one at offset + i·strides[0] + j·strides[1] + ….
+// view is a strided view of a tensor: element (i, j, …) is at offset + i·strides[0] + j·strides[1] + ….
 type view struct {
 	shape, strides []int
 	offset         int
 }
 
-// of returns the values of the view. Whatever moves values without changing them is one.
-func (v view) of(t tensor.Tensor) tensor.Tensor {
-	return as(t, func(x []float32) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []float64) tensor.Tensor { return dense(v.shape, pick(v, x)) },
+// materialize copies the elements of t that the view selects. Transposing, slicing and broadcasting all use it.
+func (v view) materialize(t tensor.Tensor) tensor.Tensor {
+	return dispatch(t, func(x []float32) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []float64) tensor.Tensor { return dense(v.shape, pick(v, x)) },
 		func(x []int64) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []bool) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []string) tensor.Tensor { return dense(v.shape, pick(v, x)) })
 }
 
 func pick[T any](v view, from []T) []T {
-	to := make([]T, room(v.shape))
+	to := make([]T, checkedSize(v.shape))
 	if len(to) == 0 {
 		return to
 	}
@@ -147,7 +147,7 @@ func pick[T any](v view, from []T) []T {
 	}
 	last := len(v.shape) - 1
 	width, stride := v.shape[last], v.strides[last]
-	place, at := make([]int, last), v.offset
+	pos, at := make([]int, last), v.offset
 	for row := to; ; {
 		switch stride {
 		case 1:
@@ -161,18 +161,18 @@ func pick[T any](v view, from []T) []T {
 			return to
 		}
 		for d := last - 1; ; d-- {
-			place[d]++
+			pos[d]++
 			at += v.strides[d]
-			if place[d] < v.shape[d] {
+			if pos[d] < v.shape[d] {
 				break
 			}
 			at -= v.strides[d] * v.shape[d]
-			place[d] = 0
+			pos[d] = 0
 		}
 	}
 }
 
-// transpose puts the dimensions into another order.
+// transpose permutes the dimensions of t.
 func transpose(t tensor.Tensor, order []int) tensor.Tensor {
 	if len(order) != t.Dims() {
 		fail("%v is not a permutation of %d dimensions", order, t.Dims())
@@ -182,11 +182,11 @@ func transpose(t tensor.Tensor, order []int) tensor.Tensor {
 	for i, d := range order {
 		v.shape[i], v.strides[i] = t.Shape()[d], all[d]
 	}
-	return v.of(t)
+	return v.materialize(t)
 }
 
-// stretch repeats values along dimensions of 1 until a tensor has the shape.
-func stretch(t tensor.Tensor, shape []int) tensor.Tensor {
+// broadcastTo expands t to shape by repeating dimensions of size 1.
+func broadcastTo(t tensor.Tensor, shape []int) tensor.Tensor {
 	if slices.Equal(t.Shape(), shape) {
 		return t
 	}
@@ -197,11 +197,11 @@ func stretch(t tensor.Tensor, shape []int) tensor.Tensor {
 			v.strides[lead+i] = stride
 		}
 	}
-	return v.of(t)
+	return v.materialize(t)
 }
 
-// common returns the shape to which two can be stretched.
-func common(a, b []int) []int {
+// broadcastShape returns the shape to which a and b both broadcast.
+func broadcastShape(a, b []int) []int {
 	if len(a) < len(b) {
 		a, b = b, a
 	}
@@ -218,7 +218,7 @@ func common(a, b []int) []int {
 	return shape
 }
 
-// one makes an operator of a function with a single output.
-func one(f func(in []tensor.Tensor) tensor.Tensor) apply {
+// singleOutput adapts a function with one output to an opFunc.
+func singleOutput(f func(in []tensor.Tensor) tensor.Tensor) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor { return []tensor.Tensor{f(in)} }
 }

@@ -7,26 +7,27 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// groups lets a model that takes just so many records at once answer for any number.
-type groups struct {
+// fixedBatch adapts a model with a fixed batch size to any number of records, by splitting requests and padding the
+// last batch.
+type fixedBatch struct {
 	Model
 	size int
 }
 
-func (g groups) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
+func (g fixedBatch) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 	count := int(inputs[0].Shape[0])
 	rest := make([]protocol.Tensor, len(inputs))
 	copy(rest, inputs)
 	var outputs []protocol.Tensor
 	for done := 0; done < count; done += g.size {
 		group := make([]protocol.Tensor, len(inputs))
-		here := min(g.size, count-done)
+		n := min(g.size, count-done)
 		for i := range rest {
 			var err error
-			if group[i], rest[i], err = cut(rest[i], here); err != nil {
+			if group[i], rest[i], err = splitRecords(rest[i], n); err != nil {
 				return nil, err
 			}
-			if err := fill(&group[i], g.size); err != nil {
+			if err := padRecords(&group[i], g.size); err != nil {
 				return nil, err
 			}
 		}
@@ -35,11 +36,11 @@ func (g groups) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.T
 			return nil, err
 		}
 		for i := range results {
-			if results[i], _, err = cut(results[i], here); err != nil {
+			if results[i], _, err = splitRecords(results[i], n); err != nil {
 				return nil, err
 			}
 			if done > 0 {
-				results[i] = join(outputs[i], results[i])
+				results[i] = concatRecords(outputs[i], results[i])
 			}
 		}
 		outputs = results
@@ -47,19 +48,19 @@ func (g groups) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.T
 	return outputs, nil
 }
 
-// cut returns the first records of a tensor, and the others.
-func cut(t protocol.Tensor, records int) (first, rest protocol.Tensor, err error) {
+// splitRecords splits a tensor after the given number of records.
+func splitRecords(t protocol.Tensor, records int) (first, rest protocol.Tensor, err error) {
 	if len(t.Shape) == 0 || t.Shape[0] < int64(records) {
 		return first, rest, fmt.Errorf("invalid tensor shape %v: the first dimension must be at least the number of records (%d)", t.Shape, records)
 	}
-	each := int64(1)
+	perRecord := int64(1)
 	for _, n := range t.Shape[1:] {
-		each *= n
+		perRecord *= n
 	}
-	end := int(each) * records * widthOf(t.Datatype)
-	if widthOf(t.Datatype) == 0 {
-		for range int(each) * records {
-			n, err := textEnd(t.Data[end:])
+	end := int(perRecord) * records * elementSize(t.Datatype)
+	if elementSize(t.Datatype) == 0 {
+		for range int(perRecord) * records {
+			n, err := stringEnd(t.Data[end:])
 			if err != nil {
 				return first, rest, err
 			}
@@ -75,21 +76,21 @@ func cut(t protocol.Tensor, records int) (first, rest protocol.Tensor, err error
 	return part(int64(records), t.Data[:end:end]), part(t.Shape[0]-int64(records), t.Data[end:]), nil
 }
 
-// join puts the records of a tensor behind those of another one.
-func join(a, b protocol.Tensor) protocol.Tensor {
+// concatRecords appends the records of b to a.
+func concatRecords(a, b protocol.Tensor) protocol.Tensor {
 	a.Shape = append([]int64{a.Shape[0] + b.Shape[0]}, a.Shape[1:]...)
 	a.Data = append(a.Data, b.Data...)
 	return a
 }
 
-// fill repeats the first record until there are so many.
-func fill(t *protocol.Tensor, records int) error {
+// padRecords pads t to the given number of records by repeating its first record.
+func padRecords(t *protocol.Tensor, records int) error {
 	if t.Shape[0] >= int64(records) {
 		return nil
 	}
-	first, _, err := cut(*t, 1)
+	first, _, err := splitRecords(*t, 1)
 	for err == nil && t.Shape[0] < int64(records) {
-		*t = join(*t, first)
+		*t = concatRecords(*t, first)
 	}
 	return err
 }

@@ -6,19 +6,21 @@ import (
 	"gorgonia.org/tensor"
 )
 
-// Operators that move values without changing them.
+// Operators that rearrange values without changing them.
 
-func identity(*node) apply { return one(func(in []tensor.Tensor) tensor.Tensor { return in[0] }) }
+func identity(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return in[0] })
+}
 
 // dropout is the identity, except in training mode.
-func dropout(n *node) apply {
-	if n.given(2) && (n.constant(2) == nil || slices.Contains(values[bool](n.constant(2)), true)) {
+func dropout(n *node) opFunc {
+	if n.hasInput(2) && (n.constant(2) == nil || slices.Contains(values[bool](n.constant(2)), true)) {
 		n.unsupported("training_mode")
 	}
 	return identity(n)
 }
 
-func constant(n *node) apply {
+func constant(n *node) opFunc {
 	var value tensor.Tensor
 	switch {
 	case n.has("value"):
@@ -30,19 +32,19 @@ func constant(n *node) apply {
 	case n.has("value_int"):
 		value = dense(nil, []int64{int64(n.int("value_int", 0))})
 	case n.has("value_ints"):
-		value = wholes(n.ints("value_ints"))
+		value = intTensor(n.ints("value_ints"))
 	case n.has("value_string"):
-		value = dense(nil, []string{n.text("value_string", "")})
+		value = dense(nil, []string{n.str("value_string", "")})
 	case n.has("value_strings"):
-		value = dense([]int{len(n.texts("value_strings"))}, n.texts("value_strings"))
+		value = dense([]int{len(n.strs("value_strings"))}, n.strs("value_strings"))
 	default:
 		fail("the value attribute is missing")
 	}
-	return one(func([]tensor.Tensor) tensor.Tensor { return value })
+	return singleOutput(func([]tensor.Tensor) tensor.Tensor { return value })
 }
 
-// wholes returns a list of numbers as a tensor.
-func wholes(list []int) tensor.Tensor {
+// intTensor returns list as an int64 vector.
+func intTensor(list []int) tensor.Tensor {
 	all := make([]int64, len(list))
 	for i, x := range list {
 		all[i] = int64(x)
@@ -50,8 +52,8 @@ func wholes(list []int) tensor.Tensor {
 	return dense([]int{len(all)}, all)
 }
 
-func transposeBy(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func transposeBy(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		order := n.ints("perm")
 		if len(order) == 0 {
 			for i := in[0].Dims() - 1; i >= 0; i-- {
@@ -62,15 +64,15 @@ func transposeBy(n *node) apply {
 	})
 }
 
-func expand(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		return stretch(in[0], common(in[0].Shape(), toInts(values[int64](in[1]))))
+func expand(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		return broadcastTo(in[0], broadcastShape(in[0].Shape(), toInts(values[int64](in[1]))))
 	})
 }
 
-func tile(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		// A dimension of r copies before each one, which are then one with it.
+func tile(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		// Insert a dimension of stride 0 before each one, then merge the pairs.
 		repeats := toInts(values[int64](in[1]))
 		var apart, whole []int
 		v := view{}
@@ -80,12 +82,12 @@ func tile(*node) apply {
 			whole = append(whole, repeats[i]*in[0].Shape()[i])
 		}
 		v.shape = apart
-		return reshape(v.of(in[0]), whole)
+		return reshape(v.materialize(in[0]), whole)
 	})
 }
 
-func slice(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func slice(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		starts, ends, axes, steps := n.axes("starts", in, 1), n.axes("ends", in, 2), n.axes("axes", in, 3), n.axes("", in, 4)
 		shape := in[0].Shape()
 		v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
@@ -98,7 +100,7 @@ func slice(n *node) apply {
 				step = steps[i]
 			}
 			d := shape[at]
-			step = min(max(step, -d-1), d+1) // Larger steps select the same, and would overflow.
+			step = min(max(step, -d-1), d+1) // Larger steps select the same elements and could overflow.
 			from, to := starts[i], ends[i]
 			if from < 0 {
 				from += d
@@ -116,11 +118,11 @@ func slice(n *node) apply {
 			v.offset += from * v.strides[at]
 			v.strides[at] *= step
 		}
-		return v.of(in[0])
+		return v.materialize(in[0])
 	})
 }
 
-func split(n *node) apply {
+func split(n *node) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
 		at, parts := axis(n.int("axis", 0), len(shape)), n.axes("split", in, 1)
@@ -136,15 +138,15 @@ func split(n *node) apply {
 		for _, width := range parts {
 			v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
 			v.shape[at], v.offset = width, offset*v.strides[at]
-			results = append(results, v.of(in[0]))
+			results = append(results, v.materialize(in[0]))
 			offset += width
 		}
 		return results
 	}
 }
 
-func concat(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func concat(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		at := axis(n.int("axis", 1), in[0].Dims())
 		shape := slices.Clone([]int(in[0].Shape()))
 		shape[at] = 0
@@ -154,7 +156,7 @@ func concat(n *node) apply {
 			}
 			shape[at] += t.Shape()[at]
 		}
-		return as(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, at) }, func([]float64) tensor.Tensor { return join[float64](in, shape, at) },
+		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, at) }, func([]float64) tensor.Tensor { return join[float64](in, shape, at) },
 			func([]int64) tensor.Tensor { return join[int64](in, shape, at) }, func([]bool) tensor.Tensor { return join[bool](in, shape, at) }, func([]string) tensor.Tensor { return join[string](in, shape, at) })
 	})
 }
@@ -172,8 +174,8 @@ func join[T element](in []tensor.Tensor, shape []int, at int) tensor.Tensor {
 	return dense(shape, to)
 }
 
-func gather(n *node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
+func gather(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		at := axis(n.int("axis", 0), len(shape))
 		indices := slices.Clone(values[int64](in[1]))
@@ -186,12 +188,12 @@ func gather(n *node) apply {
 			}
 		}
 		result := slices.Concat([]int(shape[:at]), []int(in[1].Shape()), []int(shape[at+1:]))
-		return as(in[0], func(x []float32) tensor.Tensor { return dense(result, take(x, shape, at, indices)) }, func(x []float64) tensor.Tensor { return dense(result, take(x, shape, at, indices)) },
-			func(x []int64) tensor.Tensor { return dense(result, take(x, shape, at, indices)) }, func(x []bool) tensor.Tensor { return dense(result, take(x, shape, at, indices)) }, func(x []string) tensor.Tensor { return dense(result, take(x, shape, at, indices)) })
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) },
+			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []bool) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) })
 	})
 }
 
-func take[T element](from []T, shape []int, at int, indices []int64) []T {
+func takeAlongAxis[T element](from []T, shape []int, at int, indices []int64) []T {
 	inner, whole := size(shape[at+1:]), size(shape[at:])
 	to := make([]T, 0, size(shape[:at])*len(indices)*inner)
 	for ; len(from) > 0; from = from[whole:] {
@@ -202,18 +204,18 @@ func take[T element](from []T, shape []int, at int, indices []int64) []T {
 	return to
 }
 
-func where(*node) apply {
-	return one(func(in []tensor.Tensor) tensor.Tensor {
-		shape := common(common(in[0].Shape(), in[1].Shape()), in[2].Shape())
-		choice := values[bool](stretch(in[0], shape))
-		yes, no := stretch(in[1], shape), stretch(in[2], shape)
-		return as(yes, func(x []float32) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []float64) tensor.Tensor { return dense(shape, choose(choice, x, no)) },
+func where(*node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		shape := broadcastShape(broadcastShape(in[0].Shape(), in[1].Shape()), in[2].Shape())
+		choice := values[bool](broadcastTo(in[0], shape))
+		yes, no := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
+		return dispatch(yes, func(x []float32) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []float64) tensor.Tensor { return dense(shape, choose(choice, x, no)) },
 			func(x []int64) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []bool) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []string) tensor.Tensor { return dense(shape, choose(choice, x, no)) })
 	})
 }
 
-func choose[T element](choice []bool, yes []T, otherwise tensor.Tensor) []T {
-	result := slices.Clone(values[T](otherwise))
+func choose[T element](choice []bool, yes []T, fallback tensor.Tensor) []T {
+	result := slices.Clone(values[T](fallback))
 	for i, is := range choice {
 		if is {
 			result[i] = yes[i]

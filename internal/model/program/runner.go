@@ -14,26 +14,27 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Answering computes a trained model by its program, where Weir has no graph of it. It is the model.Network of a bundle. A process that has ended
-// is started again for the next records.
+// Runner is a model.Network that runs a trained model in its program, for models that have no ONNX graph. It restarts
+// the process if it exits.
 type Answering struct {
 	bundle *model.Bundle
 	cfg    Config
-	lock   io.Closer // on the folder
+	lock   io.Closer // lock on the code directory
 
-	mu      sync.Mutex // guards program: it takes turns
-	program *Program   // nil after it has ended
+	mu      sync.Mutex // guards program and serializes requests
+	program *Program   // nil after the process exits
 }
 
-// Answer starts the program of a model whose bundle has its Code. What it prints goes to output. The caller closes it.
+// NewRunner unpacks b.Code, if any, and starts the model's program, whose output goes to output. The caller must close
+// the Runner.
 func Answer(ctx context.Context, b *model.Bundle, output io.Writer) (*Answering, error) {
-	folder, lock, err := plugin.NewFolder("", "weir-model-*")
+	dir, lock, err := plugin.NewFolder("", "weir-model-*")
 	if err != nil {
 		return nil, fmt.Errorf("create the directory for the model's code: %w", err)
 	}
-	a := &Answering{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: folder, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
+	a := &Answering{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
 	if b.Code != nil {
-		err = cas.Unpack(bytes.NewReader(b.Code), folder)
+		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}
 	if err == nil {
 		a.program, err = a.start(ctx)
@@ -56,17 +57,17 @@ func (a *Answering) start(ctx context.Context) (*Program, error) {
 		}
 	}
 	if err != nil {
-		_ = p.Close() // There is an earlier error.
+		_ = p.Close() // The earlier error takes precedence.
 		return nil, err
 	}
 	return p, nil
 }
 
-// Outputs is that of model.Network.
+// Outputs implements model.Network.
 func (a *Answering) Outputs(in model.Arrays, out []float32) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// A process may have ended for reasons of its own. If the next one does so too, it is because of the records.
+	// Retry once, since the process may have exited for unrelated reasons. A second exit is blamed on the input.
 	for range 2 {
 		if a.program == nil {
 			if a.program, err = a.start(context.Background()); err != nil {
@@ -83,7 +84,7 @@ func (a *Answering) Outputs(in model.Arrays, out []float32) (err error) {
 	return err
 }
 
-// Close ends the program.
+// Close stops the program and removes its directory.
 func (a *Answering) Close() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

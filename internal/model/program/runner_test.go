@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A process that ends is started again, unless the same records end the next one too.
-func TestAProgramThatEndsAnswersAgain(t *testing.T) {
+// A process that exits is restarted, and the request fails only if it crashes the new process too.
+func TestRunnerRestartsExitedProgram(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -27,20 +27,20 @@ func TestAProgramThatEndsAnswersAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ask := func(x ...float32) ([]float32, error) {
+	predict := func(x ...float32) ([]float32, error) {
 		out := make([]float32, len(x))
 		return out, a.Outputs(model.Arrays{Rows: len(x), Features: x}, out)
 	}
 	for _, x := range []float32{5, -1, -1} {
-		if got, err := ask(x, 1); err != nil || !slices.Equal(got, []float32{3*x + 10, 13}) {
-			t.Errorf("of %g it says %v, %v", x, got, err)
+		if got, err := predict(x, 1); err != nil || !slices.Equal(got, []float32{3*x + 10, 13}) {
+			t.Errorf("input %g: got %v, %v", x, got, err)
 		}
 	}
-	if _, err := ask(-2); err == nil || errors.As(err, new(*program.Fault)) {
-		t.Errorf("records that end every process give %v", err)
+	if _, err := predict(-2); err == nil || errors.As(err, new(*program.Fault)) {
+		t.Errorf("input that always crashes: got %v, want an exit error", err)
 	}
-	if got, err := ask(1); err != nil || got[0] != 13 {
-		t.Errorf("afterwards it says %v, %v", got, err)
+	if got, err := predict(1); err != nil || got[0] != 13 {
+		t.Errorf("after the crash: got %v, %v", got, err)
 	}
 	if err := a.Close(); err != nil {
 		t.Error(err)
@@ -51,6 +51,6 @@ func TestAProgramThatEndsAnswersAgain(t *testing.T) {
 		Spec: model.Spec{Program: &model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`), Layout: layout}},
 	}, io.Discard)
 	if !errors.As(err, new(*program.Fault)) {
-		t.Errorf("another model than the trained one gives %v", err)
+		t.Errorf("mismatched model: got %v, want a Fault", err)
 	}
 }

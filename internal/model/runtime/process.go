@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// patience is how long a program may take for an answer. One that stands still is ended.
-	patience = time.Minute
-	// loadPatience is that for a model to be ready: libraries are large.
-	loadPatience = 5 * time.Minute
+	// requestTimeout bounds one request. A process that exceeds it is killed.
+	requestTimeout = time.Minute
+	// loadTimeout bounds loading a model, which includes importing large libraries.
+	loadTimeout = 5 * time.Minute
 )
 
-// live is a process that runs.
-type live struct{ *plugin.Process }
+// process is a running runtime process.
+type process struct{ *plugin.Process }
 
-// request and answer are the lines of the contract.
+// request and response are the messages of the plugin protocol.
 type request struct {
 	Verb     string            `json:"verb"`
 	Folder   string            `json:"folder,omitempty"`
@@ -30,7 +30,7 @@ type request struct {
 	Inputs   []plugin.Tensor   `json:"inputs,omitempty"`
 }
 
-type answer struct {
+type response struct {
 	plugin.Reply
 	Inputs  []model.Port    `json:"inputs"`
 	Outputs json.RawMessage `json:"outputs"`
@@ -39,10 +39,10 @@ type answer struct {
 	Bytes   int64           `json:"bytes"`
 }
 
-// ask sends a line and waits for the answer.
-func (l live) ask(r request, patience time.Duration) (*answer, error) {
-	a := new(answer)
-	err := l.Ask(r, a, patience)
+// call sends a request and waits for the response.
+func (l process) call(r request, timeout time.Duration) (*response, error) {
+	a := new(response)
+	err := l.Ask(r, a, timeout)
 	var broken *plugin.BrokenError
 	switch {
 	case a.Refused:
@@ -55,13 +55,13 @@ func (l live) ask(r request, patience time.Duration) (*answer, error) {
 	return a, nil
 }
 
-// obituary says how a process ended that does not talk any more.
-func (l live) obituary() error { return fmt.Errorf("the runtime %w", l.Obituary()) }
+// exitError describes how the process exited.
+func (l process) exitError() error { return fmt.Errorf("the runtime %w", l.Obituary()) }
 
-// brokenError says that a process is of no more use.
+// brokenError indicates that a process is unusable and must be replaced.
 type brokenError struct{ error }
 
-func (l live) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
+func (l process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 	r := request{Verb: "run"}
 	memory, offset := l.Memory(), int64(0)
 	for _, t := range inputs {
@@ -71,7 +71,7 @@ func (l live) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: t.Datatype, Shape: t.Shape, Place: plugin.Place{Offset: offset, Bytes: int64(len(t.Data))}})
 		offset += (int64(len(t.Data)) + 63) &^ 63
 	}
-	a, err := l.ask(r, patience)
+	a, err := l.call(r, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
