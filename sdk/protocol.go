@@ -50,7 +50,7 @@ func serve(build func(arguments json.RawMessage) (function, error)) error {
 	if _, err := responses.Stat(); err != nil {
 		return errors.New("a model can only be run by a training worker; reference it in a workflow (run this program without arguments for an example)")
 	}
-	c := &session{build: build, own: memory{file: file}}
+	s := &session{build: build, own: memory{file: file}}
 	lines := bufio.NewReader(requests)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -59,7 +59,7 @@ func serve(build func(arguments json.RawMessage) (function, error)) error {
 		} else if err != nil {
 			return err
 		}
-		reply, err := c.handle(line)
+		reply, err := s.handle(line)
 		if err != nil {
 			failure := plugin.Reply{Error: err.Error()}
 			var p *panicError
@@ -81,29 +81,29 @@ type session struct {
 	own, shared memory
 }
 
-func (c *session) handle(line []byte) (any, error) {
+func (s *session) handle(line []byte) (any, error) {
 	var r request
 	if err := json.Unmarshal(line, &r); err != nil {
 		return nil, err
 	}
-	if c.model == nil && r.Verb != "describe" && r.Verb != "share" {
+	if s.model == nil && r.Verb != "describe" && r.Verb != "share" {
 		return nil, fmt.Errorf("protocol error: received a %s request before the initial \"describe\" request", r.Verb)
 	}
 	switch r.Verb {
 	case "describe":
-		return c.describe(&r)
+		return s.describe(&r)
 	case "share":
-		return struct{}{}, c.share(r.Path)
+		return struct{}{}, s.share(r.Path)
 	case "gradient":
-		return c.gradient(&r)
+		return s.gradient(&r)
 	case "outputs":
-		return struct{}{}, c.outputs(&r)
+		return struct{}{}, s.outputs(&r)
 	case "network":
-		content, err := c.model.exportONNX()
+		content, err := s.model.exportONNX()
 		if err != nil {
 			return nil, err
 		}
-		buf, err := c.own.slice(0, len(content))
+		buf, err := s.own.slice(0, len(content))
 		copy(buf, content)
 		return struct {
 			Bytes int `json:"bytes"`
@@ -112,8 +112,8 @@ func (c *session) handle(line []byte) (any, error) {
 	return nil, fmt.Errorf("unknown request type %s", r.Verb)
 }
 
-func (c *session) describe(r *request) (any, error) {
-	f, err := c.build(r.Arguments)
+func (s *session) describe(r *request) (any, error) {
+	f, err := s.build(r.Arguments)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ func (c *session) describe(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.model = t
-	start, err := c.own.slice(0, 4*t.layout.size)
+	s.model = t
+	start, err := s.own.slice(0, 4*t.layout.size)
 	if err != nil {
 		return nil, err
 	}
@@ -131,45 +131,45 @@ func (c *session) describe(r *request) (any, error) {
 }
 
 // share opens the worker's shared memory file, replacing the previous one.
-func (c *session) share(path string) error {
+func (s *session) share(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	err = c.shared.close()
-	c.shared = memory{file: file}
+	err = s.shared.close()
+	s.shared = memory{file: file}
 	return err
 }
 
 // bytesAt returns the memory region that p refers to.
-func (c *session) bytesAt(p plugin.Place) ([]byte, error) {
+func (s *session) bytesAt(p plugin.Place) ([]byte, error) {
 	if p.Shared {
-		return c.shared.slice(int(p.Offset), int(p.Bytes))
+		return s.shared.slice(int(p.Offset), int(p.Bytes))
 	}
-	return c.own.slice(int(p.Offset), int(p.Bytes))
+	return s.own.slice(int(p.Offset), int(p.Bytes))
 }
 
-func (c *session) floats(p plugin.Place) ([]float32, error) {
-	content, err := c.bytesAt(p)
+func (s *session) floats(p plugin.Place) ([]float32, error) {
+	content, err := s.bytesAt(p)
 	return raw.Floats(content), err
 }
 
 // readBatch returns the batch that a request refers to, without copying the data.
-func (c *session) readBatch(r *request) (b *batch, err error) {
+func (s *session) readBatch(r *request) (b *batch, err error) {
 	lists, gradients := make([][]float32, len(r.Inputs)), make([][]float32, len(r.Inputs))
 	for i, t := range r.Inputs {
-		if lists[i], err = c.floats(t.Place); err != nil {
+		if lists[i], err = s.floats(t.Place); err != nil {
 			return nil, err
 		}
 		if i > 0 && i <= len(r.InputGradients) && r.InputGradients[i-1] != nil { // Input 0, the features, has no gradient.
-			if gradients[i], err = c.floats(*r.InputGradients[i-1]); err != nil {
+			if gradients[i], err = s.floats(*r.InputGradients[i-1]); err != nil {
 				return nil, err
 			}
 		}
 	}
 	b = &batch{records: int(r.Inputs[0].Shape[0]), features: lists[0], seed: r.Seed}
 	next := 1
-	for _, e := range c.model.embeddings {
+	for _, e := range s.model.embeddings {
 		rows := embeddedRows{values: lists[next], gradient: gradients[next]}
 		if next++; e.Length > 0 {
 			rows.mask = lists[next]
@@ -180,12 +180,12 @@ func (c *session) readBatch(r *request) (b *batch, err error) {
 	return b, nil
 }
 
-func (c *session) gradient(r *request) (any, error) {
-	b, err := c.readBatch(r)
+func (s *session) gradient(r *request) (any, error) {
+	b, err := s.readBatch(r)
 	if err != nil {
 		return nil, err
 	}
-	target, err := c.bytesAt(r.Target.Place)
+	target, err := s.bytesAt(r.Target.Place)
 	if err != nil {
 		return nil, err
 	}
@@ -197,32 +197,32 @@ func (c *session) gradient(r *request) (any, error) {
 	} else {
 		b.targets = raw.Floats(target)
 	}
-	flat, err := c.floats(r.Parameters)
+	flat, err := s.floats(r.Parameters)
 	if err != nil {
 		return nil, err
 	}
-	gradient, err := c.floats(r.Result)
+	gradient, err := s.floats(r.Result)
 	if err != nil {
 		return nil, err
 	}
-	sum, err := c.model.gradient(flat, gradient, b)
+	sum, err := s.model.gradient(flat, gradient, b)
 	return struct {
 		Loss plugin.Number `json:"loss"`
 	}{plugin.Number(sum)}, err
 }
 
-func (c *session) outputs(r *request) error {
-	b, err := c.readBatch(r)
+func (s *session) outputs(r *request) error {
+	b, err := s.readBatch(r)
 	if err != nil {
 		return err
 	}
-	out, err := c.floats(r.Result)
+	out, err := s.floats(r.Result)
 	if err != nil {
 		return err
 	}
-	flat, err := c.floats(r.Parameters)
+	flat, err := s.floats(r.Parameters)
 	if err != nil {
 		return err
 	}
-	return c.model.predict(flat, b, out)
+	return s.model.predict(flat, b, out)
 }

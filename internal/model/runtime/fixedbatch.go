@@ -14,24 +14,24 @@ type fixedBatch struct {
 	size int
 }
 
-func (g fixedBatch) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
+func (f fixedBatch) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 	count := int(inputs[0].Shape[0])
 	rest := make([]protocol.Tensor, len(inputs))
 	copy(rest, inputs)
 	var outputs []protocol.Tensor
-	for done := 0; done < count; done += g.size {
+	for done := 0; done < count; done += f.size {
 		group := make([]protocol.Tensor, len(inputs))
-		n := min(g.size, count-done)
+		n := min(f.size, count-done)
 		for i := range rest {
 			var err error
 			if group[i], rest[i], err = splitRecords(rest[i], n); err != nil {
 				return nil, err
 			}
-			if err := padRecords(&group[i], g.size); err != nil {
+			if err := padRecords(&group[i], f.size); err != nil {
 				return nil, err
 			}
 		}
-		results, err := g.Model.Run(ctx, group)
+		results, err := f.Model.Run(ctx, group)
 		if err != nil {
 			return nil, err
 		}

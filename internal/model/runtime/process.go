@@ -40,30 +40,30 @@ type response struct {
 }
 
 // call sends a request and waits for the response.
-func (l process) call(r request, timeout time.Duration) (*response, error) {
-	a := new(response)
-	err := l.Ask(r, a, timeout)
+func (p process) call(r request, timeout time.Duration) (*response, error) {
+	resp := new(response)
+	err := p.Ask(r, resp, timeout)
 	var broken *plugin.BrokenError
 	switch {
-	case a.Refused:
-		return nil, protocol.Refuse(http.StatusBadRequest, "prediction failed: %s", a.Error)
+	case resp.Refused:
+		return nil, protocol.Refuse(http.StatusBadRequest, "prediction failed: %s", resp.Error)
 	case errors.As(err, &broken):
 		return nil, &brokenError{fmt.Errorf("the runtime %w", err)}
 	case err != nil:
 		return nil, err
 	}
-	return a, nil
+	return resp, nil
 }
 
 // exitError describes how the process exited.
-func (l process) exitError() error { return fmt.Errorf("the runtime %w", l.Obituary()) }
+func (p process) exitError() error { return fmt.Errorf("the runtime %w", p.Obituary()) }
 
 // brokenError indicates that a process is unusable and must be replaced.
 type brokenError struct{ error }
 
-func (l process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
+func (p process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 	r := request{Verb: "run"}
-	memory, offset := l.Memory(), int64(0)
+	memory, offset := p.Memory(), int64(0)
 	for _, t := range inputs {
 		if _, err := memory.WriteAt(t.Data, offset); err != nil {
 			return nil, fmt.Errorf("shared memory: %w", err)
@@ -71,12 +71,12 @@ func (l process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: t.Datatype, Shape: t.Shape, Place: plugin.Place{Offset: offset, Bytes: int64(len(t.Data))}})
 		offset += (int64(len(t.Data)) + 63) &^ 63
 	}
-	a, err := l.call(r, requestTimeout)
+	resp, err := p.call(r, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
 	var found []plugin.Tensor
-	if err := json.Unmarshal(a.Outputs, &found); err != nil {
+	if err := json.Unmarshal(resp.Outputs, &found); err != nil {
 		return nil, &brokenError{err}
 	}
 	info, err := memory.Stat()

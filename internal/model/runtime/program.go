@@ -96,14 +96,14 @@ func (p *program) start() (*response, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start the runtime: %w", err)
 	}
-	l := &process{started}
-	stop := context.AfterFunc(p.closing, l.Kill)
+	proc := &process{started}
+	stop := context.AfterFunc(p.closing, proc.Kill)
 	defer stop()
-	loaded, err := l.call(request{Verb: "load", Folder: filepath.Join(p.dir, modelDir), Settings: p.settings}, loadTimeout)
+	loaded, err := proc.call(request{Verb: "load", Folder: filepath.Join(p.dir, modelDir), Settings: p.settings}, loadTimeout)
 	if err != nil {
-		return nil, errors.Join(err, l.End())
+		return nil, errors.Join(err, proc.End())
 	}
-	p.proc, p.crashes.began = l, time.Now()
+	p.proc, p.crashes.began = proc, time.Now()
 	return loaded, nil
 }
 
