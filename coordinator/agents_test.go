@@ -75,8 +75,8 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 		{"the first order is a full list, even if empty", func() {}, "[] 0 false []", "[] 0 false []"},
 		{"no change sends nothing", func() {}, "nothing", "nothing"},
 		{"two tasks", func() { begin("A"); begin("B") }, "[A B] 0 true []", "[A B] 0 false []"},
-		{"one more", func() { begin("C") }, "[C] 0 true []", "a third task"},
-		{"one has ended", func() { end("B") }, "[] 1 true []", "a task has ended"},
+		{"a third task", func() { begin("C") }, "[C] 0 true []", "[A B C] 0 false []"},
+		{"a task has ended", func() { end("B") }, "[] 1 true []", "[A C] 1 false []"},
 		{
 			"an exit is confirmed", func() { current.confirmed, legacy.confirmed = []string{"b"}, []string{"b"} },
 			"[] 0 true [b]", "[A C] 0 false [b]",
