@@ -68,7 +68,7 @@ func (s *server) checkRevoked(r *http.Request, sess session) error {
 	if sess.token == "" {
 		return nil
 	}
-	ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, s.authorization(sess))
+	ctx := s.asBrowser(r.Context(), sess)
 	if _, err := weirv1.NewControlClient(s.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{}); status.Code(err) == codes.Unauthenticated {
 		return errors.New("you were logged out: the token that you logged in with is no longer valid")
 	}

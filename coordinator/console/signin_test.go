@@ -49,24 +49,24 @@ func TestOIDCSignIn(t *testing.T) {
 	if page := textOf(t, send(h, "GET", "/login?to=/runs/7", "")); !strings.Contains(page, `href="/login/provider?to=%2fruns%2f7"`) {
 		t.Errorf("the page has no link to the provider:\n%s", page)
 	}
-	away := send(h, "GET", "/login/provider?to=/runs/7", "")
-	asked, err := url.Parse(away.Header.Get("Location"))
-	if err != nil || away.StatusCode != http.StatusSeeOther || asked.Query().Get("redirect_uri") != "https://"+host+"/login/provider/return" || len(away.Cookies()) != 1 {
-		t.Fatalf("%s, to %s", away.Status, asked)
+	redirect := send(h, "GET", "/login/provider?to=/runs/7", "")
+	authURL, err := url.Parse(redirect.Header.Get("Location"))
+	if err != nil || redirect.StatusCode != http.StatusSeeOther || authURL.Query().Get("redirect_uri") != "https://"+host+"/login/provider/return" || len(redirect.Cookies()) != 1 {
+		t.Fatalf("%s, to %s", redirect.Status, authURL)
 	}
-	issuer.Challenge, issuer.Claims["nonce"] = asked.Query().Get("code_challenge"), asked.Query().Get("nonce")
-	pending := away.Cookies()[0]
+	issuer.Challenge, issuer.Claims["nonce"] = authURL.Query().Get("code_challenge"), authURL.Query().Get("nonce")
+	pending := redirect.Cookies()[0]
 	// The sign-in cookie must not work as a session under either name.
 	for _, name := range []string{pending.Name, newSigner("secret").name()} {
 		if text := textOf(t, send(h, "GET", "/api/v1/runs", "", "Cookie", name+"="+pending.Value)); text != "" {
 			t.Errorf("the sign-in cookie authenticated as %q", text)
 		}
 	}
-	back := "/login/provider/return?" + url.Values{"state": {asked.Query().Get("state")}, "code": {oidctest.Code}}.Encode()
-	if other := send(h, "GET", back, ""); other.StatusCode != http.StatusForbidden || leader.request != nil {
+	callback := "/login/provider/return?" + url.Values{"state": {authURL.Query().Get("state")}, "code": {oidctest.Code}}.Encode()
+	if other := send(h, "GET", callback, ""); other.StatusCode != http.StatusForbidden || leader.request != nil {
 		t.Errorf("callback without the sign-in cookie: %s", other.Status)
 	}
-	in := send(h, "GET", back, "", "Cookie", pending.Name+"="+pending.Value, "Sec-Fetch-Site", "cross-site")
+	in := send(h, "GET", callback, "", "Cookie", pending.Name+"="+pending.Value, "Sec-Fetch-Site", "cross-site")
 	if text := textOf(t, in); in.StatusCode != http.StatusOK || !strings.Contains(text, "url=/runs/7") || leader.request.GetPerson().GetName() != "anna@example.com" {
 		t.Fatalf("%s, %v:\n%s", in.Status, leader.request, text)
 	}

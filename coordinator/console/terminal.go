@@ -73,7 +73,7 @@ func (s *server) showTerminal(w http.ResponseWriter, r *http.Request) { s.handle
 
 func (s *server) admitTerminal(w http.ResponseWriter, r *http.Request) { s.handleTerminal(w, r, false) }
 
-func (s *server) handleTerminal(w http.ResponseWriter, r *http.Request, ask bool) {
+func (s *server) handleTerminal(w http.ResponseWriter, r *http.Request, confirm bool) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	code := r.FormValue("code")
 	sess, loggedIn := s.signer.fromRequest(r)
@@ -81,11 +81,11 @@ func (s *server) handleTerminal(w http.ResponseWriter, r *http.Request, ask bool
 		http.Redirect(w, r, "/login?to="+url.QueryEscape(terminalPath+"?code="+url.QueryEscape(code)), http.StatusSeeOther)
 		return
 	}
-	response, err := weirv1.NewControlClient(s.Leader).AdmitTerminal(s.asBrowser(r.Context(), sess), &weirv1.AdmitTerminalRequest{Code: code, Ask: ask})
+	response, err := weirv1.NewControlClient(s.Leader).AdmitTerminal(s.asBrowser(r.Context(), sess), &weirv1.AdmitTerminalRequest{Code: code, Ask: confirm})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	if err != nil {
 		w.WriteHeader(http.StatusForbidden)
 	}
 	// Writing fails only if the client disconnected.
-	_ = pages.ExecuteTemplate(w, "terminal.html", map[string]any{"Problem": stripStatus(err), "Done": !ask, "Where": response.GetHost(), "Code": code, "User": sess.user})
+	_ = pages.ExecuteTemplate(w, "terminal.html", map[string]any{"Problem": stripStatus(err), "Done": !confirm, "Where": response.GetHost(), "Code": code, "User": sess.user})
 }

@@ -57,7 +57,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	mux.HandleFunc("PUT "+Prefix+"/data/{name}/{file}", func(w http.ResponseWriter, request *http.Request) { addData(conn, w, request) })
 	mux.HandleFunc("GET "+Prefix+"/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(openAPI()) // fails only if the client disconnected
+		_, _ = w.Write(Document()) // fails only if the client disconnected
 	})
 	mux.HandleFunc("GET "+Prefix+"/workflow.schema.json", func(w http.ResponseWriter, _ *http.Request) { sendSchema(w) })
 	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {

@@ -15,8 +15,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// openAPI returns the OpenAPI document. It is generated from the routes and the .proto files, so it cannot go stale.
-var openAPI = sync.OnceValue(func() []byte {
+// Document returns the OpenAPI document that /api/v1/openapi.json serves. It is generated from the routes and the
+// .proto files, so it cannot go stale.
+var Document = sync.OnceValue(func() []byte {
 	d := describer{comments: readComments(), schemas: object{}}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
@@ -246,6 +247,3 @@ func readComments() map[string]string {
 	}
 	return comments
 }
-
-// Document returns the OpenAPI document that /api/v1/openapi.json serves.
-func Document() []byte { return openAPI() }

@@ -25,7 +25,7 @@ func TestOpenAPIDocumentIsConsistent(t *testing.T) {
 			Schemas map[string]struct{ Description string }
 		}
 	}
-	if err := json.Unmarshal(openAPI(), &document); err != nil {
+	if err := json.Unmarshal(Document(), &document); err != nil {
 		t.Fatal(err)
 	}
 	names := make(map[string]bool)
@@ -42,7 +42,7 @@ func TestOpenAPIDocumentIsConsistent(t *testing.T) {
 		t.Errorf("%d operations for %d routes", operations, len(routes))
 	}
 	const reference = `"#/components/schemas/`
-	for rest := string(openAPI()); strings.Contains(rest, reference); {
+	for rest := string(Document()); strings.Contains(rest, reference); {
 		_, rest, _ = strings.Cut(rest, reference)
 		name, _, _ := strings.Cut(rest, `"`)
 		if _, known := document.Components.Schemas[name]; !known {

@@ -189,7 +189,7 @@ func renderReference(d apiDocument) (text string, unlisted []string) {
 // TestReference checks that docs/reference/http.md matches the OpenAPI document.
 func TestReference(t *testing.T) {
 	var document apiDocument
-	if err := json.Unmarshal(openAPI(), &document); err != nil {
+	if err := json.Unmarshal(Document(), &document); err != nil {
 		t.Fatal(err)
 	}
 	want, unlisted := renderReference(document)

@@ -50,11 +50,11 @@ type Cluster interface {
 	// Log updates a run.
 	Log(ctx context.Context, log *weirv1.RunLog) error
 	// LogMetrics adds metric values to a run.
-	Tell(ctx context.Context, run *weirv1.Run, told []history.Told) error
+	Tell(ctx context.Context, run *weirv1.Run, values []history.Told) error
 	// ReadHistory calls f with all logged values of a run.
 	ReadHistory(ctx context.Context, run string, f func(*history.History) error) error
 	// ReadSteps calls f with the metrics of each workflow step of a run.
-	ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *series.Series)) error
+	ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, metrics *series.Series)) error
 	Registry
 }
 

@@ -110,7 +110,6 @@ func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
 // Run commits checkpoints until ctx is canceled.
 func (c *Committer) Run(ctx context.Context) {
 	for ctx.Err() == nil {
-		var changed <-chan struct{}
 		retryAt := time.Time{}
 		for _, id := range c.pendingIDs() {
 			var partitions uint32
@@ -129,8 +128,7 @@ func (c *Committer) Run(ctx context.Context) {
 				retryAt = time.Now().Add(wait.RetryInterval)
 			}
 		}
-		changed = c.wake
-		wait.Until(ctx, changed, retryAt)
+		wait.Until(ctx, c.wake, retryAt)
 	}
 }
 

@@ -49,15 +49,15 @@ type Topic struct{ kind, name string }
 
 var (
 	TopicAll         = Topic{kind: "anything"}
-	TopicCapacity    = Topic{kind: "room"} // waiting tasks and free node capacity
+	TopicCapacity    = Topic{kind: "capacity"} // waiting tasks and free node capacity
 	TopicMembers     = Topic{kind: "members"}
 	TopicDeployments = Topic{kind: "deployments"}
 	TopicServing     = Topic{kind: "serving"} // the changes in ServingChanges
 	TopicSchedules   = Topic{kind: "schedules"}
 	TopicChildren    = Topic{kind: "children"}
 	TopicTimeouts    = Topic{kind: "times"}
-	TopicDeploySteps = Topic{kind: "questions"} // deploy steps that wait for the leader
-	TopicAccess      = Topic{kind: "access"}    // users, tokens and trust
+	TopicDeploySteps = Topic{kind: "deploy steps"} // deploy steps that wait for the leader
+	TopicAccess      = Topic{kind: "access"}       // users, tokens and trust
 )
 
 // RunTopic returns the topic of one run.

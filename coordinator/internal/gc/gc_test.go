@@ -267,12 +267,12 @@ func TestRandomGraphs(t *testing.T) {
 			var digests []string
 			needs, reachable := make(map[string][]string), make(map[string]bool)
 			for i := range 1 + random.IntN(15) {
-				var some []string
+				var deps []string
 				for range min(i, random.IntN(3)) {
-					some = append(some, digests[random.IntN(i)])
+					deps = append(deps, digests[random.IntN(i)])
 				}
-				digests = append(digests, w.put(byte(i), 20, some...))
-				needs[digests[i]] = some
+				digests = append(digests, w.put(byte(i), 20, deps...))
+				needs[digests[i]] = deps
 			}
 			for i := range uint64(random.IntN(4)) {
 				root := digests[random.IntN(len(digests))]

@@ -276,7 +276,7 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 		return state.Result{}, err
 	}
 	defer unlock()
-	const tries = 3
+	const maxAttempts = 3
 	for attempt := 1; ; attempt++ {
 		r := unarchiver{view: v, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
 		for _, id := range ids {
@@ -287,7 +287,7 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 		entry.Returning = r.runs
 		result, err := v.term.Execute(ctx, entry)
 		moved := errors.Is(err, state.ErrStale) && len(r.runs) > 0 || errors.Is(err, state.ErrNotFound)
-		if !moved || attempt == tries {
+		if !moved || attempt == maxAttempts {
 			return result, err
 		}
 		// Runs were archived or restored since the lookup; retry.

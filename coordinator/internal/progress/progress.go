@@ -113,7 +113,7 @@ func (p *Tracker) SinceLast(training string) time.Duration {
 }
 
 // Pace returns when a training job last advanced, as seen by this leader, and the average time between advances.
-func (p *Tracker) Pace(training string) (advanced time.Time, usual time.Duration) {
+func (p *Tracker) Pace(training string) (advanced time.Time, interval time.Duration) {
 	runID, step, _ := strings.Cut(training, "/")
 	p.mu.Lock()
 	defer p.mu.Unlock()

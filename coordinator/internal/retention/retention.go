@@ -219,7 +219,7 @@ func (mgr *Manager) sweep(ctx context.Context) {
 			}
 		}
 		for _, id := range mgr.forgottenRuns() {
-			if mgr.deleteRun(ctx, id) {
+			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/") { // Exported models stay.
 				mgr.memory.drop(id)
 			}
 		}
@@ -270,12 +270,6 @@ func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv
 		mgr.term.Logger().Warn("cannot delete old checkpoints of a command", "step", step, "error", err)
 	}
 	return err == nil
-}
-
-// deleteRun deletes the checkpoints, metrics and logs of a run, but not its exported models. It reports whether it
-// succeeded.
-func (mgr *Manager) deleteRun(ctx context.Context, id string) (gone bool) {
-	return mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/")
 }
 
 // deletePrefixes deletes a run's directory below each prefix, and reports whether it succeeded.

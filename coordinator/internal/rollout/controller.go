@@ -26,7 +26,7 @@ import (
 type Controller struct {
 	term     *leader.Term
 	routing  *routing.Manager
-	board    *feedback.Board
+	feedback *feedback.Board
 	loads    *loadTracker
 	history  loadHistory
 	verdicts verdictCache
@@ -34,7 +34,7 @@ type Controller struct {
 
 // New returns a controller that has observed no load.
 func New(t *leader.Term, routes *routing.Manager) *Controller {
-	return &Controller{term: t, routing: routes, board: feedback.NewBoard(t.Blobs()), loads: newLoadTracker()}
+	return &Controller{term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), loads: newLoadTracker()}
 }
 
 // Run drives deployments until ctx is canceled.
@@ -219,10 +219,10 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now time.Time) {
 	var found feedbackResult
 	if trial.Shadow {
-		differences, err := ctl.board.Differences(ctl.term.Context(), trial, now)
+		differences, err := ctl.feedback.Differences(ctl.term.Context(), trial, now)
 		found = feedbackResult{differences: &differences, err: err}
 	} else {
-		verdict, err := ctl.board.Verdict(ctl.term.Context(), trial, trial.ShareAt.AsTime(), now)
+		verdict, err := ctl.feedback.Verdict(ctl.term.Context(), trial, trial.ShareAt.AsTime(), now)
 		found = feedbackResult{verdict: &verdict, err: err}
 	}
 	if found.err != nil {
@@ -257,7 +257,7 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 		}
 		var active []string
 		ctl.term.View(func(m *state.Machine) { active = m.TrialIDs() })
-		if err := ctl.board.Forget(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
+		if err := ctl.feedback.Forget(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot delete the feedback of finished rollouts", "error", err)
 		}
 	}
@@ -281,9 +281,9 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 		}
 	}
 	if version := state.InPlace(d); version != nil {
-		figures := ctl.loads.stats(d.Name, version, false, now)
-		figures.Share = share
-		response.Versions = append([]*weirv1.VersionFigures{figures}, response.Versions...)
+		stats := ctl.loads.stats(d.Name, version, false, now)
+		stats.Share = share
+		response.Versions = append([]*weirv1.VersionFigures{stats}, response.Versions...)
 	}
 	return response
 }

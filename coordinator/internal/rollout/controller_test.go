@@ -46,12 +46,12 @@ func TestSlowStoreDoesNotBlockDecisions(t *testing.T) {
 			Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2}, Ready: true, Share: 5000,
 			Plan: `{"test":{"metric":"sold"}}`, ShareAt: timestamppb.Now(),
 		}}
-		began := time.Now()
-		if decision, _ := l.decideRollout(t.Context(), d, time.Now(), 0); decision.Action != traffic.Continue || time.Since(began) != 0 {
-			t.Errorf("%+v after %s", decision, time.Since(began))
+		start := time.Now()
+		if decision, _ := l.decideRollout(t.Context(), d, time.Now(), 0); decision.Action != traffic.Continue || time.Since(start) != 0 {
+			t.Errorf("%+v after %s", decision, time.Since(start))
 		}
-		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.Contains(text, errUnread.Error()) || time.Since(began) != feedbackTimeout {
-			t.Errorf("%q after %s", text, time.Since(began))
+		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.Contains(text, errUnread.Error()) || time.Since(start) != feedbackTimeout {
+			t.Errorf("%q after %s", text, time.Since(start))
 		}
 		close(release)
 		synctest.Wait()

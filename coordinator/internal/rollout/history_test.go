@@ -17,8 +17,8 @@ func loadReport(name string, version, answered, failed uint64) *weirv1.ServingLo
 }
 
 func TestLoadHistorySurvivesLeaderChange(t *testing.T) {
-	began := time.Unix(1_000_000_000, 0)
-	at := func(intervals int) time.Time { return began.Add(time.Duration(intervals) * loadInterval) }
+	start := time.Unix(1_000_000_000, 0)
+	at := func(intervals int) time.Time { return start.Add(time.Duration(intervals) * loadInterval) }
 	first := new(loadHistory)
 	first.record(loadReport("flats", 1, 100, 0), at(0))
 	first.record(loadReport("flats", 1, 30, 10), at(2))
@@ -55,7 +55,7 @@ func TestLoadHistorySurvivesLeaderChange(t *testing.T) {
 		for _, s := range next.block(number).Series {
 			for _, p := range s.Points {
 				if p.Interval < intervalOf(at(4)) {
-					t.Errorf("rewrote interval %d of the previous leader", p.Interval-intervalOf(began))
+					t.Errorf("rewrote interval %d of the previous leader", p.Interval-intervalOf(start))
 				}
 			}
 		}

@@ -109,8 +109,8 @@ func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.T
 	}
 }
 
-func newPeriod(began time.Time) period {
-	return period{start: began, counts: make(map[versionKey]*counts)}
+func newPeriod(start time.Time) period {
+	return period{start: start, counts: make(map[versionKey]*counts)}
 }
 
 func (dl *deploymentLoad) record(node string, d *weirv1.DeploymentLoad, now time.Time) {
@@ -148,13 +148,13 @@ func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, sh
 		return f
 	}
 	var all counts
-	began := dl.current.start
+	start := dl.current.start
 	for _, p := range []period{dl.previous, dl.current} {
 		if p.counts == nil || now.Sub(p.start) > 3*statsPeriod {
 			continue
 		}
-		if p.start.Before(began) {
-			began = p.start
+		if p.start.Before(start) {
+			start = p.start
 		}
 		if c := p.counts[versionKey{version.GetDigest(), version.GetVersion(), shadow}]; c != nil {
 			all.record(&weirv1.VersionLoad{
@@ -166,7 +166,7 @@ func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, sh
 	if f.Requests == 0 {
 		return f
 	}
-	f.RequestsPerSecond = float64(f.Requests) / max(now.Sub(began).Seconds(), 1)
+	f.RequestsPerSecond = float64(f.Requests) / max(now.Sub(start).Seconds(), 1)
 	f.Failed, f.Refused = float64(all.Failed)/float64(f.Requests), float64(all.refused)/float64(f.Requests)
 	f.Rejected, f.TopRejection = float64(all.rejected)/float64(f.Requests), traffic.TopRejection(all.rejections)
 	f.MedianSeconds, f.P99Seconds = all.Times.Quantile(0.5).Seconds(), all.Times.Quantile(0.99).Seconds()
@@ -174,17 +174,11 @@ func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, sh
 }
 
 // rolloutStats returns this leader's observations of both versions of a rollout since its share last changed. Counting
-// starts with the first call, and a nil trial stops it.
+// starts with the first call.
 func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVersion, trial *weirv1.Trial, now time.Time) (since time.Time, control, treatment traffic.Observed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	dl := l.byName[deployment]
-	if trial == nil {
-		if dl != nil {
-			dl.rollout = nil
-		}
-		return now, control, treatment
-	}
 	if dl == nil {
 		dl = newDeploymentLoad(now)
 		l.byName[deployment] = dl

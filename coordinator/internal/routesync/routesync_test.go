@@ -46,9 +46,9 @@ func TestAwait(t *testing.T) {
 				c.events(tracker, a, b)
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				began := time.Now()
-				if lagging := tracker.Await(ctx, 9); !slices.Equal(lagging, c.lagging) || time.Since(began) != c.took {
-					t.Errorf("lagging %v after %v, want %v after %v", lagging, time.Since(began), c.lagging, c.took)
+				start := time.Now()
+				if lagging := tracker.Await(ctx, 9); !slices.Equal(lagging, c.lagging) || time.Since(start) != c.took {
+					t.Errorf("lagging %v after %v, want %v after %v", lagging, time.Since(start), c.lagging, c.took)
 				}
 			})
 		})

@@ -45,10 +45,10 @@ func (s *Steps) Await(ctx context.Context, waiting []*weirv1.Deploying, await fu
 	if len(lagging) == 0 {
 		return waiting
 	}
-	const most = 10
-	names := strings.Join(lagging[:min(len(lagging), most)], ", ")
-	if len(lagging) > most {
-		names += fmt.Sprintf(" and %d more", len(lagging)-most)
+	const maxNames = 10
+	names := strings.Join(lagging[:min(len(lagging), maxNames)], ", ")
+	if len(lagging) > maxNames {
+		names += fmt.Sprintf(" and %d more", len(lagging)-maxNames)
 	}
 	for _, step := range waiting {
 		if !time.Now().Before(deadlines[keyOf(step)]) {

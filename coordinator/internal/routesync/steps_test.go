@@ -14,21 +14,21 @@ import (
 func TestStepWaitsUntilTheGatewayConfirmsOrTimesOut(t *testing.T) {
 	for _, delay := range []time.Duration{0, 5 * time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			tracker, began := routesync.New(), time.Now()
+			tracker, start := routesync.New(), time.Now()
 			gateway := tracker.Connect("n1")
 			gateway.Applied(1)
 			tracker.Built(9, 9)
 			defer time.AfterFunc(delay, func() { gateway.Applied(9) }).Stop()
 			var waits routesync.Steps
 			var ended []*weirv1.Deploying
-			for len(ended) == 0 && time.Since(began) < time.Minute {
+			for len(ended) == 0 && time.Since(start) < time.Minute {
 				ended = waits.Await(t.Context(), []*weirv1.Deploying{{RunId: "R", Step: "deploy"}}, func(ctx context.Context) []string {
 					ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 					defer cancel()
 					return tracker.Await(ctx, 9)
 				})
 			}
-			took := time.Since(began)
+			took := time.Since(start)
 			if took != min(delay, routesync.StepTimeout) || strings.Contains(ended[0].Problem, "n1") != (delay > took) {
 				t.Errorf("a gateway that needs %v: %v ended after %v", delay, ended, took)
 			}

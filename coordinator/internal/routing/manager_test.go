@@ -143,8 +143,8 @@ func TestVersionIsRoutedOnceLoaded(t *testing.T) {
 	if s.FillReplicas(d); len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
 		t.Errorf("summary is %q for %v", Summarize(d), d)
 	}
-	if whole, _ := s.RoutesAfter(0); len(whole) != 1 || !proto.Equal(whole[0].Routes[0], s.table.Routes[0]) {
-		t.Errorf("a new gateway gets %v, want %v", whole, s.table)
+	if full, _ := s.RoutesAfter(0); len(full) != 1 || !proto.Equal(full[0].Routes[0], s.table.Routes[0]) {
+		t.Errorf("a new gateway gets %v, want %v", full, s.table)
 	}
 }
 
@@ -265,14 +265,14 @@ func TestPlacementFollowsPoolSize(t *testing.T) {
 	s.settle()
 	check := func(processes int) {
 		t.Helper()
-		holders := make(map[string]int)
+		counts := make(map[string]int)
 		for _, process := range s.machine.Pool(route.Shared).Processes {
 			for name := range s.processes[process.TaskId].desired {
-				holders[name]++
+				counts[name]++
 			}
 		}
-		if got := len(s.machine.Pool(route.Shared).Processes); got != processes || holders["wide"] != processes || holders["d7"] != 1 || len(holders) != 21 {
-			t.Errorf("%d processes hold %v", got, holders)
+		if got := len(s.machine.Pool(route.Shared).Processes); got != processes || counts["wide"] != processes || counts["d7"] != 1 || len(counts) != 21 {
+			t.Errorf("%d processes hold %v", got, counts)
 		}
 	}
 	check(5)

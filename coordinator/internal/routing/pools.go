@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -154,13 +155,13 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 			if pool == nil || grown[hold.Pool] {
 				continue
 			}
-			if size, lacks := s.growAfterCrash(name, hold, pool); lacks {
+			if size, needsResize := s.growAfterCrash(name, hold, pool); needsResize {
 				grown[hold.Pool] = true
 				sizes = append(sizes, size)
 				continue
 			}
 			for _, process := range pool.Processes {
-				if size, lacks := s.grow(name, hold, pool, process); lacks && !grown[hold.Pool] {
+				if size, needsResize := s.grow(name, hold, pool, process); needsResize && !grown[hold.Pool] {
 					grown[hold.Pool] = true
 					sizes = append(sizes, size)
 				}
@@ -171,7 +172,7 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 }
 
 // grow returns the resize for a process that has reported too little memory for an awaited version.
-func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, lacks bool) {
+func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
 	proc := s.processes[process.TaskId]
 	if proc == nil {
 		return size, false
@@ -201,7 +202,7 @@ func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPo
 
 // growAfterCrash returns the resize for a pool whose process ran out of memory while loading a version. The memory use
 // of third-party runtimes is not known in advance.
-func (s *Manager) growAfterCrash(deployment string, hold state.Hold, pool *state.ServingPool) (size poolSize, lacks bool) {
+func (s *Manager) growAfterCrash(deployment string, hold state.Hold, pool *state.ServingPool) (size poolSize, needsResize bool) {
 	for _, version := range hold.Awaited {
 		d := s.crashes[modelKeyOf(deployment, version)]
 		if d.count >= maxCrashes || d.memory <= pool.Resources.GetMemoryBytes() {
@@ -309,17 +310,10 @@ const maxHeldModels = 5000
 
 // orders returns the pending messages for the process and marks them as sent.
 func (proc *process) orders() (orders []*weirv1.TaskOrder) {
-	names := make([]string, 0, len(proc.unsent))
-	for name := range proc.unsent {
-		names = append(names, name)
-	}
+	names := slices.Sorted(maps.Keys(proc.unsent))
 	if proc.needsFullSync {
-		names = names[:0]
-		for name := range proc.desired {
-			names = append(names, name)
-		}
+		names = slices.Sorted(maps.Keys(proc.desired))
 	}
-	slices.Sort(names)
 	for first := true; first || len(names) > 0; first = false {
 		order := &weirv1.HeldModels{OnlyChanges: !proc.needsFullSync || !first, MemoryBytes: proc.memory}
 		for _, name := range names[:min(maxHeldModels, len(names))] {

@@ -185,16 +185,16 @@ func Summarize(d *weirv1.Deployment) string {
 	if trial.Shadow {
 		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(current), version(trial.Version), share)
 	}
-	what := "until you promote it or roll back"
+	phase := "until you promote it or roll back"
 	switch plan, _ := traffic.ParsePlan(trial.Plan); {
 	case plan.Canary != nil:
-		what = fmt.Sprintf("in canary step %d of %d", 1+plan.Canary.Step(trial.Share), len(plan.Canary.Steps))
+		phase = fmt.Sprintf("in canary step %d of %d", 1+plan.Canary.Step(trial.Share), len(plan.Canary.Steps))
 	case plan.Test != nil:
-		what = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
+		phase = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
 	}
 	same := ""
 	if trial.Version.Digest != "" && trial.Version.Digest == current.Digest {
 		same = " Both are the same model, so this is an A/A test."
 	}
-	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, what, same)
+	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, phase, same)
 }

@@ -41,11 +41,11 @@ func (r accessFixture) team(name, member string, right rbac.Right) {
 	}}})
 }
 
-func (r accessFixture) token(token *weirv1.PersonToken, person *weirv1.Person) {
+func (r accessFixture) token(token *weirv1.PersonToken, user *weirv1.Person) {
 	r.t.Helper()
 	token.Hash = []byte(token.Id)
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
-		Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{Token: token, Person: person}},
+		Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{Token: token, Person: user}},
 	}}})
 }
 

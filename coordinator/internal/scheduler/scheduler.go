@@ -176,9 +176,9 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	}
 	s.wakeAt(plan.Later)
 	if plan.Partial && depth == schedule.Quick { // Waiters need the whole queue.
-		s.publish(plan, s.queue, nil)
+		s.publish(plan, nil)
 	} else {
-		s.publish(plan, s.queue, s.waiters)
+		s.publish(plan, s.waiters)
 		s.waiters = nil
 	}
 	return plan
@@ -322,14 +322,14 @@ func (b *snapshotHolder) takeWaiters() (waiters []chan<- *Snapshot) {
 }
 
 // publish stores a new snapshot, sends it to waiters, and wakes the watchers of runs whose wait reason changed.
-func (s *Scheduler) publish(plan *schedule.Plan, queue *schedule.Queue, waiters []chan<- *Snapshot) {
+func (s *Scheduler) publish(plan *schedule.Plan, waiters []chan<- *Snapshot) {
 	b := s.snapshots
 	snapshot := &Snapshot{newest: indexed(plan), Whole: b.current().Whole}
 	if !plan.Partial {
 		snapshot.Whole = snapshot.newest
 	}
 	if len(waiters) > 0 {
-		snapshot.Shares = queue.Shares()
+		snapshot.Shares = s.queue.Shares()
 	}
 	b.mu.Lock()
 	b.snapshot = snapshot

@@ -275,7 +275,7 @@ func (r *Rotator) ResealBlockers() []string {
 }
 
 // LaggingCoordinators returns a message for each coordinator that has not applied the current phase.
-func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.SecretRotation) (behind []string) {
+func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.SecretRotation) (lagging []string) {
 	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
 	defer cancel()
 	client, err := control.New(control.Config{Addresses: []string{r.term.Config().Address}, Keys: r.certs.Keys, Dial: r.term.Config().Dial})
@@ -286,15 +286,15 @@ func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.Secr
 	for _, member := range r.store.Coordinators() {
 		if member.Id == r.term.Config().ID {
 			if !r.term.Keyring().HasApplied(rotation) {
-				behind = append(behind, "the leader has not applied the rotation yet")
+				lagging = append(lagging, "the leader has not applied the rotation yet")
 			}
 			continue
 		}
 		if done, err := client.Serves(ctx, member.Address, control.SecretService(rotation.To, rotation.Step)); err != nil || !done {
-			behind = append(behind, fmt.Sprintf("coordinator %s has not applied the rotation yet", member.Id))
+			lagging = append(lagging, fmt.Sprintf("coordinator %s has not applied the rotation yet", member.Id))
 		}
 	}
-	return behind
+	return lagging
 }
 
 // resealLoop calls reseal periodically and after each change of the keyring, until ctx is canceled.

@@ -63,21 +63,21 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	var problems []string
 	var checks []state.Question
 	known := make(map[string]int)
-	trainings := make([]string, len(settings))
+	followed := make([]string, len(settings))
 	settings = slices.Clone(settings)
 	for i := range settings {
-		if settings[i], trainings[i], err = c.followedTraining(ctx, settings[i]); err != nil {
+		if settings[i], followed[i], err = c.followedTraining(ctx, settings[i]); err != nil {
 			return nil, nil, status.Error(codes.InvalidArgument, messagePrefix(i, len(settings), "")+err.Error())
 		}
 	}
-	var keeps bool
+	var keepsSettings bool
 	c.View(func(m *state.Machine) {
-		keeps = m.Has(state.RuleKeptSettings)
+		keepsSettings = m.Has(state.RuleKeptSettings)
 		for i, text := range settings {
 			alias := ""
 			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
-				if trainings[i] != "" {
-					return latestCheckpoint(m, trainings[i], name.Base)
+				if followed[i] != "" {
+					return latestCheckpoint(m, followed[i], name.Base)
 				}
 				if name.Number() == 0 {
 					alias = name.Version
@@ -96,7 +96,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
 				continue
 			}
-			q.Config.Training, q.Config.Keep = trainings[i], workflow.UnnamedSettings(config)
+			q.Config.Training, q.Config.Keep = followed[i], workflow.UnnamedSettings(config)
 			m.KeepSettings(&q.Config)
 			name := cmp.Or(q.Config.Name, q.Config.Model.Name)
 			if other, duplicate := known[name]; duplicate {
@@ -112,7 +112,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	if len(problems) == 0 {
 		rollout.CheckDeployments(ctx, c.Term, checks, deploys.Deployments)
 		for i, d := range deploys.Deployments {
-			if !keeps { // Without the rule, the entry carries the values read above. With it, they are read again on apply.
+			if !keepsSettings { // Without the rule, the entry carries the values read above. With it, they are read again on apply.
 				checks[i].Config.Keep = nil
 			}
 			d.Config = rollout.EncodeConfig(checks[i].Config)

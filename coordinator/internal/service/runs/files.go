@@ -195,14 +195,6 @@ func (h Handler) readModel(ref string, stream weirv1.Control_ReadFileServer) err
 
 // writeModel archives the directory of a version, and for an imported model the files that its description lists.
 func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
-	add := func(name string, size int64, content io.Reader) error {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
-		if err := archive.WriteHeader(header); err != nil {
-			return err
-		}
-		_, err := io.Copy(archive, content)
-		return err
-	}
 	objects, err := store.List(ctx, version.GetPrefix()+"/")
 	if err != nil {
 		return err
@@ -212,7 +204,7 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		if err != nil {
 			return err
 		}
-		if err := add(strings.TrimPrefix(found.Key, version.GetPrefix()+"/"), int64(len(content)), bytes.NewReader(content)); err != nil {
+		if err := addToArchive(archive, strings.TrimPrefix(found.Key, version.GetPrefix()+"/"), int64(len(content)), bytes.NewReader(content)); err != nil {
 			return err
 		}
 	}
@@ -228,11 +220,21 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		if err != nil {
 			return err
 		}
-		if err := add(name, content.Size(), content); err != nil {
+		if err := addToArchive(archive, name, content.Size(), content); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addToArchive appends a regular file. Its metadata is fixed, so that archives are reproducible.
+func addToArchive(archive *tar.Writer, name string, size int64, content io.Reader) error {
+	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
+	if err := archive.WriteHeader(header); err != nil {
+		return err
+	}
+	_, err := io.Copy(archive, content)
+	return err
 }
 
 // streamWriter is an io.Writer that sends its input in messages of at most fileChunkBytes.
@@ -287,11 +289,7 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 		if err != nil {
 			return err
 		}
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: path.Base(found.Key), Size: int64(len(content)), Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
-		if err := archive.WriteHeader(header); err != nil {
-			return err
-		}
-		if _, err := archive.Write(content); err != nil {
+		if err := addToArchive(archive, path.Base(found.Key), int64(len(content)), bytes.NewReader(content)); err != nil {
 			return err
 		}
 	}

@@ -249,9 +249,9 @@ func (l *runLog) failureExcerpt(ctx context.Context, failed *weirv1.Run) (failur
 }
 
 func excerptOf(task *weirv1.Task, lines []runlog.Line, first uint64) failureExcerpt {
-	texts := make([]explain.Line, len(lines))
+	values := make([]explain.Line, len(lines))
 	for i, line := range lines {
-		texts[i] = explain.Line{Text: line.Text, Stderr: line.Stream == "stderr"}
+		values[i] = explain.Line{Text: line.Text, Stderr: line.Stream == "stderr"}
 	}
-	return failureExcerpt{explain.Guilty(texts, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
+	return failureExcerpt{explain.Guilty(values, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
 }

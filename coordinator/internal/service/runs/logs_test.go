@@ -32,16 +32,16 @@ func TestLogsAreMergedByTime(t *testing.T) {
 	}
 	rest := func(l *logMerge) string {
 		t.Helper()
-		var texts []string
+		var values []string
 		for {
 			line, err := l.next(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			if line == nil {
-				return strings.Join(texts, " ")
+				return strings.Join(values, " ")
 			}
-			texts = append(texts, line.Text)
+			values = append(values, line.Text)
 		}
 	}
 	put("a", 1, 1, 4)

@@ -277,14 +277,14 @@ func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.In
 }
 
 // stringInputs returns the input values that are strings, and so may be file paths.
-func stringInputs(inputs map[string]string) (texts []string) {
+func stringInputs(inputs map[string]string) (values []string) {
 	for _, value := range inputs {
 		var text string
 		if json.Unmarshal([]byte(value), &text) == nil && text != "" {
-			texts = append(texts, text)
+			values = append(values, text)
 		}
 	}
-	return texts
+	return values
 }
 
 // unverifiedReaders returns the steps that read a file input from a bucket for which the client sent no digests.

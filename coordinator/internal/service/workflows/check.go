@@ -73,8 +73,8 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 			}
 		}
 		response.Seconds = c.estimateSeconds(ctx, w)
-		most := workflow.Processes(w.Steps())
-		response.Takes = describeNeed(listProcesses(most[:min(len(most), 1)]), response.Seconds) // Omit the parameter servers.
+		groups := workflow.Processes(w.Steps())
+		response.Takes = describeNeed(listProcesses(groups[:min(len(groups), 1)]), response.Seconds) // Omit the parameter servers.
 	}
 	response.Problems = append(draftProblems(errs, false), draftProblems(warnings, true)...)
 	return response, nil

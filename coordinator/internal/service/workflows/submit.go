@@ -118,8 +118,8 @@ func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 
 // deployingStep returns the name of a deploy step in the workflow or a nested one, or "".
 func deployingStep(request *weirv1.SubmitRunRequest) string {
-	texts := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
-	for _, text := range texts {
+	specs := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
+	for _, text := range specs {
 		deploys := func(s workflow.DraftStep) bool { return workflow.TraitsOf(s.Operator).Deploys }
 		units := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows()}).Units
 		if i := slices.IndexFunc(units, deploys); i >= 0 {
@@ -259,8 +259,8 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		if len(gang.Places) == 0 {
 			continue
 		}
-		if beyond := schedule.BeyondLimit(settings, &gang); beyond != "" && !workflow.TraitsOf(step.Operator).Deploys {
-			warnings = append(warnings, fmt.Sprintf("step %s will wait until an admin raises a limit: %s", step.Name, beyond))
+		if exceeded := schedule.BeyondLimit(settings, &gang); exceeded != "" && !workflow.TraitsOf(step.Operator).Deploys {
+			warnings = append(warnings, fmt.Sprintf("step %s will wait until an admin raises a limit: %s", step.Name, exceeded))
 		}
 		err := schedule.Possible(nodes, gang)
 		if err == nil {
