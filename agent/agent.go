@@ -33,7 +33,6 @@ import (
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -43,6 +42,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Config describes a node and the settings that it passes to its tasks.

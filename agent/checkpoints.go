@@ -14,13 +14,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/portrange"
 	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // probeListenTime is how long the node listens for connectivity probes from other machines.

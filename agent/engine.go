@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/dispatch"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // newDispatcher returns a dispatcher that runs this agent's tasks on an engine.

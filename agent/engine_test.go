@@ -13,9 +13,9 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // fakeEngine is an engine that runs tasks in the test process.

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/feedback"
 )
 
@@ -65,11 +66,9 @@ func (a *Agent) uploadFeedback(ctx context.Context) {
 	dir, level := filepath.Join(a.serving.path, feedback.Folder), slog.LevelWarn
 	for ended := false; !ended; {
 		pass, cancel := ctx, context.CancelFunc(func() {})
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, feedback.Every) {
 			ended = true
 			pass, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
-		case <-time.After(feedback.Every):
 		}
 		err := feedback.Upload(pass, dir, a.store, a.cfg.Node)
 		cancel()

@@ -15,10 +15,10 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/scratch"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

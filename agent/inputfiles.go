@@ -3,9 +3,9 @@ package agent
 import (
 	"os"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // checkFiles determines which input files exist on this node as they were submitted, and queues the reply for the

@@ -17,10 +17,10 @@ import (
 	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/dispatch"
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Allocation describes the part of a machine that an engine has allocated to tasks.

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/tasklog"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // isDetached reports whether a task outlives the agent. Serving processes do if there is a serving directory.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // servingDir is the state directory of the processes that outlive the agent. One agent at a time locks it:

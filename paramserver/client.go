@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
@@ -148,10 +149,7 @@ func (c *Client) Follow(a *weirv1.Assignment) {
 			break
 		}
 	}
-	select {
-	case c.reassigned <- struct{}{}:
-	default:
-	}
+	wait.Notify(c.reassigned)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {

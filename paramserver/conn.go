@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -113,12 +114,7 @@ func (l *wakeList) wake() {
 	*l = (*l)[:0]
 }
 
-func (c *conn) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *conn) signal() { wait.Notify(c.wake) }
 
 // send queues a response and adds the connection to woken. It returns false if the connection is closed.
 func (c *conn) send(a response, woken *wakeList) bool {

@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // damageTimeout is how long a server waits for a new assignment after it reports a corrupt checkpoint.
@@ -23,12 +24,7 @@ func (s *host) reportDamage(a *weirv1.Assignment, reason error) {
 	}
 	s.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: damage}})
 	s.group.Go(func() error {
-		select {
-		case <-time.After(damageTimeout):
-		case <-s.ctx.Done():
-			return nil
-		}
-		if s.latest.Load() != a {
+		if !wait.Sleep(s.ctx, damageTimeout) || s.latest.Load() != a {
 			return nil
 		}
 		return reason

@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -58,12 +59,7 @@ func applyDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSp
 }
 
 // notifyConnected signals that a worker has connected.
-func (s *host) notifyConnected() {
-	select {
-	case s.connected <- struct{}{}:
-	default: // A check is already pending.
-	}
-}
+func (s *host) notifyConnected() { wait.Notify(s.connected) }
 
 // resume retries the orders that wait for the model description.
 func (s *host) resume() error {

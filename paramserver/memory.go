@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/server"
 )
 
@@ -27,12 +28,7 @@ func (s *host) watchMemory() error {
 	live := []gc.Sample{{Name: "/gc/heap/live:bytes"}}
 	ticker := time.NewTicker(memoryCheckInterval)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-s.ctx.Done():
-			return nil
-		}
+	for wait.Tick(s.ctx, ticker) {
 		gc.Read(live)
 		if float64(live[0].Value.Uint64()) < memoryHighWater*float64(limit) {
 			continue
@@ -41,6 +37,7 @@ func (s *host) watchMemory() error {
 			return err
 		}
 	}
+	return nil
 }
 
 // dropBackup frees one backup copy, if there is one.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"
@@ -224,9 +225,7 @@ const lossReportDelay = 300 * time.Millisecond
 
 // staysLost waits for lossReportDelay, and reports whether the partition's copy list is still the one in the report.
 func (s *host) staysLost(report *weirv1.CopyReport) bool {
-	select {
-	case <-time.After(lossReportDelay):
-	case <-s.ctx.Done():
+	if !wait.Sleep(s.ctx, lossReportDelay) {
 		return false
 	}
 	g := s.links.currentGang()

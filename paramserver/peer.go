@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -160,13 +161,11 @@ func (p *peer) backOff() bool {
 		return false
 	}
 	defer p.endDial()
-	select {
-	case <-time.After(p.backoff):
-		p.backoff = min(2*p.backoff, maxBackoff)
-		return true
-	case <-p.ctx.Done():
+	if !wait.Sleep(p.ctx, p.backoff) {
 		return p.client == nil
 	}
+	p.backoff = min(2*p.backoff, maxBackoff)
+	return true
 }
 
 // attempt sends the requests and reads the responses over one connection. For a large exchange it does both

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -213,12 +214,7 @@ func (b *serverLink) add(h *wire.Header, parts [][]byte) {
 	}
 }
 
-func (b *serverLink) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
+func (b *serverLink) signal() { wait.Notify(b.wake) }
 
 // trySend sends the queue from the calling goroutine if it can do so without blocking.
 func (b *serverLink) trySend() bool {
@@ -278,9 +274,7 @@ func (b *serverLink) run(ctx context.Context) error {
 		if err := b.failStreams(err); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(minBackoff):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, minBackoff) {
 			return nil
 		}
 		var woken wakeList

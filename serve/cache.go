@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -232,12 +233,8 @@ func (s *modelCache) find(version *weirv1.ServedVersion) *cacheEntry {
 	if v == nil {
 		return nil
 	}
-	select {
-	case <-v.done:
-		if v.err == nil {
-			return v
-		}
-	default:
+	if wait.IsClosed(v.done) && v.err == nil {
+		return v
 	}
 	return nil
 }

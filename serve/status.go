@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // statusQueue holds the status updates that have not been sent to the coordinators. It keeps only the latest per
@@ -55,12 +56,7 @@ func (o *reconciler) reportStatus(w *desiredVersion) {
 	o.statuses.wake()
 }
 
-func (n *statusQueue) wake() {
-	select {
-	case n.ready <- struct{}{}:
-	default:
-	}
-}
+func (n *statusQueue) wake() { wait.Notify(n.ready) }
 
 // legacyStatus returns the status in the form for one model per process: the version being served, and the error if the
 // desired version failed to load.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -196,10 +197,8 @@ func (w *metricWriter) writeWithRetry(ctx context.Context) error {
 			return nil
 		}
 		w.logger.Warn("cannot store training metrics; retrying", "error", err)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, storeRetryInterval) {
 			return context.Cause(ctx)
-		case <-time.After(storeRetryInterval):
 		}
 	}
 }

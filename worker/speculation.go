@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 )
 
@@ -58,12 +59,7 @@ func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, 
 	return sp
 }
 
-func (sp *speculator) wake() {
-	select {
-	case sp.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (sp *speculator) wake() { wait.Notify(sp.wakeup) }
 
 // adopt hands the speculator replicas that were reassigned from lost workers in the middle of a step.
 func (sp *speculator) adopt(replicas []uint32) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 )
@@ -55,9 +56,7 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 			}
 			frozenUnder = latest
 		}
-		select {
-		case <-time.After(marksPollInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, marksPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Folder is a machine's cache directory. Any number of processes can use it concurrently.
@@ -192,10 +193,8 @@ func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, e
 		if first {
 			f.Logger.Info("waiting for another process to decode the dataset")
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticker) {
 			return false, context.Cause(ctx)
-		case <-ticker.C:
 		}
 	}
 }

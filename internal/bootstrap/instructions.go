@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // WriteInstructions writes the setup instructions of a new cluster, which explain how to log in and add machines, to a
@@ -53,10 +54,7 @@ func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File
 			}
 		}
 		logger.Warn("cannot write the setup instructions; retrying", "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		wait.Sleep(ctx, time.Second)
 	}
 }
 

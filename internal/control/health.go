@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -98,10 +100,7 @@ func (c *Client) awaitLeader(ctx context.Context, address string, found chan<- s
 			}
 			return
 		}
-		select {
-		case <-time.After(leaderPollInterval):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, leaderPollInterval)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -176,10 +177,8 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 		if electing {
 			delay = min(delay, electionBackoff)
 		}
-		select {
-		case <-time.After(delay):
+		if wait.Sleep(ctx, delay) {
 			delay = min(2*delay, maxBackoff)
-		case <-ctx.Done():
 		}
 	}
 }

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
-	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // maxQueuedOrders is how many orders are buffered for a slow receiver before the stream blocks.
@@ -74,10 +75,8 @@ func (s *Session) Run(ctx context.Context) error {
 		if joined {
 			delay = initialBackoff
 		}
-		select {
-		case <-time.After(delay):
+		if wait.Sleep(ctx, delay) {
 			delay = min(2*delay, maxBackoff)
-		case <-ctx.Done():
 		}
 	}
 	return nil
@@ -95,7 +94,7 @@ func (s *Session) Tell(report *weirv1.TaskReport) {
 	s.mu.Lock()
 	s.newest[reflect.TypeOf(report.GetReport())] = report
 	s.mu.Unlock()
-	s.signal()
+	wait.Notify(s.wake)
 }
 
 // Deliver sends a report and retries until the leader acknowledges it. The session takes ownership of report. If ctx is
@@ -107,7 +106,7 @@ func (s *Session) Deliver(ctx context.Context, report *weirv1.TaskReport) error 
 	report.Number = s.lastNumber
 	s.pending = append(s.pending, d)
 	s.mu.Unlock()
-	s.signal()
+	wait.Notify(s.wake)
 
 	select {
 	case <-d.acked:
@@ -126,13 +125,6 @@ func (s *Session) abandon(d *delivery) {
 			s.pending = append(s.pending[:i:i], s.pending[i+1:]...)
 			return
 		}
-	}
-}
-
-func (s *Session) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
 	}
 }
 

@@ -35,6 +35,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // NumCoordinators is the number of coordinators in a development cluster.
@@ -443,13 +444,11 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 			c.gateway = response.Nodes[i].Gateway
 			return local.ConsoleURL(ctx, client.Control())
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, tick) {
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 				return "", fmt.Errorf("the cluster was not ready within %s; see the logs in %s", timeout, filepath.Join(c.directory, "logs"))
 			}
 			return "", ctx.Err()
-		case <-tick.C:
 		}
 	}
 }

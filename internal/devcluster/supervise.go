@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // child is a supervised process of the development cluster.
@@ -54,10 +56,8 @@ func (c *child) run(ctx context.Context, logger *slog.Logger) error {
 			backoff = minRestartBackoff
 		}
 		logger.Warn("process exited; restarting it", "process", c.name, "end", err, "said", lastLine(c.log), "log", c.log)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, backoff) {
 			return nil
-		case <-time.After(backoff):
 		}
 		backoff = min(2*backoff, maxRestartBackoff)
 	}

@@ -19,6 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // UnreachableError returns the error for a cluster that is not configured or not running. New users see it first, so it
@@ -166,9 +167,7 @@ func (c Cluster) IsListening(ctx context.Context) bool {
 	for i, address := range leaderFirst(c.Addresses) {
 		go func() {
 			if i > 0 { // The first address usually works, which avoids dialing the others.
-				select {
-				case <-time.After(headStart):
-				case <-ctx.Done():
+				if !wait.Sleep(ctx, headStart) {
 					listens <- false
 					return
 				}

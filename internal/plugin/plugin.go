@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Config specifies the program to run.
@@ -137,12 +138,7 @@ func (p *Process) Ended() <-chan struct{} { return p.exited }
 
 // HasExited reports whether the process is known to have exited.
 func (p *Process) HasEnded() bool {
-	select {
-	case <-p.exited:
-		return true
-	default:
-		return false
-	}
+	return wait.IsClosed(p.exited)
 }
 
 // LastOutput returns the last line that the process printed.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Watch sends updates of a run to the channel until the run finishes or ctx is canceled. It reconnects after a leader
@@ -48,10 +49,8 @@ func Watch(ctx context.Context, client weirv1.ControlClient, run string, updates
 		if code := status.Code(err); code != codes.Unavailable && (!errors.Is(err, io.EOF) || !seen) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -34,11 +36,7 @@ func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logg
 	defer ticker.Stop()
 	level := slog.LevelWarn
 	for ended := false; !ended; {
-		select {
-		case <-ctx.Done():
-			ended = true
-		case <-ticker.C:
-		}
+		ended = !wait.Tick(ctx, ticker)
 		if err := prometheus.WriteToTextfile(path, gatherer); err != nil {
 			logger.Log(ctx, level, "metrics not recorded", "error", err)
 			level = slog.LevelDebug

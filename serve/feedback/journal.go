@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -128,10 +129,7 @@ func (j *Journal) commit(ctx context.Context, trial *weirv1.Trial, feedback []*w
 	}
 	w := j.nextCommit
 	j.mu.Unlock()
-	select {
-	case j.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(j.wake)
 	select {
 	case <-w.done:
 		return w.err

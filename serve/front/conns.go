@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -52,12 +54,7 @@ func (c *connTracker) drain(ctx context.Context) {
 			}
 		}
 		c.mu.Unlock()
-		if left == 0 {
-			return
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if left == 0 || !wait.Tick(ctx, ticker) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // maxStreamed bounds the concurrent requests of one stream.
@@ -166,10 +167,8 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 				}
 				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected
 			}
-			select {
-			case <-ctx.Done():
+			if !wait.Tick(ctx, ticker) {
 				return
-			case <-ticker.C:
 			}
 		}
 	default:

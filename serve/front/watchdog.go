@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // watchInterval is the resolution of the fast path's timeouts.
@@ -45,12 +47,7 @@ func (w *watchdog) updateDate() { w.date.Store(time.Now().UTC().Format(http.Time
 func (w *watchdog) run(ctx context.Context, s *Server) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.Tick(ctx, ticker) {
 		w.updateDate()
 		w.mu.Lock()
 		for t, seen := range w.conns {

@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -52,13 +53,8 @@ func (f *routeWatcher) change() <-chan struct{} {
 func (f *routeWatcher) run(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			f.poll()
-		}
+	for wait.Tick(ctx, ticker) {
+		f.poll()
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // A gateway consists of two processes (X6). The supervisor only holds the listening socket, so it is unlikely to crash.
@@ -100,9 +101,7 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 		if backoff = min(max(2*backoff, minRestartBackoff), maxRestartBackoff); time.Since(began) > time.Second {
 			backoff = 0 // A child that started successfully is restarted immediately.
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, backoff) {
 			return nil
 		}
 	}
@@ -302,10 +301,8 @@ func awaitSuccessor(ctx context.Context, dir string, pid int) {
 		if info, err := discovery.Find(dir); err == nil && info.PID != pid {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticker) {
 			return
-		case <-ticker.C:
 		}
 	}
 }

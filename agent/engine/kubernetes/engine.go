@@ -20,8 +20,8 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Config specifies where and how pods run.

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/agent/internal/taskspec"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Manager creates a cgroup for each task of an agent. The cgroup limits the total resources of the task's processes,

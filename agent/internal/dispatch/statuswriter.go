@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Tasks on an engine write each status to the blob store as a numbered object:

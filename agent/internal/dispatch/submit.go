@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // This file has the dispatcher's calls to the engine. They can be slow, so they run asynchronously.

@@ -23,11 +23,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/agent/internal/process"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Config specifies a node's gateway.
@@ -136,15 +136,7 @@ func (g *Supervisor) adopt(child process.Detached) {
 }
 
 func (g *Supervisor) isRunning() bool {
-	if g.child == nil {
-		return false
-	}
-	select {
-	case <-g.exited:
-		return false
-	default:
-		return true
-	}
+	return g.child != nil && !wait.IsClosed(g.exited)
 }
 
 // dial connects to the gateway's Unix socket.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // startDetached starts a process that outlives the agent. It has its own session, writes to a file, and runs in a
@@ -62,9 +63,7 @@ func (p *child) Resize(spec *weirv1.TaskSpec) error {
 func (p *child) Detach() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	select {
-	case <-p.detached:
-	default:
+	if !wait.IsClosed(p.detached) {
 		close(p.detached)
 	}
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/weir-ml/weir/agent/internal/procfs"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
-	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Cache is a node-local LRU cache of files from the blob store. Each entry is a directory named after the digest, which

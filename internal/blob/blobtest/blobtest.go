@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Run runs the conformance suite. Each call of open must return an empty store.
@@ -143,10 +144,8 @@ func testAtomicReplace(t *testing.T, store blob.Store) {
 					t.Error("a reader saw parts of two objects")
 					return
 				}
-				select {
-				case <-done:
+				if wait.IsClosed(done) {
 					return
-				default:
 				}
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -48,9 +49,7 @@ func retry(ctx context.Context, f func(ctx context.Context, extend func(size int
 		if err == nil || ctx.Err() != nil || attempt == maxAttempts || isPermanent(err) {
 			return err
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, backoff) {
 			return errors.Join(ctx.Err(), err)
 		}
 		backoff *= 2

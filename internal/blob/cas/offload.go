@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // maxListBytes limits the size of an encoded file list, to about ten million files.
@@ -83,10 +84,8 @@ func retry(ctx context.Context, f func() error) error {
 		if err == nil || ctx.Err() != nil || errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryInterval) {
 			return errors.Join(context.Cause(ctx), err)
-		case <-time.After(retryInterval):
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // NewConsoleCommand returns the command 'weir console'.
@@ -95,10 +96,8 @@ func browserLogin(cmd *cobra.Command, address string, authority pki.Digest) (tok
 		if err := post(ctx, console.TakePath, map[string]string{"Key": pending.Key}, &result); err != nil || result.Token != "" {
 			return result.Token, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticker) {
 			return "", context.Cause(ctx)
-		case <-ticker.C:
 		}
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/explain/health"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // NewNodeCommand returns the command 'weir node'.
@@ -191,10 +192,8 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticker) {
 			return context.Cause(ctx)
-		case <-ticker.C:
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/serving"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // NewTopCommand returns the command 'weir top'.
@@ -54,10 +55,8 @@ func refreshTop(ctx context.Context, client weirv1.ControlClient, file *os.File)
 			fmt.Fprintf(&screen, "%v\n", exitcode.FromRPC(err))
 		}
 		drawScreen(file, screen.String())
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, tick) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/worker"
@@ -246,12 +247,7 @@ func reportStoreErrors(ctx context.Context, store *blob.Watched, session *contro
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	reported, at := "", time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.Tick(ctx, ticker) {
 		reason := store.Obstacle()
 		if reason == reported && (reason == "" || time.Since(at) < repeat) {
 			continue

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // metricsPollInterval is the interval between polls for new metric values.
@@ -103,12 +104,10 @@ func (opts *metricsOptions) print(ctx context.Context, client weirv1.ControlClie
 		case response.GetMore():
 			continue
 		case opts.follow && !response.GetOver():
-			select {
-			case <-time.After(metricsPollInterval):
-				continue
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, metricsPollInterval) {
 				return exitcode.ErrInterrupted
 			}
+			continue
 		case opts.follow:
 			return nil
 		}
@@ -421,9 +420,7 @@ func writeEvents(ctx context.Context, control weirv1.ControlClient, run, dir str
 		if len(response.GetFiles()) > 0 {
 			continue
 		}
-		select {
-		case <-time.After(metricsPollInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, metricsPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

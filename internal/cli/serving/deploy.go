@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -321,10 +322,8 @@ func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change u
 			}
 			fmt.Fprintln(os.Stderr, text)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, deployPollInterval) {
 			return context.Cause(ctx)
-		case <-time.After(deployPollInterval):
 		}
 	}
 	failed, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Change: change, What: "failed", Limit: 10})

@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -105,10 +106,8 @@ func (p *predictor) connect(ctx context.Context) error {
 		if time.Since(start) > retryTimeout {
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("request to %s: %w", p.deployment, err))
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, backoff) {
 			return context.Cause(ctx)
-		case <-time.After(backoff):
 		}
 	}
 }
@@ -237,10 +236,8 @@ func (p *predictor) predict(ctx context.Context, b *batch) (*Predictions, error)
 			}
 			return nil, fmt.Errorf("request to %s: %w", p.deployment, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, backoff) {
 			return nil, context.Cause(ctx)
-		case <-time.After(backoff):
 		}
 		if err != nil {
 			_ = p.connect(ctx) // If this fails, so does the next attempt, which reports the error.

@@ -26,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/internal/slurm/launch"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // This file holds the code that sbatch, srun and salloc share.
@@ -173,10 +174,8 @@ func watchJob(ctx context.Context, client weirv1.ControlClient, id uint64, f fun
 		} else if status.Code(err) != codes.Unavailable {
 			return last, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, watchRetryDelay) {
 			return last, ctx.Err()
-		case <-time.After(watchRetryDelay):
 		}
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/internal/slurm/launch"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 func sallocCommand() command {
@@ -60,9 +61,7 @@ func salloc(ctx context.Context, call *invocation) error {
 	notef := noteFunc(call, request)
 	notef("Granted job allocation %d", ticket.Job)
 	code, err := runInAllocation(call, command, request.Spec.Directory, ticket, allocation)
-	select {
-	case <-allocation.Ended:
-	default:
+	if !wait.IsClosed(allocation.Ended) {
 		notef("Relinquishing job allocation %d", ticket.Job)
 		allocation.Release(int32(code), 0)
 	}

@@ -18,6 +18,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -85,10 +86,8 @@ func enter(ctx context.Context, timeout time.Duration, cfg control.Config, reque
 		request.Clock = timestamppb.Now()
 		response, err := weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request)
 		if status.Code(err) == codes.AlreadyExists && time.Since(start) < nameReleaseTimeout { // The name may still be held by this agent's previous process.
-			select {
-			case <-time.After(nameReleaseTimeout / 10):
+			if wait.Sleep(ctx, nameReleaseTimeout/10) {
 				continue
-			case <-ctx.Done():
 			}
 		}
 		if err == nil && len(response.GetCoordinators()) == 0 {

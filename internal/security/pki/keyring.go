@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Keyring holds the CAs that a process trusts and its own certificate. Both may change while it is in use, when a node
@@ -34,10 +36,7 @@ func (k *Keyring) Hear(newest Digest) {
 	if k.own == nil || newest == "" || slices.Contains(k.pins, newest) {
 		return
 	}
-	select {
-	case k.outdated <- struct{}{}:
-	default: // already signaled
-	}
+	wait.Notify(k.outdated)
 }
 
 // Outdated returns a channel that is signaled when the certificate must be renewed immediately, because the cluster is

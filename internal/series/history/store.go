@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -92,10 +93,8 @@ func (s *Shelf) Write(ctx context.Context, run string, samples []Told) error {
 	case b.writing <- struct{}{}:
 	}
 	defer func() { <-b.writing }()
-	select {
-	case <-pending.done:
+	if wait.IsClosed(pending.done) {
 		return pending.err
-	default:
 	}
 	b.waitingMu.Lock()
 	b.waiting = nil

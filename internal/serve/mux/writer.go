@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // writeTimeout is how long a write may block before the peer is considered dead.
@@ -64,7 +66,7 @@ func (o *frameWriter[F]) sendMessage(form F, h header, first string, body []byte
 		o.buffer = append(h.append(o.buffer), first...)
 		o.large = append(o.large, &remainder{request: h.request, content: body})
 	}
-	o.wakeWriter()
+	wait.Notify(o.wake)
 	return true
 }
 
@@ -80,7 +82,7 @@ func (o *frameWriter[F]) sendControl(kind kind, request uint32) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.buffer = (&header{kind: kind, request: request}).append(o.buffer)
-	o.wakeWriter()
+	wait.Notify(o.wake)
 }
 
 // formIndex returns the index of a form. For a new form, it first queues the frame that defines it. The caller holds
@@ -104,13 +106,6 @@ func (o *frameWriter[F]) formIndex(form F) uint16 {
 	}
 	o.buffer = append((&header{kind: frameForm, form: uint16(n), size: uint32(len(content))}).append(o.buffer), content...)
 	return uint16(n)
-}
-
-func (o *frameWriter[F]) wakeWriter() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
 }
 
 // run writes queued frames until a write fails or ended is closed, and then closes the connection.

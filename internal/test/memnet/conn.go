@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // maxBufferedBytes is how much one direction of a connection buffers before writers block.
@@ -129,7 +131,7 @@ func (s *stream) wake() {
 func (s *stream) read(p []byte, d *deadline, stall func() <-chan struct{}) (int, error) {
 	for {
 		expired := d.expired()
-		if isClosed(expired) {
+		if wait.IsClosed(expired) {
 			return 0, os.ErrDeadlineExceeded
 		}
 		resumed := stall()
@@ -187,7 +189,7 @@ func (s *stream) write(p []byte, d *deadline, stall func() <-chan struct{}) (wri
 		resumed := stall()
 		s.mu.Lock()
 		switch {
-		case isClosed(expired):
+		case wait.IsClosed(expired):
 			s.mu.Unlock()
 			return written, os.ErrDeadlineExceeded
 		case s.writeErr != nil && (resumed == nil || s.writeErr != syscall.ECONNRESET): // A stalled end sees the peer's reset only after it resumes.
@@ -255,7 +257,7 @@ func (d *deadline) set(t time.Time) {
 		d.timer.Stop()
 		d.timer = nil
 	}
-	if isClosed(d.done) {
+	if wait.IsClosed(d.done) {
 		d.done = make(chan struct{})
 	}
 	if t.IsZero() {
@@ -278,13 +280,4 @@ func (d *deadline) set(t time.Time) {
 		}
 	})
 	d.timer = timer
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

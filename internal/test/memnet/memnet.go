@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // backlog is how many connections may wait for Accept before Dial blocks.
@@ -113,7 +115,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 	select {
 	case l.queue <- server:
-		if !isClosed(l.closed) {
+		if !wait.IsClosed(l.closed) {
 			return client, nil
 		}
 		l.drain()
@@ -228,10 +230,8 @@ type listener struct {
 }
 
 func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case <-l.closed:
+	if wait.IsClosed(l.closed) {
 		return nil, l.closedError()
-	default:
 	}
 	select {
 	case c := <-l.queue:

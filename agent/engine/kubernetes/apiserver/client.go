@@ -18,7 +18,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Client calls one API server as one user. Its methods are safe for concurrent use.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/agent/internal/wait"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (

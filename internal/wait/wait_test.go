@@ -21,6 +21,33 @@ func TestSleepReturnsEarlyWhenCanceled(t *testing.T) {
 	})
 }
 
+func TestTickReturnsFalseWhenCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
+		defer cancel()
+		ticker := time.NewTicker(time.Second)
+		defer ticker.Stop()
+		ticks := 0
+		for Tick(ctx, ticker) {
+			ticks++
+		}
+		if ticks != 2 {
+			t.Errorf("got %d ticks, want 2", ticks)
+		}
+	})
+}
+
+func TestIsClosedDoesNotBlock(t *testing.T) {
+	c := make(chan struct{})
+	if IsClosed(c) {
+		t.Error("IsClosed(open channel) = true, want false")
+	}
+	close(c)
+	if !IsClosed(c) {
+		t.Error("IsClosed(closed channel) = false, want true")
+	}
+}
+
 func TestNotifyCoalescesSignals(t *testing.T) {
 	c := make(chan struct{}, 1)
 	Notify(c)
