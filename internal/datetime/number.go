@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// isNumber reports whether a text is a plain number.
+// isNumber reports whether text is a plain decimal number.
 func isNumber(text string) bool {
 	text = strings.TrimPrefix(text, "-")
 	digits, points := 0, 0
@@ -24,14 +24,14 @@ func isNumber(text string) bool {
 	return digits > 0
 }
 
-// Numbers from here on are seconds since 1970: those of some months before 1973 have fewer digits. From ambiguousSeconds on, which is
-// in the year 2030, they look like 2006010215.
+// Numbers from firstSeconds (in 1973) upward are read as Unix timestamps. From ambiguousSeconds (in 2030) upward, they
+// also look like 2006010215.
 const (
 	firstSeconds     = 100_000_000
 	ambiguousSeconds = "1900000000"
 )
 
-// parseNumber reads a time that has no separators.
+// parseNumber parses a time that has no separators.
 func parseNumber(text string, order Order) (Time, error) {
 	whole, fraction, _ := strings.Cut(text, ".")
 	if order == Unix {
@@ -44,36 +44,36 @@ func parseNumber(text string, order Order) (Time, error) {
 		}
 	}
 	if order != Plain {
-		return Time{}, errNoTime(text)
+		return Time{}, errNotTime(text)
 	}
 	switch n := len(whole); {
-	case n == 8 && isWhole && isThisAge(whole): // an hour of 2019 or 2020, or no time
-		return Time{}, errNoTime(text)
+	case n == 8 && isWhole && hasModernYear(whole): // an invalid YYYYMMDD date, or YYMMDDhh in 2019 or 2020
+		return Time{}, errNotTime(text)
 	case n == 10 && whole >= ambiguousSeconds:
 		if _, ok := parseDigits(whole, YMDH); ok {
 			return Time{}, &OrderError{text, []Order{YMDH, Unix}}
 		}
-		return Time{}, errNoTime(text)
+		return Time{}, errNotTime(text)
 	case n == 9 || n == 10 || n == 12 || n == 13 || n == 15 || n == 16 || n == 18 || n == 19:
 		if t, err := sinceEpoch(text); err == nil && t.at.Unix() >= firstSeconds {
 			return t, nil
 		}
 	}
-	return Time{}, errNoTime(text)
+	return Time{}, errNotTime(text)
 }
 
-// isThisAge reports whether digits begin with a year from 1900 to 2099.
-func isThisAge(digits string) bool {
+// hasModernYear reports whether digits starts with a year from 1900 to 2099.
+func hasModernYear(digits string) bool {
 	return strings.HasPrefix(digits, "19") || strings.HasPrefix(digits, "20")
 }
 
-// parseDigits reads a date and perhaps a clock without separators.
+// parseDigits parses a date and an optional time of day without separators.
 func parseDigits(digits string, order Order) (Time, bool) {
 	form := ""
 	switch n := len(digits); order {
 	case Plain:
 		switch {
-		case isThisAge(digits) && (n == 8 || n == 12 || n == 14):
+		case hasModernYear(digits) && (n == 8 || n == 12 || n == 14):
 			form = "YYYYMMDDhhmmss"[:n]
 		case n == 8:
 			form = "YYMMDDhh"
@@ -82,7 +82,7 @@ func parseDigits(digits string, order Order) (Time, bool) {
 		form = map[int]string{7: "YMMDDhh", 8: "YYMMDDhh", 10: "YYYYMMDDhh"}[n]
 	case YMD:
 		form = map[int]string{5: "YMMDD", 6: "YYMMDD", 8: "YYYYMMDD", 12: "YYYYMMDDhhmm", 14: "YYYYMMDDhhmmss"}[n]
-	case DMY: // A number lacks the zero in front.
+	case DMY: // Numeric columns drop the leading zero.
 		form = map[int]string{5: "DMMYY", 6: "DDMMYY", 7: "DMMYYYY", 8: "DDMMYYYY"}[n]
 	case MDY:
 		form = map[int]string{5: "MDDYY", 6: "MMDDYY", 7: "MDDYYYY", 8: "MMDDYYYY"}[n]
@@ -113,7 +113,7 @@ func parseDigits(digits string, order Order) (Time, bool) {
 	return p.time()
 }
 
-// fullYear returns the year that two digits mean, as POSIX has it.
+// fullYear expands a two-digit year by the POSIX rule.
 func fullYear(year int) int {
 	if year < 69 {
 		return 2000 + year
@@ -121,12 +121,12 @@ func fullYear(year int) int {
 	return 1900 + year
 }
 
-// sinceEpoch reads a number of seconds since 1970, or of thousandths of them and so on, which are that much larger.
+// sinceEpoch parses a Unix timestamp. It infers the unit, from seconds to nanoseconds, from the magnitude.
 func sinceEpoch(text string) (Time, error) {
 	whole, fraction, _ := strings.Cut(text, ".")
 	n, err := strconv.ParseInt(whole, 10, 64)
 	if err != nil {
-		return Time{}, errNoTime(text)
+		return Time{}, errNotTime(text)
 	}
 	unit := time.Second
 	for _, smaller := range []time.Duration{time.Millisecond, time.Microsecond, time.Nanosecond} {
@@ -138,7 +138,7 @@ func sinceEpoch(text string) (Time, error) {
 	perSecond := int64(time.Second / unit)
 	at := time.Unix(n/perSecond, n%perSecond*int64(unit)).UTC()
 	if whole[0] == '-' && strings.Trim(fraction, "0") != "" {
-		at = at.Add(-1) // A part of a second before is in the second before.
+		at = at.Add(-1) // A negative fraction belongs to the previous second.
 	}
 	return Time{at, true}, nil
 }

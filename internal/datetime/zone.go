@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// zoneinfo is the time zone database of the IANA as Go's releases have it. Package time would ask the machine first, and machines have
-// different years of it. Another one changes what models see of some instants: copy it from $GOROOT/lib/time with care.
+// zoneinfo is the IANA time zone database from the Go distribution. It is embedded because package time prefers the
+// host's copy, whose version varies between machines. Updating it from $GOROOT/lib/time changes the features that
+// models compute for some instants, so do so with care.
 //
 //go:embed zoneinfo.zip
 var zoneinfo string
 
-// Zone returns a time zone by its name in the database of the IANA, such as Europe/Berlin. No name means UTC.
+// Zone returns the time zone with the given IANA name, such as Europe/Berlin. An empty name means UTC.
 func Zone(name string) (*time.Location, error) {
 	if name == "" || name == "UTC" {
 		return time.UTC, nil
@@ -28,7 +29,7 @@ func Zone(name string) (*time.Location, error) {
 	similar := "Europe/Berlin"
 	for _, file := range files.File {
 		if strings.HasSuffix(file.Name, "/") {
-			continue // a folder
+			continue // a directory
 		}
 		if file.Name != name {
 			if strings.EqualFold(file.Name, name) || strings.EqualFold(path.Base(file.Name), strings.ReplaceAll(name, " ", "_")) {

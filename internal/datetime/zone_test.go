@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestInstantsFollowTheZoneAndClocksDoNot(t *testing.T) {
+func TestZoneAffectsOnlyInstants(t *testing.T) {
 	for _, c := range []struct{ text, zone, want string }{
 		{"2026-03-20T10:00:00+09:00", "", "01:00"},
 		{"2026-03-20T01:00:00Z", "UTC", "01:00"},
@@ -28,7 +28,7 @@ func TestInstantsFollowTheZoneAndClocksDoNot(t *testing.T) {
 	}
 }
 
-func TestZonesAreThoseOfTheProgram(t *testing.T) {
+func TestZoneUsesEmbeddedDatabase(t *testing.T) {
 	t.Setenv("ZONEINFO", t.TempDir())
 	if zone, err := Zone("America/Argentina/Ushuaia"); err != nil || zone.String() != "America/Argentina/Ushuaia" {
 		t.Errorf("got %v, %v", zone, err)
@@ -43,16 +43,16 @@ func TestZonesAreThoseOfTheProgram(t *testing.T) {
 	}
 }
 
-func TestInstantAndClockKeepWhatIsThere(t *testing.T) {
+func TestInstantAndClockConversions(t *testing.T) {
 	tokyo, err := Zone("Asia/Tokyo")
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := time.Date(2026, 3, 20, 10, 0, 0, 0, tokyo)
 	if hour := Instant(at).In(time.UTC).Hour(); hour != 1 {
-		t.Errorf("the instant has hour %d in UTC", hour)
+		t.Errorf("hour of the instant in UTC = %d, want 1", hour)
 	}
 	if hour := Clock(at).In(time.UTC).Hour(); hour != 10 {
-		t.Errorf("the clock shows hour %d", hour)
+		t.Errorf("wall-clock hour = %d, want 10", hour)
 	}
 }

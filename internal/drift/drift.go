@@ -32,7 +32,7 @@ type Baseline struct {
 	Label *Moments `json:"label,omitempty"`
 }
 
-// Moments are the mean and standard deviation of a number.
+// Moments holds the mean and standard deviation of a numeric column.
 type Moments struct {
 	Mean      float64 `json:"mean"`
 	Deviation float64 `json:"deviation"`

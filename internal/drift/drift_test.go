@@ -128,7 +128,7 @@ func TestPythonDriftMatchesNumPyAndSciPy(t *testing.T) {
 	}
 }
 
-func TestSmallSamplesAndOutliersAreNoDrift(t *testing.T) {
+func TestNoFalseAlarmOnSmallSamplesOrOutliers(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	abovePSI := 0
 	for _, d := range distributions {
@@ -151,7 +151,7 @@ func TestSmallSamplesAndOutliersAreNoDrift(t *testing.T) {
 	}
 }
 
-func TestShiftsAreDetectedWithTheFewestRecords(t *testing.T) {
+func TestShiftsAreDetectedAtMinRecords(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for _, d := range distributions {
 		baseline := d.baseline(d.sample(r, 2000, 0))
@@ -179,7 +179,7 @@ func TestShiftAmongFewNonzeroValues(t *testing.T) {
 	}
 }
 
-// Training files are often sorted, so a sample of the first records would be no baseline.
+// Training files are often sorted, so the first records would not be a representative sample.
 func TestSampleCoversSortedData(t *testing.T) {
 	training := make([]float32, 20*drift.SampleRecords)
 	for i := range training {

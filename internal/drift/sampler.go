@@ -19,8 +19,9 @@ const (
 	// minBinCount is the smallest average count of those bins if few such values remain. The G-test is unreliable for
 	// nearly empty bins.
 	minBinCount = 10
-	// A category has bins for its maxKeys most frequent values, as far as each has a share of minKeyShare and occurs
-	// minKeyCount times. Rarer values would be selected by chance, and then seem to have become less frequent.
+	// A category has bins for up to maxKeys of its most frequent values, provided that each has a share of minKeyShare
+	// and occurs minKeyCount times. Rarer values would be selected by chance, and would then appear to have become less
+	// frequent.
 	maxKeys     = 20
 	minKeyShare = 0.01
 	minKeyCount = 10
@@ -35,7 +36,7 @@ type Sampler struct {
 	keys    [][]uint64
 }
 
-// Next counts a record and returns the place for its values, or ok == false if it is not sampled. The caller fills both
+// Next counts a record and returns buffers for its values, or ok == false if it is not sampled. The caller fills both
 // slices. Their lengths must be the same in all calls.
 func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint64, ok bool) {
 	slot := s.seen
@@ -47,7 +48,7 @@ func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint6
 	return s.numbers[slot], s.keys[slot], true
 }
 
-// present returns the values of number i that are not missing, ascending.
+// present returns the non-missing values of numeric column i in ascending order.
 func (s *Sampler) present(i int) []float32 {
 	values := make([]float32, 0, len(s.numbers))
 	for _, record := range s.numbers {
@@ -59,7 +60,7 @@ func (s *Sampler) present(i int) []float32 {
 	return values
 }
 
-// Number returns the distribution of number i.
+// Number returns the distribution of numeric column i.
 func (s *Sampler) Number(name string, i int) Column {
 	c := Column{Name: name}
 	if values := s.present(i); len(values) > 0 {
@@ -101,8 +102,8 @@ func edges(values []float32) []float32 {
 // binsFor returns the number of bins for n records whose values have no bin of their own.
 func binsFor(n int) int { return max(1, min(n/minBinCount, quantiles)) }
 
-// Category returns the distribution of key i. missing lists the keys of missing values. If shares is false, only the
-// missing rate is recorded.
+// Category returns the distribution of categorical column i. missing lists the keys of missing values. If shares is
+// false, only the missing rate is recorded.
 func (s *Sampler) Category(name, category string, i int, missing []uint64, shares bool) Column {
 	c := Column{Name: name, Category: category}
 	counts, others := make(map[uint32]int), 0
@@ -131,7 +132,7 @@ func (s *Sampler) Category(name, category string, i int, missing []uint64, share
 	return c
 }
 
-// Moments returns those of number i, or nil if it is constant.
+// Moments returns the mean and standard deviation of numeric column i, or nil if it is constant.
 func (s *Sampler) Moments(i int) *Moments {
 	values := s.present(i)
 	var sum, squares float64

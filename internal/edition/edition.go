@@ -1,114 +1,120 @@
 // Package edition versions the rules that determine how data and models are interpreted.
 //
-// What a file says, which category a value is and how a model begins must not change under a model that exists: its keys are
-// hashes of texts, and its rows were learned for these keys. So a rule that gives ordinary data another meaning comes with a new
-// edition, and each run, data set and model keeps the one that it began with: new runs get Newest, while retries, trainings under
-// way and exported models go on as they were. A rule is asked for in one place:
+// File parsing, category encoding and parameter initialization must not change for an existing model, because its
+// embedding keys are hashes of the parsed strings. Any rule that reinterprets ordinary data therefore requires a new
+// edition. Each run, dataset and model keeps the edition that it was created with: new runs get Newest, while retries,
+// running training jobs and exported models behave as before. Code tests for a rule like this:
 //
 //	if schema.Edition.Has(edition.SomeRule) { … }
 package edition
 
-// Edition is the number of a set of rules. Whatever was made before there were editions has none, which means First.
+// Edition identifies a set of rules. Data that predates editions has the value 0, which means First.
 type Edition uint32
 
-// First has the rules of the first release, and Newest all that this program knows.
+// First is the edition of the first release, and Newest is the latest edition that this binary supports.
 const (
 	First  Edition = 1
 	Newest Edition = 3
 )
 
-// Has reports whether the edition has a rule, which is named by the edition that brought it.
+// Has reports whether e includes a rule. The value of a rule is the edition that introduced it.
 func (e Edition) Has(rule Edition) bool { return max(e, First) >= rule }
 
-// Known reports whether this program has the rules of the edition.
+// Known reports whether this binary supports the edition.
 func (e Edition) Known() bool { return e <= Newest }
 
-// The rules that came after the first edition, each as the number of the edition that brought it. They are in the order in which data
-// meets them: files, values, training.
+// Rules of edition 2, in data flow order: files, values, training.
 const (
-	// NumbersInNames reads day_2 before day_10. Before, files come in the order of the letters and digits in their names.
+	// NumbersInNames sorts file names naturally, so day_2 precedes day_10. Earlier editions sort them
+	// lexicographically.
 	NumbersInNames Edition = 2
 
-	// LooseText reads text files as programs write them. A quote within a text is part of it, as in 27" monitor. Separators behind the last
-	// column and the byte order mark before the text do not count. Before, such records or files cannot be read.
+	// LooseText parses text files leniently. A quote inside a field is literal, as in 27" monitor, and trailing
+	// separators and a byte order mark are ignored. Earlier editions reject such records or files.
 	LooseText Edition = 2
 
-	// ParquetTypes reads FLOAT16 as numbers, INT96 as times, UUIDs with their dashes, and bytes of a fixed length as the text that they hold.
-	// Before, all of these are hexadecimal digits.
+	// ParquetTypes reads FLOAT16 as numbers, INT96 as times, UUIDs with dashes, and fixed-length byte arrays as
+	// strings. Earlier editions read all of them as hexadecimal digits.
 	ParquetTypes Edition = 2
 
-	// WideIndexes reads indexes of LibSVM files up to 2^64 - 1, as hashes have. Before, those from 2^63 on cannot be read.
+	// WideIndexes accepts LibSVM indexes up to 2^64 - 1, as produced by hashing. Earlier editions reject indexes of
+	// 2^63 and above.
 	WideIndexes Edition = 2
 
-	// MissingMarkers takes NA, N/A, #N/A, <NA>, NaN, nan, null and NULL for missing values, and also None, ?, - and . in columns that otherwise
-	// hold only numbers or times. JSON may have NaN without quotes. Before, only an empty text is missing, and NaN in a column of numbers.
+	// MissingMarkers reads NA, N/A, #N/A, <NA>, NaN, nan, null and NULL as missing values, and also None, ?, - and . in
+	// columns that otherwise hold only numbers or times. JSON may contain an unquoted NaN. In earlier editions, only an
+	// empty string is missing, and NaN in a numeric column.
 	MissingMarkers Edition = 2
 
-	// Amounts reads $1,000.50, 12,50 € and 12.5% as numbers. Before, such records cannot be read.
+	// Amounts reads $1,000.50, 12,50 € and 12.5% as numbers. Earlier editions reject such records.
 	Amounts Edition = 2
 
-	// Times sees instants in one time zone: UTC, or the one that the split names. Instants are times with an offset, seconds since 1970 and
-	// timestamps of Parquet in UTC. Times may be written in many more ways, see moment.Parse. Before, the hour is that of the offset.
+	// Times converts instants to one time zone: UTC, or the zone that the split specifies. Instants are times with an
+	// offset, Unix timestamps and Parquet UTC timestamps. It also accepts many more formats; see datetime.Parse.
+	// Earlier editions use the local hour of the offset.
 	Times Edition = 2
 
-	// EqualValues makes one category or class of all spellings of a value: 7 and 7.0, true and True, both ways in which Unicode writes é.
-	// model.PlainValue has the whole list. Texts in Windows-1252 are read as such. Before, each spelling is a value of its own.
+	// EqualValues maps all spellings of a value to one category or class: 7 and 7.0, true and True, and both Unicode
+	// forms of é. See model.PlainValue for the full list. It also decodes Windows-1252 strings. Earlier editions treat
+	// each spelling as a distinct value.
 	EqualValues Edition = 2
 
-	// InformedStart begins a model without layers at 0, and the outputs of any classifier at the shares of the classes. Before, weights begin at
-	// random, and all classes as equally likely.
+	// InformedStart initializes a model without hidden layers to 0, and the outputs of any classifier to the class
+	// frequencies. Earlier editions use random weights and equally likely classes.
 	InformedStart Edition = 2
 
-	// UnbiasedVariance lets batch_norm estimate the running variance as PyTorch does, which divides by one record less than the batch has.
-	// Before, it divides by all.
+	// UnbiasedVariance makes batch_norm estimate the running variance with Bessel's correction, as PyTorch does.
+	// Earlier editions divide by the batch size.
 	UnbiasedVariance Edition = 2
 
-	// LossAsRead measures the loss of a training in its last step, with the parameters that this step has read. Before, it is that
-	// of the same records with the final parameters.
+	// LossAsRead reports a job's final loss as computed in its last step, with the parameters that this step read.
+	// Earlier editions recompute it on the same records with the final parameters.
 	LossAsRead Edition = 2
 
-	// RankedTogether puts all records of a group into one batch, or batches in a row, if a model learns to rank within groups. Before, records
-	// are shuffled one by one, so that few of a group meet.
+	// RankedTogether keeps the records of a group in one batch, or in consecutive batches, if the model ranks within
+	// groups. Earlier editions shuffle individual records, so few records of a group share a batch.
 	RankedTogether Edition = 2
 
-	// StoredValues keeps large values that steps hand on in the blob store, with something small in their place. Commands can hand on files,
-	// and have folders of their own. Before, every value is part of the run.
+	// StoredValues keeps large step outputs in the blob store and replaces them with a small reference. Commands can
+	// output files, and each has a private directory. Earlier editions store every value in the run.
 	StoredValues Edition = 2
 )
 
-// What these brought is no other reading of what there was, but cannot be run by programs that know only older editions.
+// Features of edition 2. They do not reinterpret existing data, but binaries that support only older editions cannot
+// run them.
 const (
-	// ThirdPart lets a split make a part for validation, by which a training chooses its version.
+	// ValidationSet lets a split produce a validation set, which a training job uses to select its best version.
 	ThirdPart Edition = 2
-	// Compare has the operator of this name, which compares two models.
+	// Compare adds the compare operator, which compares two models.
 	Compare Edition = 2
 
-	// Earlier lets a training go on from the model of another one.
+	// WarmStart lets a training job start from another job's model.
 	Earlier Edition = 2
-	// Names lets steps read models, data sets and tables wherever one of them can stand: by name, from a command, or exported before.
+	// Names lets steps read a model, dataset or table from any source: by name, from a command, or from an earlier
+	// export.
 	Names Edition = 2
 
-	// Points lets parameter servers keep how the loss goes, for whoever writes it down.
+	// LossHistory lets parameter servers keep the losses of recent steps for the process that writes the metrics.
 	Points Edition = 2
 
-	// Programs lets a program of somebody's own compute a model, such as a PyTorch module.
+	// Programs lets user code, such as a PyTorch module, compute a model.
 	Programs Edition = 2
 
-	// Halving lets a training end after a part of its versions, to go on later.
+	// Halving lets a training job pause after a fraction of its steps and resume later.
 	Halving Edition = 2
 
-	// Tables has the operators that read a table and make no training data of it: predict, check and transform.
+	// Tables adds the table operators that produce no training data: predict, check and transform.
 	Tables Edition = 2
 
-	// Trials lets versions be tried beside the one in place, and the number of serving processes follow the load.
+	// Rollouts adds rollouts of candidate versions and autoscaling of serving processes.
 	Trials Edition = 2
 
-	// Secrets gives steps values by name that nobody else sees.
+	// Secrets passes named secrets to steps.
 	Secrets Edition = 2
 
-	// SharedServing has serving processes that answer for many deployments.
+	// SharedServing adds serving processes that host many deployments.
 	SharedServing Edition = 2
 
-	// Placing gives processes devices of their own, and nodes that their steps choose. The processes of a command can be a gang.
+	// Placement adds exclusive devices for processes, node selection by steps, and commands that run as a gang.
 	Placing Edition = 2
 )

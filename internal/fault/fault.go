@@ -1,7 +1,8 @@
-// Package fault defines fault injection plans for tests, drills and demonstrations. A process asks its Plan at named
-// points of its work. Where nothing is planned that costs a comparison, so the points are there in every release.
+// Package fault defines fault injection plans for tests, drills and demonstrations. A process consults its Plan at
+// named injection points. Without planned faults this costs one comparison, so release builds include the points.
 //
-// This package decides what happens when, and touches nothing; package harm does it. Start with Plan.At and the list in points.go.
+// This package only decides which fault fires when; package inject performs the side effects. Start with Plan.At and
+// the list in points.go.
 package fault
 
 import (
@@ -12,53 +13,56 @@ import (
 	"time"
 )
 
-// Kind is what happens at a point.
+// Kind is the type of a fault.
 type Kind string
 
-// The kinds of faults. All but Tell happen once.
+// The kinds of faults. Each fault fires once, except for a Trace with a duration.
 const (
-	// Kill ends the process by SIGKILL: nothing is flushed, closed or said, as when a machine is lost.
+	// Kill terminates the process with SIGKILL. Nothing is flushed or closed, as when a machine fails.
 	Kill Kind = "kill"
-	// Stop freezes the process for a while by SIGSTOP.
+	// Stop freezes the process with SIGSTOP for the fault's duration.
 	Stop Kind = "stop"
-	// Memory uses memory until the limit of the process ends it. Without a limit nothing happens.
+	// Memory allocates memory until the process is OOM-killed. It has no effect without a memory limit.
 	Memory Kind = "memory"
-	// Delay holds up whoever reaches the point, while the rest of the process goes on.
+	// Delay blocks the goroutine that reaches the point, while the rest of the process continues.
 	Delay Kind = "delay"
-	// Partition cuts the process off from the others of its gang for a while.
+	// Partition isolates the process from the rest of its gang for the fault's duration.
 	Partition Kind = "partition"
-	// OneWay fails one link in one direction for a while: the process receives nothing from Fault.Peer. Its other links,
-	// and its connection to the leader, keep working.
+	// OneWay fails one link in one direction for the fault's duration: the process receives nothing from Fault.Peer.
+	// Its other links, and its connection to the leader, keep working.
 	OneWay Kind = "one-way"
-	// Slow makes each message of the process late for a while, and Loss some of them, as a network does that loses packets.
+	// Slow adds latency to every message of the process. Loss delays only some messages, like packet loss under TCP.
 	Slow Kind = "slow"
 	Loss Kind = "loss"
-	// Refuse lets what is tried at the point fail, for a while or once.
+	// Refuse makes the operation at the point fail, once or for the fault's duration.
 	Refuse Kind = "refuse"
-	// Lose lets what is tried at the point seem to succeed, and nothing was done.
+	// Lose makes the operation at the point report success without performing it.
 	Lose Kind = "lose"
-	// FlipBit changes a bit of the numbers that pass the point: a machine that computes wrongly. NaN makes one of them no number.
+	// FlipBit flips one bit in the values that pass the point, to simulate silent data corruption. NaN replaces one of
+	// the values with NaN.
 	FlipBit Kind = "flip-bit"
 	NaN     Kind = "nan"
-	// Tell writes a line when the point is reached for the first time. With a duration it does so as long as the process lives, whenever
-	// the point was not reached for so long and longer than usual, or versions are made again. A process tells of one point in this way.
+	// Trace logs an event when the point is first reached. With a duration it stays active, and also logs every gap
+	// that is at least that long and longer than usual, and every repeated version. A process can trace only one point
+	// continuously.
 	Tell Kind = "tell"
 )
 
-// Kinds returns all kinds that people plan.
+// Kinds returns the kinds that users can plan.
 func Kinds() []Kind {
 	return []Kind{Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss, Refuse, Lose, FlipBit, NaN}
 }
 
-// Lasts reports whether a fault of this kind needs a duration.
+// NeedsDuration reports whether a fault of this kind requires a duration.
 func (k Kind) Lasts() bool {
 	return k == Stop || k == Delay || k == Partition || k == OneWay || k == Slow || k == Loss
 }
 
-// Slows reports whether the process only works more slowly. It still answers, so it keeps its work, and the training waits for it.
+// Slows reports whether the fault only slows the process down. The process stays responsive, so it keeps its work and
+// the training job waits for it.
 func (k Kind) Slows() bool { return k == Delay || k == Slow || k == Loss }
 
-// Points returns those at which a fault of this kind can happen; nil means all.
+// Points returns the points at which this kind of fault can fire; nil means all.
 func (k Kind) Points() []Point {
 	switch k {
 	case Refuse:
@@ -71,19 +75,19 @@ func (k Kind) Points() []Point {
 	return nil
 }
 
-// Ends reports whether the process dies.
+// IsFatal reports whether the fault terminates the process.
 func (k Kind) Ends() bool { return k == Kill || k == Memory }
 
-// Fault is something that happens to a process.
+// Fault is a failure to inject into a process.
 type Fault struct {
 	Kind  Kind
 	Point Point
-	// Version is the first one with which it happens.
+	// Version is the earliest training step at which the fault fires.
 	Version uint64
-	// For is how long it lasts.
+	// For is the duration of the fault.
 	For time.Duration
-	// Peer is the other end of the link of a OneWay fault, by role and index: "ps/1". It stands for every process that
-	// has this index.
+	// Peer is the other end of the link of a OneWay fault, as role and index: "ps/1". It matches every process with
+	// that role and index.
 	Peer string
 }
 
@@ -98,8 +102,8 @@ func ParsePeer(peer string) (role Role, index int, err error) {
 	return role, index, nil
 }
 
-// String writes what Parse reads, such as "stop=5s@held:72". A kill at a published version is written as it always was, so that processes of
-// an earlier release understand it: "version=72".
+// String returns the format that Parse accepts, such as "stop=5s@held:72". A kill at Published uses the legacy form
+// "version=72", which processes of earlier releases understand.
 func (f Fault) String() string {
 	if f.Kind == Kill && f.Point == Published {
 		return "version=" + strconv.FormatUint(f.Version, 10)
@@ -114,7 +118,7 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%s@%s:%d", kind, f.Point, f.Version)
 }
 
-// Parse reads what a process is told of its faults, with commas between them: see Fault.String. An empty text means none.
+// Parse parses a comma-separated list of faults in the format of Fault.String. An empty string yields no faults.
 func Parse(text string) ([]Fault, error) {
 	if text == "" {
 		return nil, nil
@@ -131,7 +135,7 @@ func Parse(text string) ([]Fault, error) {
 }
 
 func parse(text string) (Fault, error) {
-	wrong := fmt.Errorf("fault %q: want version=NUMBER or KIND@POINT:VERSION, such as kill@held:72 or stop=5s@pushed:9", text)
+	errSyntax := fmt.Errorf("fault %q: want version=NUMBER or KIND@POINT:VERSION, such as kill@held:72 or stop=5s@pushed:9", text)
 	if version, ok := strings.CutPrefix(text, "version="); ok {
 		text = "kill@published:" + version
 	}
@@ -139,7 +143,7 @@ func parse(text string) (Fault, error) {
 	point, number, numbered := strings.Cut(rest, ":")
 	version, err := strconv.ParseUint(number, 10, 64)
 	if !ok || !numbered || err != nil {
-		return Fault{}, wrong
+		return Fault{}, errSyntax
 	}
 	f := Fault{Point: Point(point), Version: version}
 	kind, duration, given := strings.Cut(kind, "=")
@@ -148,15 +152,15 @@ func parse(text string) (Fault, error) {
 	if _, _, err := ParsePeer(f.Peer); f.Kind == OneWay && err != nil {
 		return Fault{}, fmt.Errorf("fault %q: %w", text, err)
 	} else if f.Kind != OneWay && peer != "" {
-		return Fault{}, wrong
+		return Fault{}, errSyntax
 	}
 	if given {
 		if f.For, err = time.ParseDuration(duration); err != nil || f.For <= 0 {
-			return Fault{}, wrong
+			return Fault{}, errSyntax
 		}
 	}
 	if f.Kind != Tell && !slices.Contains(Kinds(), f.Kind) || f.Kind.Lasts() && f.For == 0 {
-		return Fault{}, wrong
+		return Fault{}, errSyntax
 	}
 	return f, nil
 }

@@ -32,43 +32,43 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestFaultsAreWrittenAsTheyAreRead(t *testing.T) {
+func TestFaultAndEventRoundTrip(t *testing.T) {
 	for _, f := range []Fault{{Kill, Published, 72, 0, ""}, {Stop, Held, 5, 1500 * time.Millisecond, ""}, {OneWay, Held, 5, time.Second, "ps/1"}, {FlipBit, Pushing, 0, 0, ""}, {Tell, Published, 0, time.Millisecond, ""}} {
 		if got, err := parse(f.String()); err != nil || got != f {
-			t.Errorf("%v was read as %v, %v", f, got, err)
+			t.Errorf("%v parsed as %v, %v", f, got, err)
 		}
 		h := Happened{At: time.Unix(1766608000, 123456789).UTC(), Fault: f, Version: 9}
 		if f.Kind == Tell {
 			h.Before, h.Since = 8, time.Unix(1766607999, 5).UTC()
 		}
 		if got, ok := ParseHappened("12:00:01 train/ps/0  " + h.String() + "\n"); !ok || got != h {
-			t.Errorf("%v was read as %v", h, got)
+			t.Errorf("%v parsed as %v", h, got)
 		}
 	}
 	if got := (Fault{Kill, Published, 72, 0, ""}).String(); got != "version=72" {
-		t.Errorf("a released process would not understand %q", got)
+		t.Errorf("got %q, want the legacy form version=72", got)
 	}
 	if _, ok := ParseHappened("there was no planned fault here"); ok {
-		t.Error("a fault was read where there is none")
+		t.Error("ParseEvent accepted a line without an event")
 	}
 }
 
-// pretended is a process to which nothing happens.
-type pretended struct {
+// fakeEnv is an Env that only records calls.
+type fakeEnv struct {
 	now      time.Time
 	slept    time.Duration
-	suffered []Fault
+	injected []Fault
 	lines    []string
 }
 
-func (w *pretended) Now() time.Time        { return w.now }
-func (w *pretended) Sleep(d time.Duration) { w.slept += d; w.now = w.now.Add(d) }
-func (w *pretended) Suffer(f Fault)        { w.suffered = append(w.suffered, f) }
-func (w *pretended) Write(line string)     { w.lines = append(w.lines, line) }
+func (w *fakeEnv) Now() time.Time        { return w.now }
+func (w *fakeEnv) Sleep(d time.Duration) { w.slept += d; w.now = w.now.Add(d) }
+func (w *fakeEnv) Suffer(f Fault)        { w.injected = append(w.injected, f) }
+func (w *fakeEnv) Write(line string)     { w.lines = append(w.lines, line) }
 
-func pretend(t *testing.T, text string) (*pretended, *Plan) {
+func newTestPlan(t *testing.T, text string) (*fakeEnv, *Plan) {
 	t.Helper()
-	w := &pretended{now: time.Unix(100, 0)}
+	w := &fakeEnv{now: time.Unix(100, 0)}
 	p := New(w)
 	if err := p.Add(text); err != nil {
 		t.Fatal(err)
@@ -76,22 +76,22 @@ func pretend(t *testing.T, text string) (*pretended, *Plan) {
 	return w, p
 }
 
-func TestWithoutPlanNothingHappens(t *testing.T) {
-	_, empty := pretend(t, "")
+func TestEmptyPlanInjectsNothing(t *testing.T) {
+	_, empty := newTestPlan(t, "")
 	for _, p := range []*Plan{nil, empty} {
 		p.At(Published, 1<<60)
 		p.Pass()
 		if values := []float32{1}; p.Spoil(Pushing, 9, values) || values[0] != 1 || p.Err(ChunkWritten, 9) != nil || p.Loses(ChunkWritten, 9) {
-			t.Error("a fault happened that nobody has planned")
+			t.Error("an empty plan injected a fault")
 		}
 	}
 }
 
-func TestFaultsHappenOnceAndNotEarlier(t *testing.T) {
-	w, p := pretend(t, "kill@held:3,nan@pushing:5,flip-bit@pushing:7,refuse@chunk-written:2,lose@chunk-written:4,delay=1s@pushed:3")
+func TestFaultsFireOnceAndNotEarly(t *testing.T) {
+	w, p := newTestPlan(t, "kill@held:3,nan@pushing:5,flip-bit@pushing:7,refuse@chunk-written:2,lose@chunk-written:4,delay=1s@pushed:3")
 	values := []float32{1, 2, 3}
-	if p.At(Held, 2); p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(w.suffered) > 0 {
-		t.Error("a fault happened too early, or elsewhere")
+	if p.At(Held, 2); p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(w.injected) > 0 {
+		t.Error("a fault fired too early or at the wrong point")
 	}
 	if !p.Spoil(Pushing, 6, values) || !math.IsNaN(float64(values[1])) || p.Spoil(Pushing, 6, values) {
 		t.Errorf("values are %v", values)
@@ -101,45 +101,45 @@ func TestFaultsHappenOnceAndNotEarlier(t *testing.T) {
 		t.Errorf("values are %v", values)
 	}
 	if err := p.Err(ChunkWritten, 2); !errors.Is(err, ErrPlanned) {
-		t.Errorf("the operation ended with %v", err)
+		t.Errorf("Err = %v, want ErrInjected", err)
 	}
 	if err := p.Err(ChunkWritten, 3); err != nil || !p.Loses(ChunkWritten, 5) || p.Loses(ChunkWritten, 5) {
-		t.Errorf("the next ones went otherwise: %v", err)
+		t.Errorf("want no second refusal and exactly one lost write; Err = %v", err)
 	}
 	for range 2 {
 		p.At(Pushed, 3)
 		p.At(Held, 4)
 	}
-	if w.slept != time.Second || len(w.suffered) != 1 || len(w.lines) != 6 {
-		t.Errorf("slept %v, suffered %v, told:\n%s", w.slept, w.suffered, strings.Join(w.lines, "\n"))
+	if w.slept != time.Second || len(w.injected) != 1 || len(w.lines) != 6 {
+		t.Errorf("slept %v, injected %v, logged:\n%s", w.slept, w.injected, strings.Join(w.lines, "\n"))
 	}
 }
 
-func TestNewestVersionCountsWhereThereIsNone(t *testing.T) {
-	w, p := pretend(t, "kill@promoted:5")
+func TestLatestVersionResolvesToLastPublished(t *testing.T) {
+	w, p := newTestPlan(t, "kill@promoted:5")
 	for version := uint64(3); version < 7; version++ {
 		p.At(Published, version)
-		if p.At(Promoted, Whenever); len(w.suffered) > 0 != (version >= 5) {
-			t.Errorf("at version %d: %v", version, w.suffered)
+		if p.At(Promoted, Whenever); len(w.injected) > 0 != (version >= 5) {
+			t.Errorf("at version %d: %v", version, w.injected)
 		}
 	}
 }
 
-func TestNetworkIsBadForAWhile(t *testing.T) {
-	w, p := pretend(t, "partition=3s@held:1,slow=1s@held:2,loss=10s@held:3")
+func TestNetworkFaultsExpire(t *testing.T) {
+	w, p := newTestPlan(t, "partition=3s@held:1,slow=1s@held:2,loss=10s@held:3")
 	p.Pass()
 	p.At(Held, 1)
 	if p.Pass(); w.slept != 3*time.Second {
-		t.Errorf("a message passed after %v", w.slept)
+		t.Errorf("message delayed by %v, want 3s", w.slept)
 	}
 	if p.Pass(); w.slept != 3*time.Second {
-		t.Error("the network stays cut")
+		t.Error("the partition did not heal")
 	}
 	p.At(Held, 2)
 	for w.slept = 0; w.slept < time.Second; p.Pass() {
 	}
 	if p.Pass(); w.slept != time.Second {
-		t.Errorf("messages were late for %v", w.slept)
+		t.Errorf("messages delayed by %v, want 1s", w.slept)
 	}
 	p.At(Held, 3)
 	w.slept = 0
@@ -147,12 +147,12 @@ func TestNetworkIsBadForAWhile(t *testing.T) {
 		p.Pass()
 	}
 	if w.slept != 3*retransmission {
-		t.Errorf("lost packets took %v", w.slept)
+		t.Errorf("packet loss added %v, want three retransmissions", w.slept)
 	}
 }
 
-func TestUnusualStepsAreTold(t *testing.T) {
-	w, p := pretend(t, "tell=20ms@published:0")
+func TestTraceLogsPausesAndRepeats(t *testing.T) {
+	w, p := newTestPlan(t, "tell=20ms@published:0")
 	for _, step := range []struct {
 		version uint64
 		after   time.Duration
@@ -176,28 +176,28 @@ func TestUnusualStepsAreTold(t *testing.T) {
 	}
 }
 
-func TestSlowStepsAreNotAllTold(t *testing.T) {
-	w, p := pretend(t, "tell=5ms@published:0")
+func TestTraceAdaptsToSlowSteps(t *testing.T) {
+	w, p := newTestPlan(t, "tell=5ms@published:0")
 	for version := range uint64(1000) {
 		w.now = w.now.Add(time.Second)
 		p.At(Published, version)
 	}
-	told := len(w.lines)
+	logged := len(w.lines)
 	p.Conclude()
-	if last, _ := ParseHappened(w.lines[len(w.lines)-1]); told > 100 || len(w.lines) != told+1 || last.Version != 999 {
-		t.Errorf("%d lines, then %d, the last one of version %d", told, len(w.lines), last.Version)
+	if last, _ := ParseHappened(w.lines[len(w.lines)-1]); logged > 100 || len(w.lines) != logged+1 || last.Version != 999 {
+		t.Errorf("%d lines, then %d, the last one of version %d", logged, len(w.lines), last.Version)
 	}
 }
 
-func TestCountsAreWrittenAsTheyAreRead(t *testing.T) {
+func TestCountRoundTrip(t *testing.T) {
 	want := Count{Counted: 7, Made: 8}
 	if got, ok := ParseCount("12:00:01  " + want.String()); !ok || got != want {
-		t.Errorf("%v was read as %v", want, got)
+		t.Errorf("%v parsed as %v", want, got)
 	}
 }
 
-func TestPointsAreToldOnceWithoutDuration(t *testing.T) {
-	w, p := pretend(t, "tell@held:0,tell@published:0")
+func TestTraceWithoutDurationLogsOnce(t *testing.T) {
+	w, p := newTestPlan(t, "tell@held:0,tell@published:0")
 	for version := range uint64(3) {
 		w.now = w.now.Add(time.Hour)
 		p.At(Held, version)
@@ -210,11 +210,11 @@ func TestPointsAreToldOnceWithoutDuration(t *testing.T) {
 
 func TestPointsAreDescribed(t *testing.T) {
 	known := map[Point]bool{}
-	for _, place := range Places() {
-		if known[place.Point] || len(place.Roles) == 0 || place.Says == "" || strings.HasSuffix(place.Says, ".") {
-			t.Errorf("%+v", place)
+	for _, info := range Places() {
+		if known[info.Point] || len(info.Roles) == 0 || info.Says == "" || strings.HasSuffix(info.Says, ".") {
+			t.Errorf("%+v", info)
 		}
-		known[place.Point] = true
+		known[info.Point] = true
 	}
 	if len(known) < 60 {
 		t.Errorf("%d points", len(known))

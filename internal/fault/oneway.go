@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// holdPoll is how often Hold checks whether to return.
+// holdPoll is the polling interval of Hold.
 const holdPoll = 5 * time.Millisecond
 
-// Drops reports whether a OneWay fault keeps the process from receiving messages from a task now.
+// Drops reports whether a OneWay fault currently blocks messages from the given task.
 func (p *Plan) Drops(taskID string) bool {
 	if p == nil || !p.oneWay.Load() {
 		return false
@@ -17,18 +17,18 @@ func (p *Plan) Drops(taskID string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for peer, until := range p.dropped {
-		if strings.HasSuffix(path.Dir(taskID), "/"+peer) && p.world.Now().Before(until) {
+		if strings.HasSuffix(path.Dir(taskID), "/"+peer) && p.env.Now().Before(until) {
 			return true
 		}
 	}
 	return false
 }
 
-// Hold blocks while Drops is true for a task, or until giveUp returns true. A receiver calls it before it reads, and
-// gives up when its read would: it must still time out, report its peer and follow a new assignment. Messages are
-// delayed and not lost, as with TCP.
+// Hold blocks while Drops is true for a task, or until giveUp returns true. A receiver calls it before reading, with a
+// giveUp that mirrors the read's own cancellation, because the receiver must still time out, report its peer and follow
+// a new assignment. As with TCP, messages are delayed rather than lost.
 func (p *Plan) Hold(taskID string, giveUp func() bool) {
 	for p.Drops(taskID) && !giveUp() {
-		p.world.Sleep(holdPoll)
+		p.env.Sleep(holdPoll)
 	}
 }

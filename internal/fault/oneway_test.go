@@ -7,9 +7,9 @@ import (
 
 func TestOneWayHoldsOnlyItsPeer(t *testing.T) {
 	const peer = "A/train/1/ps/1/3"
-	w, p := pretend(t, "one-way(ps/1)=8s@held:3")
+	w, p := newTestPlan(t, "one-way(ps/1)=8s@held:3")
 	if p.Drops(peer) {
-		t.Error("the link fails before its point")
+		t.Error("the link failed before the point was reached")
 	}
 	p.At(Held, 3)
 	for _, other := range []string{"A/train/1/ps/11/1", "A/train/1/ps/0/1", "A/train/1/worker/1/1"} {

@@ -10,45 +10,45 @@ import (
 	"time"
 )
 
-// World is the process that a plan is for.
+// Env provides a Plan with the clock and the side effects of its process.
 type World interface {
 	Now() time.Time
 	Sleep(d time.Duration)
-	// Suffer does to the process what a fault says that is for the whole of it: Kill, Stop, Memory. After a kill it does not return.
+	// Inject applies a process-wide fault: Kill, Stop or Memory. It does not return from a kill.
 	Suffer(f Fault)
-	// Write writes a line where people and programs find it, even if the process dies at once.
+	// Write logs a line without buffering, so that it survives an immediate crash.
 	Write(line string)
 }
 
-// Plan is what shall happen to a process. A nil Plan means nothing. Its methods may be called from several goroutines at once.
+// Plan holds the faults to inject into one process. A nil Plan injects nothing. It is safe for concurrent use.
 type Plan struct {
-	world  World
-	open   atomic.Bool   // whether there is anything to look at
-	cut    atomic.Bool   // whether network holds
+	env    World
+	active atomic.Bool   // whether any fault was ever added
+	cut    atomic.Bool   // whether network is in effect
 	oneWay atomic.Bool   // whether dropped has ever had an entry
-	newest atomic.Uint64 // version that this process has
+	newest atomic.Uint64 // latest version published by this process
 
 	mu      sync.Mutex // guards the fields below
 	faults  []Fault
-	pace    pace // of the point that is told again and again
+	tracer  tracer // state of the continuously traced point
 	refused map[Point]time.Time
-	network weather
-	dropped map[string]time.Time // by peer: until when nothing is received from it
+	network networkFault
+	dropped map[string]time.Time // by peer: when its messages are no longer blocked
 }
 
-// weather is how the network is, until when.
-type weather struct {
+// networkFault is an active Partition, Slow or Loss fault.
+type networkFault struct {
 	kind  Kind
 	until time.Time
 	sent  int
 }
 
-// New returns a plan in which nothing happens yet.
-func New(world World) *Plan {
-	return &Plan{world: world, refused: make(map[Point]time.Time), dropped: make(map[string]time.Time)}
+// New returns an empty plan.
+func New(env World) *Plan {
+	return &Plan{env: env, refused: make(map[Point]time.Time), dropped: make(map[string]time.Time)}
 }
 
-// Add plans faults, as Parse reads them.
+// Add adds faults in the format that Parse accepts.
 func (p *Plan) Add(text string) error {
 	faults, err := Parse(text)
 	if err != nil || len(faults) == 0 {
@@ -57,25 +57,26 @@ func (p *Plan) Add(text string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.faults = append(p.faults, faults...)
-	p.open.Store(true)
+	p.active.Store(true)
 	return nil
 }
 
-// Planned reports whether anything may happen. Who has to find out where it is asks this first.
-func (p *Plan) Planned() bool { return p != nil && p.open.Load() }
+// Planned reports whether any fault may fire. Callers use it to skip work that is only needed to identify a point.
+func (p *Plan) Planned() bool { return p != nil && p.active.Load() }
 
-// Report writes a count for whoever has planned faults.
+// Report logs the gradient counts if any faults are planned.
 func (p *Plan) Report(c Count) {
 	if p.Planned() {
-		p.world.Write(c.String())
+		p.env.Write(c.String())
 	}
 }
 
-// Whenever stands in place of a version where there is none. The newest one that the process has counts there.
+// LatestVersion is passed at points that have no version. It stands for the latest version that the process has
+// published.
 const Whenever = math.MaxUint64
 
-// At is called at every point. If a fault is planned there for the version, or for an earlier one, it happens now. At returns after a
-// delay, and never after a kill.
+// At is called at every injection point. It fires a fault that is planned there for this or an earlier version. At
+// returns after a delay, but never after a kill.
 func (p *Plan) At(point Point, version uint64) {
 	if p == nil {
 		return
@@ -83,47 +84,48 @@ func (p *Plan) At(point Point, version uint64) {
 	if point == Published {
 		p.newest.Store(version)
 	}
-	if !p.open.Load() {
+	if !p.active.Load() {
 		return
 	}
-	p.tell(point, version)
-	f, ok := p.take(point, version, Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss)
+	p.trace(point, version)
+	f, ok := p.popDue(point, version, Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss)
 	switch {
 	case !ok:
 	case f.Kind == Delay:
-		p.world.Sleep(f.For)
+		p.env.Sleep(f.For)
 	case f.Kind == Partition || f.Kind == Slow || f.Kind == Loss:
 		p.mu.Lock()
-		p.network = weather{kind: f.Kind, until: p.world.Now().Add(f.For)}
+		p.network = networkFault{kind: f.Kind, until: p.env.Now().Add(f.For)}
 		p.mu.Unlock()
 		p.cut.Store(true)
 	case f.Kind == OneWay:
 		p.mu.Lock()
-		p.dropped[f.Peer] = p.world.Now().Add(f.For)
+		p.dropped[f.Peer] = p.env.Now().Add(f.For)
 		p.mu.Unlock()
 		p.oneWay.Store(true)
 	default:
-		p.world.Suffer(f)
+		p.env.Suffer(f)
 	}
 }
 
 const (
-	slowness = 50 * time.Millisecond
-	// Of lossOneOf messages one is late by retransmission, the shortest time after which TCP sends a packet again.
+	slowLatency = 50 * time.Millisecond
+	// Under Loss, one in lossOneOf messages is delayed by retransmission, TCP's minimum retransmission timeout.
 	lossOneOf      = 20
 	retransmission = 200 * time.Millisecond
 )
 
-// Cut reports whether messages are held up now.
+// Cut reports whether a network fault is currently delaying messages.
 func (p *Plan) Cut() bool { return p != nil && p.cut.Load() }
 
-// Pass is called for every message to another process of the gang, and from it. It returns when the network lets it through.
+// Pass is called for every message to or from another process of the gang. It blocks for as long as a network fault
+// delays the message.
 func (p *Plan) Pass() {
 	if p == nil || !p.cut.Load() {
 		return
 	}
 	p.mu.Lock()
-	left := p.network.until.Sub(p.world.Now())
+	left := p.network.until.Sub(p.env.Now())
 	var pause time.Duration
 	switch {
 	case left <= 0:
@@ -131,7 +133,7 @@ func (p *Plan) Pass() {
 	case p.network.kind == Partition:
 		pause = left
 	case p.network.kind == Slow:
-		pause = slowness
+		pause = slowLatency
 	default:
 		if p.network.sent++; p.network.sent%lossOneOf == 0 {
 			pause = retransmission
@@ -139,16 +141,16 @@ func (p *Plan) Pass() {
 	}
 	p.mu.Unlock()
 	if pause > 0 {
-		p.world.Sleep(pause)
+		p.env.Sleep(pause)
 	}
 }
 
-// Spoil changes one of the numbers that pass a point, if that is planned, and reports whether it has.
+// Spoil corrupts one of values if a FlipBit or NaN fault is due at the point, and reports whether it did.
 func (p *Plan) Spoil(point Point, version uint64, values []float32) bool {
-	if p == nil || !p.open.Load() || len(values) == 0 {
+	if p == nil || !p.active.Load() || len(values) == 0 {
 		return false
 	}
-	f, ok := p.take(point, version, FlipBit, NaN)
+	f, ok := p.popDue(point, version, FlipBit, NaN)
 	if !ok {
 		return false
 	}
@@ -161,18 +163,18 @@ func (p *Plan) Spoil(point Point, version uint64, values []float32) bool {
 	return true
 }
 
-// ErrPlanned is what a planned refusal says.
+// ErrInjected is the error of an operation that a Refuse fault rejects.
 var ErrPlanned = errors.New("refused by an injected fault")
 
-// Err returns an error if what is tried at a point shall fail now.
+// Err returns an error if the operation at the point must fail now.
 func (p *Plan) Err(point Point, version uint64) error {
-	if p == nil || !p.open.Load() {
+	if p == nil || !p.active.Load() {
 		return nil
 	}
-	f, ok := p.take(point, version, Refuse)
+	f, ok := p.popDue(point, version, Refuse)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.world.Now()
+	now := p.env.Now()
 	if ok {
 		p.refused[point] = now.Add(f.For)
 	}
@@ -182,32 +184,33 @@ func (p *Plan) Err(point Point, version uint64) error {
 	return nil
 }
 
-// Loses reports whether what is tried at a point shall seem to succeed without being done.
+// Loses reports whether the operation at the point must report success without being performed.
 func (p *Plan) Loses(point Point, version uint64) bool {
-	if p == nil || !p.open.Load() {
+	if p == nil || !p.active.Load() {
 		return false
 	}
-	_, ok := p.take(point, version, Lose)
+	_, ok := p.popDue(point, version, Lose)
 	return ok
 }
 
-func (p *Plan) known(version uint64) uint64 {
+func (p *Plan) resolveVersion(version uint64) uint64 {
 	if version == Whenever {
 		return p.newest.Load()
 	}
 	return version
 }
 
-// take returns the fault that happens now, and writes it down: the process may have no other chance. It is none of the plan any more.
-func (p *Plan) take(point Point, version uint64, kinds ...Kind) (Fault, bool) {
-	version = p.known(version)
+// popDue removes and returns the first fault that is due. It logs the fault first, because the process may not survive
+// it.
+func (p *Plan) popDue(point Point, version uint64, kinds ...Kind) (Fault, bool) {
+	version = p.resolveVersion(version)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, f := range p.faults {
 		if f.Point == point && version >= f.Version && slices.Contains(kinds, f.Kind) {
 			p.faults = slices.Delete(p.faults, i, i+1)
-			p.tellLast()
-			p.world.Write(Happened{At: p.world.Now(), Fault: f, Version: version}.String())
+			p.flushTrace()
+			p.env.Write(Happened{At: p.env.Now(), Fault: f, Version: version}.String())
 			return f, true
 		}
 	}

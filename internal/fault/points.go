@@ -1,11 +1,11 @@
 package fault
 
-// Point is a named place in the work of a process, at which a planned fault happens. Names never change: plans of people have them.
+// Point names an injection point in the code of a process. Users' plans refer to the names, so they never change.
 type Point string
 
-// The points of parameter servers. Most come with a version: the one that is made, given or kept there.
+// The injection points of parameter servers. Most are reached with the version that is being computed, sent or stored.
 const (
-	// Published is older than the others and the default of all plans.
+	// Published is the default point of a planned fault.
 	Published Point = "published"
 
 	ServerStarted      Point = "server-started"
@@ -55,7 +55,8 @@ const (
 	ActivationTaken   Point = "activation-taken"
 )
 
-// The points of workers. Each comes with the version that the training step reads, if nothing else is said.
+// The injection points of workers. Unless noted otherwise, each is reached with the version that the training step
+// reads.
 const (
 	WorkerStarted    Point = "worker-started"
 	RecordsOpened    Point = "records-opened"
@@ -81,7 +82,7 @@ const (
 	StoodIn          Point = "stood-in"
 )
 
-// The points of agents.
+// The injection points of agents.
 const (
 	AgentStarted   Point = "agent-started"
 	AgentJoined    Point = "agent-joined"
@@ -94,7 +95,7 @@ const (
 	LogStored      Point = "log-stored"
 )
 
-// The points of coordinators.
+// The injection points of coordinators.
 const (
 	CoordinatorStarted Point = "coordinator-started"
 	LeadershipBegun    Point = "leadership-begun"
@@ -122,17 +123,17 @@ const (
 	Coordinator Role = "coordinator"
 )
 
-// Place is a point with what people should know of it.
+// PointInfo documents an injection point for users.
 type Place struct {
 	Point Point  `json:"point"`
 	Roles []Role `json:"roles"`
-	// Says completes the sentence "here the process …".
+	// Description completes the sentence "here the process …".
 	Says string `json:"says"`
-	// Only names the trainings that reach it; empty for all.
+	// Only describes the training jobs that reach the point; it is empty if all do.
 	Only string `json:"only,omitempty"`
 }
 
-// In reports whether processes of a role reach the point.
+// HasRole reports whether processes with the given role reach the point.
 func (p Place) In(role Role) bool {
 	for _, r := range p.Roles {
 		if r == role {
@@ -142,20 +143,20 @@ func (p Place) In(role Role) bool {
 	return false
 }
 
-// WithCopies marks the points of trainings whose partitions have copies.
+// WithCopies is the PointInfo.Only value of points that require replicated partitions.
 const WithCopies = copies
 
 const (
-	copies  = "with copies"
-	sparse  = "with categories"
-	clipped = "with clip_norm or skip-step"
-	divided = "with model_parallel"
+	copies        = "with copies"
+	sparse        = "with categories"
+	clipped       = "with clip_norm or skip-step"
+	modelParallel = "with model_parallel"
 )
 
-// Places returns all points, in the order of the work.
-func Places() []Place { return places }
+// AllPoints returns all injection points in execution order.
+func Places() []Place { return points }
 
-var places = []Place{
+var points = []Place{
 	{Published, []Role{Server, Worker}, "reached a training step for the first time (a server computed the update, or a worker received all of it)", ""},
 
 	{ServerStarted, []Role{Server}, "started, but has not registered with a coordinator", ""},
@@ -201,8 +202,8 @@ var places = []Place{
 	{PartWritten, []Role{Server}, "stored its checkpoint part, but has not reported it", ""},
 	{PartReported, []Role{Server}, "reported its checkpoint part to the coordinators", ""},
 	{CheckpointLearned, []Role{Server}, "learned that a checkpoint is committed", ""},
-	{ActivationPosted, []Role{Server}, "received activations from a model shard", divided},
-	{ActivationTaken, []Role{Server}, "forwarded activations to another model shard", divided},
+	{ActivationPosted, []Role{Server}, "received activations from a model shard", modelParallel},
+	{ActivationTaken, []Role{Server}, "forwarded activations to another model shard", modelParallel},
 
 	{WorkerStarted, []Role{Worker}, "started, but has not registered with a coordinator", ""},
 	{RecordsOpened, []Role{Worker}, "opened its dataset", ""},
@@ -253,11 +254,11 @@ var places = []Place{
 	{ManifestCommitted, []Role{Coordinator}, "committed a checkpoint, but has not announced it", ""},
 }
 
-// Find returns the place of a point.
+// Find returns the documentation of a point.
 func Find(point Point) (Place, bool) {
-	for _, place := range places {
-		if place.Point == point {
-			return place, true
+	for _, info := range points {
+		if info.Point == point {
+			return info, true
 		}
 	}
 	return Place{}, false

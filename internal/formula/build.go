@@ -13,17 +13,17 @@ import (
 	"github.com/expr-lang/expr/ast"
 )
 
-// build makes the evaluator of a node whose kinds are known.
+// build returns the evaluator for a node. Type inference must be complete.
 func (c *compiler) build(node ast.Node) (evaluator, error) {
 	if name, ok := columnOf(node); ok {
-		place := slices.Index(c.names, name)
-		if !c.inside && c.bare == "" {
-			c.bare = name
+		index := slices.Index(c.names, name)
+		if !c.inAggregate && c.bareColumn == "" {
+			c.bareColumn = name
 		}
-		if c.typed && c.columns[name].known() == Text {
-			return markedField(place, c.written[node]), nil
+		if c.typed && c.columns[name].resolve() == Text {
+			return markedField(index, c.keptMarkers[node]), nil
 		}
-		return func(fields, _ []Value) Value { return fields[place] }, nil
+		return func(fields, _ []Value) Value { return fields[index] }, nil
 	}
 	switch n := node.(type) {
 	case *ast.IntegerNode:
@@ -39,7 +39,7 @@ func (c *compiler) build(node ast.Node) (evaluator, error) {
 		}
 		return constant(Value{Text: n.Value, Is: n.Value != ""}), nil
 	case *ast.BoolNode:
-		return constant(truth(n.Value)), nil
+		return constant(boolean(n.Value)), nil
 	case *ast.UnaryNode:
 		return c.buildUnary(n)
 	case *ast.ConditionalNode:
@@ -73,7 +73,7 @@ func (c *compiler) buildUnary(n *ast.UnaryNode) (evaluator, error) {
 }
 
 func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
-	c.keepQuoted(n)
+	c.keepQuotedMarkers(n)
 	if n.Operator == "in" {
 		return c.buildIn(n)
 	}
@@ -89,7 +89,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 		return nil, err
 	}
 	if isOr := n.Operator == "or" || n.Operator == "||"; isOr || n.Operator == "and" || n.Operator == "&&" {
-		// One side that decides is enough, also if the other one is missing.
+		// Three-valued logic: one decisive operand is enough, even if the other is missing.
 		return func(fields, totals []Value) Value {
 			a := left(fields, totals)
 			if a.Is && (a.Number != 0) == isOr {
@@ -102,7 +102,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 			return a
 		}, nil
 	}
-	kind, isFree := c.slots[n.Left].known(), c.slots[n.Left].root().kind == 0
+	kind, isFree := c.types[n.Left].resolve(), c.types[n.Left].root().kind == 0
 	if c.typed {
 		return buildTyped(n, left, right, kind, isFree)
 	}
@@ -141,21 +141,21 @@ func buildTyped(n *ast.BinaryNode, left, right evaluator, kind Kind, isFree bool
 				if v.err != nil {
 					return v
 				}
-				return truth((v.Text == "") == want)
+				return boolean((v.Text == "") == want)
 			}, nil
 		}
 		if kind == Text {
 			operate = func(a, b Value) Value {
 				v := equalStrings(a, b, isFree)
 				if v.Is {
-					v = truth(v.True() == want)
+					v = boolean(v.True() == want)
 				}
 				return v
 			}
 		}
 	case "<", "<=", ">", ">=":
 		if kind == Text {
-			ofNumbers, _ := operation(n.Operator, Number, false) // It has not failed for strings.
+			ofNumbers, _ := operation(n.Operator, Number, false) // Cannot fail: the same operator succeeded for strings.
 			operate = func(a, b Value) Value { return both(orderStrings(a, b), number(0), ofNumbers) }
 		}
 	default:
@@ -173,14 +173,15 @@ func isEmpty(node ast.Node) bool {
 	return ok && text.Value == ""
 }
 
-// operation returns what an operator does with two values that are there. isFree says that nothing tells whether they are numbers or texts.
+// operation returns the implementation of a binary operator for two non-missing values. isFree indicates that the
+// formula does not determine whether they are numbers or strings.
 func operation(operator string, kind Kind, isFree bool) (func(a, b Value) Value, error) {
 	ordered := func(is func(order int) bool) func(a, b Value) Value {
 		return func(a, b Value) Value {
 			if isFree {
-				return truth(is(compareFree(a, b)))
+				return boolean(is(compareFree(a, b)))
 			}
-			return truth(is(compare(a, b, kind)))
+			return boolean(is(compare(a, b, kind)))
 		}
 	}
 	switch operator {
@@ -197,11 +198,11 @@ func operation(operator string, kind Kind, isFree bool) (func(a, b Value) Value,
 	case ">=":
 		return ordered(func(order int) bool { return order >= 0 }), nil
 	case "contains":
-		return func(a, b Value) Value { return truth(strings.Contains(a.Text, b.Text)) }, nil
+		return func(a, b Value) Value { return boolean(strings.Contains(a.Text, b.Text)) }, nil
 	case "startsWith":
-		return func(a, b Value) Value { return truth(strings.HasPrefix(a.Text, b.Text)) }, nil
+		return func(a, b Value) Value { return boolean(strings.HasPrefix(a.Text, b.Text)) }, nil
 	case "endsWith":
-		return func(a, b Value) Value { return truth(strings.HasSuffix(a.Text, b.Text)) }, nil
+		return func(a, b Value) Value { return boolean(strings.HasSuffix(a.Text, b.Text)) }, nil
 	case "+":
 		if kind == Text {
 			return func(a, b Value) Value { return Value{Text: a.Text + b.Text, Is: true} }, nil
@@ -219,7 +220,8 @@ func operation(operator string, kind Kind, isFree bool) (func(a, b Value) Value,
 	return power, nil
 }
 
-// power multiplies, so that it is exact in the same way everywhere. Exponents that are no whole numbers from 0 to 100 have no result.
+// power uses repeated multiplication, so that the result is identical on every machine. The result is missing unless
+// the exponent is an integer from 0 to 100.
 func power(a, b Value) Value {
 	if b.Number != math.Trunc(b.Number) || b.Number < 0 || b.Number > 100 {
 		return Value{}
@@ -231,7 +233,7 @@ func power(a, b Value) Value {
 	return number(result)
 }
 
-// compare returns -1, 0 or 1 for values of a kind.
+// compare returns -1, 0 or 1 for two values of the given kind.
 func compare(a, b Value, kind Kind) int {
 	if kind == Text {
 		return strings.Compare(a.Text, b.Text)
@@ -250,7 +252,7 @@ func Compare(a, b Value) int {
 	return cmp.Compare(a.rest, b.rest)
 }
 
-// compareFree compares two fields as numbers if both are, so that 9 comes before 10.
+// compareFree compares two fields numerically if both are numbers, so that 9 sorts before 10, and as strings otherwise.
 func compareFree(a, b Value) int {
 	x, err := strconv.ParseFloat(a.Text, 64)
 	y, other := strconv.ParseFloat(b.Text, 64)
@@ -274,7 +276,7 @@ func buildMatch(left evaluator, pattern ast.Node) (evaluator, error) {
 		if !v.Is {
 			return v
 		}
-		return truth(expression.MatchString(v.Text))
+		return boolean(expression.MatchString(v.Text))
 	}, nil
 }
 
@@ -296,12 +298,12 @@ func (c *compiler) buildIn(n *ast.BinaryNode) (evaluator, error) {
 			return nil, err
 		}
 	}
-	kind := c.slots[n.Left].known()
+	kind := c.types[n.Left].resolve()
 	if c.typed && isRange {
 		return inRange(left, values[0], values[1]), nil
 	}
 	if c.typed {
-		return inList(left, values, kind, c.slots[n.Left].root().kind == 0), nil
+		return inList(left, values, kind, c.types[n.Left].root().kind == 0), nil
 	}
 	return func(fields, totals []Value) Value {
 		v := left(fields, totals)
@@ -309,18 +311,18 @@ func (c *compiler) buildIn(n *ast.BinaryNode) (evaluator, error) {
 			return v
 		}
 		if isRange {
-			return truth(v.Number >= values[0](fields, totals).Number && v.Number <= values[1](fields, totals).Number)
+			return boolean(v.Number >= values[0](fields, totals).Number && v.Number <= values[1](fields, totals).Number)
 		}
 		for _, value := range values {
 			if other := value(fields, totals); other.Is && compare(v, other, kind) == 0 {
-				return truth(true)
+				return boolean(true)
 			}
 		}
-		return truth(false)
+		return boolean(false)
 	}, nil
 }
 
-// inRange is low <= x and x <= high: one bound can decide although the other one is missing.
+// inRange evaluates low <= x and x <= high. One bound can decide the result even if the other is missing.
 func inRange(x, low, high evaluator) evaluator {
 	return func(fields, totals []Value) Value {
 		v, from, to := x(fields, totals), low(fields, totals), high(fields, totals)
@@ -328,22 +330,22 @@ func inRange(x, low, high evaluator) evaluator {
 		case !v.Is:
 			return v
 		case from.Is && Compare(v, from) < 0, to.Is && Compare(v, to) > 0:
-			return truth(false)
+			return boolean(false)
 		}
-		return both(from, to, func(_, _ Value) Value { return truth(true) })
+		return both(from, to, func(_, _ Value) Value { return boolean(true) })
 	}
 }
 
-// inList is x == a or x == b and so on.
+// inList evaluates x == a or x == b, and so on for all items.
 func inList(x evaluator, items []evaluator, kind Kind, isFree bool) evaluator {
 	equal := func(a, b Value) Value {
 		if kind == Text {
 			return equalStrings(a, b, isFree)
 		}
-		return truth(Compare(a, b) == 0)
+		return boolean(Compare(a, b) == 0)
 	}
 	return func(fields, totals []Value) Value {
-		v, result := x(fields, totals), truth(false)
+		v, result := x(fields, totals), boolean(false)
 		for _, item := range items {
 			switch is := both(v, item(fields, totals), equal); {
 			case is.True():
@@ -357,38 +359,38 @@ func inList(x evaluator, items []evaluator, kind Kind, isFree bool) evaluator {
 }
 
 func (c *compiler) buildCall(n *ast.CallNode) (evaluator, error) {
-	name := n.Callee.(*ast.IdentifierNode).Value // kindOfCall has seen it.
+	name := n.Callee.(*ast.IdentifierNode).Value // Checked by kindOfCall.
 	f := functions[name]
 	if c.typed && exactFunctions[name] != nil {
 		f.apply = exactFunctions[name]
 	}
 	if name == "text" {
-		c.keep(n.Arguments[0], func(string) bool { return true })
+		c.keepMarkers(n.Arguments[0], func(string) bool { return true })
 	}
 	switch {
 	case c.typed && f.ofTime != nil:
 		return c.buildTime(f, n.Arguments)
-	case !f.ofMany:
+	case !f.isAggregate:
 		return c.apply(f, n.Arguments)
-	case f.other != nil && len(n.Arguments) > 1:
-		return c.apply(*f.other, n.Arguments)
+	case f.scalar != nil && len(n.Arguments) > 1:
+		return c.apply(*f.scalar, n.Arguments)
 	}
-	c.inside = true
-	defer func() { c.inside = false }()
-	t := total{name: n.String(), function: name, typed: c.typed}
+	c.inAggregate = true
+	defer func() { c.inAggregate = false }()
+	t := aggregate{name: n.String(), function: name, typed: c.typed}
 	for _, argument := range n.Arguments {
 		value, err := c.build(argument)
 		if err != nil {
 			return nil, err
 		}
-		t.arguments, t.kind = append(t.arguments, value), c.slots[argument].known()
+		t.arguments, t.kind = append(t.arguments, value), c.types[argument].resolve()
 	}
-	c.totals = append(c.totals, t)
-	place := len(c.totals) - 1
-	return func(_, totals []Value) Value { return totals[place] }, nil
+	c.aggregates = append(c.aggregates, t)
+	index := len(c.aggregates) - 1
+	return func(_, totals []Value) Value { return totals[index] }, nil
 }
 
-// apply calls a function of one record.
+// apply returns an evaluator that calls a scalar function.
 func (c *compiler) apply(f function, nodes []ast.Node) (evaluator, error) {
 	arguments := make([]evaluator, len(nodes))
 	for i, node := range nodes {
@@ -402,12 +404,12 @@ func (c *compiler) apply(f function, nodes []ast.Node) (evaluator, error) {
 		values, isComplete := few[:0], true
 		for _, argument := range arguments {
 			v := argument(fields, totals)
-			if v.err != nil && !f.asks {
+			if v.err != nil && !f.acceptsMissing {
 				return v
 			}
 			values, isComplete = append(values, v), isComplete && v.Is
 		}
-		if !isComplete && !f.asks {
+		if !isComplete && !f.acceptsMissing {
 			return Value{}
 		}
 		return f.apply(values)

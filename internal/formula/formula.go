@@ -1,13 +1,15 @@
-// Package formula evaluates expressions over table columns, such as total = price * quantity or age <= 120. Start with Parse.
+// Package formula evaluates expressions over table columns, such as total = price * quantity or age <= 120. Start with
+// Parse.
 //
-// A text says by itself what it takes: price * 2 wants a number, city == "Rome" a text. So nothing has to be known of the table before.
-// Where a record lacks a value, what follows from it is missing too, as in SQL: missing * 2 and missing > 3 are missing, and so is
-// "missing or false"; "missing or true" is true. missing(x) and coalesce(x, 0) ask about that.
+// Column types are inferred from the expression: price * 2 requires a number, and city == "Rome" a string. No schema is
+// needed. Missing values propagate like NULL in SQL: missing * 2, missing > 3 and "missing or false" are missing, but
+// "missing or true" is true. Use missing(x) and coalesce(x, 0) to handle them.
 //
-// Since edition.TypedFormulas, integers are exact up to 64 bits, and columns are compared as what they hold (see
-// Origin). A value that an operation cannot use makes the result an error (see Value.Err).
+// Since edition.TypedFormulas, integers are exact up to 64 bits, and columns are compared according to their content
+// (see Origin). An invalid operand makes the result an error (see Value.Err).
 //
-// Functions of many records, such as mean(age), make one value of a table or of a group. Results are the same on every machine.
+// Aggregate functions, such as mean(age), reduce a table or a group to one value. Results are identical on every
+// machine.
 package formula
 
 import (
@@ -27,10 +29,10 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Kind is a kind of value.
+// Kind is the type of a value.
 type Kind uint8
 
-// The kinds.
+// The value types: string, number and boolean.
 const (
 	Text Kind = iota + 1
 	Number
@@ -41,54 +43,56 @@ func (k Kind) String() string {
 	return [...]string{"a value", "a string", "a number", "true or false"}[k]
 }
 
-// Value is one of a record. The zero value is missing.
+// Value is a field of a record or the result of an expression. The zero value is missing.
 type Value struct {
 	Text   string
 	Number float64 // 1 and 0 for true and false
-	Is     bool    // It is there.
+	Is     bool    // false if the value is missing or an error
 
-	rest   int32   // an integer minus Number, which is the nearest float64; or the nanoseconds of a time
-	origin *Origin // of a string
-	err    *Error  // why the value is not there; nil if it is merely missing
+	rest   int32   // the exact integer minus Number, its nearest float64; or the nanoseconds of a time
+	origin *Origin // source of a string
+	err    *Error  // reason for an invalid value; nil if the value is merely missing
 }
 
-// True reports whether a value is there and true.
+// True reports whether v is present and true.
 func (v Value) True() bool { return v.Is && v.Number != 0 }
 
-// Bounds of a formula.
+// Size limits of a formula.
 const (
 	maxBytes = 4000
 	maxNodes = 500
 )
 
-// Column is one that a formula reads.
+// Column is a column that a formula reads.
 type Column struct {
 	Name string
 	Kind Kind
-	// Free reports that the formula does not determine the kind. Kind is Text then.
+	// Free reports that the formula does not constrain the type, in which case Kind is Text.
 	Free bool
 }
 
-// Formula is a text that was found right. Several goroutines may use it at once.
+// Formula is a parsed and type-checked expression. It is safe for concurrent use.
 type Formula struct {
-	text    string
-	root    ast.Node
-	columns []Column
-	kind    Kind
-	eval    evaluator
-	totals  []total
-	typed   bool            // It follows edition.TypedFormulas.
-	since   edition.Edition // the first that has all its functions
+	text       string
+	root       ast.Node
+	columns    []Column
+	kind       Kind
+	eval       evaluator
+	aggregates []aggregate
+	typed      bool            // follows edition.TypedFormulas
+	since      edition.Edition // first edition that has all the functions used
 }
 
-// evaluator computes a value of a record. totals are those of all records.
+// evaluator computes an expression from the fields of a record and the results of the formula's aggregates.
 type evaluator func(fields, totals []Value) Value
 
-// Parse reads a formula by the rules of an edition. Columns whose names are no words are written as column("total price").
+// Parse parses a formula by the rules of edition e. A column whose name is not an identifier is written as
+// column("total price").
 func Parse(e edition.Edition, text string) (*Formula, error) { return parse(e, text, 0) }
 
-// ParseNumber reads a formula whose value is a number, or true or false, which are 1 and 0. A column that it only hands on is a number.
-// It follows the first edition, because a deployment has none and its gateways may be of different releases.
+// ParseNumber parses a formula whose result is a number or a boolean (1 or 0). A column that is only passed through is
+// read as a number. It uses the first edition, because deployments have no edition and their gateways may run different
+// releases.
 func ParseNumber(text string) (*Formula, error) {
 	f, err := parse(edition.First, text, Number)
 	if err == nil && f.kind == Text {
@@ -97,59 +101,60 @@ func ParseNumber(text string) (*Formula, error) {
 	return f, err
 }
 
-// parse takes a kind for a result of which nothing else is known; 0 for a text.
-func parse(e edition.Edition, text string, otherwise Kind) (*Formula, error) {
+// parse parses and type-checks a formula. fallback is the result type if inference leaves it open; 0 means Text.
+func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
 	if len(text) > maxBytes {
 		return nil, fmt.Errorf("the formula has %d bytes, the limit is %d", len(text), maxBytes)
 	}
 	config := conf.CreateNew()
 	config.MaxNodes, config.DisableIfOperator = maxNodes, true
 	for name := range functions {
-		config.Functions[name] = &builtin.Function{Name: name} // None of these is one of the library.
+		config.Functions[name] = &builtin.Function{Name: name} // Shadow the parser's built-in of the same name.
 	}
 	tree, err := parser.ParseWithConfig(text, config)
 	if err != nil {
-		return nil, plainError(err)
+		return nil, simplifyParseError(err)
 	}
-	c := &compiler{slots: make(map[ast.Node]*slot), columns: make(map[string]*slot), typed: e.Has(edition.TypedFormulas)}
+	c := &compiler{types: make(map[ast.Node]*typeVar), columns: make(map[string]*typeVar), typed: e.Has(edition.TypedFormulas)}
 	root, err := c.infer(tree.Node)
 	if err != nil {
 		return nil, err
 	}
 	if result := root.root(); result.kind == 0 {
-		result.kind = otherwise
+		result.kind = fallback
 	}
 	f := &Formula{text: text, root: tree.Node, typed: c.typed, since: c.since}
 	for _, name := range c.names {
-		f.columns = append(f.columns, Column{name, c.columns[name].known(), c.columns[name].root().kind == 0})
+		f.columns = append(f.columns, Column{name, c.columns[name].resolve(), c.columns[name].root().kind == 0})
 	}
-	f.kind = root.root().known()
+	f.kind = root.root().resolve()
 	if f.eval, err = c.build(tree.Node); err != nil {
 		return nil, err
 	}
-	f.totals = c.totals
-	if len(c.totals) > 0 && c.bare != "" {
-		return nil, fmt.Errorf("cannot mix the per-record value %s with the aggregate %s; aggregate both, as in mean(%s)", c.bare, c.totals[0].name, c.bare)
+	f.aggregates = c.aggregates
+	if len(c.aggregates) > 0 && c.bareColumn != "" {
+		return nil, fmt.Errorf("cannot mix the per-record value %s with the aggregate %s; aggregate both, as in mean(%s)", c.bareColumn, c.aggregates[0].name, c.bareColumn)
 	}
 	return f, nil
 }
 
-// String returns the text.
+// String returns the source of the formula.
 func (f *Formula) String() string { return f.text }
 
-// Columns returns what the formula reads. Its fields come in this order.
+// Columns returns the columns that the formula reads, in the order in which Eval expects the fields.
 func (f *Formula) Columns() []Column { return f.columns }
 
-// Kind is that of the result.
+// Kind returns the type of the result.
 func (f *Formula) Kind() Kind { return f.kind }
 
 // Since returns the first edition that can parse the formula, or 0 if all can.
 func (f *Formula) Since() edition.Edition { return f.since }
 
-// Typed reports whether the formula follows edition.TypedFormulas: its fields come from Exact and Field then.
+// Typed reports whether the formula follows edition.TypedFormulas, in which case its fields must be built with Exact
+// and Field.
 func (f *Formula) Typed() bool { return f.typed }
 
-// Format returns a result as a table holds it.
+// Format formats a result as a table field.
 func (f *Formula) Format(v Value) string {
 	switch {
 	case !v.Is:
@@ -164,14 +169,14 @@ func (f *Formula) Format(v Value) string {
 	return v.Text
 }
 
-// OfMany reports whether the formula makes one value of many records.
-func (f *Formula) OfMany() bool { return len(f.totals) > 0 }
+// IsAggregate reports whether the formula reduces many records to one value.
+func (f *Formula) OfMany() bool { return len(f.aggregates) > 0 }
 
-// Eval returns the value of a record.
+// Eval evaluates the formula for one record.
 func (f *Formula) Eval(fields []Value) Value { return f.eval(fields, nil) }
 
-// plainError keeps what the parser says, without its picture of the text and its names for things.
-func plainError(err error) error {
+// simplifyParseError strips the source excerpt and the internal token names from a parser error.
+func simplifyParseError(err error) error {
 	var located *file.Error
 	if !errors.As(err, &located) {
 		return err
@@ -182,29 +187,29 @@ func plainError(err error) error {
 
 var tokens = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
 
-// slot is what is known of the kind of a value. Slots of equal kind are one: each points to another one, or is the last.
-type slot struct {
-	next *slot
-	kind Kind // 0 as long as nothing is known
+// typeVar is a type variable. Unified variables form a union-find tree whose root holds the type.
+type typeVar struct {
+	next *typeVar
+	kind Kind // 0 while unconstrained
 }
 
-func (s *slot) root() *slot {
+func (s *typeVar) root() *typeVar {
 	for s.next != nil {
 		s = s.next
 	}
 	return s
 }
 
-// known returns the kind. What is only handed on is a text, which stays as it is.
-func (s *slot) known() Kind {
+// resolve returns the inferred type. An unconstrained value is Text, so it passes through unchanged.
+func (s *typeVar) resolve() Kind {
 	if kind := s.root().kind; kind != 0 {
 		return kind
 	}
 	return Text
 }
 
-// join makes two slots equal.
-func join(a, b *slot) bool {
+// unify merges two type variables. It returns false if their types conflict.
+func unify(a, b *typeVar) bool {
 	a, b = a.root(), b.root()
 	if a == b {
 		return true
@@ -217,30 +222,30 @@ func join(a, b *slot) bool {
 	return true
 }
 
-// compiler finds out the kinds of all values, and then makes evaluators.
+// compiler infers the types of all nodes and then builds their evaluators.
 type compiler struct {
-	slots   map[ast.Node]*slot
-	columns map[string]*slot
-	names   []string // of the columns, in order
-	totals  []total
-	inside  bool   // a function of many records
-	bare    string // a column outside of one
-	typed   bool   // see Formula
-	since   edition.Edition
-	// written reports, for one use of a column, which markers of missing values are strings there; see Marker.
-	written map[ast.Node]func(marker string) bool
+	types       map[ast.Node]*typeVar
+	columns     map[string]*typeVar
+	names       []string // column names in order of first use
+	aggregates  []aggregate
+	inAggregate bool   // inside the arguments of an aggregate
+	bareColumn  string // first column used outside an aggregate
+	typed       bool   // see Formula
+	since       edition.Edition
+	// keptMarkers reports, for one use of a column, which missing-value markers count as ordinary strings; see Marker.
+	keptMarkers map[ast.Node]func(marker string) bool
 }
 
-// column returns the slot of a column.
-func (c *compiler) column(name string) *slot {
+// column returns the type variable of a column.
+func (c *compiler) column(name string) *typeVar {
 	if c.columns[name] == nil {
-		c.columns[name] = new(slot)
+		c.columns[name] = new(typeVar)
 		c.names = append(c.names, name)
 	}
 	return c.columns[name]
 }
 
-// columnOf returns the column that a node stands for.
+// columnOf returns the name of the column that node refers to, if any.
 func columnOf(node ast.Node) (name string, ok bool) {
 	switch n := node.(type) {
 	case *ast.IdentifierNode:
@@ -256,20 +261,20 @@ func columnOf(node ast.Node) (name string, ok bool) {
 	return "", false
 }
 
-// want says that a node must be of a kind.
-func (c *compiler) want(node ast.Node, kind Kind, by string) error {
+// expectKind constrains node to the given type. by names the operator for the error message.
+func (c *compiler) expectKind(node ast.Node, kind Kind, by string) error {
 	s, err := c.infer(node)
 	if err != nil {
 		return err
 	}
-	if !join(s, &slot{kind: kind}) {
-		return fmt.Errorf("%s is %s, but %s needs %s", node, s.known(), by, kind)
+	if !unify(s, &typeVar{kind: kind}) {
+		return fmt.Errorf("%s is %s, but %s needs %s", node, s.resolve(), by, kind)
 	}
 	return nil
 }
 
-// same says that two nodes must be of one kind.
-func (c *compiler) same(a, b ast.Node, by string) (*slot, error) {
+// expectSameKind constrains two nodes to the same type.
+func (c *compiler) expectSameKind(a, b ast.Node, by string) (*typeVar, error) {
 	left, err := c.infer(a)
 	if err != nil {
 		return nil, err
@@ -278,44 +283,44 @@ func (c *compiler) same(a, b ast.Node, by string) (*slot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !join(left, right) {
-		return nil, fmt.Errorf("mismatched operand types for '%s': %s is %s, but %s is %s", by, a, left.known(), b, right.known())
+	if !unify(left, right) {
+		return nil, fmt.Errorf("mismatched operand types for '%s': %s is %s, but %s is %s", by, a, left.resolve(), b, right.resolve())
 	}
 	return left, nil
 }
 
-// infer returns the slot of a node, after all that is within it.
-func (c *compiler) infer(node ast.Node) (*slot, error) {
-	if s := c.slots[node]; s != nil {
+// infer returns the type variable of node, inferring its children first.
+func (c *compiler) infer(node ast.Node) (*typeVar, error) {
+	if s := c.types[node]; s != nil {
 		return s, nil
 	}
 	s, err := c.kindOf(node)
-	c.slots[node] = s
+	c.types[node] = s
 	return s, err
 }
 
-func (c *compiler) kindOf(node ast.Node) (*slot, error) {
+func (c *compiler) kindOf(node ast.Node) (*typeVar, error) {
 	if name, ok := columnOf(node); ok {
 		return c.column(name), nil
 	}
 	switch n := node.(type) {
 	case *ast.IntegerNode, *ast.FloatNode:
-		return &slot{kind: Number}, nil
+		return &typeVar{kind: Number}, nil
 	case *ast.StringNode:
-		return &slot{kind: Text}, nil
+		return &typeVar{kind: Text}, nil
 	case *ast.BoolNode:
-		return &slot{kind: Truth}, nil
+		return &typeVar{kind: Truth}, nil
 	case *ast.UnaryNode:
 		kind := Number
 		if n.Operator == "not" || n.Operator == "!" {
 			kind = Truth
 		}
-		return &slot{kind: kind}, c.want(n.Node, kind, n.Operator)
+		return &typeVar{kind: kind}, c.expectKind(n.Node, kind, n.Operator)
 	case *ast.ConditionalNode:
-		if err := c.want(n.Cond, Truth, "?"); err != nil {
+		if err := c.expectKind(n.Cond, Truth, "?"); err != nil {
 			return nil, err
 		}
-		return c.same(n.Exp1, n.Exp2, "?")
+		return c.expectSameKind(n.Exp1, n.Exp2, "?")
 	case *ast.BinaryNode:
 		return c.kindOfBinary(n)
 	case *ast.CallNode:
@@ -324,20 +329,20 @@ func (c *compiler) kindOf(node ast.Node) (*slot, error) {
 	return nil, fmt.Errorf("%s is not allowed in a formula", node)
 }
 
-func (c *compiler) kindOfBinary(n *ast.BinaryNode) (*slot, error) {
-	truth := &slot{kind: Truth}
+func (c *compiler) kindOfBinary(n *ast.BinaryNode) (*typeVar, error) {
+	truth := &typeVar{kind: Truth}
 	switch n.Operator {
 	case "and", "&&", "or", "||":
-		return truth, errors.Join(c.want(n.Left, Truth, n.Operator), c.want(n.Right, Truth, n.Operator))
+		return truth, errors.Join(c.expectKind(n.Left, Truth, n.Operator), c.expectKind(n.Right, Truth, n.Operator))
 	case "==", "!=", "<", "<=", ">", ">=":
-		_, err := c.same(n.Left, n.Right, n.Operator)
+		_, err := c.expectSameKind(n.Left, n.Right, n.Operator)
 		return truth, err
 	case "contains", "startsWith", "endsWith", "matches":
-		return truth, errors.Join(c.want(n.Left, Text, n.Operator), c.want(n.Right, Text, n.Operator))
+		return truth, errors.Join(c.expectKind(n.Left, Text, n.Operator), c.expectKind(n.Right, Text, n.Operator))
 	case "in":
 		return truth, c.inferIn(n)
 	case "+":
-		s, err := c.same(n.Left, n.Right, "+")
+		s, err := c.expectSameKind(n.Left, n.Right, "+")
 		if err != nil {
 			return nil, err
 		}
@@ -348,26 +353,26 @@ func (c *compiler) kindOfBinary(n *ast.BinaryNode) (*slot, error) {
 	default:
 		return nil, fmt.Errorf("operator %s is not supported in formulas", n.Operator)
 	}
-	return &slot{kind: Number}, errors.Join(c.want(n.Left, Number, n.Operator), c.want(n.Right, Number, n.Operator))
+	return &typeVar{kind: Number}, errors.Join(c.expectKind(n.Left, Number, n.Operator), c.expectKind(n.Right, Number, n.Operator))
 }
 
 func (c *compiler) inferIn(n *ast.BinaryNode) error {
 	if r, ok := n.Right.(*ast.BinaryNode); ok && r.Operator == ".." {
-		return errors.Join(c.want(n.Left, Number, "in"), c.want(r.Left, Number, ".."), c.want(r.Right, Number, ".."))
+		return errors.Join(c.expectKind(n.Left, Number, "in"), c.expectKind(r.Left, Number, ".."), c.expectKind(r.Right, Number, ".."))
 	}
 	list, ok := n.Right.(*ast.ArrayNode)
 	if !ok || len(list.Nodes) == 0 {
 		return errors.New(`'in' needs a list, as in city in ["Rome", "Oslo"], or a range such as 0..120`)
 	}
 	for _, item := range list.Nodes {
-		if _, err := c.same(n.Left, item, "in"); err != nil {
+		if _, err := c.expectSameKind(n.Left, item, "in"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *compiler) kindOfCall(n *ast.CallNode) (*slot, error) {
+func (c *compiler) kindOfCall(n *ast.CallNode) (*typeVar, error) {
 	callee, ok := n.Callee.(*ast.IdentifierNode)
 	if !ok {
 		return nil, fmt.Errorf("%s is not a function", n.Callee)
@@ -386,36 +391,37 @@ func (c *compiler) kindOfCall(n *ast.CallNode) (*slot, error) {
 		return nil, err
 	}
 	count := len(arguments)
-	if f.ofMany && (count < 2 || f.other == nil) {
-		if c.inside {
+	if f.isAggregate && (count < 2 || f.scalar == nil) {
+		if c.inAggregate {
 			return nil, fmt.Errorf("%s cannot be nested in another aggregate", n)
 		}
-		c.inside = true
-		defer func() { c.inside = false }()
-	} else if f.other != nil {
-		f = *f.other
+		c.inAggregate = true
+		defer func() { c.inAggregate = false }()
+	} else if f.scalar != nil {
+		f = *f.scalar
 	}
-	if count < f.least || count > f.most {
-		return nil, fmt.Errorf("%s: expected %s", n, f.form)
+	if count < f.minArgs || count > f.maxArgs {
+		return nil, fmt.Errorf("%s: expected %s", n, f.usage)
 	}
-	result := &slot{kind: f.result}
+	result := &typeVar{kind: f.result}
 	for i, argument := range arguments {
 		s, err := c.infer(argument)
 		if err != nil {
 			return nil, err
 		}
-		switch want := f.takes[min(i, len(f.takes)-1)]; {
-		case want == sameKind && !join(s, result):
-			return nil, fmt.Errorf("%s: all arguments must have the same type, but %s is %s, unlike the previous arguments", n, argument, s.known())
+		switch want := f.params[min(i, len(f.params)-1)]; {
+		case want == sameKind && !unify(s, result):
+			return nil, fmt.Errorf("%s: all arguments must have the same type, but %s is %s, unlike the previous arguments", n, argument, s.resolve())
 		case want == sameKind || want == anyKind:
-		case !join(s, &slot{kind: want}):
-			return nil, fmt.Errorf("%s: %s is %s, but must be %s", n, argument, s.known(), want)
+		case !unify(s, &typeVar{kind: want}):
+			return nil, fmt.Errorf("%s: %s is %s, but must be %s", n, argument, s.resolve(), want)
 		}
 	}
 	return result, nil
 }
 
-// valueArguments returns the arguments of a call without the order of a date, and records the edition that it needs.
+// valueArguments returns the arguments of a call, excluding a date order argument, and records the edition that the
+// call requires.
 func (c *compiler) valueArguments(n *ast.CallNode, f function) ([]ast.Node, error) {
 	hasOrder := f.ofTime != nil && len(n.Arguments) == 2
 	if !hasOrder && !f.isCast {
@@ -431,19 +437,19 @@ func (c *compiler) valueArguments(n *ast.CallNode, f function) ([]ast.Node, erro
 	return n.Arguments[:1], err
 }
 
-// Functions returns the names of those of one record and of those of many. Some are both.
-func Functions() (ofOne, ofMany []string) {
+// Functions returns the sorted names of the scalar and the aggregate functions. Some names are in both lists.
+func Functions() (scalars, aggregates []string) {
 	for name, f := range functions {
-		if f.ofMany {
-			ofMany = append(ofMany, name)
+		if f.isAggregate {
+			aggregates = append(aggregates, name)
 		}
-		if !f.ofMany || f.other != nil {
-			ofOne = append(ofOne, name)
+		if !f.isAggregate || f.scalar != nil {
+			scalars = append(scalars, name)
 		}
 	}
-	slices.Sort(ofOne)
-	slices.Sort(ofMany)
-	return ofOne, ofMany
+	slices.Sort(scalars)
+	slices.Sort(aggregates)
+	return scalars, aggregates
 }
 
 func functionNames() []string {

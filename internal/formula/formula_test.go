@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// record has the fields of a record as texts; an empty one is missing.
+// record is the test record. An empty field is missing.
 var record = map[string]string{"price": "12.5", "quantity": "4", "code": "007", "city": "Rome", "none": "", "at": "2024-03-31 14:30:00", "open": "true", "total price": "3", "nine": "9", "ten": "10"}
 
 func fieldsOf(t *testing.T, f *Formula) []Value {
@@ -25,7 +25,7 @@ func fieldsOf(t *testing.T, f *Formula) []Value {
 			v = number(x)
 		}
 		if c.Kind == Truth && v.Is {
-			v = truth(text == "true")
+			v = boolean(text == "true")
 		}
 		fields = append(fields, v)
 	}
@@ -55,7 +55,7 @@ func TestFormulas(t *testing.T) {
 		`code == "007"`:                 "true",
 		"code == 7":                     "true",
 		`city + ", " + code`:            `"Rome, 007"`,
-		"nine < ten":                    "true", // Both are numbers, though nothing says so.
+		"nine < ten":                    "true", // Compared as numbers, although the formula does not fix the type.
 		"city < code":                   "false",
 		`city in ["Oslo", "Rome"]`:      "true",
 		"price in 0..12":                "false",
@@ -93,12 +93,12 @@ func TestFormulas(t *testing.T) {
 			continue
 		}
 		if got := show(f, f.Eval(fieldsOf(t, f))); got != want || f.OfMany() {
-			t.Errorf("%s is %s, want %s", text, got, want)
+			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}
 }
 
-func TestMistakesInFormulas(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"price *":                  "unexpected end of formula",
 		`city * 2 == city + "a"`:   "city is a number",
@@ -148,12 +148,12 @@ func TestTotals(t *testing.T) {
 			totals.Add(fields)
 		}
 		if got := show(f, totals.Result()); got != want || !f.OfMany() {
-			t.Errorf("%s is %s, want %s", text, got, want)
+			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}
 }
 
-// FuzzParse looks for texts that end the program, or take long.
+// FuzzParse looks for formulas that panic or hang.
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{`a * 2 > b`, `if(a in 1..3, "x", b)`, `mean(a) + count(b == "c")`, `column("a b") matches "x*"`, `-(a ?? b)`, `a[1:2].b()`, `let x = 1; x`, `{"a": 1}.a`} {
 		f.Add(text)

@@ -8,14 +8,15 @@ import (
 	"strings"
 )
 
-// A float64 holds every integer below maxFloatInteger. Up to maxInteger, Value.rest holds what it rounds away.
+// A float64 represents every integer below maxFloatInteger exactly. Up to maxInteger, Value.rest holds the rounding
+// error.
 const (
 	maxFloatInteger = 1 << 53
 	maxInteger      = 1 << 64
 )
 
-// Exact returns the number x, which was read from text. If the text is an integer of up to 64 bits, signed or
-// unsigned, the value keeps all its digits.
+// Exact returns the number x, which was parsed from text. If text is a signed or unsigned integer of up to 64 bits, the
+// value keeps all its digits.
 func Exact(x float64, text string) Value {
 	if math.Abs(x) < maxFloatInteger || math.Abs(x) > maxInteger {
 		return number(x)
@@ -26,7 +27,7 @@ func Exact(x float64, text string) Value {
 	return number(x)
 }
 
-// parseInteger reads an integer, which may have a fraction of zeros.
+// parseInteger parses an integer, which may have an all-zero fraction.
 func parseInteger(text string) (*big.Int, bool) {
 	whole, fraction, _ := strings.Cut(strings.TrimSpace(text), ".")
 	if strings.Trim(fraction, "0") != "" {
@@ -52,7 +53,7 @@ func (v Value) isInteger() bool {
 	return v.Number == math.Trunc(v.Number) && (size < maxInteger || size == maxInteger && v.rest != 0)
 }
 
-// big returns a whole number with all its digits.
+// big returns an integer value with all its digits.
 func (v Value) big() *big.Int {
 	n, _ := big.NewFloat(v.Number).Int(nil)
 	return n.Add(n, big.NewInt(int64(v.rest)))
@@ -77,7 +78,8 @@ func (v Value) negated() Value {
 	return v
 }
 
-// exactly makes an operation on floats exact for integers. operate returns nil if the result is no integer.
+// exactly extends a float operation to be exact for large integers. operate returns nil if the result is not an
+// integer.
 func exactly(approximate func(a, b Value) Value, operate func(x, y *big.Int) *big.Int) func(a, b Value) Value {
 	return func(a, b Value) Value {
 		v := approximate(a, b)
@@ -120,7 +122,7 @@ var exactOperations = map[string]func(a, b Value) Value{
 	"-": func(a, b Value) Value { return exactSum(a, b.negated()) },
 }
 
-// remainder refuses a dividend whose last digits are lost, since they decide the result.
+// remainder computes a % b. It fails if the dividend has lost its low digits, which determine the result.
 func remainder(a, b Value) Value {
 	if math.Abs(a.Number) >= maxInteger && !a.isInteger() {
 		return failure(nil, fmt.Errorf("the operand %.6g has more than 64 bits, so the remainder would be inexact; "+
@@ -129,8 +131,8 @@ func remainder(a, b Value) Value {
 	return exactRemainder(a, b)
 }
 
-// whole applies floor or ceil, which change no integer.
-func whole(f func(x float64) float64) func(a []Value) Value {
+// roundWith wraps floor or ceil so that exact integers pass through unchanged.
+func roundWith(f func(x float64) float64) func(a []Value) Value {
 	return func(a []Value) Value {
 		if a[0].isInteger() {
 			return a[0]
@@ -155,7 +157,7 @@ func exactRound(a []Value) Value {
 	scale := math.Pow10(max(decimals, -decimals))
 	switch {
 	case decimals >= 0 && math.Abs(x.Number*scale) >= maxFloatInteger:
-		return x // It has no digit in that place.
+		return x // x has no digits at that precision.
 	case decimals >= 0:
 		return number(math.Round(x.Number*scale) / scale)
 	case !x.isInteger() || scale >= maxInteger:

@@ -7,14 +7,16 @@ import (
 	"github.com/expr-lang/expr/ast"
 )
 
-// Marker returns a field whose text stands for a missing value, such as NA. That is also the code of Namibia, so it is
-// a string in text(column), and where ==, != or in compare the column with that same text in quotes.
+// Marker returns a field whose text is a missing-value marker, such as NA. Because NA is also the country code of
+// Namibia, the field counts as a string in text(column), and when ==, != or in compares the column with the same quoted
+// text.
 func Marker(text string) Value { return Value{Text: text} }
 
-// markedField returns the evaluator of a column of strings. isString may be nil.
-func markedField(place int, isString func(marker string) bool) evaluator {
+// markedField returns the evaluator of a string column. isString reports which markers count as strings, and may be
+// nil.
+func markedField(index int, isString func(marker string) bool) evaluator {
 	return func(fields, _ []Value) Value {
-		switch v := fields[place]; {
+		switch v := fields[index]; {
 		case v.Is:
 			return v
 		case isString != nil && strings.TrimSpace(v.Text) != "" && isString(v.Text):
@@ -24,16 +26,17 @@ func markedField(place int, isString func(marker string) bool) evaluator {
 	}
 }
 
-// keep makes some markers strings in a node, if that is a column. It must be called before the node is built.
-func (c *compiler) keep(node ast.Node, isString func(marker string) bool) {
-	if c.written == nil {
-		c.written = make(map[ast.Node]func(string) bool)
+// keepMarkers treats the markers that isString accepts as strings in node, if node is a column. It must be called
+// before node is built.
+func (c *compiler) keepMarkers(node ast.Node, isString func(marker string) bool) {
+	if c.keptMarkers == nil {
+		c.keptMarkers = make(map[ast.Node]func(string) bool)
 	}
-	c.written[node] = isString
+	c.keptMarkers[node] = isString
 }
 
-// keepQuoted keeps the markers that a test of equality quotes.
-func (c *compiler) keepQuoted(n *ast.BinaryNode) {
+// keepQuotedMarkers treats markers as strings if an equality test has them as quoted operands.
+func (c *compiler) keepQuotedMarkers(n *ast.BinaryNode) {
 	if n.Operator != "==" && n.Operator != "!=" && n.Operator != "in" {
 		return
 	}
@@ -48,6 +51,6 @@ func (c *compiler) keepQuoted(n *ast.BinaryNode) {
 		}
 	}
 	for _, operand := range operands {
-		c.keep(operand, func(marker string) bool { return slices.Contains(quoted, marker) })
+		c.keepMarkers(operand, func(marker string) bool { return slices.Contains(quoted, marker) })
 	}
 }

@@ -5,7 +5,7 @@ import "math"
 // The last bits of math.Log, math.Exp and math.Pow differ between machines. The functions here use only operations
 // that IEEE 754 defines exactly, and round each product explicitly so that no compiler fuses it with a sum.
 
-// ln 2 is split so that the first part times an exponent is exact.
+// ln 2 is split so that the product of the high part and an exponent is exact.
 const (
 	ln2High = 0x1.62e42feep-1
 	ln2Low  = math.Ln2 - ln2High
@@ -29,9 +29,9 @@ func logarithm(x float64) float64 {
 	return float64(e*ln2High) + (float64(2*s*sum) + float64(e*ln2Low))
 }
 
-// exponential sums the Taylor series of the rest r in x = k ln 2 + r.
+// exponential sums the Taylor series of the remainder r in x = k ln 2 + r.
 func exponential(x float64) float64 {
-	x = min(max(x, -800), 800) // Beyond these the result is 0 or infinite anyway.
+	x = min(max(x, -800), 800) // Outside this range the result is 0 or infinite anyway.
 	k := math.Round(x / math.Ln2)
 	r, sum := x-float64(k*ln2High)-float64(k*ln2Low), 1.0
 	for n := 16.0; n > 0; n-- {
@@ -40,7 +40,7 @@ func exponential(x float64) float64 {
 	return math.Ldexp(sum, int(k))
 }
 
-// realPower takes any exponent. The result is missing if it is not a finite real number.
+// realPower computes a**b for any exponent. The result is missing if it is not a finite real number.
 func realPower(a, b Value) Value {
 	x, y := a.Number, b.Number
 	isWhole := y == math.Trunc(y)

@@ -12,27 +12,27 @@ import (
 	"github.com/weir-ml/weir/internal/datetime"
 )
 
-// Time converts a string to a time in UTC, for Compare. A date such as 01.03.2025 takes the order of its column. The
-// result is missing for a marker such as "?", and has an Err if the string is no time.
+// Time converts a string to a time in UTC, for Compare. An ambiguous date such as 01.03.2025 uses the date order of its
+// column. The result is missing for a marker such as "?", and has an Err if the string is not a time.
 func (v Value) Time() Value { return v.toTime(datetime.Plain) }
 
-// ISOTime converts a string as Time does, and returns the time as a string in the form of ISO 8601.
+// ISOTime converts a string as Time does, and returns the time as an ISO 8601 string.
 func (v Value) ISOTime() Value {
 	at := v.Time()
 	if !at.Is {
 		return at
 	}
-	return isoTime(at.clock())
+	return isoTime(at.asTime())
 }
 
 func isoTime(at time.Time) Value {
 	return Field(strings.TrimSuffix(at.Format("2006-01-02 15:04:05.999999999"), " 00:00:00"), timeCast)
 }
 
-// clock returns the time that a result of toTime stands for.
-func (v Value) clock() time.Time { return time.Unix(int64(v.Number), int64(v.rest)).UTC() }
+// asTime converts a result of toTime to a time.Time.
+func (v Value) asTime() time.Time { return time.Unix(int64(v.Number), int64(v.rest)).UTC() }
 
-// toTime returns the seconds since 1970 as the number, and the nanoseconds as its rest.
+// toTime parses v as a time. The result has the Unix seconds in Number and the nanoseconds in rest.
 func (v Value) toTime(order datetime.Order) Value {
 	text := strings.TrimSpace(v.Text)
 	t, err := datetime.Parse(text, order)
@@ -46,7 +46,8 @@ func (v Value) toTime(order datetime.Order) Value {
 	return Value{Number: float64(at.Unix()), rest: int32(at.Nanosecond() + nanoseconds(text)), Is: true}
 }
 
-// reparse handles the error of a first attempt to read a time. The second result is there if it succeeds.
+// reparse handles the failure of the first attempt to parse a time, retrying with the column's date order. The second
+// result is present on success.
 func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
 	var ambiguous *datetime.OrderError
 	if !errors.As(cause, &ambiguous) {
@@ -81,8 +82,9 @@ func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
 	return t, v
 }
 
-// timeBeside converts one side of a comparison. A literal such as "01.03.2025" takes the order of the other side.
-func (v Value) timeBeside(other Value) Value {
+// timeComparedWith converts one operand of a comparison to a time. A literal such as "01.03.2025" uses the date order
+// of the other operand.
+func (v Value) timeComparedWith(other Value) Value {
 	if v.origin != otherLiteral {
 		return v.Time()
 	}
@@ -106,7 +108,7 @@ func (v Value) timeBeside(other Value) Value {
 		"or compare text(column)", v.Text))
 }
 
-// nanoseconds returns the fraction behind a clock such as 15:04:05.25, which package moment drops.
+// nanoseconds returns the fractional seconds of a time such as 15:04:05.25, which package datetime drops.
 func nanoseconds(text string) int {
 	const clock = len(":04:05")
 	for i := clock; i < len(text); i++ {
@@ -123,7 +125,7 @@ func nanoseconds(text string) int {
 	return 0
 }
 
-// orderOf reads the second argument of a function of time, as in month(date, DMY).
+// orderOf parses the second argument of a time function, as in month(date, DMY).
 func orderOf(node ast.Node) (datetime.Order, error) {
 	order := datetime.Order(strings.Trim(node.String(), `"`))
 	if !slices.Contains(datetime.Orders, order) {
@@ -132,25 +134,25 @@ func orderOf(node ast.Node) (datetime.Order, error) {
 	return order, nil
 }
 
-// buildTime builds a call of a function of time.
+// buildTime builds a call of a time function.
 func (c *compiler) buildTime(f function, arguments []ast.Node) (evaluator, error) {
 	order := datetime.Plain
 	if len(arguments) > 1 {
-		order, _ = orderOf(arguments[1]) // kindOfCall has checked it.
+		order, _ = orderOf(arguments[1]) // Checked by kindOfCall.
 	}
 	f.apply = func(a []Value) Value {
 		at := a[0].toTime(order)
 		if !at.Is {
 			return at
 		}
-		return f.ofTime(at.clock())
+		return f.ofTime(at.asTime())
 	}
 	return c.apply(f, arguments[:1])
 }
 
-// TimeKeys returns the ISO 8601 form of a field that spells a time. If its column does not decide the order of day and
-// month, the first form reads it day-first and the second month-first; otherwise they are equal. Digits alone count
-// only as a date such as 20250301, because ids look like seconds since 1970.
+// TimeKeys returns the ISO 8601 form of a field that contains a time. If its column does not determine the order of day
+// and month, the first key is the day-first reading and the second the month-first one; otherwise they are equal. An
+// all-digit field counts only as a date such as 20250301, because ids look like Unix timestamps.
 func (v Value) TimeKeys() (keys [2]string, ok bool) {
 	const shortest, compact = len("1.3.25"), len("20250301")
 	text := strings.TrimSpace(v.Text)
@@ -164,7 +166,7 @@ func (v Value) TimeKeys() (keys [2]string, ok bool) {
 	for i, order := range [...]datetime.Order{"DMY", "MDY"} {
 		keys[i] = text
 		if at := v.toTime(order); at.Is {
-			keys[i] = isoTime(at.clock()).Text
+			keys[i] = isoTime(at.asTime()).Text
 		}
 	}
 	return keys, true

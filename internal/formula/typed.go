@@ -10,22 +10,24 @@ import (
 	"github.com/weir-ml/weir/internal/datetime"
 )
 
-// Since edition.TypedFormulas a string remembers its origin. A field stays the string that the file has, so copying it
-// or matching it changes nothing; an operation that needs a number or a time converts it by the type of its column.
+// Since edition.TypedFormulas, a string records its origin. A field keeps its text from the file, so copying or
+// matching it changes nothing. An operation that needs a number or a time converts it according to the type of its
+// column.
 
-// Type is what a whole column holds.
+// Type is the inferred content type of a column.
 type Type struct {
-	// Numbers and Times report that most values are such. At most one of them is set.
+	// Numbers and Times report that most values are numbers or times. At most one of them is set.
 	Numbers, Times bool
-	// Orders are those of day, month and year that fit the dates which need one. Several are ambiguous.
+	// Orders lists the date orders that fit the column's ambiguous dates. More than one means that the order is
+	// unknown.
 	Orders []datetime.Order
 }
 
 // Origin is the column, literal or cast that a string comes from.
 type Origin struct {
-	// Type returns that of the column. It may read the whole table, so it is called only if a result depends on it.
+	// Type returns the type of the column. It may read the whole table, so it is called only if a result depends on it.
 	Type func() (Type, error)
-	// Number reads a field of the column as a number. The value is missing if the field marks a missing number.
+	// Number parses a field of the column as a number. The value is missing if the field is a missing-value marker.
 	Number func(text string) (Value, error)
 }
 
@@ -34,8 +36,8 @@ var (
 	textCast    = new(Origin) // the result of text()
 	timeCast    = new(Origin) // the result of time()
 	timeLiteral = new(Origin) // "2025-03-01"
-	wordLiteral = new(Origin) // "Rome": it has no digit
-	// "007", "2025-03" and "01.03.2025" are times only beside a column of times.
+	wordLiteral = new(Origin) // "Rome": no digits
+	// "007", "2025-03" and "01.03.2025" are times only when compared with a time column.
 	otherLiteral = new(Origin)
 )
 
@@ -46,7 +48,7 @@ func (o *Origin) isTime() bool { return o == timeCast || o == timeLiteral }
 // IsText reports whether the strings were cast by text(), and so are never numbers or times.
 func (o *Origin) IsText() bool { return o == textCast }
 
-// Field returns a string that is there. The origin may be nil.
+// Field returns a non-missing string value. origin may be nil.
 func Field(text string, origin *Origin) Value { return Value{Text: text, Is: true, origin: origin} }
 
 // Origin returns the column or cast that a string comes from, or nil.
@@ -75,9 +77,9 @@ func isDigits(text string) bool {
 	return strings.Count(text, ".") < 2 && strings.Trim(text, "0123456789.") == ""
 }
 
-// Error is a value that an operation cannot use.
+// Error reports a value that an operation cannot use.
 type Error struct {
-	// Origin is that of the value, or nil.
+	// Origin is the origin of the value, or nil.
 	Origin *Origin
 	err    error
 }
@@ -98,7 +100,7 @@ func (v Value) Err() error {
 	return v.err
 }
 
-// typeOf returns the type of a string's column. The second result is there unless the column cannot be read.
+// typeOf returns the type of a string's column. The second result is a failure if the column cannot be read.
 func typeOf(v Value) (Type, Value) {
 	if !v.origin.isColumn() {
 		return Type{}, v
@@ -110,7 +112,7 @@ func typeOf(v Value) (Type, Value) {
 	return t, v
 }
 
-// toNumber converts a field.
+// toNumber parses a field as a number.
 func (v Value) toNumber() Value {
 	x, err := v.origin.Number(v.Text)
 	if err != nil {
@@ -132,7 +134,7 @@ func compareIfNumbers(a, b Value) (order int, ok bool) {
 	if err != nil || !y.Is {
 		return 0, false
 	}
-	if math.Abs(x.Number) >= maxInteger { // Longer ids differ in digits that the numbers lack.
+	if math.Abs(x.Number) >= maxInteger { // Longer ids may differ only in digits that a float64 drops.
 		m, isInteger := parseInteger(a.Text)
 		if n, isToo := parseInteger(b.Text); isInteger && isToo {
 			return m.Cmp(n), true
@@ -147,7 +149,7 @@ func orderStrings(a, b Value) Value {
 		return number(float64(order))
 	}
 	if a.origin.isColumn() && b.origin.isColumn() && isPlainTime(a.Text) && isPlainTime(b.Text) {
-		return compareTimes(a, b) // The table need not be read for its types.
+		return compareTimes(a, b) // Avoids scanning the table for column types.
 	}
 	return orderByType(a, b)
 }
@@ -182,7 +184,7 @@ func orderByType(a, b Value) Value {
 	return both(a.toNumber(), b.toNumber(), func(x, y Value) Value { return number(float64(Compare(x, y))) })
 }
 
-// both applies f to two values that are there. Otherwise it returns a failure among them, or a missing value.
+// both applies f if a and b are both present. Otherwise it propagates a failure or, if there is none, a missing value.
 func both(a, b Value, f func(a, b Value) Value) Value {
 	switch {
 	case a.Is && b.Is:
@@ -203,42 +205,42 @@ func compareTimes(a, b Value) Value {
 	if a.origin == otherLiteral && isoPrefix.MatchString(a.Text) {
 		return compareTimes(b, a).negated()
 	}
-	return both(a.timeBeside(b), b.timeBeside(a), func(x, y Value) Value { return number(float64(Compare(x, y))) })
+	return both(a.timeComparedWith(b), b.timeComparedWith(a), func(x, y Value) Value { return number(float64(Compare(x, y))) })
 }
 
-// equalStrings reports whether two strings are equal, or spell the same time. Unless the formula uses them as strings
-// elsewhere (isFree), the same number does too. A value that does not fit its column is unequal, not a failure, so that
-// a formula can filter it out.
+// equalStrings reports whether two strings are equal or denote the same time. If isFree is set, meaning that the
+// formula does not otherwise use them as strings, equal numbers match too. A value that does not fit its column is
+// unequal rather than a failure, so that a formula can filter it out.
 func equalStrings(a, b Value, isFree bool) Value {
 	if a.Text == b.Text {
-		return truth(true)
+		return boolean(true)
 	}
 	for _, origin := range [...]*Origin{a.origin, b.origin} {
 		if origin == textCast || origin == wordLiteral {
-			return truth(false)
+			return boolean(false)
 		}
 	}
 	if isFree {
 		if order, ok := compareIfNumbers(a, b); ok {
-			return truth(order == 0)
+			return boolean(order == 0)
 		}
 	}
 	if isDigits(a.Text) && isDigits(b.Text) || !mayBeTime(a.Text) || !mayBeTime(b.Text) {
-		return truth(false)
+		return boolean(false)
 	}
 	if !a.origin.isTime() && !b.origin.isTime() {
 		left, first := typeOf(a)
 		right, second := typeOf(b)
-		if status := both(first, second, func(_, _ Value) Value { return truth(false) }); !left.Times && !right.Times {
+		if status := both(first, second, func(_, _ Value) Value { return boolean(false) }); !left.Times && !right.Times {
 			return status
 		}
 	}
 	order := compareTimes(a, b)
 	switch {
 	case order.Is:
-		return truth(order.Number == 0)
+		return boolean(order.Number == 0)
 	case needsOrder(a.Text) && needsOrder(b.Text):
-		return truth(false) // Dates that are written alike differ whichever part is the day.
+		return boolean(false) // Different dates in the same format differ in any date order.
 	}
 	return order
 }

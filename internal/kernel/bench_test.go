@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkGemm covers the products of a small dense network: forward, and the two that the backward pass needs.
-// Compare with the peak: 16 (avx512, two units) or 8 lanes times two units times the clock.
+// BenchmarkGemm covers the matrix products of a small dense network: one for the forward pass and two for the backward
+// pass. Compare with the peak FMA rate: 16 (avx512) or 8 lanes × two FMA units × the clock rate.
 func BenchmarkGemm(b *testing.B) {
 	for _, size := range []struct {
 		m, n, k        int
@@ -25,7 +25,7 @@ func BenchmarkGemm(b *testing.B) {
 		{m: 512, n: 512, k: 512, transB: true},
 		{m: 1, n: 1024, k: 1024},
 	} {
-		g := newGemmCase(rand.New(rand.NewPCG(1, 2)), size.m, size.n, size.k, size.transA, size.transB, ordinary)
+		g := newGemmCase(rand.New(rand.NewPCG(1, 2)), size.m, size.n, size.k, size.transA, size.transB, normalFloat)
 		for _, class := range vectorClasses() {
 			b.Run(fmt.Sprintf("%dx%dx%d/transA=%t/transB=%t/%s", size.m, size.n, size.k, size.transA, size.transB, class), func(b *testing.B) {
 				useClass(b, class)
@@ -40,8 +40,8 @@ func BenchmarkGemm(b *testing.B) {
 	}
 }
 
-// BenchmarkVector measures the functions on a row of a table, and on vectors that fit in the first-level cache, in the last one, and in none.
-// Compare with the bandwidth of each.
+// BenchmarkVector measures the vector functions on one embedding row and on vectors that fit in L1, in the last-level
+// cache and in neither. Compare with the bandwidth of each level.
 func BenchmarkVector(b *testing.B) {
 	accessed := map[string]int{"Axpy": 2, "Add": 2, "Dot": 2, "Sum": 1, "Finite": 1, "Exp": 2, "Tanh": 2, "Relu": 2, "Momentum": 3, "Adam": 3, "FTRL": 3}
 	for _, op := range operations {
@@ -50,7 +50,7 @@ func BenchmarkVector(b *testing.B) {
 		}
 		for _, n := range []int{17, 1 << 11, 1 << 18, 1 << 24} {
 			rng := rand.New(rand.NewPCG(1, 2))
-			x, y, z := fill(rng, n, ordinary), fill(rng, n, ordinary), fill(rng, n, ordinary)
+			x, y, z := fill(rng, n, normalFloat), fill(rng, n, normalFloat), fill(rng, n, normalFloat)
 			b.Run(fmt.Sprintf("%s/n=%d", op.name, n), func(b *testing.B) {
 				b.SetBytes(int64(4 * n * accessed[op.name]))
 				for b.Loop() {

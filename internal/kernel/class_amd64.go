@@ -10,26 +10,26 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// class is a set of instructions. Each includes those before it.
+// class is an instruction set level. Each level includes the previous ones.
 type class int32
 
 const (
 	portable class = iota
-	avx2           // AVX2, FMA, BMI2, and F16C, which every processor with AVX2 has
-	avx512         // and AVX-512F
+	avx2           // AVX2, FMA, BMI2, and F16C, which every CPU with AVX2 has
+	avx512         // adds AVX-512F and AVX-512DQ
 )
 
 var classNames = [...]string{"portable", "avx2", "avx512"}
 
-// active is the class in use: at first the best that the machine has.
+// active is the class in use. It defaults to the best one that the CPU supports.
 var active = func() *atomic.Int32 {
 	var c atomic.Int32
-	c.Store(int32(best()))
+	c.Store(int32(bestClass()))
 	return &c
 }()
 
-// best returns the highest class of this machine. GODEBUG=cpu.fma=off and the like are respected.
-func best() class {
+// bestClass returns the highest class that the CPU supports. It honors settings such as GODEBUG=cpu.fma=off.
+func bestClass() class {
 	switch x := cpu.X86; {
 	case !x.HasAVX2 || !x.HasFMA || !x.HasBMI2:
 		return portable
@@ -39,12 +39,12 @@ func best() class {
 	return avx512
 }
 
-// Class names the instructions in use: "avx512", "avx2" or "portable". Results do not depend on it.
+// Class returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
 func Class() string { return classNames[active.Load()] }
 
-// SetClass chooses the instructions to use. It fails if this machine or build lacks them.
+// SetClass selects the instruction set. It fails if the CPU or the build does not support it.
 func SetClass(name string) error {
-	available := classNames[:best()+1]
+	available := classNames[:bestClass()+1]
 	for c, known := range available {
 		if name == known {
 			active.Store(int32(c))
@@ -54,11 +54,11 @@ func SetClass(name string) error {
 	return fmt.Errorf("kernel: class %q is not supported on this CPU (available: %s)", name, strings.Join(available, ", "))
 }
 
-// vectors reports whether the functions with AVX2 in their name may be called.
-func vectors() bool { return class(active.Load()) >= avx2 }
+// useAVX2 reports whether the AVX2 kernels may be called.
+func useAVX2() bool { return class(active.Load()) >= avx2 }
 
 func axpy(alpha float32, x, y []float32) {
-	if vectors() {
+	if useAVX2() {
 		axpyAVX2(alpha, x, y)
 	} else {
 		axpyPortable(alpha, x, y)
@@ -66,7 +66,7 @@ func axpy(alpha float32, x, y []float32) {
 }
 
 func add(dst, x []float32) {
-	if vectors() {
+	if useAVX2() {
 		addAVX2(dst, x)
 	} else {
 		addPortable(dst, x)
@@ -74,7 +74,7 @@ func add(dst, x []float32) {
 }
 
 func scale(alpha float32, x []float32) {
-	if vectors() {
+	if useAVX2() {
 		scaleAVX2(alpha, x)
 	} else {
 		scalePortable(alpha, x)
@@ -82,7 +82,7 @@ func scale(alpha float32, x []float32) {
 }
 
 func divide(divisor float32, x []float32) {
-	if vectors() {
+	if useAVX2() {
 		divideAVX2(divisor, x)
 	} else {
 		dividePortable(divisor, x)
@@ -90,42 +90,42 @@ func divide(divisor float32, x []float32) {
 }
 
 func dot(x, y []float32) float32 {
-	if vectors() {
+	if useAVX2() {
 		return dotAVX2(x, y)
 	}
 	return dotPortable(x, y)
 }
 
 func sum(x []float32) float32 {
-	if vectors() {
+	if useAVX2() {
 		return sumAVX2(x)
 	}
 	return sumPortable(x)
 }
 
 func maximum(x []float32) float32 {
-	if vectors() {
+	if useAVX2() {
 		return maximumAVX2(x)
 	}
 	return maximumPortable(x)
 }
 
 func magnitude(x []float32) float32 {
-	if vectors() {
+	if useAVX2() {
 		return magnitudeAVX2(x)
 	}
 	return magnitudePortable(x)
 }
 
 func finite(x []float32) bool {
-	if vectors() {
+	if useAVX2() {
 		return finiteAVX2(x)
 	}
 	return finitePortable(x)
 }
 
 func fingerprint(lanes *[32]uint32, words []uint32, factor uint32) {
-	if vectors() {
+	if useAVX2() {
 		fingerprintAVX2(lanes, words, factor)
 	} else {
 		fingerprintPortable(lanes, words, factor)
@@ -133,7 +133,7 @@ func fingerprint(lanes *[32]uint32, words []uint32, factor uint32) {
 }
 
 func exp(dst, src []float32) {
-	if vectors() {
+	if useAVX2() {
 		expAVX2(dst, src)
 	} else {
 		expPortable(dst, src)
@@ -141,7 +141,7 @@ func exp(dst, src []float32) {
 }
 
 func log(dst, src []float32) {
-	if vectors() {
+	if useAVX2() {
 		logAVX2(dst, src)
 	} else {
 		logPortable(dst, src)
@@ -149,7 +149,7 @@ func log(dst, src []float32) {
 }
 
 func tanh(dst, src []float32) {
-	if vectors() {
+	if useAVX2() {
 		tanhAVX2(dst, src)
 	} else {
 		tanhPortable(dst, src)
@@ -157,7 +157,7 @@ func tanh(dst, src []float32) {
 }
 
 func sigmoid(dst, src []float32) {
-	if vectors() {
+	if useAVX2() {
 		sigmoidAVX2(dst, src)
 	} else {
 		sigmoidPortable(dst, src)
@@ -165,7 +165,7 @@ func sigmoid(dst, src []float32) {
 }
 
 func relu(dst, src []float32) {
-	if vectors() {
+	if useAVX2() {
 		reluAVX2(dst, src)
 	} else {
 		reluPortable(dst, src)
@@ -173,7 +173,7 @@ func relu(dst, src []float32) {
 }
 
 func reluGrad(dst, grad, out []float32) {
-	if vectors() {
+	if useAVX2() {
 		reluGradAVX2(dst, grad, out)
 	} else {
 		reluGradPortable(dst, grad, out)
@@ -181,7 +181,7 @@ func reluGrad(dst, grad, out []float32) {
 }
 
 func tanhGrad(dst, grad, out []float32) {
-	if vectors() {
+	if useAVX2() {
 		tanhGradAVX2(dst, grad, out)
 	} else {
 		tanhGradPortable(dst, grad, out)
@@ -189,7 +189,7 @@ func tanhGrad(dst, grad, out []float32) {
 }
 
 func sigmoidGrad(dst, grad, out []float32) {
-	if vectors() {
+	if useAVX2() {
 		sigmoidGradAVX2(dst, grad, out)
 	} else {
 		sigmoidGradPortable(dst, grad, out)
@@ -197,7 +197,7 @@ func sigmoidGrad(dst, grad, out []float32) {
 }
 
 func momentum(w, m, g []float32, rate, mu float32) {
-	if vectors() {
+	if useAVX2() {
 		momentumAVX2(w, m, g, rate, mu)
 	} else {
 		momentumPortable(w, m, g, rate, mu)
@@ -205,7 +205,7 @@ func momentum(w, m, g []float32, rate, mu float32) {
 }
 
 func adagrad(w, s, g []float32, rate, epsilon float32) {
-	if vectors() {
+	if useAVX2() {
 		adagradAVX2(w, s, g, rate, epsilon)
 	} else {
 		adagradPortable(w, s, g, rate, epsilon)
@@ -213,7 +213,7 @@ func adagrad(w, s, g []float32, rate, epsilon float32) {
 }
 
 func adam(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32) {
-	if vectors() {
+	if useAVX2() {
 		adamAVX2(w, m, v, g, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2)
 	} else {
 		adamPortable(w, m, v, g, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2)
@@ -221,75 +221,75 @@ func adam(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, sha
 }
 
 func ftrl(w, z, n, g []float32, inverse, beta, first, l1, l2 float32) {
-	if vectors() {
+	if useAVX2() {
 		ftrlAVX2(w, z, n, g, inverse, beta, first, l1, l2)
 	} else {
 		ftrlPortable(w, z, n, g, inverse, beta, first, l1, l2)
 	}
 }
 
-// philox takes whole groups of 8 blocks in vectors; the portable loop does the rest.
+// philox vectorizes full groups of 8 blocks; the portable loop handles the tail.
 func philox(dst []float32, block, stream uint64, key0, key1 uint32) {
-	whole := 0
-	if vectors() {
-		whole = len(dst) &^ 31
-		philoxAVX2(dst[:whole], block, stream, key0, key1)
+	n := 0
+	if useAVX2() {
+		n = len(dst) &^ 31
+		philoxAVX2(dst[:n], block, stream, key0, key1)
 	}
-	philoxPortable(dst[whole:], block+uint64(whole/4), stream, key0, key1)
+	philoxPortable(dst[n:], block+uint64(n/4), stream, key0, key1)
 }
 
-// The functions with numbers of 8 and 16 bits take whole vectors of 8; the portable loops do the rest.
+// The 8-bit and 16-bit conversions vectorize full groups of 8 elements; the portable loops handle the tail.
 
 func toFloat16(dst []uint16, src []float32) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		toFloat16AVX2(dst[:whole], src[:whole])
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		toFloat16AVX2(dst[:n], src[:n])
 	}
-	toFloat16Portable(dst[whole:], src[whole:])
+	toFloat16Portable(dst[n:], src[n:])
 }
 
 func fromFloat16(dst []float32, src []uint16) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		fromFloat16AVX2(dst[:whole], src[:whole])
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		fromFloat16AVX2(dst[:n], src[:n])
 	}
-	fromFloat16Portable(dst[whole:], src[whole:])
+	fromFloat16Portable(dst[n:], src[n:])
 }
 
 func toBFloat16(dst []uint16, src []float32) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		toBFloat16AVX2(dst[:whole], src[:whole])
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		toBFloat16AVX2(dst[:n], src[:n])
 	}
-	toBFloat16Portable(dst[whole:], src[whole:])
+	toBFloat16Portable(dst[n:], src[n:])
 }
 
 func fromBFloat16(dst []float32, src []uint16) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		fromBFloat16AVX2(dst[:whole], src[:whole])
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		fromBFloat16AVX2(dst[:n], src[:n])
 	}
-	fromBFloat16Portable(dst[whole:], src[whole:])
+	fromBFloat16Portable(dst[n:], src[n:])
 }
 
 func toInt8(dst []uint8, src, draws []float32, scale float32) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		toInt8AVX2(dst[:whole], src[:whole], draws[:whole], scale)
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		toInt8AVX2(dst[:n], src[:n], draws[:n], scale)
 	}
-	toInt8Portable(dst[whole:], src[whole:], draws[whole:], scale)
+	toInt8Portable(dst[n:], src[n:], draws[n:], scale)
 }
 
 func fromInt8(dst []float32, src []uint8, scale float32) {
-	whole := 0
-	if vectors() {
-		whole = len(src) &^ 7
-		fromInt8AVX2(dst[:whole], src[:whole], scale)
+	n := 0
+	if useAVX2() {
+		n = len(src) &^ 7
+		fromInt8AVX2(dst[:n], src[:n], scale)
 	}
-	fromInt8Portable(dst[whole:], src[whole:], scale)
+	fromInt8Portable(dst[n:], src[n:], scale)
 }

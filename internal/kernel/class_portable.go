@@ -4,10 +4,10 @@ package kernel
 
 import "fmt"
 
-// Class names the instructions in use: "avx512", "avx2" or "portable". Results do not depend on it.
+// Class returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
 func Class() string { return "portable" }
 
-// SetClass chooses the instructions to use. It fails if this machine or build lacks them.
+// SetClass selects the instruction set. It fails if the CPU or the build does not support it.
 func SetClass(name string) error {
 	if name != "portable" {
 		return fmt.Errorf("kernel: class %q is not supported on this CPU (available: portable)", name)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// vectorClasses lists the classes of this machine whose results have to equal the portable ones.
+// vectorClasses returns the SIMD classes that this CPU supports. Their results must match the portable code.
 func vectorClasses() []string {
 	var names []string
 	for _, name := range []string{"avx2", "avx512"} {
@@ -18,7 +18,7 @@ func vectorClasses() []string {
 	return names
 }
 
-// useClass switches to a class until the test ends.
+// useClass selects a class for the rest of the test.
 func useClass(t testing.TB, name string) {
 	t.Helper()
 	before := Class()
@@ -38,11 +38,11 @@ func TestSetClass(t *testing.T) {
 		t.Errorf("Class() = %q after choosing portable", got)
 	}
 	if err := SetClass("avx1024"); err == nil {
-		t.Error("an unknown class is accepted")
+		t.Error("SetClass accepted an unknown class")
 	}
 }
 
-// operations call each function on vectors of equal length. Results are left in the vectors or returned.
+// operations calls each function on vectors of equal length. Results are written to the vectors or returned.
 var operations = []struct {
 	name string
 	run  func(x, y, z []float32) float32
@@ -98,17 +98,17 @@ var operations = []struct {
 	}},
 }
 
-// TestClassesAgree compares every function in every class with its portable loop, bit by bit, for all lengths around the
-// widths of registers and blocks, at every alignment, and with special values among the elements.
+// TestClassesAgree compares every function in every class bit for bit with its portable loop. It covers all lengths
+// around the register and block widths, random alignments and special values.
 func TestClassesAgree(t *testing.T) {
 	classes := vectorClasses()
 	if len(classes) == 0 {
-		t.Skip("this machine or build has portable code only")
+		t.Skip("no SIMD support on this CPU or in this build")
 	}
 	for _, op := range operations {
 		t.Run(op.name, func(t *testing.T) {
 			for n := range 140 {
-				for _, values := range []func(*rand.Rand) float32{ordinary, anything} {
+				for _, values := range []func(*rand.Rand) float32{normalFloat, anyFloat} {
 					rng := rand.New(rand.NewPCG(uint64(n), 1))
 					var in [3][]float32
 					for i := range in {
@@ -169,11 +169,11 @@ func fill(rng *rand.Rand, n int, values func(*rand.Rand) float32) []float32 {
 	return x
 }
 
-// ordinary returns numbers as they occur in training.
-func ordinary(rng *rand.Rand) float32 { return float32(rng.NormFloat64()) }
+// normalFloat draws from the standard normal distribution, like typical values in training.
+func normalFloat(rng *rand.Rand) float32 { return float32(rng.NormFloat64()) }
 
-// anything returns numbers of all magnitudes, and now and then a special one.
-func anything(rng *rand.Rand) float32 {
+// anyFloat returns a value of any magnitude, and occasionally a special value.
+func anyFloat(rng *rand.Rand) float32 {
 	if rng.IntN(8) == 0 {
 		special := []float64{
 			0, math.Copysign(0, -1), 1, -1, math.Inf(1), math.Inf(-1), math.NaN(), math.MaxFloat32, -math.MaxFloat32,
@@ -194,7 +194,7 @@ func firstDifference(x, y []float32) int {
 	return -1
 }
 
-// TestMathClassesAgree compares the functions that have long formulas on many more numbers.
+// TestMathClassesAgree compares the transcendental functions across classes on many more inputs.
 func TestMathClassesAgree(t *testing.T) {
 	src, want, got := make([]float32, 4096), make([]float32, 4096), make([]float32, 4096)
 	for _, f := range []struct {

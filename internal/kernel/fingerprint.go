@@ -1,14 +1,16 @@
 package kernel
 
-// Fingerprint is the state of a checksum that tells damaged values from whole ones, about as fast as memory gives them. It withstands
-// accidents and not somebody who searches for values with the same one. Each of its lanes is a polynomial in every 32nd word, modulo
-// 2³²: a word that changed changes its lane, whatever comes later. The zero value has seen nothing.
+// Fingerprint is the state of a non-cryptographic checksum that runs at about memory bandwidth. It detects accidental
+// corruption but not deliberate collisions. Each lane is a polynomial hash, modulo 2³², of every 32nd word, so changing
+// one word always changes its lane. The zero value is the checksum of empty input.
 type Fingerprint [32]uint32
 
-// fingerprintFactor is odd, so that a multiplication loses nothing. It is the first prime of xxHash32 (Yann Collet).
+// fingerprintFactor is odd, so multiplication by it is invertible modulo 2³². It is the first prime of xxHash32 (Yann
+// Collet).
 const fingerprintFactor = 2654435761
 
-// Add takes in some words. The last block is filled up with zeros, so whoever needs to tell lengths apart adds them too.
+// Add updates the checksum with words. The last block is zero-padded, so a caller that must distinguish lengths has to
+// add the length too.
 func (f *Fingerprint) Add(words []uint32) { fingerprint((*[32]uint32)(f), words, fingerprintFactor) }
 
 func fingerprintPortable(lanes *[32]uint32, words []uint32, factor uint32) {

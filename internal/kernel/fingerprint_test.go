@@ -19,7 +19,7 @@ func TestFingerprint(t *testing.T) {
 			var got Fingerprint
 			got.Add(words)
 			if got != want {
-				t.Fatalf("%s: %d words give %x, want %x", class, n, got, want)
+				t.Fatalf("%s: fingerprint of %d words = %x, want %x", class, n, got, want)
 			}
 			for i := range words {
 				words[i] ^= 1 << 31
@@ -27,7 +27,7 @@ func TestFingerprint(t *testing.T) {
 				changed.Add(words)
 				words[i] ^= 1 << 31
 				if changed == got {
-					t.Fatalf("%s: a change in word %d of %d is not seen", class, i, n)
+					t.Fatalf("%s: change in word %d of %d was not detected", class, i, n)
 				}
 			}
 		}

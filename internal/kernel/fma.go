@@ -4,8 +4,9 @@ import "math"
 
 // fma32 returns a·b + c rounded once to float32.
 //
-// The product of two float32 is exact in float64, but the sum is rounded there, and rounding it again to float32 can
-// differ from rounding once. That needs a float64 sum halfway between two float32 numbers; all others go the short way.
+// The product of two float32 values is exact in float64, but the sum is rounded, and rounding it again to float32 can
+// differ from rounding once. Double rounding matters only if the float64 sum is halfway between two float32 values; all
+// other sums take the fast path.
 func fma32(a, b, c float32) float32 {
 	sum := float64(a)*float64(b) + float64(c)
 	if mayBeHalfway(sum) {
@@ -14,9 +15,9 @@ func fma32(a, b, c float32) float32 {
 	return float32(sum)
 }
 
-// fmaRow sets y[i] to fma32(alpha, x[i·stride], y[i]). Without vector instructions nearly all time is spent here. Four at
-// a time is twice as fast: the compiler does not inline fma32, and on amd64 a conversion waits for the last use of its
-// register.
+// fmaRow sets y[i] to fma32(alpha, x[i·stride], y[i]). It is the hot loop of the portable build. Unrolling by four
+// doubles its speed, because the compiler does not inline fma32 and, on amd64, a conversion has a false dependency on
+// its destination register.
 func fmaRow(alpha float32, x []float32, stride int, y []float32) {
 	factor := float64(alpha)
 	i := 0
@@ -39,8 +40,9 @@ func fmaRow(alpha float32, x []float32, stride int, y []float32) {
 	}
 }
 
-// mayBeHalfway reports whether x can lie halfway between two float32 numbers. A normal float32 lacks the last 29 bits of
-// a float64, and halfway these are 100…0; a denormal one lacks more, and there every x but 0 is suspected.
+// mayBeHalfway reports whether x may be exactly halfway between two float32 values. A normal float32 drops the low 29
+// bits of a float64, which are 100…0 at the halfway point. A denormal drops more, so the function conservatively
+// returns true for every nonzero x in that range.
 func mayBeHalfway(x float64) bool {
 	const smallestNormal = (1023 - 126) << 53 // 2^-126, shifted left by one to drop the sign
 	bits := math.Float64bits(x)
@@ -56,10 +58,10 @@ func fmaRoundToOdd(a, b, c float32) float32 {
 	product, addend := float64(a)*float64(b), float64(c)
 	sum := product + addend
 	addendPart := sum - product
-	lost := (product - (sum - addendPart)) + (addend - addendPart) // exact; NaN if the sum is not finite
+	roundoff := (product - (sum - addendPart)) + (addend - addendPart) // exact rounding error; NaN if the sum is not finite
 	bits := math.Float64bits(sum)
-	if bits&1 == 0 && (lost > 0 || lost < 0) {
-		if (lost > 0) == (sum > 0) {
+	if bits&1 == 0 && (roundoff > 0 || roundoff < 0) {
+		if (roundoff > 0) == (sum > 0) {
 			bits++
 		} else {
 			bits--

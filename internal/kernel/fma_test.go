@@ -24,18 +24,18 @@ func TestFMARoundsOnce(t *testing.T) {
 			t.Fatalf("fma32(%x, %x, %x) = %x, want %x", a, b, c, got, want)
 		}
 	}
-	// c + 2^-24 is halfway between two float32 numbers, and a·b is a little off 2^-24.
+	// c + 2^-24 is halfway between two float32 values, and a·b differs slightly from 2^-24.
 	check(0x1.000002p0, 0x1.000002p-24, 1)
 	check(0x1.fffffep-1, 0x1.000002p-24, 1)
 	check(0x1.000002p0, -0x1p-25, 0x1p0)
-	// The same where the result is denormal.
+	// The same case with a denormal result.
 	check(0x1p-75, 0x1.000002p-75, 0x1p-149)
 	check(0x1.8p-75, 0x1.000002p-75, 0x1p-126)
 
 	rng := rand.New(rand.NewPCG(1, 2))
 	twice := 0
 	for range 100_000 {
-		// Few significant bits and near exponents make halfway cases frequent.
+		// Few significant bits and similar exponents make halfway cases frequent.
 		a, b := sparseFloat(rng, -80, 3), sparseFloat(rng, -70, 3)
 		c := sparseFloat(rng, -150, 60)
 		if rng.IntN(2) == 0 {
@@ -47,7 +47,7 @@ func TestFMARoundsOnce(t *testing.T) {
 		}
 	}
 	if twice == 0 {
-		t.Error("no case in which rounding twice is wrong: the test shows nothing")
+		t.Error("no input exposed double rounding, so the test is vacuous")
 	}
 }
 
@@ -83,6 +83,6 @@ func TestFMASpecialValues(t *testing.T) {
 		}
 	}
 	if got := fma32(-0x1p-100, 0x1p-100, 0); !math.Signbit(float64(got)) || got != 0 {
-		t.Errorf("a vanishing negative product gives %v, want -0", got)
+		t.Errorf("underflowing negative product = %v, want -0", got)
 	}
 }

@@ -2,21 +2,22 @@ package kernel
 
 import "math"
 
-// FTRL takes one step of follow-the-proximally-regularised-leader, which keeps parameters at exactly 0 until the gradients
-// speak clearly for another value. z and n are its state, both zero before the first step: with σ = (√(n+g²) - √n)/rate
+// FTRL applies one step of the FTRL-Proximal optimizer, which keeps a parameter at exactly 0 until its accumulated
+// gradient exceeds l1. z and n are the optimizer state, both zero before the first step. With σ = (√(n+g²) - √n)/rate:
 //
-//	z += g - σ·w; n += g²
+//	z += g - σ·w;  n += g²
 //	w  = 0 if |z| ≤ l1, else -(z - sign(z)·l1) / ((beta+√n)/rate + l2)
 //
-// A parameter that begins elsewhere than at 0 begins with the z that belongs to it. Every operation is rounded by itself.
-// Source: McMahan et al. 2013, "Ad Click Prediction: a View from the Trenches", Algorithm 1.
+// If a parameter starts at a nonzero value, z is initialized to match it. Each operation is rounded separately. Source:
+// McMahan et al. 2013, "Ad Click Prediction: a View from the Trenches", Algorithm 1.
 func FTRL(w, z, n, g []float32, rate, beta, l1, l2 float32) {
-	sameLength("FTRL", len(w), len(z), len(n), len(g))
+	checkLengths("FTRL", len(w), len(z), len(n), len(g))
 	inverse := 1 / rate
 	ftrl(w, z, n, g, inverse, beta, float32(beta*inverse)+l2, copySign(l1, 1), l2)
 }
 
-// ftrlPortable is FTRL with 1/rate, and with first, by which z follows from the first value of a parameter. l1 has no sign.
+// ftrlPortable implements FTRL. inverse is 1/rate, first is the factor that derives z from a parameter's initial value,
+// and l1 is non-negative.
 func ftrlPortable(w, z, n, g []float32, inverse, beta, first, l1, l2 float32) {
 	for i, gradient := range g {
 		if n[i] == 0 && z[i] == 0 && w[i] != 0 {

@@ -2,8 +2,8 @@ package kernel
 
 import "testing"
 
-// TestFTRLKeepsParametersAtZero holds that a parameter whose gradients do not exceed l1 stays exactly 0, and that one without
-// gradients stays where it began.
+// TestFTRLKeepsParametersAtZero checks that a parameter stays exactly 0 while its summed gradient does not exceed l1,
+// and that a parameter without gradients keeps its initial value.
 func TestFTRLKeepsParametersAtZero(t *testing.T) {
 	w, z, n := []float32{0, 0, 0.25}, make([]float32, 3), make([]float32, 3)
 	for range 3 {

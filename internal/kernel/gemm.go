@@ -2,18 +2,17 @@ package kernel
 
 import "fmt"
 
-// Gemm adds the product of two matrices to a third: C += op(A)·op(B), where op(X) is X, or its transpose if transX.
-// All are row-major: op(A) is m×k, op(B) k×n, C m×n; lda, ldb and ldc are the elements from one stored row to the next.
-// C must not overlap A or B.
+// Gemm computes C += op(A)·op(B), where op(X) is X, or its transpose if transX is set. All matrices are row-major:
+// op(A) is m×k, op(B) is k×n and C is m×n. lda, ldb and ldc are the row strides in elements. C must not overlap A or B.
 //
-// Each output is one chain over k ascending: c = fma(a[i,0], b[0,j], c), then fma(a[i,1], b[1,j], c), and so on.
+// Each output is one chain over ascending k: c = fma(a[i,0], b[0,j], c), then fma(a[i,1], b[1,j], c), and so on.
 func Gemm(transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
 	if checkProduct(transA, transB, m, n, k, len(a), lda, len(b), ldb, len(c), ldc) && k > 0 {
 		gemm(false, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
 	}
 }
 
-// Product sets C to op(A)·op(B). It gives what [Gemm] gives for a C of zeros, and spares setting and reading them.
+// Product sets C to op(A)·op(B). It is equivalent to [Gemm] on a zeroed C, but avoids clearing and reading C.
 func Product(transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
 	if !checkProduct(transA, transB, m, n, k, len(a), lda, len(b), ldb, len(c), ldc) {
 		return
@@ -27,7 +26,7 @@ func Product(transA, transB bool, m, n, k int, a []float32, lda int, b []float32
 	gemm(true, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
 }
 
-// checkProduct panics if a matrix is too short for its size. It reports whether C has any element.
+// checkProduct panics if a slice is too short for its matrix. It reports whether C is non-empty.
 func checkProduct(transA, transB bool, m, n, k, a, lda, b, ldb, c, ldc int) bool {
 	if m < 0 || n < 0 || k < 0 {
 		panic(fmt.Sprintf("kernel: Gemm: negative size in m=%d n=%d k=%d", m, n, k))
@@ -52,7 +51,7 @@ func checkProduct(transA, transB bool, m, n, k, a, lda, b, ldb, c, ldc int) bool
 	return true
 }
 
-// checkOperand panics unless a slice of length elements holds a stored matrix of rows×cols, both at least 1.
+// checkOperand panics unless a slice of the given length can hold a rows×cols matrix. rows and cols are at least 1.
 func checkOperand(name string, length, rows, cols, stride int) {
 	if stride < cols || length < (rows-1)*stride+cols {
 		panic(fmt.Sprintf("kernel: Gemm: %s has %d elements for %d×%d with stride %d", name, length, rows, cols, stride))
@@ -72,7 +71,7 @@ func gemmPortable(fresh, transA, transB bool, m, n, k int, a []float32, lda int,
 	}
 }
 
-// strides returns the distances from one row and one column to the next of a matrix stored with the given stride.
+// strides returns the row and column strides of op(X), given the row stride of the stored matrix X.
 func strides(transposed bool, stride int) (row, col int) {
 	if transposed {
 		return 1, stride

@@ -5,33 +5,33 @@ package kernel
 import "sync"
 
 const (
-	panelColumns = 32  // widest panel of B and C
-	blockK       = 256 // rows of B in a panel, so that it stays in the first-level cache
-	blockM       = 256 // rows of A that meet one panel before the next, so that they stay in the second-level cache
+	panelColumns = 32  // maximum width of a panel of B and C
+	blockK       = 256 // rows of B per panel, sized to stay in the L1 cache
+	blockM       = 256 // rows of A per block, sized to stay in the L2 cache
 
-	// Rows of B this many elements apart fall into few sets of the cache. A panel of them is copied if it has enough rows
-	// for that to matter, and enough rows of A follow to make up for it.
-	farRows     = 256
+	// Rows of B that are largeStride or more elements apart map to few cache sets and cause conflict misses. Such a
+	// panel is packed if both it and A have at least rowsForCopy rows, which amortizes the copy.
+	largeStride = 256
 	rowsForCopy = 32
 
-	// The same is true of A, of which a block is copied if it meets enough columns. Its rows then are blockRow elements apart, so that
-	// those which are read together lie in different sets.
+	// Likewise, a block of A is packed if B has at least columnsForCopy columns. The packed rows are blockRow elements
+	// apart, so rows that are read together map to different cache sets.
 	columnsForCopy = 128
 	blockRow       = blockK + 16
 )
 
-// panelBuffer holds a copy of a panel of op(B), its rows panelColumns apart.
+// panelBuffer holds a packed panel of op(B) with a row stride of panelColumns.
 type panelBuffer [blockK * panelColumns]float32
 
 var panelBuffers = sync.Pool{New: func() any { return new(panelBuffer) }}
 
-// blockBuffer holds a copy of a block of op(A).
+// blockBuffer holds a packed block of op(A).
 type blockBuffer [blockM * blockRow]float32
 
 var blockBuffers = sync.Pool{New: func() any { return new(blockBuffer) }}
 
-// fill copies a block, so that the elements of a row lie next to each other.
-func (b *blockBuffer) fill(block strided, rows, depth int) strided {
+// pack copies block into b so that each row is contiguous.
+func (b *blockBuffer) pack(block strided, rows, depth int) strided {
 	if block.col == 1 {
 		for i := range rows {
 			copy(b[i*blockRow:][:depth], block.data[i*block.row:])
@@ -44,19 +44,19 @@ func (b *blockBuffer) fill(block strided, rows, depth int) strided {
 	return strided{data: b[:], row: blockRow, col: 1}
 }
 
-// strided is a matrix in memory, with the distances from one row and one column to the next.
+// strided is a matrix view with explicit row and column strides.
 type strided struct {
 	data     []float32
 	row, col int
 }
 
-// from returns the part of the matrix that begins at row i, column j.
+// from returns the submatrix that starts at row i, column j.
 func (s strided) from(i, j int) strided {
 	return strided{data: s.data[i*s.row+j*s.col:], row: s.row, col: s.col}
 }
 
 func gemm(fresh, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
-	if !vectors() {
+	if !useAVX2() {
 		gemmPortable(fresh, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
 		return
 	}
@@ -65,12 +65,12 @@ func gemm(fresh, transA, transB bool, m, n, k int, a []float32, lda int, b []flo
 	multiply(fresh, m, n, k, strided{a, aRow, aCol}, strided{b, bRow, bCol}, c, ldc)
 }
 
-// ones is a matrix of any size that is 1 everywhere. A product with it adds rows, and rounds as an addition does. That
-// saves a call for each row, which pays unless rows are long.
+// ones is an all-ones matrix of any size. Multiplying by it adds rows with the same rounding as plain addition, and
+// saves one call per row, which is faster unless rows are long.
 var ones = strided{data: []float32{1}}
 
 func addRow(m []float32, rows, cols int, row []float32) {
-	if !vectors() || cols >= farRows {
+	if !useAVX2() || cols >= largeStride {
 		addRowPortable(m, rows, cols, row)
 		return
 	}
@@ -78,15 +78,15 @@ func addRow(m []float32, rows, cols int, row []float32) {
 }
 
 func sumRows(dst, m []float32, rows, cols int) {
-	if !vectors() || cols >= farRows {
+	if !useAVX2() || cols >= largeStride {
 		sumRowsPortable(dst, m, rows, cols)
 		return
 	}
 	multiply(false, 1, cols, rows, ones, strided{m, cols, 1}, dst, cols)
 }
 
-// multiply adds A·B to C, or to 0 if that is fresh, panel by panel. C keeps the sums from one block of k to the next, so blocks do
-// not break a chain.
+// multiply adds A·B to C panel by panel; if fresh is set, it overwrites C. C carries the partial sums from one block of
+// k to the next, so blocking does not change the order of summation.
 func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	instructions := class(active.Load())
 	width := panelColumns
@@ -94,12 +94,12 @@ func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 		width /= 2
 	}
 	var buffer *panelBuffer
-	if b.col != 1 || b.row >= farRows && min(m, k) >= rowsForCopy {
+	if b.col != 1 || b.row >= largeStride && min(m, k) >= rowsForCopy {
 		buffer = panelBuffers.Get().(*panelBuffer)
 		defer panelBuffers.Put(buffer)
 	}
 	var block *blockBuffer
-	if max(a.row, a.col) >= farRows && min(m, k) >= rowsForCopy && n >= columnsForCopy {
+	if max(a.row, a.col) >= largeStride && min(m, k) >= rowsForCopy && n >= columnsForCopy {
 		block = blockBuffers.Get().(*blockBuffer)
 		defer blockBuffers.Put(block)
 	}
@@ -112,13 +112,13 @@ func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 		for i := 0; i < m; i += blockM {
 			rows, left := min(blockM, m-i), a.from(i, p)
 			if block != nil {
-				left = block.fill(left, rows, depth)
+				left = block.pack(left, rows, depth)
 			}
 			for j := 0; j < n; j += width {
 				columns := min(width, n-j)
 				panel := b.from(p, j)
 				if buffer != nil {
-					panel = buffer.fill(panel, depth, columns)
+					panel = buffer.pack(panel, depth, columns)
 				}
 				gemmPanel(instructions, rows, depth, left, panel, &c[i*ldc+j], ldc, columns, zero)
 			}
@@ -127,8 +127,8 @@ func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	}
 }
 
-// fill copies a panel of depth×columns, so that its columns lie next to each other.
-func (p *panelBuffer) fill(panel strided, depth, columns int) strided {
+// pack copies a depth×columns panel into p so that each row is contiguous.
+func (p *panelBuffer) pack(panel strided, depth, columns int) strided {
 	if panel.col != 1 {
 		for c := 0; c < columns; c += 8 {
 			packTransposedAVX2(&p[c], panelColumns, &panel.data[c*panel.col], panel.col, min(8, columns-c), depth)
@@ -143,20 +143,20 @@ func (p *panelBuffer) fill(panel strided, depth, columns int) strided {
 
 // gemmPanel adds A·B to C for a panel of at most 32 columns (avx512) or 16 (avx2).
 func gemmPanel(instructions class, m, k int, a, b strided, c *float32, cRow, columns, fresh int) {
-	switch { // The compiler knows of each that it keeps no pointer.
+	switch { // Direct calls let escape analysis see that no pointer escapes.
 	case instructions == avx512 && columns > 16:
-		gemmPanel32AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.whole(k, 32))
+		gemmPanel32AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 32))
 	case instructions == avx512:
-		gemmPanel16AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.whole(k, 16))
+		gemmPanel16AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 16))
 	case columns > 8:
-		gemmPanel16AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.whole(k, 16))
+		gemmPanel16AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 16))
 	default:
-		gemmPanel8AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.whole(k, 8))
+		gemmPanel8AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 8))
 	}
 }
 
-// whole returns how many of the first k rows have memory for width elements, whatever the last ones are.
-func (s strided) whole(k, width int) int {
+// fullRows returns how many of the first k rows can be read width elements wide without overrunning the slice.
+func (s strided) fullRows(k, width int) int {
 	if len(s.data) < width {
 		return 0
 	}

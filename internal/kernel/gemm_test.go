@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// gemmCase is a product with its operands laid out in memory.
+// gemmCase is a matrix product with its operands and their memory layout.
 type gemmCase struct {
-	fresh          bool // Product, not Gemm
+	fresh          bool // call Product instead of Gemm
 	transA, transB bool
 	m, n, k        int
 	lda, ldb, ldc  int
@@ -40,7 +40,7 @@ func (g gemmCase) run() []float32 {
 	return c
 }
 
-// reference is the definition, word by word.
+// reference computes the product naively from the definition.
 func (g gemmCase) reference() []float32 {
 	c := append([]float32(nil), g.c...)
 	for i := range g.m {
@@ -81,23 +81,23 @@ func TestGemm(t *testing.T) {
 			}
 			for m := range 18 {
 				for _, n := range []int{0, 1, 7, 8, 9, 15, 16, 17, 31, 32, 33, 70} {
-					check(uint64(m*100+n), m, n, 5, ordinary)
+					check(uint64(m*100+n), m, n, 5, normalFloat)
 				}
 			}
-			for _, k := range []int{0, 1, 2, 255, 256, 257, 520} { // around the blocks of k
-				check(uint64(k), 9, 35, k, ordinary)
+			for _, k := range []int{0, 1, 2, 255, 256, 257, 520} { // around multiples of blockK
+				check(uint64(k), 9, 35, k, normalFloat)
 			}
-			check(1, 515, 3, 2, ordinary)  // more than one block of rows
-			check(1, 40, 300, 9, ordinary) // rows of B far apart
+			check(1, 515, 3, 2, normalFloat)  // more than one block of rows
+			check(1, 40, 300, 9, normalFloat) // large row stride in B
 			rng := rand.New(rand.NewPCG(3, 4))
 			for seed := range uint64(30) {
-				check(seed, rng.IntN(40), rng.IntN(70), rng.IntN(60), anything)
+				check(seed, rng.IntN(40), rng.IntN(70), rng.IntN(60), anyFloat)
 			}
 		})
 	}
 }
 
-func TestGemmRefusesShortOperands(t *testing.T) {
+func TestGemmPanicsOnShortOperands(t *testing.T) {
 	defer func() {
 		const want = "kernel: Gemm: B has 11 elements for 3×4 with stride 4"
 		if got := recover(); got != want {

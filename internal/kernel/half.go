@@ -2,46 +2,47 @@ package kernel
 
 import "math"
 
-// ToFloat16 rounds src to IEEE 754 half precision, to nearest even: 11 significant bits, largest number 65504, the least
-// above zero 2^-24. Larger numbers become infinite.
+// ToFloat16 converts src to IEEE 754 half precision, rounding to nearest even. The format has 11 significant bits, a
+// maximum of 65504 and a smallest positive value of 2^-24. Larger magnitudes overflow to infinity.
 func ToFloat16(dst []uint16, src []float32) {
-	sameLength("ToFloat16", len(dst), len(src))
+	checkLengths("ToFloat16", len(dst), len(src))
 	toFloat16(dst, src)
 }
 
-// FromFloat16 widens half-precision numbers, which is exact.
+// FromFloat16 converts half-precision values to float32. The conversion is exact.
 func FromFloat16(dst []float32, src []uint16) {
-	sameLength("FromFloat16", len(dst), len(src))
+	checkLengths("FromFloat16", len(dst), len(src))
 	fromFloat16(dst, src)
 }
 
-// ToBFloat16 rounds src to the upper half of a float32, to nearest even: all its range with 8 significant bits.
+// ToBFloat16 converts src to bfloat16, rounding to nearest even. The format is the upper half of a float32: the same
+// range with 8 significant bits.
 func ToBFloat16(dst []uint16, src []float32) {
-	sameLength("ToBFloat16", len(dst), len(src))
+	checkLengths("ToBFloat16", len(dst), len(src))
 	toBFloat16(dst, src)
 }
 
-// FromBFloat16 widens numbers that [ToBFloat16] made, which is exact.
+// FromBFloat16 converts bfloat16 values to float32. The conversion is exact.
 func FromBFloat16(dst []float32, src []uint16) {
-	sameLength("FromBFloat16", len(dst), len(src))
+	checkLengths("FromBFloat16", len(dst), len(src))
 	fromBFloat16(dst, src)
 }
 
 func toFloat16Portable(dst []uint16, src []float32) {
 	for i, x := range src {
-		dst[i] = roundToHalf(x)
+		dst[i] = roundToFloat16(x)
 	}
 }
 
 func fromFloat16Portable(dst []float32, src []uint16) {
 	for i, h := range src {
-		dst[i] = widenHalf(h)
+		dst[i] = widenFloat16(h)
 	}
 }
 
 func toBFloat16Portable(dst []uint16, src []float32) {
 	for i, x := range src {
-		dst[i] = roundToUpper(x)
+		dst[i] = roundToBFloat16(x)
 	}
 }
 
@@ -55,13 +56,13 @@ const (
 	infinity       = 0x7f800000 // bits of +Inf
 	halfInfinity   = 0x7c00
 	halfQuietNaN   = 0x7e00
-	halfBias       = 127 - 15 // between the exponent fields of float32 and half precision
-	halfShift      = 23 - 10  // between their fractions
-	smallestHalf   = 0x1p-14  // least normal number in half precision
-	overflowToHalf = 65520    // halfway between the largest number and the next that there would be
+	halfBias       = 127 - 15 // difference between the exponent biases of float32 and float16
+	halfShift      = 23 - 10  // difference between their fraction widths
+	smallestHalf   = 0x1p-14  // smallest normal float16
+	overflowToHalf = 65520    // smallest magnitude that rounds to infinity
 )
 
-func roundToHalf(x float32) uint16 {
+func roundToFloat16(x float32) uint16 {
 	bits := math.Float32bits(x)
 	sign := uint16(bits >> 31 << 15)
 	bits &^= 1 << 31
@@ -71,26 +72,27 @@ func roundToHalf(x float32) uint16 {
 	case magnitude >= overflowToHalf:
 		return sign | halfInfinity
 	case magnitude < smallestHalf:
-		// The last place of numbers from 0.5 on is that of the denormal halves, 2^-24, so that adding 0.5 rounds to it.
+		// The ulp of a float32 in [0.5, 1) is 2^-24, the same as that of a denormal float16, so adding 0.5 rounds
+		// correctly.
 		return sign | uint16(math.Float32bits(magnitude+0.5)-math.Float32bits(0.5))
 	}
 	bits += 1<<(halfShift-1) - 1 + bits>>halfShift&1
 	return sign | uint16(bits>>halfShift-halfBias<<10)
 }
 
-func widenHalf(h uint16) float32 {
+func widenFloat16(h uint16) float32 {
 	sign, magnitude := uint32(h)>>15<<31, uint32(h)&0x7fff<<halfShift
 	if magnitude >= halfInfinity<<halfShift {
 		return math.Float32frombits(sign | infinity | magnitude)
 	}
-	// The multiplication moves the exponent, and normalises what was denormal.
+	// The multiplication rebiases the exponent and normalizes denormals.
 	return math.Float32frombits(sign | math.Float32bits(math.Float32frombits(magnitude)*0x1p112))
 }
 
-func roundToUpper(x float32) uint16 {
+func roundToBFloat16(x float32) uint16 {
 	bits := math.Float32bits(x)
 	if x != x {
-		return uint16(bits>>16) | 1<<6 // what is cut off may have been all that told it from an infinity
+		return uint16(bits>>16) | 1<<6 // set the quiet bit, or truncation could turn the NaN into an infinity
 	}
 	return uint16((bits + 1<<15 - 1 + bits>>16&1) >> 16)
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// halfValue is the value of a positive half by the definition of the format; infinity would be 65536.
+// halfValue decodes a positive float16 from the format's definition. Infinity decodes as 65536.
 func halfValue(h uint16) float64 {
 	exponent, fraction := int(h>>10), float64(h&1023)
 	if exponent == 0 {
@@ -14,7 +14,7 @@ func halfValue(h uint16) float64 {
 	return math.Ldexp(1024+fraction, exponent-25)
 }
 
-// TestFloat16 goes through all numbers of half precision and the borders at which rounding changes from one to the next.
+// TestFloat16 checks every float16 value and the rounding boundaries between neighboring values.
 func TestFloat16(t *testing.T) {
 	var src []float32
 	var want []uint16
@@ -40,7 +40,7 @@ func TestFloat16(t *testing.T) {
 		FromFloat16(back, got)
 		for i, h := range got {
 			if h != want[i] {
-				t.Fatalf("%s: %x gives %#04x, want %#04x", class, src[i], h, want[i])
+				t.Fatalf("%s: ToFloat16(%x) = %#04x, want %#04x", class, src[i], h, want[i])
 			}
 			value := halfValue(h &^ (1 << 15))
 			if h&^(1<<15) == halfInfinity {
@@ -50,7 +50,7 @@ func TestFloat16(t *testing.T) {
 				value = -value
 			}
 			if !sameValue(back[i], float32(value)) {
-				t.Fatalf("%s: %#04x gives %v, want %v", class, h, back[i], value)
+				t.Fatalf("%s: FromFloat16(%#04x) = %v, want %v", class, h, back[i], value)
 			}
 		}
 	}
@@ -68,12 +68,12 @@ func TestBFloat16(t *testing.T) {
 		{-inf, -inf},
 		{0x1p-133, 0x1p-133},
 		{math.SmallestNonzeroFloat32, 0},
-		{math.Float32frombits(0x7f800001), float32(math.NaN())}, // its only bit of payload is cut off
+		{math.Float32frombits(0x7f800001), float32(math.NaN())}, // its only payload bit is truncated
 	}
 	for _, class := range append(vectorClasses(), "portable") {
 		useClass(t, class)
 		for _, tt := range tests {
-			half, back := make([]uint16, 9), make([]float32, 9) // a vector and one more
+			half, back := make([]uint16, 9), make([]float32, 9) // one full vector and a tail
 			src := make([]float32, 9)
 			for i := range src {
 				src[i] = tt.x
@@ -82,7 +82,7 @@ func TestBFloat16(t *testing.T) {
 			FromBFloat16(back, half)
 			for i, got := range back {
 				if !sameValue(got, tt.want) {
-					t.Errorf("%s: %x at %d gives %x, want %x", class, tt.x, i, got, tt.want)
+					t.Errorf("%s: round trip of %x at index %d = %x, want %x", class, tt.x, i, got, tt.want)
 				}
 			}
 		}
@@ -100,7 +100,7 @@ func TestFloat16NaN(t *testing.T) {
 		FromFloat16(src, half)
 		for i, x := range src {
 			if x == x {
-				t.Errorf("%s: a NaN at %d becomes %v", class, i, x)
+				t.Errorf("%s: round trip of NaN at index %d = %v", class, i, x)
 			}
 		}
 	}

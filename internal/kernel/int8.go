@@ -1,6 +1,6 @@
 package kernel
 
-// Magnitude returns the largest absolute value in x, whose elements are finite, and 0 if x is empty.
+// Magnitude returns the largest absolute value in x, or 0 if x is empty. The elements must be finite.
 func Magnitude(x []float32) float32 { return magnitude(x) }
 
 func magnitudePortable(x []float32) float32 {
@@ -11,23 +11,24 @@ func magnitudePortable(x []float32) float32 {
 	return largest
 }
 
-// ToInt8 writes src as multiples of scale, plus 128. No element is beyond 127 times scale. draws has a number in [-1, 1) for each: one
-// that lies between two multiples becomes the upper one with the probability of its distance from the lower.
+// ToInt8 quantizes src to multiples of scale, offset by 128, with stochastic rounding. No magnitude may exceed
+// 127·scale. draws holds one random number in [-1, 1) per element. A value between two multiples is rounded up with a
+// probability equal to its relative distance from the lower one.
 func ToInt8(dst []uint8, src, draws []float32, scale float32) {
-	sameLength("ToInt8", len(dst), len(src), len(draws))
+	checkLengths("ToInt8", len(dst), len(src), len(draws))
 	toInt8(dst, src, draws, scale)
 }
 
 func toInt8Portable(dst []uint8, src, draws []float32, scale float32) {
 	for i, x := range src {
-		// The sum is positive, so the conversion rounds down. It may round up to 256 before that.
+		// The sum is positive, so the conversion rounds down. The addition may round up to 256, hence the clamp.
 		dst[i] = uint8(min(float32(x/scale)+(float32(draws[i]*0.5)+128.5), 255))
 	}
 }
 
-// FromInt8 returns what [ToInt8] wrote.
+// FromInt8 dequantizes the output of [ToInt8].
 func FromInt8(dst []float32, src []uint8, scale float32) {
-	sameLength("FromInt8", len(dst), len(src))
+	checkLengths("FromInt8", len(dst), len(src))
 	fromInt8(dst, src, scale)
 }
 

@@ -9,7 +9,7 @@ import (
 func TestInt8ClassesAgree(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for n := range 70 {
-		src, draws := fill(rng, n, ordinary), fill(rng, n, func(rng *rand.Rand) float32 { return 2*rng.Float32() - 1 })
+		src, draws := fill(rng, n, normalFloat), fill(rng, n, func(rng *rand.Rand) float32 { return 2*rng.Float32() - 1 })
 		useClass(t, "portable")
 		magnitude := Magnitude(src)
 		steps, back := make([]uint8, n), make([]float32, n)
@@ -17,7 +17,7 @@ func TestInt8ClassesAgree(t *testing.T) {
 		FromInt8(back, steps, magnitude/127)
 		for i, x := range back {
 			if distance := x - src[i]; distance > magnitude/126 || distance < -magnitude/126 {
-				t.Fatalf("%v comes back as %v, beside %v at most", src[i], x, magnitude)
+				t.Fatalf("round trip of %v = %v, with maximum magnitude %v", src[i], x, magnitude)
 			}
 		}
 		for _, class := range vectorClasses() {
@@ -26,7 +26,7 @@ func TestInt8ClassesAgree(t *testing.T) {
 			ToInt8(gotSteps, src, draws, magnitude/127)
 			FromInt8(gotBack, steps, magnitude/127)
 			if Magnitude(src) != magnitude || !slices.Equal(gotSteps, steps) || firstDifference(gotBack, back) >= 0 {
-				t.Fatalf("%s, n=%d: other results than portable", class, n)
+				t.Fatalf("%s, n=%d: results differ from the portable code", class, n)
 			}
 		}
 	}

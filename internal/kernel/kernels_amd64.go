@@ -54,12 +54,12 @@ func momentumAVX2(w []float32, m []float32, g []float32, rate float32, mu float3
 //go:noescape
 func adagradAVX2(w []float32, s []float32, g []float32, rate float32, epsilon float32)
 
-// ftrlAVX2 is the loop of ftrlPortable.
+// ftrlAVX2 is the vectorized ftrlPortable.
 //
 //go:noescape
 func ftrlAVX2(w []float32, z []float32, n []float32, g []float32, inverse float32, beta float32, first float32, l1 float32, l2 float32)
 
-// adamAVX2 is the loop of adamPortable.
+// adamAVX2 is the vectorized adamPortable.
 //
 //go:noescape
 func adamAVX2(w []float32, m []float32, v []float32, g []float32, rate float32, epsilon float32, beta1 float32, share1 float32, scale1 float32, beta2 float32, share2 float32, scale2 float32)
@@ -104,37 +104,37 @@ func finiteAVX2(x []float32) bool
 //go:noescape
 func magnitudeAVX2(x []float32) float32
 
-// maximumAVX2 returns the largest element of x, or any of them if one is NaN.
+// maximumAVX2 returns the largest element of x, or any element if x contains a NaN.
 //
 //go:noescape
 func maximumAVX2(x []float32) float32
 
-// fingerprintAVX2 takes words into the lanes.
+// fingerprintAVX2 folds words into the checksum lanes.
 //
 //go:noescape
 func fingerprintAVX2(lanes *[32]uint32, words []uint32, factor uint32)
 
-// prefetch asks for each cache line of the pieces.
+// prefetch prefetches every cache line of each region.
 //
 //go:noescape
 func prefetch(pieces []*byte, size int)
 
-// philoxAVX2 is the loop of philoxPortable for a multiple of 32 elements.
+// philoxAVX2 is the vectorized philoxPortable for a multiple of 32 elements.
 //
 //go:noescape
 func philoxAVX2(dst []float32, block uint64, stream uint64, key0 uint32, key1 uint32)
 
-// toFloat16AVX2 sets dst[i] = roundToHalf(src[i]) for a multiple of 8 elements.
+// toFloat16AVX2 sets dst[i] = roundToFloat16(src[i]) for a multiple of 8 elements.
 //
 //go:noescape
 func toFloat16AVX2(dst []uint16, src []float32)
 
-// fromFloat16AVX2 sets dst[i] = widenHalf(src[i]) for a multiple of 8 elements.
+// fromFloat16AVX2 sets dst[i] = widenFloat16(src[i]) for a multiple of 8 elements.
 //
 //go:noescape
 func fromFloat16AVX2(dst []float32, src []uint16)
 
-// toBFloat16AVX2 sets dst[i] = roundToUpper(src[i]) for a multiple of 8 elements.
+// toBFloat16AVX2 sets dst[i] = roundToBFloat16(src[i]) for a multiple of 8 elements.
 //
 //go:noescape
 func toBFloat16AVX2(dst []uint16, src []float32)
@@ -144,52 +144,52 @@ func toBFloat16AVX2(dst []uint16, src []float32)
 //go:noescape
 func fromBFloat16AVX2(dst []float32, src []uint16)
 
-// toInt8AVX2 is the loop of toInt8Portable for a multiple of 8 elements.
+// toInt8AVX2 is the vectorized toInt8Portable for a multiple of 8 elements.
 //
 //go:noescape
 func toInt8AVX2(dst []uint8, src []float32, draws []float32, scale float32)
 
-// fromInt8AVX2 is the loop of fromInt8Portable for a multiple of 8 elements.
+// fromInt8AVX2 is the vectorized fromInt8Portable for a multiple of 8 elements.
 //
 //go:noescape
 func fromInt8AVX2(dst []float32, src []uint8, scale float32)
 
 // packTransposedAVX2 sets dst[c][r] = src[r][c] for 1 to 8 rows and any cols. Strides are in elements.
-// It writes 8 columns of dst, and its rows up to the next multiple of 4, with anything beyond src.
+// It writes 8 columns of dst and rounds its row count up to a multiple of 4; the padding is unspecified.
 //
 //go:noescape
 func packTransposedAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
 
 // packRowsAVX2 sets dst[r][c] = src[r][c] for 1 or more rows and 1 to 16 cols. Strides are in elements.
-// It writes 16 columns of dst, with 0 beyond src.
+// It writes 16 columns of dst, padded with zeros.
 //
 //go:noescape
 func packRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
 
 // gemmPanel16AVX2 adds A·B to C for a panel of 9 to 16 columns: m×k, k×columns and m×columns.
-// Strides are in elements. A may have any; columns of B and C are next to each other. Unless fresh is 0, C is taken for 0.
-// The first whole rows of B may be read as far as whole vectors go.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel16AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel8AVX2 adds A·B to C for a panel of 1 to 8 columns: m×k, k×columns and m×columns.
-// Strides are in elements. A may have any; columns of B and C are next to each other. Unless fresh is 0, C is taken for 0.
-// The first whole rows of B may be read as far as whole vectors go.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel8AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel32AVX512 adds A·B to C for a panel of 17 to 32 columns: m×k, k×columns and m×columns.
-// Strides are in elements. A may have any; columns of B and C are next to each other. Unless fresh is 0, C is taken for 0.
-// The first whole rows of B may be read as far as whole vectors go.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel32AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel16AVX512 adds A·B to C for a panel of 1 to 16 columns: m×k, k×columns and m×columns.
-// Strides are in elements. A may have any; columns of B and C are next to each other. Unless fresh is 0, C is taken for 0.
-// The first whole rows of B may be read as far as whole vectors go.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel16AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)

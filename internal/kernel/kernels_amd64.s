@@ -1535,7 +1535,7 @@ groups:
 	VMOVAPS Y1, Y1
 	VMOVAPS Y2, Y2
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y3
 	VMOVUPS lanes_42b20000<>+0(SB), Y4
 	VMOVUPS lanes_42b20000<>+0(SB), Y5
@@ -1636,7 +1636,7 @@ vectors:
 	VMOVUPS (DX)(BX*4), Y0
 	VMOVAPS Y0, Y0
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y1
 	VMINPS  Y0, Y1, Y0
 	VMOVUPS lanes_c2d00000<>+0(SB), Y1
@@ -1696,7 +1696,7 @@ masked109:
 loaded110:
 	VMOVAPS Y1, Y0
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y1
 	VMINPS  Y0, Y1, Y0
 	VMOVUPS lanes_c2d00000<>+0(SB), Y1
@@ -1958,7 +1958,7 @@ groups:
 	VFMADD231PS lanes_3f317200<>+0(SB), Y2, Y6
 	VFMADD231PS lanes_3f317200<>+0(SB), Y3, Y7
 
-	// Special values: +Inf and NaN stay, 0 gives -Inf, less gives NaN.
+	// Special values: +Inf and NaN propagate, 0 yields -Inf, negative x yields NaN.
 	VCMPPS    $0x16, lanes_7f7fffff<>+0(SB), Y0, Y2
 	VCMPPS    $0x16, lanes_7f7fffff<>+0(SB), Y1, Y3
 	VBLENDVPS Y2, Y0, Y6, Y6
@@ -2018,7 +2018,7 @@ vectors:
 	VADDPS      Y4, Y3, Y3
 	VFMADD231PS lanes_3f317200<>+0(SB), Y1, Y3
 
-	// Special values: +Inf and NaN stay, 0 gives -Inf, less gives NaN.
+	// Special values: +Inf and NaN propagate, 0 yields -Inf, negative x yields NaN.
 	VCMPPS    $0x16, lanes_7f7fffff<>+0(SB), Y0, Y1
 	VBLENDVPS Y1, Y0, Y3, Y3
 	VXORPS    Y2, Y2, Y2
@@ -2085,7 +2085,7 @@ loaded115:
 	VADDPS      Y4, Y3, Y3
 	VFMADD231PS lanes_3f317200<>+0(SB), Y1, Y3
 
-	// Special values: +Inf and NaN stay, 0 gives -Inf, less gives NaN.
+	// Special values: +Inf and NaN propagate, 0 yields -Inf, negative x yields NaN.
 	VCMPPS       $0x16, lanes_7f7fffff<>+0(SB), Y0, Y1
 	VBLENDVPS    Y1, Y0, Y3, Y3
 	VXORPS       Y2, Y2, Y2
@@ -2283,7 +2283,7 @@ groups:
 	VMOVAPS Y0, Y0
 	VMOVAPS Y1, Y1
 
-	// y = max(-2|x|, -40); NaN is the second source and stays.
+	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
 	VANDPS  lanes_80000000<>+0(SB), Y0, Y2
 	VANDPS  lanes_80000000<>+0(SB), Y1, Y3
 	VORPS   lanes_80000000<>+0(SB), Y0, Y0
@@ -2358,7 +2358,7 @@ vectors:
 	VMOVUPS (DX)(BX*4), Y0
 	VMOVAPS Y0, Y0
 
-	// y = max(-2|x|, -40); NaN is the second source and stays.
+	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
 	VANDPS  lanes_80000000<>+0(SB), Y0, Y1
 	VORPS   lanes_80000000<>+0(SB), Y0, Y0
 	VADDPS  Y0, Y0, Y0
@@ -2420,7 +2420,7 @@ masked119:
 loaded120:
 	VMOVAPS Y1, Y0
 
-	// y = max(-2|x|, -40); NaN is the second source and stays.
+	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
 	VANDPS  lanes_80000000<>+0(SB), Y0, Y1
 	VORPS   lanes_80000000<>+0(SB), Y0, Y0
 	VADDPS  Y0, Y0, Y0
@@ -2528,7 +2528,7 @@ groups:
 	VORPS   lanes_80000000<>+0(SB), Y0, Y2
 	VORPS   lanes_80000000<>+0(SB), Y1, Y3
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y4
 	VMOVUPS lanes_42b20000<>+0(SB), Y5
 	VMINPS  Y2, Y4, Y2
@@ -2590,7 +2590,7 @@ groups:
 	VMULPS Y4, Y2, Y2
 	VMULPS Y5, Y3, Y3
 
-	// e/(e + 1) for x < 0, 1/(e + 1) for others
+	// e/(e + 1) for x < 0, otherwise 1/(e + 1)
 	VXORPS    Y4, Y4, Y4
 	VXORPS    Y5, Y5, Y5
 	VCMPPS    $0x11, Y4, Y0, Y0
@@ -2616,7 +2616,7 @@ vectors:
 	VMOVAPS Y0, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y2
 	VMINPS  Y1, Y2, Y1
 	VMOVUPS lanes_c2d00000<>+0(SB), Y2
@@ -2651,7 +2651,7 @@ vectors:
 	VMULPS Y3, Y1, Y1
 	VMULPS Y2, Y1, Y1
 
-	// e/(e + 1) for x < 0, 1/(e + 1) for others
+	// e/(e + 1) for x < 0, otherwise 1/(e + 1)
 	VXORPS    Y2, Y2, Y2
 	VCMPPS    $0x11, Y2, Y0, Y0
 	VMOVUPS   lanes_3f800000<>+0(SB), Y2
@@ -2685,7 +2685,7 @@ loaded125:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
-	// Clamp; NaN is the second source and stays.
+	// Clamp. A NaN propagates because it is the second source.
 	VMOVUPS lanes_42b20000<>+0(SB), Y2
 	VMINPS  Y1, Y2, Y1
 	VMOVUPS lanes_c2d00000<>+0(SB), Y2
@@ -2720,7 +2720,7 @@ loaded125:
 	VMULPS Y3, Y1, Y1
 	VMULPS Y2, Y1, Y1
 
-	// e/(e + 1) for x < 0, 1/(e + 1) for others
+	// e/(e + 1) for x < 0, otherwise 1/(e + 1)
 	VXORPS       Y2, Y2, Y2
 	VCMPPS       $0x11, Y2, Y0, Y0
 	VMOVUPS      lanes_3f800000<>+0(SB), Y2
@@ -3455,14 +3455,14 @@ blocks:
 	VBROADCASTSS key0+40(FP), Y1
 	VBROADCASTSS key1+44(FP), Y2
 
-	// The counter: the number of the block, then the stream.
+	// The counter is the block index followed by the stream.
 	VMOVDQU      Y0, Y3
 	VPSRLQ       $0x20, Y3, Y4
 	VPBROADCASTQ stream+32(FP), Y5
 	VPSRLQ       $0x20, Y5, Y6
 	VPADDQ       every<>+0(SB), Y0, Y0
 
-	// The counter: the number of the block, then the stream.
+	// The counter is the block index followed by the stream.
 	VMOVDQU      Y0, Y7
 	VPSRLQ       $0x20, Y7, Y8
 	VPBROADCASTQ stream+32(FP), Y9
@@ -3667,7 +3667,7 @@ blocks:
 	VPXOR    Y8, Y9, Y9
 	VPXOR    Y2, Y9, Y9
 
-	// The four words of a block next to each other, as numbers in [-1, 1).
+	// Interleave the four words of each block and convert them to floats in [-1, 1).
 	VPSLLQ      $0x20, Y12, Y12
 	VPBLENDD    $0xaa, Y12, Y3, Y3
 	VPSLLQ      $0x20, Y11, Y11
@@ -3685,7 +3685,7 @@ blocks:
 	VMULPS      lanes_34000000<>+0(SB), Y5, Y5
 	VMOVUPS     Y5, 32(AX)
 
-	// The four words of a block next to each other, as numbers in [-1, 1).
+	// Interleave the four words of each block and convert them to floats in [-1, 1).
 	VPSLLQ      $0x20, Y6, Y6
 	VPBLENDD    $0xaa, Y6, Y7, Y7
 	VPSLLQ      $0x20, Y4, Y4
@@ -3838,7 +3838,7 @@ vectors:
 	VPADDD    Y2, Y0, Y0
 	VBLENDVPS Y1, Y3, Y0, Y0
 
-	// The upper halves of all lanes, packed.
+	// Pack the upper halves of all lanes.
 	VPSRLD       $0x10, Y0, Y0
 	VEXTRACTI128 $0x01, Y0, X2
 	VPACKUSDW    X2, X0, X0
@@ -3916,7 +3916,7 @@ vectors:
 	VMINPS     lanes_437f0000<>+0(SB), Y1, Y1
 	VCVTTPS2DQ Y1, Y1
 
-	// The lowest bytes of all lanes, packed.
+	// Pack the low bytes of all lanes.
 	VEXTRACTI128 $0x01, Y1, X2
 	VPACKUSDW    X2, X1, X1
 	VPACKUSWB    X1, X1, X1
@@ -3996,7 +3996,7 @@ TEXT ·packTransposedAVX2(SB), NOSPLIT, $0-48
 	SHLQ $0x02, CX
 	SHLQ $0x02, BX
 
-	// Pointers to the rows; those beyond the last repeat it.
+	// Row pointers. Those past the last row repeat the last row.
 	LEAQ    (DX)(BX*1), R8
 	CMPQ    SI, $0x00000001
 	CMOVQLE DX, R8
@@ -4160,7 +4160,7 @@ TEXT ·gemmPanel16AVX2(SB), NOSPLIT, $0-96
 	SHLQ $0x02, SI
 	SHLQ $0x02, R8
 
-	// The last vector of a row may be partly beyond the panel.
+	// The last vector of a row may extend past the panel.
 	MOVQ    columns+72(FP), R9
 	SUBQ    $0x00000008, R9
 	LEAQ    laneMask<>+0(SB), R10
@@ -4172,7 +4172,7 @@ blocks:
 	CMPQ AX, $0x00000006
 	JL   rest
 
-	// 6 rows: begin with C, or with 0.
+	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), R9
 	TESTQ   R9, R9
 	JNZ     zero6
@@ -4310,7 +4310,7 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), R9
 	CMPQ    R9, $0x00000010
 	JNE     store6Partial
@@ -4374,7 +4374,7 @@ rest:
 	JMP  done
 
 rest5:
-	// 5 rows: begin with C, or with 0.
+	// 5 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero5
@@ -4498,7 +4498,7 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
 	JNE     store5Partial
@@ -4542,7 +4542,7 @@ store5End:
 	JMP    done
 
 rest4:
-	// 4 rows: begin with C, or with 0.
+	// 4 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero4
@@ -4649,7 +4649,7 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
 	JNE     store4Partial
@@ -4687,7 +4687,7 @@ store4End:
 	JMP    done
 
 rest3:
-	// 3 rows: begin with C, or with 0.
+	// 3 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero3
@@ -4779,7 +4779,7 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
 	JNE     store3Partial
@@ -4811,7 +4811,7 @@ store3End:
 	JMP    done
 
 rest2:
-	// 2 rows: begin with C, or with 0.
+	// 2 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero2
@@ -4889,7 +4889,7 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
 	JNE     store2Partial
@@ -4915,7 +4915,7 @@ store2End:
 	JMP    done
 
 rest1:
-	// 1 rows: begin with C, or with 0.
+	// 1 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero1
@@ -4979,7 +4979,7 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
 	JNE     store1Partial
@@ -5016,7 +5016,7 @@ TEXT ·gemmPanel8AVX2(SB), NOSPLIT, $0-96
 	SHLQ $0x02, SI
 	SHLQ $0x02, R8
 
-	// The last vector of a row may be partly beyond the panel.
+	// The last vector of a row may extend past the panel.
 	MOVQ    columns+72(FP), R9
 	SUBQ    $0x00000000, R9
 	LEAQ    laneMask<>+0(SB), R10
@@ -5028,7 +5028,7 @@ blocks:
 	CMPQ AX, $0x00000006
 	JL   rest
 
-	// 6 rows: begin with C, or with 0.
+	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), R9
 	TESTQ   R9, R9
 	JNZ     zero6
@@ -5134,7 +5134,7 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), R9
 	CMPQ    R9, $0x00000008
 	JNE     store6Partial
@@ -5186,7 +5186,7 @@ rest:
 	JMP  done
 
 rest5:
-	// 5 rows: begin with C, or with 0.
+	// 5 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero5
@@ -5283,7 +5283,7 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
 	JNE     store5Partial
@@ -5317,7 +5317,7 @@ store5End:
 	JMP    done
 
 rest4:
-	// 4 rows: begin with C, or with 0.
+	// 4 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero4
@@ -5402,7 +5402,7 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
 	JNE     store4Partial
@@ -5432,7 +5432,7 @@ store4End:
 	JMP    done
 
 rest3:
-	// 3 rows: begin with C, or with 0.
+	// 3 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero3
@@ -5507,7 +5507,7 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
 	JNE     store3Partial
@@ -5533,7 +5533,7 @@ store3End:
 	JMP    done
 
 rest2:
-	// 2 rows: begin with C, or with 0.
+	// 2 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero2
@@ -5599,7 +5599,7 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
 	JNE     store2Partial
@@ -5621,7 +5621,7 @@ store2End:
 	JMP    done
 
 rest1:
-	// 1 rows: begin with C, or with 0.
+	// 1 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), AX
 	TESTQ   AX, AX
 	JNZ     zero1
@@ -5678,7 +5678,7 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
 	JNE     store1Partial
@@ -5713,7 +5713,7 @@ TEXT ·gemmPanel32AVX512(SB), NOSPLIT, $0-96
 	SHLQ $0x02, SI
 	SHLQ $0x02, R8
 
-	// The last vector of a row may be partly beyond the panel.
+	// The last vector of a row may extend past the panel.
 	MOVQ  columns+72(FP), R9
 	SUBQ  $0x00000010, R9
 	MOVQ  $0x00000010, R10
@@ -5726,7 +5726,7 @@ blocks:
 	CMPQ AX, $0x00000008
 	JL   rest
 
-	// 8 rows: begin with C, or with 0.
+	// 8 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), R9
 	TESTQ     R9, R9
 	JNZ       zero8
@@ -5859,7 +5859,7 @@ masked8:
 	JNZ          masked8
 
 maskedEnd8:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -5907,7 +5907,7 @@ rest:
 	JMP  done
 
 rest7:
-	// 7 rows: begin with C, or with 0.
+	// 7 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero7
@@ -6029,7 +6029,7 @@ masked7:
 	JNZ          masked7
 
 maskedEnd7:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6056,7 +6056,7 @@ maskedEnd7:
 	JMP     done
 
 rest6:
-	// 6 rows: begin with C, or with 0.
+	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero6
@@ -6167,7 +6167,7 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6191,7 +6191,7 @@ maskedEnd6:
 	JMP     done
 
 rest5:
-	// 5 rows: begin with C, or with 0.
+	// 5 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero5
@@ -6291,7 +6291,7 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6312,7 +6312,7 @@ maskedEnd5:
 	JMP     done
 
 rest4:
-	// 4 rows: begin with C, or with 0.
+	// 4 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero4
@@ -6398,7 +6398,7 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6416,7 +6416,7 @@ maskedEnd4:
 	JMP     done
 
 rest3:
-	// 3 rows: begin with C, or with 0.
+	// 3 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero3
@@ -6490,7 +6490,7 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6505,7 +6505,7 @@ maskedEnd3:
 	JMP     done
 
 rest2:
-	// 2 rows: begin with C, or with 0.
+	// 2 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero2
@@ -6568,7 +6568,7 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6580,7 +6580,7 @@ maskedEnd2:
 	JMP     done
 
 rest1:
-	// 1 rows: begin with C, or with 0.
+	// 1 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero1
@@ -6632,7 +6632,7 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
 	ADDQ    R8, DI
@@ -6658,7 +6658,7 @@ TEXT ·gemmPanel16AVX512(SB), NOSPLIT, $0-96
 	SHLQ $0x02, SI
 	SHLQ $0x02, R8
 
-	// The last vector of a row may be partly beyond the panel.
+	// The last vector of a row may extend past the panel.
 	MOVQ  columns+72(FP), R9
 	SUBQ  $0x00000000, R9
 	MOVQ  $0x00000010, R10
@@ -6671,7 +6671,7 @@ blocks:
 	CMPQ AX, $0x00000008
 	JL   rest
 
-	// 8 rows: begin with C, or with 0.
+	// 8 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), R9
 	TESTQ     R9, R9
 	JNZ       zero8
@@ -6770,7 +6770,7 @@ masked8:
 	JNZ          masked8
 
 maskedEnd8:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -6810,7 +6810,7 @@ rest:
 	JMP  done
 
 rest7:
-	// 7 rows: begin with C, or with 0.
+	// 7 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero7
@@ -6902,7 +6902,7 @@ masked7:
 	JNZ          masked7
 
 maskedEnd7:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -6922,7 +6922,7 @@ maskedEnd7:
 	JMP     done
 
 rest6:
-	// 6 rows: begin with C, or with 0.
+	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero6
@@ -7007,7 +7007,7 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -7025,7 +7025,7 @@ maskedEnd6:
 	JMP     done
 
 rest5:
-	// 5 rows: begin with C, or with 0.
+	// 5 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero5
@@ -7103,7 +7103,7 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -7119,7 +7119,7 @@ maskedEnd5:
 	JMP     done
 
 rest4:
-	// 4 rows: begin with C, or with 0.
+	// 4 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero4
@@ -7187,7 +7187,7 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -7201,7 +7201,7 @@ maskedEnd4:
 	JMP     done
 
 rest3:
-	// 3 rows: begin with C, or with 0.
+	// 3 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero3
@@ -7261,7 +7261,7 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -7273,7 +7273,7 @@ maskedEnd3:
 	JMP     done
 
 rest2:
-	// 2 rows: begin with C, or with 0.
+	// 2 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero2
@@ -7326,7 +7326,7 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	VMOVUPS Z1, K1, (DI)
@@ -7336,7 +7336,7 @@ maskedEnd2:
 	JMP     done
 
 rest1:
-	// 1 rows: begin with C, or with 0.
+	// 1 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), AX
 	TESTQ     AX, AX
 	JNZ       zero1
@@ -7382,7 +7382,7 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
-	// Store C and go on to the next rows.
+	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
 	IMUL3Q  $0x00000001, DX, AX

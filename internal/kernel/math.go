@@ -24,7 +24,8 @@ func reduceExp(x float32) (n int32, expm1 float32) {
 // powerOfTwo returns 2^n for -126 ≤ n ≤ 127.
 func powerOfTwo(n int32) float32 { return math.Float32frombits(uint32(n+127) << 23) }
 
-// exp32 clamps to where the result is already 0 or +Inf, and scales in two steps because 2^n may be no normal number.
+// exp32 returns e^x. It clamps x to the range outside which the result is 0 or +Inf, and scales in two steps because
+// 2^n may not be a normal number.
 func exp32(x float32) float32 {
 	if x > 89 {
 		x = 89
@@ -37,7 +38,7 @@ func exp32(x float32) float32 {
 	return (expm1 + 1) * powerOfTwo(half) * powerOfTwo(n-half)
 }
 
-// log32 splits x into 2^n·(1+f) with 2/3 ≤ 1+f < 4/3.
+// log32 returns ln x. It splits x into 2^n·(1+f) with 2/3 ≤ 1+f < 4/3.
 func log32(x float32) float32 {
 	const smallestNormal = 0x1p-126
 	scaled, n := x, float32(0)
@@ -74,7 +75,7 @@ func tanh32(x float32) float32 {
 	const sign = 1 << 31
 	magnitude := math.Float32frombits(math.Float32bits(x) &^ sign)
 	y := -2 * magnitude
-	if y < -40 { // tanh is 1 from 9.02 on
+	if y < -40 { // tanh rounds to 1 above 9.02
 		y = -40
 	}
 	n, expm1 := reduceExp(y)
@@ -84,7 +85,7 @@ func tanh32(x float32) float32 {
 	return math.Float32frombits(math.Float32bits(result)&^sign | math.Float32bits(x)&sign)
 }
 
-// sigmoid32 computes 1/(1+e^-x) for positive x and e^x/(1+e^x) for others, so that neither loses small results.
+// sigmoid32 computes 1/(1+e^-x) for x ≥ 0 and e^x/(1+e^x) otherwise, so that small results stay accurate.
 func sigmoid32(x float32) float32 {
 	const sign = 1 << 31
 	e := exp32(math.Float32frombits(math.Float32bits(x) | sign))

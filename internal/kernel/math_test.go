@@ -8,8 +8,7 @@ import (
 
 var exhaustive = flag.Bool("exhaustive", false, "check the accuracy of Exp, Log, Tanh and Sigmoid for every float32 (minutes)")
 
-// TestAccuracy measures the error against float64 in units of the last place of a float32, and holds it to what the
-// documentation promises.
+// TestAccuracy measures the error against float64, in float32 ulps, and checks the documented bounds.
 func TestAccuracy(t *testing.T) {
 	step := uint64(16411)
 	if *exhaustive {
@@ -53,7 +52,7 @@ func TestAccuracy(t *testing.T) {
 	}
 }
 
-// ulps returns the distance of got from want in units of the last place of a float32 near want.
+// ulps returns the distance between got and want in float32 ulps at want.
 func ulps(got float32, want float64) float64 {
 	switch {
 	case math.IsNaN(want) && got != got:
@@ -61,15 +60,15 @@ func ulps(got float32, want float64) float64 {
 	case got != got, math.IsInf(float64(got), 0), math.IsInf(want, 0):
 		return math.Inf(1)
 	}
-	return math.Abs(float64(got)-want) / lastPlace(want)
+	return math.Abs(float64(got)-want) / ulpSize(want)
 }
 
-func lastPlace(x float64) float64 {
+func ulpSize(x float64) float64 {
 	_, exponent := math.Frexp(x)
 	return math.Ldexp(1, max(exponent-24, -149))
 }
 
-func TestMathAtTheEdges(t *testing.T) {
+func TestMathEdgeCases(t *testing.T) {
 	inf, nan := float32(math.Inf(1)), float32(math.NaN())
 	const denormal = math.SmallestNonzeroFloat32
 	tests := []struct {
@@ -111,7 +110,7 @@ func TestMathAtTheEdges(t *testing.T) {
 	}
 }
 
-// sameValue compares bits, but takes any NaN for any other.
+// sameValue compares bit patterns, but treats all NaNs as equal.
 func sameValue(x, y float32) bool {
 	return math.Float32bits(x) == math.Float32bits(y) || x != x && y != y
 }

@@ -9,7 +9,7 @@ func checkMatrix(function, name string, n, rows, cols int) {
 	}
 }
 
-// AddRow adds row, of cols elements, to each of the rows of m.
+// AddRow adds row, which has cols elements, to every row of m.
 func AddRow(m []float32, rows, cols int, row []float32) {
 	checkMatrix("AddRow", "m", len(m), rows, cols)
 	checkMatrix("AddRow", "row", len(row), 1, cols)
@@ -18,7 +18,7 @@ func AddRow(m []float32, rows, cols int, row []float32) {
 	}
 }
 
-// SumRows adds the rows of m to dst, of cols elements, one after the other from the first on.
+// SumRows adds the rows of m, in order, to dst, which has cols elements.
 func SumRows(dst, m []float32, rows, cols int) {
 	checkMatrix("SumRows", "m", len(m), rows, cols)
 	checkMatrix("SumRows", "dst", len(dst), 1, cols)
@@ -27,7 +27,7 @@ func SumRows(dst, m []float32, rows, cols int) {
 	}
 }
 
-// Softmax sets each row of dst to e^x / Σ e^x of the same row of logits, a matrix of rows×cols. dst may be logits.
+// Softmax sets each row of dst to the softmax of the same row of logits, a rows×cols matrix. dst may alias logits.
 func Softmax(dst, logits []float32, rows, cols int) {
 	checkMatrix("Softmax", "logits", len(logits), rows, cols)
 	checkMatrix("Softmax", "dst", len(dst), rows, cols)
@@ -35,7 +35,7 @@ func Softmax(dst, logits []float32, rows, cols int) {
 		return
 	}
 	for r := range rows {
-		belowLargest(dst[r*cols:(r+1)*cols], logits[r*cols:(r+1)*cols])
+		subtractMax(dst[r*cols:(r+1)*cols], logits[r*cols:(r+1)*cols])
 	}
 	exp(dst, dst)
 	for r := range rows {
@@ -43,11 +43,12 @@ func Softmax(dst, logits []float32, rows, cols int) {
 	}
 }
 
-// softmaxRows is how many rows SoftmaxCrossEntropy takes at once: enough to share calls, few enough to stay in the cache.
+// softmaxRows is the number of rows that SoftmaxCrossEntropy processes per block: enough to amortize calls, few enough
+// to stay in cache.
 const softmaxRows = 32
 
-// SoftmaxCrossEntropy returns the sum over the rows of logits (rows×cols) of -ln softmax(row)[label], and sets grad to
-// its gradient: softmax, less 1 at the label. grad may be logits.
+// SoftmaxCrossEntropy returns the sum of -ln softmax(row)[label] over the rows of logits (rows×cols). It sets grad to
+// the gradient: the softmax, minus 1 at the label. grad may alias logits.
 func SoftmaxCrossEntropy(logits []float32, rows, cols int, labels []int32, grad []float32) (loss float64) {
 	checkMatrix("SoftmaxCrossEntropy", "logits", len(logits), rows, cols)
 	checkMatrix("SoftmaxCrossEntropy", "grad", len(grad), rows, cols)
@@ -65,13 +66,13 @@ func SoftmaxCrossEntropy(logits []float32, rows, cols int, labels []int32, grad 
 	return loss
 }
 
-// addCrossEntropy adds the losses of at most softmaxRows rows to loss. The loss of a row is ln Σ e^(x - largest), less
-// x - largest at the label; first all of the latter are subtracted, then all of the former added, each in float64 and in
-// the order of rows.
+// addCrossEntropy adds the losses of at most softmaxRows rows to loss. The loss of a row is ln Σ e^(x - max) -
+// (x[label] - max). The order affects the result: all second terms are subtracted and then all first terms are added,
+// in float64 and in row order.
 func addCrossEntropy(loss float64, logits []float32, cols int, labels []int32, grad []float32) float64 {
 	for r, label := range labels {
 		row := grad[r*cols : (r+1)*cols]
-		belowLargest(row, logits[r*cols:(r+1)*cols])
+		subtractMax(row, logits[r*cols:(r+1)*cols])
 		loss -= float64(row[label])
 	}
 	exp(grad, grad)
@@ -89,15 +90,15 @@ func addCrossEntropy(loss float64, logits []float32, cols int, labels []int32, g
 	return loss
 }
 
-// belowLargest sets dst to x less its largest element, so that e^dst cannot overflow. x is not empty.
-func belowLargest(dst, x []float32) {
+// subtractMax sets dst to x minus its largest element, so that e^dst cannot overflow. x must not be empty.
+func subtractMax(dst, x []float32) {
 	largest := maximum(x)
 	for i, v := range x {
 		dst[i] = v - largest
 	}
 }
 
-// normalize divides x by its sum and returns that.
+// normalize divides x by its sum and returns the sum.
 func normalize(x []float32) float32 {
 	total := sum(x)
 	divide(total, x)

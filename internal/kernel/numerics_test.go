@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestNumericsNameIsKept fails if a function gives other bits than when its numerics class was named. A run that was begun
-// before the change could then not be continued: give [Numerics] a new name together with the new digests.
-func TestNumericsNameIsKept(t *testing.T) {
+// TestNumericsGoldenDigests fails if any result bit has changed since the numerics class was named. Runs started before
+// such a change could not resume, so rename [Numerics] whenever you update the digests.
+func TestNumericsGoldenDigests(t *testing.T) {
 	const name = "f32-fma-v1"
 	want := map[string]string{
 		"AddRow":              "12bf5dd7c9c3372e",
@@ -43,30 +43,30 @@ func TestNumericsNameIsKept(t *testing.T) {
 		"Gemm":                "6f18db272240221d",
 	}
 	if Numerics != name {
-		t.Errorf("digests are those of %s, not of %s", name, Numerics)
+		t.Errorf("the digests are for %s, but Numerics is %s", name, Numerics)
 	}
 	for _, class := range append(vectorClasses(), "portable") {
 		useClass(t, class)
 		check := func(function string, results ...[]float32) {
 			t.Helper()
 			if got := digest(results); got != want[function] {
-				t.Errorf("%s: %q: %q, not %q", class, function, got, want[function])
+				t.Errorf("%s: digest of %q = %q, want %q", class, function, got, want[function])
 			}
 		}
 		for _, op := range operations {
 			rng := rand.New(rand.NewPCG(11, 12))
-			x, y, z := fill(rng, 300, ordinary), fill(rng, 300, ordinary), fill(rng, 300, ordinary)
+			x, y, z := fill(rng, 300, normalFloat), fill(rng, 300, normalFloat), fill(rng, 300, normalFloat)
 			result := op.run(x, y, z)
 			check(op.name, []float32{result}, x, y, z)
 		}
 		rng := rand.New(rand.NewPCG(13, 14))
 		check("Gemm",
-			newGemmCase(rng, 33, 41, 70, false, false, ordinary).run(),
-			newGemmCase(rng, 33, 41, 70, true, true, ordinary).run())
+			newGemmCase(rng, 33, 41, 70, false, false, normalFloat).run(),
+			newGemmCase(rng, 33, 41, 70, true, true, normalFloat).run())
 	}
 }
 
-// digest is the beginning of a SHA-256 over the bits of the numbers. Any NaN counts as any other.
+// digest returns a prefix of the SHA-256 of the values' bits, with NaNs canonicalized.
 func digest(numbers [][]float32) string {
 	hash := sha256.New()
 	for _, x := range numbers {

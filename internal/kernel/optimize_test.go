@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestOptimizersFollowTheirPapers runs some steps beside the textbook formulas in float64.
-func TestOptimizersFollowTheirPapers(t *testing.T) {
+// TestOptimizersMatchReference compares several steps with the published formulas, computed in float64.
+func TestOptimizersMatchReference(t *testing.T) {
 	const rate, mu, beta1, beta2, epsilon = 0.1, 0.9, 0.8, 0.99, 1e-6
 	tests := []struct {
 		name string
@@ -49,17 +49,17 @@ func TestOptimizersFollowTheirPapers(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			const n, steps = 37, 20
 			rng := rand.New(rand.NewPCG(5, 6))
-			w, m, v := fill(rng, n, ordinary), make([]float32, n), make([]float32, n)
+			w, m, v := fill(rng, n, normalFloat), make([]float32, n), make([]float32, n)
 			var wantW, wantM, wantV [n]float64
 			for i := range w {
 				wantW[i] = float64(w[i])
 			}
 			for step := 1; step <= steps; step++ {
-				g := fill(rng, n, ordinary)
+				g := fill(rng, n, normalFloat)
 				tt.step(w, m, v, g, step)
 				for i := range w {
 					wantW[i], wantM[i], wantV[i] = tt.want(wantW[i], wantM[i], wantV[i], float64(g[i]), step)
-					// Each step rounds a few times, relative to numbers below 10.
+					// Each step adds a few rounding errors on values below 10.
 					if math.Abs(float64(w[i])-wantW[i]) > steps*4e-6 {
 						t.Fatalf("step %d: w[%d] = %v, want %v", step, i, w[i], wantW[i])
 					}

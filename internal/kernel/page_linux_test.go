@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lastFloats returns n numbers at the very end of mapped memory: whoever reads further is killed.
-func lastFloats(t *testing.T, n int) []float32 {
+// floatsBeforeGuardPage returns a slice of n values directly before a guard page, so that an over-read faults.
+func floatsBeforeGuardPage(t *testing.T, n int) []float32 {
 	t.Helper()
 	page := os.Getpagesize()
 	memory, err := unix.Mmap(-1, 0, 3*page, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
@@ -28,21 +28,21 @@ func lastFloats(t *testing.T, n int) []float32 {
 	return unsafe.Slice((*float32)(unsafe.Pointer(&memory[2*page-4*n])), n)
 }
 
-func TestNothingIsReadBehindTheLastPage(t *testing.T) {
-	const most = 70
-	x, y, z := lastFloats(t, most), lastFloats(t, most), lastFloats(t, most)
+func TestNoReadPastEndOfSlice(t *testing.T) {
+	const maxLen = 70
+	x, y, z := floatsBeforeGuardPage(t, maxLen), floatsBeforeGuardPage(t, maxLen), floatsBeforeGuardPage(t, maxLen)
 	for _, class := range append(vectorClasses(), "portable") {
 		useClass(t, class)
 		for _, op := range operations {
-			for n := 1; n <= most; n++ {
-				op.run(x[most-n:], y[most-n:], z[most-n:])
+			for n := 1; n <= maxLen; n++ {
+				op.run(x[maxLen-n:], y[maxLen-n:], z[maxLen-n:])
 			}
 		}
 		for seed := range uint64(200) {
 			rng := rand.New(rand.NewPCG(seed, 3))
-			g := newGemmCase(rng, 1+rng.IntN(20), 1+rng.IntN(40), 1+rng.IntN(20), seed&1 != 0, seed&2 != 0, ordinary)
+			g := newGemmCase(rng, 1+rng.IntN(20), 1+rng.IntN(40), 1+rng.IntN(20), seed&1 != 0, seed&2 != 0, normalFloat)
 			for _, matrix := range []*[]float32{&g.a, &g.b, &g.c} {
-				moved := lastFloats(t, len(*matrix))
+				moved := floatsBeforeGuardPage(t, len(*matrix))
 				copy(moved, *matrix)
 				*matrix = moved
 			}

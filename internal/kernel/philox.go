@@ -2,8 +2,8 @@ package kernel
 
 import "math/bits"
 
-// Philox sets dst to the words of consecutive blocks of the generator Philox4x32-10, four of each, as multiples of 2^-23 in [-1, 1). The
-// counter of a block is its number, from block on, and then the stream.
+// Philox fills dst from consecutive blocks of the Philox4x32-10 generator. Each block yields four values, multiples of
+// 2^-23 in [-1, 1). A block's counter is its index, starting at block, followed by stream.
 //
 // Source: Salmon, Moraes, Dror & Shaw 2011, "Parallel Random Numbers: As Easy as 1, 2, 3".
 func Philox(dst []float32, block, stream uint64, key [2]uint32) {
@@ -22,7 +22,7 @@ func philoxPortable(dst []float32, block, stream uint64, key0, key1 uint32) {
 	}
 }
 
-// PhiloxBlock is the generator itself: ten rounds of two 32×32-bit products, with a Weyl sequence as key schedule.
+// PhiloxBlock computes one block: ten rounds of two 32×32-bit products, with a Weyl sequence as the key schedule.
 func PhiloxBlock(c [4]uint32, key [2]uint32) [4]uint32 {
 	const (
 		multiplier0, multiplier1 = 0xD2511F53, 0xCD9E8D57

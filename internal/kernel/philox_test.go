@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestPhilox checks the known answers for philox4x32 with 10 rounds that come with the authors' library, Random123
+// TestPhilox checks the known-answer vectors for philox4x32-10 from the authors' library, Random123
 // (tests/kat_vectors).
 func TestPhilox(t *testing.T) {
 	const ones = math.MaxUint32
@@ -35,7 +35,7 @@ func TestPhilox(t *testing.T) {
 }
 
 func TestPhiloxClassesAgree(t *testing.T) {
-	const first, stream = math.MaxUint32 - 10, 1<<40 | 7 // the number of the block passes 32 bits on the way
+	const first, stream = math.MaxUint32 - 10, 1<<40 | 7 // the block index crosses 2^32
 	key := [2]uint32{0x9e3779b9, 5}
 	for _, class := range vectorClasses() {
 		for n := 0; n <= 200; n += 4 {

@@ -2,7 +2,7 @@ package kernel
 
 import "math"
 
-// lanes is how many partial sums a reduction to one number keeps.
+// lanes is the number of partial sums in a reduction to a scalar.
 const lanes = 32
 
 func axpyPortable(alpha float32, x, y []float32) { fmaRow(alpha, x, 1, y) }
@@ -13,7 +13,7 @@ func addPortable(dst, x []float32) {
 	}
 }
 
-// addRowPortable and sumRowsPortable go row by row, each with the instructions in use.
+// addRowPortable and sumRowsPortable process one row at a time with the active instruction set.
 func addRowPortable(m []float32, rows, cols int, row []float32) {
 	for r := range rows {
 		add(m[r*cols:(r+1)*cols], row)
@@ -82,7 +82,8 @@ func addLanes(partial *[lanes]float32) float32 {
 	return partial[0]
 }
 
-// maximumPortable returns the largest element of x, which is not empty; if one is NaN, any of them.
+// maximumPortable returns the largest element of x, which must not be empty. If x contains a NaN, it may return any
+// element.
 func maximumPortable(x []float32) float32 {
 	largest := x[0]
 	for _, v := range x {
@@ -156,5 +157,6 @@ func adamPortable(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, be
 	}
 }
 
-// squareRoot rounds correctly: float64 has more than twice the bits of float32, so that rounding twice does no harm.
+// squareRoot is correctly rounded: float64 has more than twice the precision of float32, so double rounding is
+// harmless.
 func squareRoot(x float32) float32 { return float32(math.Sqrt(float64(x))) }

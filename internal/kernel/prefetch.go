@@ -5,11 +5,11 @@ import (
 	"unsafe"
 )
 
-// Prefetch asks memory for pieces of a size in bytes, so that they are in the cache when they are used. It changes nothing. Each pointer is the
-// first byte of a piece.
+// Prefetch loads memory regions into the CPU cache ahead of their use. Each region starts at one of the pointers and is
+// size bytes long.
 func Prefetch(pieces []*byte, size int) { prefetch(pieces, size) }
 
-// prefetchPortable reads a byte of each cache line. The loads overlap each other, but not what follows them.
+// prefetchPortable reads one byte of each cache line. The loads overlap with each other, but not with later code.
 func prefetchPortable(pieces []*byte, size int) {
 	const lineBytes = 64
 	sum := byte(0)

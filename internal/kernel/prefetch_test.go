@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-func TestPrefetchChangesNothing(t *testing.T) {
+func TestPrefetchDoesNotModifyMemory(t *testing.T) {
 	memory := bytes.Repeat([]byte{1, 2, 3}, 100)
 	before := bytes.Clone(memory)
-	for _, ask := range []func([]*byte, int){Prefetch, prefetchPortable} {
-		ask(nil, 8)
-		ask([]*byte{&memory[0], &memory[63], &memory[100]}, 200)
+	for _, prefetchFunc := range []func([]*byte, int){Prefetch, prefetchPortable} {
+		prefetchFunc(nil, 8)
+		prefetchFunc([]*byte{&memory[0], &memory[63], &memory[100]}, 200)
 	}
 	if !bytes.Equal(memory, before) {
-		t.Errorf("the memory is %v", memory)
+		t.Errorf("memory changed to %v", memory)
 	}
 }

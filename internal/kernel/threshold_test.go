@@ -18,7 +18,7 @@ func TestSoftThreshold(t *testing.T) {
 	if want := []float32{0.6, -0.5, 9}; firstDifference(w, want) >= 0 {
 		t.Errorf("adagrad: got %v, want %v", w, want)
 	}
-	// The first step corrects the mean of the squares by 1/(1 - 0.75).
+	// The bias correction of the first step is 1/(1 - 0.75).
 	w = []float32{1, -1.5, 9}
 	SoftThresholdAdam(w, []float32{1, 0.0625, 0}, 1, 0.75, 0.5, 1)
 	if want := []float32{0.6, -0.5, 9}; firstDifference(w, want) >= 0 {

@@ -1,11 +1,11 @@
-// Package cron parses five-field cron expressions, such as "0 3 * * 1-5", and computes their next occurrence in a time zone.
+// Package cron parses five-field cron expressions, such as "0 3 * * 1-5", and computes their next occurrence in a time
+// zone.
 //
-// Summer time changes no schedule's meaning:
-//
-//   - A schedule at certain hours runs once a day at each. A time that the clock skips comes at the moment of the change, and one that
-//     it shows twice comes the first time.
-//   - A schedule of every hour (its second field begins with "*") goes on evenly: */10 * * * * comes every ten minutes, also while the
-//     clock shows an hour for the second time.
+// Daylight saving time is handled as follows:
+//   - A schedule with fixed hours fires once per day at each of them. A skipped time fires at the transition, and a
+//     repeated time fires at its first occurrence.
+//   - A schedule whose hour field starts with "*" follows elapsed time: */10 * * * * fires every ten minutes, including
+//     during the repeated hour.
 //
 // The package is pure: no function reads the clock. Start with Parse.
 package cron
@@ -19,20 +19,20 @@ import (
 	"time"
 )
 
-// Schedule is a set of minutes on a clock.
+// Schedule is a parsed cron expression.
 type Schedule struct {
-	minutes, hours, days, months, weekdays uint64 // bits by value
-	// everyHour schedules go by the time that passes, others by what the clock shows.
+	minutes, hours, days, months, weekdays uint64 // bit sets, indexed by value
+	// everyHour schedules follow elapsed time; all others follow the wall clock.
 	everyHour bool
-	// eitherDay: days of the month and of the week are both named, and one of them is enough.
+	// eitherDay is set if both the day of the month and the day of the week are restricted. Either one may then match.
 	eitherDay bool
 }
 
-// field is one of the five.
+// field describes one of the five cron fields.
 type field struct {
 	name      string
 	low, high int
-	names     []string // of the values from low on
+	names     []string // value names, starting at low
 }
 
 var fields = [...]field{
@@ -43,22 +43,22 @@ var fields = [...]field{
 	{name: "day of the week", low: 0, high: 7, names: []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}},
 }
 
-// short forms that crontabs know.
-var short = map[string]string{
+// macros maps the standard crontab macros to their expressions.
+var macros = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
 	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
 }
 
-const form = "expected five fields (minute, hour, day of the month, month, day of the week), such as 0 3 * * 1-5"
+const usage = "expected five fields (minute, hour, day of the month, month, day of the week), such as 0 3 * * 1-5"
 
-// Parse reads the five fields of a schedule. One that never comes, such as the 30th of February, is an error.
+// Parse parses a five-field cron expression. A schedule that never fires, such as one for February 30, is an error.
 func Parse(text string) (Schedule, error) {
-	if long, ok := short[strings.ToLower(strings.TrimSpace(text))]; ok {
+	if long, ok := macros[strings.ToLower(strings.TrimSpace(text))]; ok {
 		text = long
 	}
 	parts := strings.Fields(text)
 	if len(parts) != len(fields) {
-		return Schedule{}, fmt.Errorf("%.60q has %d fields; %s", text, len(parts), form)
+		return Schedule{}, fmt.Errorf("%.60q has %d fields; %s", text, len(parts), usage)
 	}
 	var sets [len(fields)]uint64
 	for i, f := range fields {
@@ -68,17 +68,17 @@ func Parse(text string) (Schedule, error) {
 		}
 	}
 	s := Schedule{minutes: sets[0], hours: sets[1], days: sets[2], months: sets[3], weekdays: sets[4]}
-	s.weekdays = (s.weekdays | s.weekdays>>7) & 0x7f // 7 is Sunday, as 0
+	s.weekdays = (s.weekdays | s.weekdays>>7) & 0x7f // both 0 and 7 are Sunday
 	s.everyHour = strings.HasPrefix(parts[1], "*")
 	s.eitherDay = !strings.HasPrefix(parts[2], "*") && !strings.HasPrefix(parts[4], "*")
-	if !s.eitherDay && !s.comes() {
+	if !s.eitherDay && !s.canFire() {
 		return Schedule{}, fmt.Errorf("%.60q never fires: the day of the month does not exist in any of the specified months", text)
 	}
 	return s, nil
 }
 
-// comes reports whether a month has one of the days.
-func (s Schedule) comes() bool {
+// canFire reports whether one of the selected days exists in one of the selected months.
+func (s Schedule) canFire() bool {
 	longest := [...]int{31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31}
 	first := bits.TrailingZeros64(s.days)
 	for month, days := range longest {
@@ -89,7 +89,7 @@ func (s Schedule) comes() bool {
 	return false
 }
 
-// parse reads a list of values, ranges and steps.
+// parse parses a comma-separated list of values, ranges and steps into a bit set.
 func (f field) parse(text string) (set uint64, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		values, stepText, hasStep := strings.Cut(part, "/")
@@ -138,12 +138,14 @@ func (f field) value(text string) (int, error) {
 	return value, nil
 }
 
-// horizon is longer than any schedule pauses: from the 29th of February 2096 to that of 2104, when that is no certain weekday.
+// horizon is the number of days that Next searches. It exceeds the gap between February 29 of 2096 and of 2104, the
+// longest for a schedule that does not restrict the weekday.
 const horizon = 12 * 366
 
-// Next returns the first instant after another one, on the clocks of a zone.
+// Next returns the first firing time strictly after the given instant, evaluated in zone. It returns the zero time if
+// there is none within the search horizon.
 func (s Schedule) Next(after time.Time, zone *time.Location) time.Time {
-	// The day before: at midnight a clock may be set back to it.
+	// Start a day early, because a transition at midnight can set the clock back to the previous day.
 	year, month, day := after.In(zone).Date()
 	for i := -1; i < horizon; i++ {
 		date := time.Date(year, month, day+i, 0, 0, 0, 0, time.UTC)
@@ -162,7 +164,7 @@ func (s Schedule) onDay(date time.Time) bool {
 	return s.months&(1<<date.Month()) != 0 && (inMonth && inWeek || s.eitherDay && (inMonth || inWeek))
 }
 
-// nextOn returns the first instant after another one on a date, or the zero time.
+// nextOn returns the first firing time on date that is later than after, or the zero time.
 func (s Schedule) nextOn(date, after time.Time, zone *time.Location) (next time.Time) {
 	for hour := range 24 {
 		if s.hours&(1<<hour) == 0 {
@@ -179,31 +181,31 @@ func (s Schedule) nextOn(date, after time.Time, zone *time.Location) (next time.
 			}
 		}
 		if !next.IsZero() && !s.everyHour {
-			return next // Later times of the clock come no earlier.
+			return next // Later wall-clock times cannot fire earlier.
 		}
 	}
 	return next
 }
 
-// instants returns when the schedule comes for a time that clocks show, which is given as if it were UTC.
+// instants returns the firing instants for a wall-clock time, which is passed as if it were UTC.
 func (s Schedule) instants(clock time.Time, zone *time.Location) []time.Time {
 	offset := func(t time.Time) time.Duration {
 		_, seconds := t.In(zone).Zone()
 		return time.Duration(seconds) * time.Second
 	}
-	// No zone changes its clock twice within two days.
-	before, behind := offset(clock.Add(-24*time.Hour)), offset(clock.Add(24*time.Hour))
-	var shown []time.Time
-	for _, t := range []time.Time{clock.Add(-max(before, behind)), clock.Add(-min(before, behind))} { // the earlier one first
-		if offset(t) == clock.Sub(t) && !slices.ContainsFunc(shown, t.Equal) {
-			shown = append(shown, t)
+	// No zone has two transitions within two days.
+	before, after := offset(clock.Add(-24*time.Hour)), offset(clock.Add(24*time.Hour))
+	var matches []time.Time
+	for _, t := range []time.Time{clock.Add(-max(before, after)), clock.Add(-min(before, after))} { // the earlier one first
+		if offset(t) == clock.Sub(t) && !slices.ContainsFunc(matches, t.Equal) {
+			matches = append(matches, t)
 		}
 	}
 	switch {
 	case s.everyHour:
-		return shown
-	case len(shown) > 0:
-		return shown[:1]
+		return matches
+	case len(matches) > 0:
+		return matches[:1]
 	}
 	change, _ := clock.Add(-before).In(zone).ZoneBounds()
 	return []time.Time{change.UTC()}

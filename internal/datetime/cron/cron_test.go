@@ -44,14 +44,14 @@ func TestNext(t *testing.T) {
 
 		{"spring: the clock skips 2:30", "30 2 * * *", zurich, "2026-03-28T02:00Z", "2026-03-29T01:00Z"},
 		{"spring: the day after", "30 2 * * *", zurich, "2026-03-29T01:00Z", "2026-03-30T00:30Z"},
-		{"spring: twice at once is once", "30 2,3 * * *", zurich, "2026-03-29T01:00Z", "2026-03-29T01:30Z"},
-		{"autumn: 2:30 comes twice, the first one counts", "30 2 * * *", zurich, "2026-10-24T12:00Z", "2026-10-25T00:30Z"},
+		{"spring: coinciding firings merge", "30 2,3 * * *", zurich, "2026-03-29T01:00Z", "2026-03-29T01:30Z"},
+		{"autumn: a repeated 2:30 fires the first time", "30 2 * * *", zurich, "2026-10-24T12:00Z", "2026-10-25T00:30Z"},
 		{"autumn: the day after", "30 2 * * *", zurich, "2026-10-25T00:30Z", "2026-10-26T01:30Z"},
-		{"autumn: every half hour goes on", "*/30 * * * *", zurich, "2026-10-25T00:30Z", "2026-10-25T01:00Z"},
-		{"autumn: also within the second time", "*/30 * * * *", zurich, "2026-10-25T01:00Z", "2026-10-25T01:30Z"},
-		{"spring: every half hour goes on", "*/30 * * * *", zurich, "2026-03-29T00:30Z", "2026-03-29T01:00Z"},
+		{"autumn: every half hour continues", "*/30 * * * *", zurich, "2026-10-25T00:30Z", "2026-10-25T01:00Z"},
+		{"autumn: during the repeated hour", "*/30 * * * *", zurich, "2026-10-25T01:00Z", "2026-10-25T01:30Z"},
+		{"spring: every half hour continues", "*/30 * * * *", zurich, "2026-03-29T00:30Z", "2026-03-29T01:00Z"},
 		{"a clock that is set back at midnight", "*/30 * * * *", "America/Havana", "2026-11-01T04:30Z", "2026-11-01T05:00Z"},
-		{"a day that begins at one", "0 0 * * *", "America/Havana", "2026-03-07T12:00Z", "2026-03-08T05:00Z"},
+		{"a day that starts at 01:00", "0 0 * * *", "America/Havana", "2026-03-07T12:00Z", "2026-03-08T05:00Z"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			after, err := time.Parse("2006-01-02T15:04Z", c.after)
@@ -65,7 +65,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"0 3 * *":      "has 4 fields",
 		"60 3 * * *":   "minute",
@@ -79,12 +79,12 @@ func TestMistakes(t *testing.T) {
 		"":             "five fields",
 	} {
 		if _, err := cron.Parse(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want something about %q", text, err, want)
+			t.Errorf("Parse(%q) = %v, want an error containing %q", text, err, want)
 		}
 	}
 }
 
-// A schedule at one time of the day comes once on each day, whatever the clock does.
+// A daily schedule fires exactly once per day, across daylight saving transitions.
 func TestOnceADay(t *testing.T) {
 	zones := []*time.Location{zone(t, "Europe/Zurich"), zone(t, "America/Havana"), zone(t, "Australia/Lord_Howe"), zone(t, "Africa/Casablanca"), time.UTC}
 	rapid.Check(t, func(t *rapid.T) {
@@ -99,7 +99,7 @@ func TestOnceADay(t *testing.T) {
 		for end := time.Date(2027, 1, 1, 0, 0, 0, 0, z); ; count++ {
 			next := s.Next(at, z)
 			if !next.After(at) {
-				t.Fatalf("%v does not come after %v", next, at)
+				t.Fatalf("Next = %v, want a time after %v", next, at)
 			}
 			if !next.Before(end) {
 				break
@@ -107,7 +107,7 @@ func TestOnceADay(t *testing.T) {
 			at = next
 		}
 		if count != 365 {
-			t.Fatalf("it came %d times in 2026", count)
+			t.Fatalf("fired %d times in 2026, want 365", count)
 		}
 	})
 }
@@ -122,7 +122,7 @@ func FuzzParse(f *testing.F) {
 		}
 		after := time.Date(2026, 12, 24, 4, 30, 0, 0, time.UTC)
 		if next := s.Next(after, time.UTC); !next.After(after) {
-			t.Errorf("%q comes next at %v", text, next)
+			t.Errorf("%q: Next = %v, want a later time", text, next)
 		}
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Describe says in words when a schedule comes, such as "every day at 03:00", or "" if words would be longer than the five fields.
+// Describe returns an English description of the schedule, such as "every day at 03:00", or "" if the schedule is too
+// complex to describe briefly.
 func (s Schedule) Describe() string {
 	when := s.describeClock()
 	day := s.describeDay()
@@ -29,7 +30,7 @@ const (
 	allDays    = 1<<32 - 2
 	allWeek    = 1<<7 - 1
 	workingDay = 1<<6 - 2
-	// maxNamed is how many times or days are named one by one.
+	// maxNamed is the maximum number of times or days that are listed individually.
 	maxNamed = 4
 )
 
@@ -81,7 +82,7 @@ func (s Schedule) describeDay() string {
 	return ""
 }
 
-// stepOf returns the distance between the members of a set if it is the same for all, from 0 and around, else 0.
+// stepOf returns n if set consists of the multiples of n below size and n divides size. Otherwise it returns 0.
 func stepOf(set uint64, size int) int {
 	count := bits.OnesCount64(set)
 	if count < 2 || size%count != 0 {

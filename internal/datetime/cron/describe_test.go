@@ -13,7 +13,7 @@ func TestDescribe(t *testing.T) {
 		"* * * * *":         "every minute",
 		"@hourly":           "every hour",
 		"15 * * * mon,thu":  "every hour, 15 minutes past, every Monday and Thursday",
-		"0 3 1 1 *":         "", // Its fields are shorter.
+		"0 3 1 1 *":         "", // The expression is shorter than a description.
 		"0 3 13 * 5":        "",
 		"1,2,3 * * * *":     "",
 		"0 1,2,3,4,5 * * *": "",

@@ -8,28 +8,28 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Store is a blob store that can refuse parts of checkpoints, or lose them.
+// Store wraps a blob store and injects failed or lost writes of checkpoint chunks.
 type Store struct {
 	blob.Store
 	Faults *fault.Plan
 }
 
-// Put writes an object, or does not.
+// Put writes an object, unless a fault intercepts the write.
 func (s Store) Put(ctx context.Context, key string, content []byte) error {
-	return s.try(key, func() error { return s.Store.Put(ctx, key, content) })
+	return s.writeWithFaults(key, func() error { return s.Store.Put(ctx, key, content) })
 }
 
-// Create writes an object if there is none, or does not.
+// Create writes an object if it does not exist, unless a fault intercepts the write.
 func (s Store) Create(ctx context.Context, key string, content []byte) (created bool, err error) {
 	created = true
-	err = s.try(key, func() (err error) {
+	err = s.writeWithFaults(key, func() (err error) {
 		created, err = s.Store.Create(ctx, key, content)
 		return err
 	})
 	return created && err == nil, err
 }
 
-func (s Store) try(key string, write func() error) error {
+func (s Store) writeWithFaults(key string, write func() error) error {
 	if !strings.Contains(key, "/chunks/") {
 		return write()
 	}

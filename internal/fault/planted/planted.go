@@ -1,34 +1,34 @@
-// Package planted defines deliberate bugs in the training protocol, which the simulator must detect. Code asks at the
-// place of the mistake whether it is planted; the answer is a constant no, and costs nothing, unless the program is
-// built with the tag "planted". Then package training/sim plants one after the other, and each must be found.
+// Package planted defines deliberate bugs in the training protocol, which the simulator must detect. Protocol code
+// calls Is at the site of each bug. Without the build tag "planted", Is is constant false and costs nothing. With the
+// tag, package training/sim enables each bug in turn and must detect it.
 package planted
 
-// Bug is a mistake. The sentence says what the code does then.
+// Bug identifies a deliberate bug. Each constant's comment describes the faulty behavior.
 type Bug int
 
-// Most are weaker readings of the rules in training/DESIGN.md. Some were there until the simulator found them.
+// Most bugs weaken a rule in training/DESIGN.md. Some were real bugs that the simulator found.
 const (
 	None              Bug = iota
-	HalfApplied           // a follower changes its values while an update arrives, and not when it has the whole of it
-	JoiningIgnored        // a primary reports a joining copy, and does not wait for it before it is listed
-	PromotedPublishes     // a promoted copy answers with its newest version before the other listed copies hold it
-	FrozenIsLost          // a worker waits for a checkpoint whose frozen part died with a primary
-	InterruptsAll         // a worker begins the training step again under each assignment
-	DropsStaged           // in async a promoted copy forgets what it holds and has not applied
-	KeepsTail             // in async a follower keeps what it holds beyond the order of a new primary
-	KeepsRoom             // a worker reads memory that a replaced server may still write to
-	AnyVerdict            // a gradient that is not finite ends the training, whoever says so
-	NormForgotten         // a partition that has made the next version no longer tells its part of the norm
-	WaitsNoMore           // a primary stops waiting for a follower whose connection broke, before an entry takes it off the list
-	AnswersEarly          // a version is answered when it is applied, and not when all copies hold it
-	OldFence              // a server takes contributions as a primary that it is no more
-	CountsTwice           // in async a push that is sent again counts again
-	AnySession            // a copy takes frames of a primary that was replaced, and a primary the words of an earlier session
-	ScalesLent            // a server computes in gradients that a worker has lent, and may send again
-	OnlyListed            // all go back to a checkpoint when the last listed copy dies, although a joining one has everything
-	AnyHeir               // a joining copy that is promoted goes on with what it has, although no primary vouched for it
-	MissesMoves           // a partition that has moved away and back is taken for one that has stayed
-	EvictsLastCopy        // a server is set aside for a failed link although it has become the last copy of a partition
+	HalfApplied           // a backup applies an update before it has received all of it
+	JoiningIgnored        // a primary reports a joining copy but does not wait for it until it is listed
+	PromotedPublishes     // a promoted copy serves its latest version before the other listed copies have it
+	FrozenIsLost          // a worker waits for a checkpoint whose frozen part was lost with a primary
+	InterruptsAll         // a worker restarts the training step on every new assignment
+	DropsStaged           // in async mode, a promoted copy discards its staged updates
+	KeepsTail             // in async mode, a backup keeps updates beyond the new primary's sequence
+	KeepsRoom             // a worker reads a buffer that a replaced server may still write to
+	AnyVerdict            // a non-finite gradient fails the job regardless of which process reports it
+	NormForgotten         // a partition stops sending its partial norm once it has computed the next version
+	WaitsNoMore           // a primary stops waiting for a disconnected backup before its removal is committed
+	AnswersEarly          // a version is served once it is applied, before all copies have it
+	OldFence              // a demoted primary still accepts gradients
+	CountsTwice           // in async mode, a retried push is counted twice
+	AnySession            // a backup accepts frames from a replaced primary, and a primary those of an old session
+	ScalesLent            // a server modifies borrowed gradient buffers that the worker may resend
+	OnlyListed            // the job rolls back when the last listed copy fails, although a joining copy is in sync
+	AnyHeir               // a promoted joining copy continues although no primary confirmed that it is in sync
+	MissesMoves           // a partition that moved away and back is treated as if it had not moved
+	EvictsLastCopy        // a server is set aside for a failed link although it holds the last copy of a partition
 	BothEnds              // racing verdicts set both ends of a failed link aside
 	NumBugs
 )

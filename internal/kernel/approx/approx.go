@@ -1,22 +1,23 @@
 // Package approx defines the approximation constants shared by package kernel's portable code and its assembly
-// generator. Changing one changes result bits, and so needs a new name in kernel.Numerics.
+// generator. Changing one changes result bits and therefore requires a new name in kernel.Numerics.
 //
-// The coefficients are our own: least-squares fits on Chebyshev nodes, rounded to float32 from the lowest up, each
-// refitted to those before it.
+// The coefficients were derived for this package by least-squares fits on Chebyshev nodes. They were rounded to float32
+// from the lowest degree up, refitting the remaining ones after each rounding.
 package approx
 
-// The range reduction x = n·ln 2 + r.
+// Constants for the range reduction x = n·ln 2 + r.
 const (
 	Log2E = 1.44269504
-	// Ln2High has 16 bits, so that n·Ln2High is exact; Ln2Low is the rest of ln 2.
+	// Ln2High has 16 significant bits, so n·Ln2High is exact. Ln2Low is ln 2 - Ln2High.
 	Ln2High = 0.693145751953125
 	Ln2Low  = 1.42860682e-06
-	// RoundToInt is 1.5·2^23. Added to a small number, it leaves the nearest integer in the low bits of the sum.
+	// RoundToInt is 1.5·2^23. Adding it to a small number leaves the nearest integer in the low bits of the sum.
 	RoundToInt     = 12582912
 	RoundToIntBits = 0x4b400000
 )
 
-// (e^r - 1 - r) / r² for |r| ≤ ln(2)/2, by powers of e^r; the relative error of e^r - 1 is below 2^-30.
+// Coefficients of (e^r - 1 - r) / r² for |r| ≤ ln(2)/2, named by their degree in the series of e^r. The relative error
+// of e^r - 1 is below 2^-30.
 const (
 	Exp2 = 0.5
 	Exp3 = 0.166666672
@@ -26,7 +27,8 @@ const (
 	Exp7 = 0.000199584538
 )
 
-// (ln(1+f) - f) / f² for |f| ≤ 1/3, by powers of ln(1+f), whose relative error is below 2^-26.
+// Coefficients of (ln(1+f) - f) / f² for |f| ≤ 1/3, named by their degree in the series of ln(1+f). The relative error
+// of ln(1+f) is below 2^-26.
 const (
 	Log2  = -0.5
 	Log3  = 0.333332717
@@ -37,6 +39,6 @@ const (
 	Log8  = -0.122365884
 	Log9  = 0.137551457
 	Log10 = -0.126662388
-	// TwoThirdsBits is float32(2/3), where the range of 1+f begins.
+	// TwoThirdsBits is the bit pattern of float32(2/3), the lower bound of 1+f.
 	TwoThirdsBits = 0x3f2aaaab
 )

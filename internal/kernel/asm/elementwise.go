@@ -5,7 +5,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// elementwiseFunctions writes the loops that need no more than a few operations for each element.
+// elementwiseFunctions emits the simple element-wise loops.
 func elementwiseFunctions() {
 	for _, e := range []elementwise{
 		{
@@ -46,7 +46,7 @@ func elementwiseFunctions() {
 			vectors: 4,
 			body: func(x []group, _ []VecVirtual) {
 				each(VXORPS, x[0], x[0], x[0])
-				each(VMAXPS, x[1], x[0], x[0]) // the second source, src, is taken if it is NaN or -0
+				each(VMAXPS, x[1], x[0], x[0]) // VMAXPS returns its second source, src, for NaN and -0
 			},
 		},
 		{
@@ -111,7 +111,7 @@ func elementwiseFunctions() {
 		{
 			name:      "ftrlAVX2",
 			signature: "func(w, z, n, g []float32, inverse, beta, first, l1, l2 float32)",
-			doc:       "ftrlAVX2 is the loop of ftrlPortable.",
+			doc:       "ftrlAVX2 is the vectorized ftrlPortable.",
 			streams:   []stream{{"w", read | write}, {"z", read | write}, {"n", read | write}, {"g", read}},
 			scalars:   []string{"inverse", "beta", "first", "l1", "l2"},
 			vectors:   1,
@@ -159,7 +159,7 @@ func elementwiseFunctions() {
 		{
 			name:      "adamAVX2",
 			signature: "func(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32)",
-			doc:       "adamAVX2 is the loop of adamPortable.",
+			doc:       "adamAVX2 is the vectorized adamPortable.",
 			streams:   []stream{{"w", read | write}, {"m", read | write}, {"v", read | write}, {"g", read}},
 			scalars:   []string{"rate", "epsilon", "beta1", "share1", "scale1", "beta2", "share2", "scale2"},
 			vectors:   1,

@@ -6,15 +6,15 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// fingerprint writes the function behind kernel.Fingerprint: lanes = lanes·factor + words, block by block.
+// fingerprint emits the loop of kernel.Fingerprint: lanes = lanes·factor + words for each block.
 func fingerprint() {
 	TEXT("fingerprintAVX2", NOSPLIT, "func(lanes *[32]uint32, words []uint32, factor uint32)")
 	Pragma("noescape")
-	Doc("fingerprintAVX2 takes words into the lanes.")
+	Doc("fingerprintAVX2 folds words into the checksum lanes.")
 	state := Load(Param("lanes"), GP64())
 	left := Load(Param("words").Len(), GP64()).(GPVirtual)
 	base := Load(Param("words").Base(), GP64())
-	factor := spread("factor")
+	factor := broadcast("factor")
 	sums := make([]VecVirtual, blockVectors)
 	for v := range sums {
 		sums[v] = YMM()
@@ -22,7 +22,7 @@ func fingerprint() {
 	}
 	index := GP64()
 	XORQ(index, index)
-	take := func(load func(v int, from Mem, dst Register)) {
+	accumulate := func(load func(v int, from Mem, dst Register)) {
 		for v, sum := range sums {
 			words := YMM()
 			load(v, Mem{Base: base, Index: index, Scale: 4, Disp: v * vectorBytes}, words)
@@ -31,13 +31,13 @@ func fingerprint() {
 		}
 	}
 	repeat("blocks", "tail", left, index, blockVectors, func() {
-		take(func(_ int, from Mem, dst Register) { VMOVDQU(from, dst) })
+		accumulate(func(_ int, from Mem, dst Register) { VMOVDQU(from, dst) })
 	})
 	Label("tail")
 	TESTQ(left, left)
 	JZ(LabelRef("done"))
 	masks := tailMasks(blockVectors, left)
-	take(func(v int, from Mem, dst Register) { masks[v].load(from, dst) })
+	accumulate(func(v int, from Mem, dst Register) { masks[v].load(from, dst) })
 	Label("done")
 	for v, sum := range sums {
 		VMOVDQU(sum, Mem{Base: state, Disp: v * vectorBytes})

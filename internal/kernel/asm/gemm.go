@@ -8,7 +8,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// gemmShape is the block of C that is held in registers: rows × vectors registers of lanes elements.
+// gemmShape describes the tile of C that is held in registers: rows × vectors registers of lanes elements each.
 type gemmShape struct {
 	name    string
 	rows    int
@@ -23,17 +23,17 @@ func (s gemmShape) register() VecVirtual {
 	return YMM()
 }
 
-// gemmPanel writes a function that adds the product of an m×k matrix A and a panel of B, k rows of at most
-// vectors·lanes columns, to a panel of C. It walks down A and C in blocks of s.rows rows; what remains at the end is a
-// smaller block. A is read one element at a time, so any strides will do and A or its transpose are the same to it.
+// gemmPanel emits a microkernel that adds A·B to a panel of C, where A is m×k and B is a panel of k rows and at most
+// vectors·lanes columns. It iterates over A and C in tiles of s.rows rows, with a smaller tile for the remainder. A is
+// read one element at a time, so it may have any strides and may be transposed.
 func gemmPanel(s gemmShape) {
 	TEXT(s.name, NOSPLIT, "func(m, k int, a *float32, aRow, aCol int, b *float32, bRow int, c *float32, cRow int, columns, fresh, whole int)")
 	Pragma("noescape")
 	Doc(
 		fmt.Sprintf("%s adds A·B to C for a panel of %d to %d columns: m×k, k×columns and m×columns.",
 			s.name, (s.vectors-1)*s.lanes+1, s.vectors*s.lanes),
-		"Strides are in elements. A may have any; columns of B and C are next to each other. Unless fresh is 0, C is taken for 0.",
-		"The first whole rows of B may be read as far as whole vectors go.",
+		"Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.",
+		"whole is the number of leading rows of B that are safe to read with unmasked vector loads.",
 	)
 	p := panel{
 		gemmShape: s,
@@ -48,7 +48,7 @@ func gemmPanel(s gemmShape) {
 	for _, stride := range []Register{p.aRow, p.aCol, p.bRow, p.cRow} {
 		SHLQ(U8(2), stride) // to bytes
 	}
-	Comment("The last vector of a row may be partly beyond the panel.")
+	Comment("The last vector of a row may extend past the panel.")
 	inLast := Load(Param("columns"), GP64()).(GPVirtual)
 	SUBQ(U32((s.vectors-1)*s.lanes), inLast)
 	p.mask = newTailMask(s.lanes, inLast)
@@ -76,18 +76,19 @@ func gemmPanel(s gemmShape) {
 	RET()
 }
 
-// panel is the state of a function written by gemmPanel: rows left, the next rows of A and C, strides in bytes.
+// panel holds the registers of the function that gemmPanel emits: the remaining row count, pointers to the next rows of
+// A and C, and strides in bytes.
 type panel struct {
 	gemmShape
 	m, a, aRow, aCol, bRow, c, cRow GPVirtual
 	mask                            tailMask
 }
 
-// block writes the product for the next rows rows and moves a and c behind them.
+// block emits the product for a tile of the given number of rows and advances a and c past it.
 func (p panel) block(rows int) {
 	sums := make([][]VecVirtual, rows)
 
-	Commentf("%d rows: begin with C, or with 0.", rows)
+	Commentf("%d rows: initialize the accumulators from C, or to 0.", rows)
 	begun, zero := fmt.Sprintf("begun%d", rows), fmt.Sprintf("zero%d", rows)
 	fresh := Load(Param("fresh"), GP64())
 	TESTQ(fresh, fresh)
@@ -97,7 +98,7 @@ func (p panel) block(rows int) {
 			sums[i] = append(sums[i], p.register())
 		}
 	}
-	p.eitherWay(fmt.Sprintf("begin%d", rows), p.mask.load, func(last vectorMove) {
+	p.specializeMask(fmt.Sprintf("begin%d", rows), p.mask.load, func(last vectorMove) {
 		c := GP64()
 		MOVQ(p.c, c)
 		for i := range sums {
@@ -121,7 +122,7 @@ func (p panel) block(rows int) {
 	for v := range row {
 		row[v] = p.register()
 	}
-	turns := func(name string, count Register, last vectorMove) {
+	loop := func(name string, count Register, last vectorMove) {
 		label, end := fmt.Sprintf("%s%d", name, rows), fmt.Sprintf("%sEnd%d", name, rows)
 		TESTQ(count, count)
 		JZ(LabelRef(end))
@@ -139,13 +140,13 @@ func (p panel) block(rows int) {
 		JNZ(LabelRef(label))
 		Label(end)
 	}
-	turns("whole", Load(Param("whole"), GP64()), move)
+	loop("whole", Load(Param("whole"), GP64()), move)
 	k, done := Load(Param("k"), GP64()), Load(Param("whole"), GP64())
 	SUBQ(done, k)
-	turns("masked", k, p.mask.load)
+	loop("masked", k, p.mask.load)
 
-	Comment("Store C and go on to the next rows.")
-	p.eitherWay(fmt.Sprintf("store%d", rows), p.mask.store, func(last vectorMove) {
+	Comment("Store C and advance to the next rows.")
+	p.specializeMask(fmt.Sprintf("store%d", rows), p.mask.store, func(last vectorMove) {
 		for i := range sums {
 			p.store(sums[i], p.c, last)
 			ADDQ(p.cRow, p.c)
@@ -156,7 +157,7 @@ func (p panel) block(rows int) {
 	ADDQ(step, p.a)
 }
 
-// load reads a row of the panel, the last vector by a move of its own.
+// load emits the loads of one panel row, using last for the final vector.
 func (p panel) load(base Register, row []VecVirtual, last vectorMove) {
 	for v, vector := range row[:p.vectors-1] {
 		VMOVUPS(Mem{Base: base, Disp: 4 * v * p.lanes}, vector)
@@ -164,7 +165,7 @@ func (p panel) load(base Register, row []VecVirtual, last vectorMove) {
 	last(p.lastOf(base), row[p.vectors-1])
 }
 
-// store writes one.
+// store emits the stores of one panel row, using last for the final vector.
 func (p panel) store(row []VecVirtual, base Register, last vectorMove) {
 	for v, vector := range row[:p.vectors-1] {
 		VMOVUPS(vector, Mem{Base: base, Disp: 4 * v * p.lanes})
@@ -174,9 +175,9 @@ func (p panel) store(row []VecVirtual, base Register, last vectorMove) {
 
 func (p panel) lastOf(base Register) Mem { return Mem{Base: base, Disp: 4 * (p.vectors - 1) * p.lanes} }
 
-// eitherWay writes code for panels whose last vector is whole, and again for others. Moves of 256 bits under a mask are slow on some
-// machines.
-func (p panel) eitherWay(name string, masked vectorMove, code func(last vectorMove)) {
+// specializeMask emits code twice: unmasked for panels whose last vector is full, and masked for the rest. Masked
+// 256-bit moves are slow on some CPUs.
+func (p panel) specializeMask(name string, masked vectorMove, code func(last vectorMove)) {
 	if p.lanes == 16 {
 		code(masked)
 		return
@@ -192,7 +193,7 @@ func (p panel) eitherWay(name string, masked vectorMove, code func(last vectorMo
 	Label(end)
 }
 
-// rowAddresses finds up to 8 rows at equal distances with two pointers and two strides.
+// rowAddresses addresses up to 8 evenly spaced rows with two pointers and two strides.
 type rowAddresses struct {
 	low, high, stride, stride3 GPVirtual
 }

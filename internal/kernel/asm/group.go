@@ -7,15 +7,14 @@ import (
 )
 
 const (
-	lanes       = 8 // float32 in the 256-bit registers that all loops over vectors use
+	lanes       = 8 // float32 values per 256-bit register, the width of all vector loops
 	vectorBytes = 4 * lanes
 )
 
-// group is one variable of a loop for several vectors. Their instructions alternate, so that the machine can work on the
-// others while the result of one is awaited.
+// group is one loop variable, unrolled over several vectors. Their instructions are interleaved to hide latency.
 type group []VecVirtual
 
-// like returns new registers, as many as g has.
+// like allocates a new group of the same size as g.
 func (g group) like() group { return newGroup(len(g)) }
 
 func newGroup(vectors int) group {
@@ -26,7 +25,7 @@ func newGroup(vectors int) group {
 	return g
 }
 
-// each writes an instruction once for every vector. Operands that are no group are the same for all.
+// each emits an instruction once per vector. Operands that are not groups are shared by all vectors.
 func each(instruction func(...Op), operands ...any) {
 	for v := range operands[len(operands)-1].(group) {
 		ops := make([]Op, len(operands))
@@ -40,5 +39,5 @@ func each(instruction func(...Op), operands ...any) {
 	}
 }
 
-// blend chooses, lane by lane, its second operand where the first is all ones, else its third.
+// blend selects its second operand in lanes where the first is all ones, and its third operand elsewhere.
 func blend(ops ...Op) { VBLENDVPS(ops[0], ops[1], ops[2], ops[3]) }

@@ -6,25 +6,25 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// halves writes the conversions between float32 and numbers of 16 bits. They take whole vectors only: there are no masks
-// for 16 bits in AVX2.
-func halves() {
+// halfConversions emits the conversions between float32 and the 16-bit formats. They handle only full vectors, because
+// AVX2 has no 16-bit masked moves.
+func halfConversions() {
 	for _, c := range []struct {
 		name, doc string
 		widen     bool
 		convert   func(x VecVirtual)
 	}{
 		{
-			name: "toFloat16AVX2", doc: "toFloat16AVX2 sets dst[i] = roundToHalf(src[i]) for a multiple of 8 elements.",
+			name: "toFloat16AVX2", doc: "toFloat16AVX2 sets dst[i] = roundToFloat16(src[i]) for a multiple of 8 elements.",
 			convert: func(x VecVirtual) { VCVTPS2PH(U8(0), x, x.AsX()) },
 		},
 		{
-			name: "fromFloat16AVX2", doc: "fromFloat16AVX2 sets dst[i] = widenHalf(src[i]) for a multiple of 8 elements.",
+			name: "fromFloat16AVX2", doc: "fromFloat16AVX2 sets dst[i] = widenFloat16(src[i]) for a multiple of 8 elements.",
 			widen:   true,
 			convert: func(x VecVirtual) { VCVTPH2PS(x.AsX(), x) },
 		},
 		{
-			name: "toBFloat16AVX2", doc: "toBFloat16AVX2 sets dst[i] = roundToUpper(src[i]) for a multiple of 8 elements.",
+			name: "toBFloat16AVX2", doc: "toBFloat16AVX2 sets dst[i] = roundToBFloat16(src[i]) for a multiple of 8 elements.",
 			convert: toBFloat16,
 		},
 		{
@@ -75,7 +75,7 @@ func toBFloat16(x VecVirtual) {
 	VPADDD(constantBits(1<<15-1), x, x)
 	VPADDD(odd, x, x)
 	VBLENDVPS(nan, quiet, x, x)
-	Comment("The upper halves of all lanes, packed.")
+	Comment("Pack the upper halves of all lanes.")
 	VPSRLD(U8(16), x, x)
 	VEXTRACTI128(U8(1), x, odd.AsX())
 	VPACKUSDW(odd.AsX(), x.AsX(), x.AsX())

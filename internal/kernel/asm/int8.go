@@ -5,14 +5,14 @@ import (
 	. "github.com/mmcloughlin/avo/operand"
 )
 
-// int8s writes the conversions between float32 and multiples of a scale. They take whole vectors only.
-func int8s() {
+// int8Conversions emits int8 quantization and dequantization. They handle only full vectors.
+func int8Conversions() {
 	TEXT("toInt8AVX2", NOSPLIT, "func(dst []uint8, src, draws []float32, scale float32)")
 	Pragma("noescape")
-	Doc("toInt8AVX2 is the loop of toInt8Portable for a multiple of 8 elements.")
+	Doc("toInt8AVX2 is the vectorized toInt8Portable for a multiple of 8 elements.")
 	left := Load(Param("src").Len(), GP64())
 	dst, src, draws := Load(Param("dst").Base(), GP64()), Load(Param("src").Base(), GP64()), Load(Param("draws").Base(), GP64())
-	scale := spread("scale")
+	scale := broadcast("scale")
 	index := GP64()
 	XORQ(index, index)
 	repeat("vectors", "done", left, index, 1, func() {
@@ -25,7 +25,7 @@ func int8s() {
 		VADDPS(chance, x, x)
 		VMINPS(constant(255), x, x)
 		VCVTTPS2DQ(x, x)
-		Comment("The lowest bytes of all lanes, packed.")
+		Comment("Pack the low bytes of all lanes.")
 		VEXTRACTI128(U8(1), x, upper)
 		VPACKUSDW(upper, x.AsX(), x.AsX())
 		VPACKUSWB(x.AsX(), x.AsX(), x.AsX())
@@ -37,10 +37,10 @@ func int8s() {
 
 	TEXT("fromInt8AVX2", NOSPLIT, "func(dst []float32, src []uint8, scale float32)")
 	Pragma("noescape")
-	Doc("fromInt8AVX2 is the loop of fromInt8Portable for a multiple of 8 elements.")
+	Doc("fromInt8AVX2 is the vectorized fromInt8Portable for a multiple of 8 elements.")
 	left = Load(Param("src").Len(), GP64())
 	dst, src = Load(Param("dst").Base(), GP64()), Load(Param("src").Base(), GP64())
-	scale = spread("scale")
+	scale = broadcast("scale")
 	index = GP64()
 	XORQ(index, index)
 	repeat("vectors", "done", left, index, 1, func() {

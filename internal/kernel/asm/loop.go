@@ -6,7 +6,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// access says what a loop does with the elements of a slice.
+// access specifies whether a loop reads or writes a slice.
 type access int
 
 const (
@@ -14,28 +14,28 @@ const (
 	write
 )
 
-// stream is a slice that a loop walks along.
+// stream is a slice that a loop iterates over.
 type stream struct {
 	name   string
 	access access
 }
 
-// elementwise describes a function that treats all elements alike.
+// elementwise describes a function that applies the same operation to every element.
 type elementwise struct {
 	name, signature string
 	doc             string
-	// streams are the slices, all as long as the first.
+	// streams are the slice parameters, all of equal length.
 	streams []stream
-	// scalars are float32 parameters, spread over all lanes before the loop.
+	// scalars are float32 parameters, broadcast to all lanes before the loop.
 	scalars []string
-	// vectors is how many vectors a turn of the main loop takes.
+	// vectors is the unroll factor of the main loop.
 	vectors int
-	// body computes a group of vectors: x holds the elements of the streams in their order, s the scalars. It leaves the
-	// results in the registers of the streams that are written.
+	// body emits the computation for one group of vectors. x holds the elements of the streams, in order, and s the
+	// scalars. It must leave the results in the registers of the output streams.
 	body func(x []group, s []VecVirtual)
 }
 
-// emit writes the function: turns of several vectors, then single vectors, then what is left under a mask.
+// emit generates the function: an unrolled loop, a single-vector loop, and a masked tail.
 func (e elementwise) emit() {
 	TEXT(e.name, NOSPLIT, e.signature)
 	Pragma("noescape")
@@ -47,11 +47,11 @@ func (e elementwise) emit() {
 	}
 	scalars := make([]VecVirtual, len(e.scalars))
 	for i, name := range e.scalars {
-		scalars[i] = spread(name)
+		scalars[i] = broadcast(name)
 	}
 	index := GP64()
 	XORQ(index, index)
-	turn := func(vectors int, load, store vectorMove) {
+	iteration := func(vectors int, load, store vectorMove) {
 		x := make([]group, len(e.streams))
 		at := func(i, v int) Mem { return Mem{Base: bases[i], Index: index, Scale: 4, Disp: v * vectorBytes} }
 		for i, s := range e.streams {
@@ -73,43 +73,44 @@ func (e elementwise) emit() {
 	}
 
 	if e.vectors > 1 {
-		repeat("groups", "vectors", left, index, e.vectors, func() { turn(e.vectors, move, move) })
+		repeat("groups", "vectors", left, index, e.vectors, func() { iteration(e.vectors, move, move) })
 	}
-	repeat("vectors", "tail", left, index, 1, func() { turn(1, move, move) })
+	repeat("vectors", "tail", left, index, 1, func() { iteration(1, move, move) })
 	Label("tail")
 	TESTQ(left, left)
 	JZ(LabelRef("done"))
 	mask := newTailMask(lanes, left)
-	turn(1, mask.loadInPage, func(from, to Op) { storeFirst(left, from.(VecVirtual), to.(Mem)) })
+	iteration(1, mask.loadInPage, func(from, to Op) { storeFirst(left, from.(VecVirtual), to.(Mem)) })
 	Label("done")
 	VZEROUPPER()
 	RET()
 }
 
-// vectorMove loads or stores a vector, or the part of it under a mask.
+// vectorMove emits a vector load or store, which may be masked.
 type vectorMove func(from, to Op)
 
 func move(from, to Op) { VMOVUPS(from, to) }
 
-// repeat writes a loop that takes some vectors a turn while as many are among the left elements that begin at index.
-func repeat(label, next string, left, index Register, vectors int, turn func()) {
+// repeat emits a loop that processes the given number of vectors per iteration, advancing index and decrementing left.
+// It jumps to next when too few elements remain.
+func repeat(label, next string, left, index Register, vectors int, iteration func()) {
 	Label(label)
 	CMPQ(left, U32(vectors*lanes))
 	JL(LabelRef(next))
-	turn()
+	iteration()
 	ADDQ(U32(vectors*lanes), index)
 	SUBQ(U32(vectors*lanes), left)
 	JMP(LabelRef(label))
 }
 
-// spread loads a parameter of 32 bits into all lanes.
-func spread(name string) VecVirtual {
+// broadcast loads a 32-bit parameter into all lanes.
+func broadcast(name string) VecVirtual {
 	x := YMM()
 	VBROADCASTSS(parameter(name), x)
 	return x
 }
 
-// parameter returns where a parameter lies in memory.
+// parameter returns the address of a parameter.
 func parameter(name string) Mem {
 	p, err := Param(name).Resolve()
 	if err != nil {

@@ -1,8 +1,8 @@
-// Command asm writes the assembly of package kernel. Run it by go generate in that package.
+// Command asm generates the assembly of package kernel. Run it with go generate in that package.
 //
-// Every function here computes what the portable loop of the same name does, operation by operation; its comments say
-// which part of that loop a group of instructions is. Loops over vectors use 256-bit registers on every machine, since
-// they wait for memory; only the matrix product is worth a second version with 512 bits.
+// Each generated function performs the same operations as the portable loop of the same name, and its comments map
+// instruction groups to that loop. Vector loops are memory-bound, so they use 256-bit registers on every CPU; only the
+// matrix product benefits from a 512-bit version.
 package main
 
 import (
@@ -18,9 +18,9 @@ func main() {
 	fingerprint()
 	prefetch()
 	philox()
-	halves()
-	int8s()
-	packs()
+	halfConversions()
+	int8Conversions()
+	packFunctions()
 	gemmPanel(gemmShape{name: "gemmPanel16AVX2", rows: 6, vectors: 2, lanes: 8})
 	gemmPanel(gemmShape{name: "gemmPanel8AVX2", rows: 6, vectors: 1, lanes: 8})
 	gemmPanel(gemmShape{name: "gemmPanel32AVX512", rows: 8, vectors: 2, lanes: 16})

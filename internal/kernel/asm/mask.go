@@ -8,13 +8,13 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// tailMask selects the first elements of a vector, from 1 to all: what it leaves out is read as +0 and never written.
+// tailMask selects one or more leading elements of a vector. The other elements load as +0 and are never stored.
 type tailMask struct {
-	vector VecVirtual    // for 256 bits: all ones in the chosen lanes
+	vector VecVirtual    // for 256 bits: all ones in the selected lanes
 	bits   OpmaskVirtual // for 512 bits: one bit for each lane
 }
 
-// newTailMask makes the mask for the first count of 8 or 16 lanes.
+// newTailMask builds the mask for the first count of 8 or 16 lanes.
 func newTailMask(lanes int, count GPVirtual) tailMask {
 	if lanes == 16 {
 		shift, bits, mask := GP64(), GP32(), K()
@@ -28,7 +28,7 @@ func newTailMask(lanes int, count GPVirtual) tailMask {
 	return tailMasks(1, count)[0]
 }
 
-// tailMasks makes the masks for the first count lanes of some consecutive 256-bit vectors, 32 lanes at most.
+// tailMasks builds the masks for the first count lanes (at most 32) of consecutive 256-bit vectors.
 func tailMasks(vectors int, count Register) []tailMask {
 	table, start := GP64(), GP64()
 	LEAQ(maskTable(), table)
@@ -42,7 +42,7 @@ func tailMasks(vectors int, count Register) []tailMask {
 	return masks
 }
 
-// load reads the chosen lanes.
+// load emits a masked load.
 func (m tailMask) load(from, dst Op) {
 	if m.bits != nil {
 		VMOVUPS_Z(from, m.bits, dst)
@@ -51,8 +51,9 @@ func (m tailMask) load(from, dst Op) {
 	}
 }
 
-// loadInPage does the same for 256 bits where a register is left. VMASKMOVPS takes some 15 cycles on AMD's Zen, so the whole vector is
-// read if that stays within the page of the first element, which is at from without its displacement: memory ends where a page does.
+// loadInPage is a faster 256-bit load that needs a spare register. VMASKMOVPS takes about 15 cycles on AMD Zen, so it
+// loads the whole vector and masks it afterward if the load stays within the page of the first element (from without
+// its displacement). Such a load cannot fault.
 func (m tailMask) loadInPage(from, dst Op) {
 	const pageBytes = 4096
 	masked, loaded := newLabel("masked"), newLabel("loaded")
@@ -71,8 +72,8 @@ func (m tailMask) loadInPage(from, dst Op) {
 	Label(loaded)
 }
 
-// storeFirst writes the first count lanes of a 256-bit vector, 1 to 7, piece by piece: VMASKMOVPS is slower still in this direction.
-// It leaves other values in the vector.
+// storeFirst stores the first count lanes (1 to 7) of a 256-bit vector in pieces, because VMASKMOVPS is even slower for
+// stores. It clobbers src.
 func storeFirst(count Register, src VecVirtual, to Mem) {
 	at, rest := GP64(), src.AsX()
 	LEAQ(to, at)
@@ -99,13 +100,13 @@ func storeFirst(count Register, src VecVirtual, to Mem) {
 
 var numLabels int
 
-// newLabel returns a name that no other label has.
+// newLabel returns a unique label name.
 func newLabel(name string) string {
 	numLabels++
 	return fmt.Sprintf("%s%d", name, numLabels)
 }
 
-// store writes the chosen lanes.
+// store emits a masked store.
 func (m tailMask) store(src, to Op) {
 	if m.bits != nil {
 		VMOVUPS(src, m.bits, to)
@@ -114,8 +115,8 @@ func (m tailMask) store(src, to Op) {
 	}
 }
 
-// maskTableOnes is how many lanes of ones the mask table begins with; as many of zeros follow. A mask for the first n of
-// them is a vector read n lanes before the border.
+// maskTableOnes is the number of all-ones lanes at the start of the mask table; the same number of zero lanes follows.
+// Loading a vector n lanes before the boundary yields the mask for the first n lanes.
 const maskTableOnes = 32
 
 var maskTableSymbol *Mem

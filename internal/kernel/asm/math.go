@@ -15,7 +15,7 @@ const (
 	exponentOne = 127 // exponent field of 1.0
 )
 
-// mathFunctions writes the functions that package kernel defines in math.go.
+// mathFunctions emits the vectorized versions of the functions in package kernel's math.go.
 func mathFunctions() {
 	for _, f := range []struct {
 		name, doc string
@@ -74,7 +74,7 @@ func powerOfTwo(n group) {
 }
 
 func exp32(x group) {
-	Comment("Clamp; NaN is the second source and stays.")
+	Comment("Clamp. A NaN propagates because it is the second source.")
 	limit := x.like()
 	each(VMOVUPS, constant(89), limit)
 	each(VMINPS, x, limit, x)
@@ -118,7 +118,7 @@ func log32(x group) {
 	each(VFMADD231PS, constant(approx.Ln2Low), n, q)
 	each(VADDPS, f, q, q)
 	each(VFMADD231PS, constant(approx.Ln2High), n, q)
-	Comment("Special values: +Inf and NaN stay, 0 gives -Inf, less gives NaN.")
+	Comment("Special values: +Inf and NaN propagate, 0 yields -Inf, negative x yields NaN.")
 	special := x.like()
 	each(VCMPPS, notLessOrEqual, constant(math.MaxFloat32), x, special)
 	each(blend, special, x, q, q)
@@ -126,11 +126,11 @@ func log32(x group) {
 	each(VCMPPS, equal, scaled, x, special)
 	each(blend, special, constant(float32(math.Inf(-1))), q, q)
 	each(VCMPPS, lessThan, scaled, x, special)
-	each(VORPS, special, q, x) // all ones are a NaN
+	each(VORPS, special, q, x) // all ones is a NaN
 }
 
 func tanh32(x group) {
-	Comment("y = max(-2|x|, -40); NaN is the second source and stays.")
+	Comment("y = max(-2|x|, -40). A NaN propagates because it is the second source.")
 	signs, y := x.like(), x.like()
 	each(VANDPS, constantBits(signBit), x, signs)
 	each(VORPS, constantBits(signBit), x, y)
@@ -155,7 +155,7 @@ func sigmoid32(x group) {
 	e, numerator := x.like(), x.like()
 	each(VORPS, constantBits(signBit), x, e)
 	exp32(e)
-	Comment("e/(e + 1) for x < 0, 1/(e + 1) for others")
+	Comment("e/(e + 1) for x < 0, otherwise 1/(e + 1)")
 	each(VXORPS, numerator, numerator, numerator)
 	each(VCMPPS, lessThan, numerator, x, x)
 	each(VMOVUPS, constant(1), numerator)

@@ -6,19 +6,19 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// packs writes the functions that lay out a panel of B for the matrix product: its rows dstRow elements apart in dst.
-func packs() {
+// packFunctions emits the functions that pack a panel for the matrix product, with a row stride of dstRow in dst.
+func packFunctions() {
 	packTransposed()
 	packRows()
 }
 
-// packTransposed turns 8 rows at a time into 8 columns, in blocks of 4 columns of src.
+// packTransposed emits a function that transposes 8 rows into 8 columns, 4 source columns at a time.
 func packTransposed() {
 	TEXT("packTransposedAVX2", NOSPLIT, "func(dst *float32, dstRow int, src *float32, srcRow, rows, cols int)")
 	Pragma("noescape")
 	Doc(
 		"packTransposedAVX2 sets dst[c][r] = src[r][c] for 1 to 8 rows and any cols. Strides are in elements.",
-		"It writes 8 columns of dst, and its rows up to the next multiple of 4, with anything beyond src.",
+		"It writes 8 columns of dst and rounds its row count up to a multiple of 4; the padding is unspecified.",
 	)
 	dst, dstRow := Load(Param("dst"), GP64()), Load(Param("dstRow"), GP64())
 	src, srcRow := Load(Param("src"), GP64()), Load(Param("srcRow"), GP64())
@@ -26,7 +26,7 @@ func packTransposed() {
 	SHLQ(U8(2), dstRow)
 	SHLQ(U8(2), srcRow)
 
-	Comment("Pointers to the rows; those beyond the last repeat it.")
+	Comment("Row pointers. Those past the last row repeat the last row.")
 	row := []Register{src}
 	for r := 1; r < 8; r++ {
 		next := GP64()
@@ -38,7 +38,7 @@ func packTransposed() {
 	index := GP64()
 	XORQ(index, index)
 
-	// transpose takes 4 elements of each of the 8 rows: two blocks of 4×4, side by side in the halves of the registers.
+	// transpose handles 4 elements of each of the 8 rows, as two 4×4 blocks in the two halves of the registers.
 	transpose := func(load func(row, dst Register), last bool) {
 		x := make([]VecVirtual, 4)
 		for r := range x {
@@ -82,13 +82,13 @@ func packTransposed() {
 	RET()
 }
 
-// packRows copies up to 16 columns.
+// packRows emits a function that copies up to 16 columns of each row.
 func packRows() {
 	TEXT("packRowsAVX2", NOSPLIT, "func(dst *float32, dstRow int, src *float32, srcRow, rows, cols int)")
 	Pragma("noescape")
 	Doc(
 		"packRowsAVX2 sets dst[r][c] = src[r][c] for 1 or more rows and 1 to 16 cols. Strides are in elements.",
-		"It writes 16 columns of dst, with 0 beyond src.",
+		"It writes 16 columns of dst, padded with zeros.",
 	)
 	dst, dstRow := Load(Param("dst"), GP64()), Load(Param("dstRow"), GP64())
 	src, srcRow := Load(Param("src"), GP64()), Load(Param("srcRow"), GP64())

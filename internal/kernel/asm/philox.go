@@ -6,13 +6,13 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// philox writes the function behind kernel.Philox. A register holds one word of four blocks, each in the lower half of 64 bits: that is
-// where VPMULUDQ looks for its factors, and whatever is left in the upper halves does no harm.
+// philox emits the loop of kernel.Philox. A register holds the same word of four blocks, each in the low half of a
+// 64-bit lane, where VPMULUDQ reads its operands. The high halves are ignored.
 func philox() {
-	const blocks, groups, rounds = 4, 2, 10 // of a register; registers for a word
+	const blocks, groups, rounds = 4, 2, 10 // blocks per register; registers per word
 	TEXT("philoxAVX2", NOSPLIT, "func(dst []float32, block, stream uint64, key0, key1 uint32)")
 	Pragma("noescape")
-	Doc("philoxAVX2 is the loop of philoxPortable for a multiple of 32 elements.")
+	Doc("philoxAVX2 is the vectorized philoxPortable for a multiple of 32 elements.")
 	dst, left := Load(Param("dst").Base(), GP64()), Load(Param("dst").Len(), GP64())
 	counter, stream := YMM(), parameter("stream")
 	VPBROADCASTQ(parameter("block"), counter)
@@ -21,14 +21,14 @@ func philox() {
 	Label("blocks")
 	CMPQ(left, U32(4*blocks*groups))
 	JL(LabelRef("done"))
-	keys := [2]VecVirtual{spread("key0"), spread("key1")}
+	keys := [2]VecVirtual{broadcast("key0"), broadcast("key1")}
 	var states [groups][4]VecVirtual
 	for g := range states {
 		c := &states[g]
 		for i := range c {
 			c[i] = YMM()
 		}
-		Comment("The counter: the number of the block, then the stream.")
+		Comment("The counter is the block index followed by the stream.")
 		VMOVDQU(counter, c[0])
 		VPSRLQ(U8(32), c[0], c[1])
 		VPBROADCASTQ(stream, c[2])
@@ -56,7 +56,7 @@ func philox() {
 	}
 	for g := range states {
 		c := &states[g]
-		Comment("The four words of a block next to each other, as numbers in [-1, 1).")
+		Comment("Interleave the four words of each block and convert them to floats in [-1, 1).")
 		VPSLLQ(U8(32), c[1], c[1])
 		VPBLENDD(U8(0xaa), c[1], c[0], c[0])
 		VPSLLQ(U8(32), c[3], c[3])
@@ -89,7 +89,7 @@ func ascending(n int) Mem {
 	return m
 }
 
-// every64 returns one that holds n in each 64 bits.
+// every64 returns a vector in memory that holds n in every 64-bit lane.
 func every64(n int) Mem {
 	if every == nil {
 		m := GLOBL("every", RODATA|NOPTR)

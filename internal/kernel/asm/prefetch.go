@@ -5,12 +5,12 @@ import (
 	. "github.com/mmcloughlin/avo/operand"
 )
 
-// prefetch writes the function behind kernel.Prefetch. Every processor of this architecture has its instruction.
+// prefetch emits the loop of kernel.Prefetch. Every amd64 CPU supports PREFETCHT0.
 func prefetch() {
 	const lineBytes, pointerBytes = 64, 8
 	TEXT("prefetch", NOSPLIT, "func(pieces []*byte, size int)")
 	Pragma("noescape")
-	Doc("prefetch asks for each cache line of the pieces.")
+	Doc("prefetch prefetches every cache line of each region.")
 	next := Load(Param("pieces").Base(), GP64())
 	left := Load(Param("pieces").Len(), GP64())
 	size := Load(Param("size"), GP64())

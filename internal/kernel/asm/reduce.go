@@ -8,14 +8,14 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// reduction describes a function that folds slices into one number, over four registers: 32 virtual lanes.
+// reduction describes a function that reduces slices to a scalar, using four registers as 32 virtual lanes.
 type reduction struct {
 	name, signature string
 	doc             string
 	slices          []string
-	// fold takes the elements x of the slices into a register of partial results.
+	// fold accumulates x, one vector per slice, into a register of partial results.
 	fold func(partial VecVirtual, x []VecVirtual)
-	// padding is what the last block is filled up with; nil means +0.
+	// padding is the fill value of the last block; nil means +0.
 	padding *Mem
 	// finish stores the result.
 	finish func(partial []VecVirtual)
@@ -23,7 +23,7 @@ type reduction struct {
 
 const blockVectors = 4 // registers that hold the 32 lanes
 
-// reductions writes the loops that end in one number.
+// reductions emits the loops that return a scalar.
 func reductions() {
 	lowest := constant(float32(math.Inf(-1)))
 	for _, r := range []reduction{
@@ -63,7 +63,7 @@ func reductions() {
 		},
 		{
 			name: "maximumAVX2", signature: "func(x []float32) float32",
-			doc:     "maximumAVX2 returns the largest element of x, or any of them if one is NaN.",
+			doc:     "maximumAVX2 returns the largest element of x, or any element if x contains a NaN.",
 			slices:  []string{"x"},
 			fold:    func(partial VecVirtual, x []VecVirtual) { VMAXPS(x[0], partial, partial) },
 			padding: &lowest,
@@ -153,7 +153,7 @@ func foldLanes(partial []VecVirtual, fold func(ops ...Op)) {
 	RET()
 }
 
-// allZero returns whether all bits of all lanes are 0.
+// allZero emits code that reports whether all lanes are zero.
 func allZero(partial []VecVirtual) {
 	VORPS(partial[2], partial[0], partial[0])
 	VORPS(partial[3], partial[1], partial[1])

@@ -1,53 +1,55 @@
-// Package random is a counter-based random number generator: each value depends only on a key and an index. There is no state
-// to save, share or advance: any process can draw number 7,000,000 of a stream first, and gets what every other would get.
+// Package random is a counter-based random number generator: each value depends only on a key and an index. There is no
+// state to save, share or advance, so any process can compute any element of a stream directly and gets the same value.
 //
-// The generator is Philox4x32-10. Source: Salmon, Moraes, Dror & Shaw 2011, "Parallel Random Numbers: As Easy as 1, 2, 3".
+// The generator is Philox4x32-10. Source: Salmon, Moraes, Dror & Shaw 2011, "Parallel Random Numbers: As Easy as 1, 2,
+// 3".
 package random
 
 import "github.com/weir-ml/weir/internal/kernel"
 
-// Purpose keeps draws for different ends apart, so that a new use never changes the numbers of an old one. Values are
-// part of the result of a run: never renumber them.
+// Purpose provides domain separation, so that a new use of random numbers never changes those of an existing one. The
+// values affect the results of runs and must never be renumbered.
 type Purpose uint32
 
 // The purposes in use.
 const (
-	Initialize Purpose = 1  // first values of parameters
+	Initialize Purpose = 1  // initial parameter values
 	Shuffle    Purpose = 2  // order of records in an epoch
-	Split      Purpose = 3  // which records are held back for evaluation
+	Split      Purpose = 3  // which records are held out for evaluation
 	Dropout    Purpose = 4  // which activations are dropped
-	Row        Purpose = 5  // first values of a row of a sparse table
-	Round      Purpose = 6  // which gradients are rounded up by a codec
-	Synthesis  Purpose = 7  // made-up data
-	RoundRow   Purpose = 8  // which values of a row are rounded up
-	Sample     Purpose = 9  // which records a transformed table has
-	Search     Purpose = 10 // which combinations of settings a loop tries
+	Row        Purpose = 5  // initial values of an embedding row
+	Round      Purpose = 6  // stochastic rounding in gradient codecs
+	Synthesis  Purpose = 7  // synthetic data
+	RoundRow   Purpose = 8  // stochastic rounding of embedding rows
+	Sample     Purpose = 9  // record sampling in table transforms
+	Search     Purpose = 10 // which hyperparameter combinations a sweep tries
 )
 
-// Key names a sequence of 2^64 draws. Use one key either with [Uint64] or with [Uniform]: both see the same bits.
+// Key identifies a sequence of 2^64 values. Do not use the same key with both [Uint64] and [Uniform], because they read
+// the same bits.
 type Key struct {
-	// Seed belongs to the run.
+	// Seed is the run's seed.
 	Seed uint64
-	// Purpose is what the numbers are for.
+	// Purpose identifies the use of the values.
 	Purpose Purpose
-	// Stream tells sequences of one purpose apart, such as epochs or tensors.
+	// Stream distinguishes sequences with the same purpose, such as epochs or tensors.
 	Stream uint64
 }
 
-// Uint64 returns draw number index of the sequence.
+// Uint64 returns the value at index in the sequence.
 func Uint64(k Key, index uint64) uint64 {
 	b := kernel.PhiloxBlock(counter(index, k.Stream), k.words())
 	return uint64(b[0]) | uint64(b[1])<<32
 }
 
-// Uniform sets dst[i] to draw number first+i of the sequence, uniform among the multiples of 2^-23 in [-1, 1). Numbers
-// do not depend on where a call begins.
+// Uniform sets dst[i] to the value at index first+i in the sequence, uniformly distributed over the multiples of 2^-23
+// in [-1, 1). The values do not depend on how a range is split into calls.
 func Uniform(dst []float32, k Key, first uint64) {
 	if len(dst) == 0 {
 		return
 	}
 	key, block := k.words(), first/4
-	edge := func(skip uint64) { // a part of a block
+	edge := func(skip uint64) { // fills a partial block
 		var whole [4]float32
 		kernel.Philox(whole[:], block, k.Stream, key)
 		dst = dst[copy(dst, whole[skip:]):]
@@ -64,8 +66,8 @@ func Uniform(dst []float32, k Key, first uint64) {
 	}
 }
 
-// words derives the generator's key. Philox takes 64 bits and the seed fills them, so the purpose goes in as the counter
-// of one extra block, whose stream no sequence can meet except by chance.
+// words derives the Philox key. The seed already fills its 64 bits, so the purpose is mixed in as the counter of one
+// extra block. The resulting streams collide only by chance.
 func (k Key) words() [2]uint32 {
 	b := kernel.PhiloxBlock([4]uint32{uint32(k.Purpose)}, [2]uint32{uint32(k.Seed), uint32(k.Seed >> 32)})
 	return [2]uint32{b[0], b[1]}

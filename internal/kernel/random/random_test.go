@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func TestUniformDoesNotDependOnWhereACallBegins(t *testing.T) {
+func TestUniformIsIndependentOfCallBoundaries(t *testing.T) {
 	key := Key{Seed: 7, Purpose: Initialize, Stream: 3}
-	const first = math.MaxUint32*4 - 20 // the block number passes 32 bits on the way
+	const first = math.MaxUint32*4 - 20 // the block index crosses 2^32
 	whole := make([]float32, 100)
 	Uniform(whole, key, first)
 	for begin := range len(whole) {
@@ -16,7 +16,7 @@ func TestUniformDoesNotDependOnWhereACallBegins(t *testing.T) {
 			part := make([]float32, min(length, len(whole)-begin))
 			Uniform(part, key, first+uint64(begin))
 			if !slices.Equal(part, whole[begin:begin+len(part)]) {
-				t.Fatalf("draws %d to %d differ from those of one call", begin, begin+len(part))
+				t.Fatalf("values %d to %d differ from those of a single call", begin, begin+len(part))
 			}
 		}
 	}
@@ -43,7 +43,7 @@ func TestUniformIsUniform(t *testing.T) {
 	}
 }
 
-func TestEveryPartOfTheKeyMatters(t *testing.T) {
+func TestEveryKeyFieldChangesOutput(t *testing.T) {
 	base := Key{Seed: 1, Purpose: Shuffle, Stream: 1}
 	draws := map[uint64]string{}
 	for name, draw := range map[string]uint64{

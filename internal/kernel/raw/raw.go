@@ -2,8 +2,8 @@
 
 // Package raw reinterprets numbers as bytes, and bytes as numbers, without copying.
 //
-// The build constraint names the little-endian machines: on them a slice of numbers in memory is its wire format. On any
-// other machine the build fails here rather than the sums later.
+// The build constraint lists the little-endian architectures, where the memory layout of a numeric slice equals its
+// wire format. On any other architecture the build fails instead of producing wrong results.
 package raw
 
 import "unsafe"
@@ -14,12 +14,12 @@ func Bytes[T float32 | int32 | uint16 | uint32 | uint64](values []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(values))), int(unsafe.Sizeof(value))*len(values))
 }
 
-// Floats returns bytes as the numbers that they hold; nil for nil. They must be aligned, see AreAligned.
+// Floats reinterprets b as float32 values, and returns nil if b is nil. b must be aligned; see AreAligned.
 func Floats(b []byte) []float32 {
 	return unsafe.Slice((*float32)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/4)
 }
 
-// AreAligned reports whether bytes lie in memory as numbers of this size must.
+// AreAligned reports whether b starts at an address that is a multiple of size.
 func AreAligned(b []byte, size uintptr) bool {
 	return uintptr(unsafe.Pointer(unsafe.SliceData(b)))%size == 0
 }

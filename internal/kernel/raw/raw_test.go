@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 )
 
-func TestNumbersShareTheMemoryOfTheirBytes(t *testing.T) {
+func TestBytesAndFloatsShareMemory(t *testing.T) {
 	b := raw.Bytes([]float32{1, -2})
 	if len(b) != 8 || b[3] != 0x3f || b[7] != 0xc0 {
 		t.Fatalf("%x", b)
@@ -17,9 +17,9 @@ func TestNumbersShareTheMemoryOfTheirBytes(t *testing.T) {
 		t.Errorf("%v", f)
 	}
 	if !raw.AreAligned(b, 4) || raw.AreAligned(b[1:], 4) {
-		t.Error("a number may begin at any byte")
+		t.Error("AreAligned is wrong for an aligned or a misaligned slice")
 	}
 	if raw.Floats(nil) != nil {
-		t.Error("nothing became something")
+		t.Error("Floats(nil) is not nil")
 	}
 }

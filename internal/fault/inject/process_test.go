@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-func planned(t *testing.T, text string) *fault.Plan {
+func newPlan(t *testing.T, text string) *fault.Plan {
 	t.Helper()
 	p := fault.New(Process{os.Stderr})
 	if err := p.Add(text); err != nil {
@@ -21,10 +21,10 @@ func planned(t *testing.T, text string) *fault.Plan {
 	return p
 }
 
-// TestKill runs this test again as a process that reaches its version.
+// TestKill re-executes itself as a child process that reaches the planned version.
 func TestKill(t *testing.T) {
 	if text := os.Getenv("WEIR_TEST_FAULT"); text != "" {
-		p := planned(t, text)
+		p := newPlan(t, text)
 		p.At(fault.Published, 71)
 		fmt.Println("alive at 71")
 		p.At(fault.Published, 72)
@@ -33,26 +33,26 @@ func TestKill(t *testing.T) {
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^TestKill$")
 	cmd.Env = append(os.Environ(), "WEIR_TEST_FAULT=version=72")
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.Exited() {
-		t.Errorf("ended with %v, want a signal", err)
+		t.Errorf("child exited with %v, want a signal", err)
 	}
 	if string(out) != "alive at 71\n" {
-		t.Errorf("said %q", out)
+		t.Errorf("stdout = %q, want only the line for version 71", out)
 	}
-	if h, ok := fault.ParseHappened(said.String()); !ok || h.Version != 72 || time.Since(h.At) > time.Minute {
-		t.Errorf("its last words are %q", &said)
+	if h, ok := fault.ParseHappened(stderr.String()); !ok || h.Version != 72 || time.Since(h.At) > time.Minute {
+		t.Errorf("stderr = %q, want an event for version 72", &stderr)
 	}
 }
 
-// TestStop freezes this process: time passes, and it goes on.
+// TestStop checks that the process is frozen for the fault's duration and then resumes.
 func TestStop(t *testing.T) {
 	began := time.Now()
-	planned(t, "stop=100ms@held:1").At(fault.Held, 1)
+	newPlan(t, "stop=100ms@held:1").At(fault.Held, 1)
 	if took := time.Since(began); took < 100*time.Millisecond {
-		t.Errorf("went on after %v", took)
+		t.Errorf("resumed after %v, want at least 100ms", took)
 	}
 }

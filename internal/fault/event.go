@@ -7,31 +7,32 @@ import (
 	"time"
 )
 
-// Happened is a line that a process writes about a fault.
+// Event is the log record that a process writes when a fault fires or a traced point is reached.
 type Happened struct {
 	At    time.Time
 	Fault Fault
-	// Version is the one with which the point was reached.
+	// Version is the training step at which the point was reached.
 	Version uint64
-	// Before and Since are version and time with which a point that is told was reached last. Since is zero if it never was.
+	// Before and Since are the version and time at which a traced point was previously reached. Since is zero on the
+	// first visit.
 	Before uint64
 	Since  time.Time
 }
 
-// mark begins such lines.
-const mark = "planned fault "
+// logPrefix starts the log line of an Event or a Count.
+const logPrefix = "planned fault "
 
 func (h Happened) String() string {
-	text := fmt.Sprintf("%s%s at version %d, %s", mark, h.Fault, h.Version, h.At.UTC().Format(time.RFC3339Nano))
+	text := fmt.Sprintf("%s%s at version %d, %s", logPrefix, h.Fault, h.Version, h.At.UTC().Format(time.RFC3339Nano))
 	if !h.Since.IsZero() {
 		text += fmt.Sprintf(", after version %d, %s", h.Before, h.Since.UTC().Format(time.RFC3339Nano))
 	}
 	return text
 }
 
-// ParseHappened finds what Happened.String has written in a line of a log.
+// ParseEvent extracts the output of Event.String from a log line.
 func ParseHappened(line string) (h Happened, ok bool) {
-	_, text, ok := strings.Cut(line, mark)
+	_, text, ok := strings.Cut(line, logPrefix)
 	if !ok {
 		return h, false
 	}
@@ -52,25 +53,26 @@ func ParseHappened(line string) (h Happened, ok bool) {
 }
 
 func versionAt(text string) (version uint64, at time.Time, ok bool) {
-	number, moment, ok := strings.Cut(text, ", ")
+	number, timestamp, ok := strings.Cut(text, ", ")
 	version, err := strconv.ParseUint(number, 10, 64)
 	if !ok || err != nil {
 		return 0, at, false
 	}
-	at, err = time.Parse(time.RFC3339Nano, moment)
+	at, err = time.Parse(time.RFC3339Nano, timestamp)
 	return version, at, err == nil
 }
 
-// Count is what the servers of a training have counted at its end, beside what its workers have made. Both are gradients of one replica for one step.
+// Count compares the gradients that the parameter servers accumulated (Counted) with those that the workers computed
+// (Made) at the end of a training job. The unit is one replica's gradient for one step.
 type Count struct{ Counted, Made uint64 }
 
-const countFormat = mark + "count: %d gradients of %d"
+const countFormat = logPrefix + "count: %d gradients of %d"
 
 func (c Count) String() string { return fmt.Sprintf(countFormat, c.Counted, c.Made) }
 
-// ParseCount finds what Count.String has written in a line of a log.
+// ParseCount extracts the output of Count.String from a log line.
 func ParseCount(line string) (c Count, ok bool) {
-	at := strings.Index(line, mark)
+	at := strings.Index(line, logPrefix)
 	if at < 0 {
 		return c, false
 	}

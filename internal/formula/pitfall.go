@@ -9,8 +9,9 @@ import (
 	"github.com/expr-lang/expr/ast"
 )
 
-// Pitfall returns the first part of a formula whose result may be wrong without edition.TypedFormulas, with the reason
-// and a fix, or "". It depends on the text alone. isNumber reports the columns that are known to hold no times or ids.
+// Pitfall returns a warning about the first subexpression whose result may be wrong without edition.TypedFormulas, with
+// the reason and a fix, or "" if there is none. It inspects only the formula, not the data. isNumber reports whether a
+// column is known to hold no times or ids.
 func (f *Formula) Pitfall(isNumber func(column string) bool) string {
 	if f.typed {
 		return ""
@@ -65,7 +66,7 @@ func (p *pitfallFinder) problemOf(node ast.Node) string {
 	return ""
 }
 
-// input returns the column that a node stands for, unless that is known to hold plain numbers.
+// input returns the column that node refers to, or nil if there is none or it is known to hold plain numbers.
 func (p *pitfallFinder) input(node ast.Node) *Column {
 	name, ok := columnOf(node)
 	i := slices.IndexFunc(p.formula.columns, func(c Column) bool { return c.Name == name })

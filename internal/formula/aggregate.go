@@ -8,23 +8,23 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// total is a function of many records in a formula.
-type total struct {
-	name      string // as it is written
+// aggregate is one call of an aggregate function in a formula.
+type aggregate struct {
+	name      string // source text of the call
 	function  string
-	kind      Kind // of the last argument
+	kind      Kind // type of the last argument
 	arguments []evaluator
 	typed     bool // see Formula
 }
 
-// Totals add up what a formula needs of many records: all of a table, or those of a group. Missing values do not count.
+// Totals accumulates the aggregates of a formula over a table or a group. Missing values are skipped.
 type Totals struct {
-	formula *Formula
-	sums    []sums
+	formula      *Formula
+	accumulators []accumulator
 }
 
-// sums are what one function needs.
-type sums struct {
+// accumulator is the running state of one aggregate. Mean and variance use Welford's algorithm.
+type accumulator struct {
 	records, count, trues int
 	mean, squares, sum    float64
 	best                  Value
@@ -32,20 +32,20 @@ type sums struct {
 	hashes                []uint64 // of values, for distinct and unique
 }
 
-// NewTotals returns some that have seen no record.
-func (f *Formula) NewTotals() *Totals { return &Totals{f, make([]sums, len(f.totals))} }
+// NewTotals returns empty accumulators for the formula's aggregates.
+func (f *Formula) NewTotals() *Totals { return &Totals{f, make([]accumulator, len(f.aggregates))} }
 
-// Add takes a record. An error is an *Error.
+// Add accumulates one record. Any error is an *Error.
 func (t *Totals) Add(fields []Value) error {
-	for i := range t.sums {
-		if err := t.sums[i].add(&t.formula.totals[i], fields); err != nil {
+	for i := range t.accumulators {
+		if err := t.accumulators[i].add(&t.formula.aggregates[i], fields); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *sums) add(t *total, fields []Value) error {
+func (s *accumulator) add(t *aggregate, fields []Value) error {
 	s.records++
 	if len(t.arguments) == 0 {
 		return nil
@@ -61,7 +61,7 @@ func (s *sums) add(t *total, fields []Value) error {
 	if !v.Is {
 		return v.Err()
 	}
-	if t.typed && t.kind == Text { // Only min and max take strings.
+	if t.typed && t.kind == Text { // Only min and max accept strings.
 		return s.addString(v, t.function == "max")
 	}
 	s.count++
@@ -84,11 +84,11 @@ func (s *sums) add(t *total, fields []Value) error {
 	return nil
 }
 
-// addString keeps the least or the greatest string, by the type of its column.
-func (s *sums) addString(v Value, isMax bool) error {
+// addString updates the minimum or maximum string, ordered by the type of its column.
+func (s *accumulator) addString(v Value, isMax bool) error {
 	best := s.best
 	if !best.Is {
-		best = v // The first value must fit its column too.
+		best = v // Validate the first value against its column type too.
 	}
 	order := orderByType(v, best)
 	if !order.Is {
@@ -100,8 +100,9 @@ func (s *sums) addString(v Value, isMax bool) error {
 	return nil
 }
 
-// hash returns one of all arguments. The second result is there if they are, and otherwise the one that is not.
-func (t *total) hash(fields []Value) (uint64, Value) {
+// hash returns a hash of all arguments. The second result is present on success; otherwise it is the first missing or
+// invalid argument.
+func (t *aggregate) hash(fields []Value) (uint64, Value) {
 	var digest xxhash.Digest
 	digest.Reset()
 	for _, argument := range t.arguments {
@@ -110,7 +111,7 @@ func (t *total) hash(fields []Value) (uint64, Value) {
 			return 0, v
 		}
 		if t.typed && v.Number == 0 {
-			v.Number = 0 // not -0
+			v.Number = 0 // normalize -0
 		}
 		var length [20]byte
 		binary.LittleEndian.PutUint32(length[16:], uint32(v.rest))
@@ -119,13 +120,13 @@ func (t *total) hash(fields []Value) (uint64, Value) {
 		_, _ = digest.Write(length[:]) // never fails
 		_, _ = digest.WriteString(v.Text)
 	}
-	return digest.Sum64(), truth(true)
+	return digest.Sum64(), boolean(true)
 }
 
-// Bytes is about the memory that the totals take.
+// Bytes returns the approximate memory usage of t.
 func (t *Totals) Bytes() (bytes int) {
-	for i := range t.sums {
-		bytes += 170 + 8*cap(t.sums[i].hashes)
+	for i := range t.accumulators {
+		bytes += 170 + 8*cap(t.accumulators[i].hashes)
 	}
 	return bytes
 }
@@ -136,25 +137,25 @@ func (t *Totals) Result() Value {
 	return t.formula.eval(nil, values)
 }
 
-// Values returns those of the functions, in the order of Names.
+// Values returns the results of the individual aggregates, in the order of Names.
 func (t *Totals) Values() []Value {
-	values := make([]Value, len(t.sums))
-	for i := range t.sums {
-		values[i] = t.sums[i].value(t.formula.totals[i])
+	values := make([]Value, len(t.accumulators))
+	for i := range t.accumulators {
+		values[i] = t.accumulators[i].value(t.formula.aggregates[i])
 	}
 	return values
 }
 
-// Names returns the functions of many records in a formula, as they are written.
+// Names returns the source text of each aggregate call in the formula.
 func (f *Formula) Names() []string {
-	names := make([]string, len(f.totals))
-	for i, t := range f.totals {
+	names := make([]string, len(f.aggregates))
+	for i, t := range f.aggregates {
 		names[i] = t.name
 	}
 	return names
 }
 
-func (s *sums) value(t total) Value {
+func (s *accumulator) value(t aggregate) Value {
 	switch t.function {
 	case "count":
 		if len(t.arguments) == 0 {
@@ -166,7 +167,7 @@ func (s *sums) value(t total) Value {
 		s.hashes = slices.Compact(s.hashes)
 		return number(float64(len(s.hashes)))
 	case "unique":
-		return truth(len(s.Repeated()) == 0)
+		return boolean(len(s.Repeated()) == 0)
 	case "sum":
 		if t.typed && s.count > 0 {
 			return s.exact
@@ -187,8 +188,8 @@ func (s *sums) value(t total) Value {
 	return s.best
 }
 
-// Repeated returns the hashes that more than one record has, ascending.
-func (s *sums) Repeated() (repeated []uint64) {
+// duplicates returns the hashes that occur more than once, in ascending order.
+func (s *accumulator) Repeated() (repeated []uint64) {
 	slices.Sort(s.hashes)
 	for i := 1; i < len(s.hashes); i++ {
 		if s.hashes[i] == s.hashes[i-1] && (len(repeated) == 0 || repeated[len(repeated)-1] != s.hashes[i]) {
@@ -198,10 +199,11 @@ func (s *sums) Repeated() (repeated []uint64) {
 	return repeated
 }
 
-// Repetitions finds records again that unique has found to be equal: it returns a function that tells the record's hash if it is one of them.
+// DuplicateMatcher returns a function that reports whether a record is one of the duplicates that unique found, along
+// with its hash. It returns nil if there are no duplicates.
 func (t *Totals) Repetitions() func(fields []Value) (hash uint64, ok bool) {
-	for i, s := range t.sums {
-		if of := &t.formula.totals[i]; of.function == "unique" {
+	for i, s := range t.accumulators {
+		if of := &t.formula.aggregates[i]; of.function == "unique" {
 			if repeated := s.Repeated(); len(repeated) > 0 {
 				return func(fields []Value) (uint64, bool) {
 					hash, status := of.hash(fields)

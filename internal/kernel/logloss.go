@@ -2,19 +2,20 @@ package kernel
 
 import "fmt"
 
-// binaryBlock is how many logits SigmoidCrossEntropy takes at once: enough to share calls, few enough to stay in the cache.
+// binaryBlock is the number of logits that SigmoidCrossEntropy processes per block: enough to amortize calls, few
+// enough to stay in cache.
 const binaryBlock = 256
 
-// SigmoidCrossEntropy returns the sum of -ln p, where p is the probability that the sigmoid of a logit gives to its label, 0
-// or 1. It sets grad to the gradient: sigmoid less label. grad may be logits.
+// SigmoidCrossEntropy returns the summed binary cross-entropy of logits against labels, which must be 0 or 1. It sets
+// grad to the gradient, sigmoid(logit) - label. grad may alias logits.
 func SigmoidCrossEntropy(logits []float32, labels []int32, grad []float32) (loss float64) {
-	sameLength("SigmoidCrossEntropy", len(logits), len(labels), len(grad))
+	checkLengths("SigmoidCrossEntropy", len(logits), len(labels), len(grad))
 	var buffer [binaryBlock]float32
 	for first := 0; first < len(logits); first += binaryBlock {
 		end := min(first+binaryBlock, len(logits))
 		x, y, g := logits[first:end], labels[first:end], grad[first:end]
 		e := buffer[:end-first]
-		// -ln p = ln(1 + e^-|x|), plus |x| if x is on the side of the other label.
+		// -ln p = ln(1 + e^-|x|), plus |x| if the sign of x disagrees with the label. This form cannot overflow.
 		for i, v := range x {
 			if uint32(y[i]) > 1 {
 				panic(fmt.Sprintf("kernel: SigmoidCrossEntropy: label %d is neither 0 nor 1", y[i]))

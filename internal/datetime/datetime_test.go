@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestTimesAreReadAsPeopleAndProgramsWriteThem(t *testing.T) {
+func TestParseFormats(t *testing.T) {
 	const clock = "2006-01-02T15:04:05"
 	for _, c := range []struct {
 		text  string
@@ -65,7 +65,7 @@ func TestTimesAreReadAsPeopleAndProgramsWriteThem(t *testing.T) {
 		{text: "230105", order: YMD, want: "2023-01-05T00:00:00"},
 		{text: "19010121", order: YMDH, want: "2019-01-01T21:00:00"},
 		{text: "2023010521", order: YMDH, want: "2023-01-05T21:00:00"},
-		{text: "2023-01-05", order: DMY, want: "2023-01-05T00:00:00"}, // which needs no order
+		{text: "2023-01-05", order: DMY, want: "2023-01-05T00:00:00"}, // needs no order
 		{text: "1e3", order: Unix},
 		{text: "60", order: Unix, want: "1970-01-01T00:01:00Z"},
 		{text: "-0.5", order: Unix, want: "1969-12-31T23:59:59Z"},
@@ -74,7 +74,7 @@ func TestTimesAreReadAsPeopleAndProgramsWriteThem(t *testing.T) {
 		got, err := Parse(c.text, c.order)
 		if c.want == "" {
 			if err == nil {
-				t.Errorf("%q is read as %v", c.text, got)
+				t.Errorf("Parse(%q) = %v, want an error", c.text, got)
 			}
 			continue
 		}
@@ -83,12 +83,12 @@ func TestTimesAreReadAsPeopleAndProgramsWriteThem(t *testing.T) {
 			layout += "Z"
 		}
 		if text := got.In(time.UTC).Format(layout); err != nil || text != c.want {
-			t.Errorf("%q is read as %s, %v; want %s", c.text, text, err, c.want)
+			t.Errorf("Parse(%q) = %s, %v; want %s", c.text, text, err, c.want)
 		}
 	}
 }
 
-func TestTextsThatAreNoTimes(t *testing.T) {
+func TestParseRejectsInvalidTimes(t *testing.T) {
 	for _, text := range []string{
 		"", " ", "-", "x", "12", "2023", "202301", "1234567", "123456789012345678901234567890", "3.5", "-1772845200",
 		"2023-02-30", "2023-13-01", "2023-00-01", "2023-01-00", "2023-01-05 25:00", "2023-01-05 24:01", "2023-01-05 10:60", "2023-01-05 10:00:60",
@@ -98,12 +98,12 @@ func TestTextsThatAreNoTimes(t *testing.T) {
 		"2023-01-05x", "x2023-01-05", "2023-01-05T", "T10:00", "5/2023", "1/2", "45/45/2023", "2023-01-05 10:00:00.",
 	} {
 		if got, err := Parse(text, Plain); err == nil {
-			t.Errorf("%q is read as %v", text, got)
+			t.Errorf("Parse(%q) = %v, want an error", text, got)
 		}
 	}
 }
 
-func TestAskForTheOrderOfDayAndMonth(t *testing.T) {
+func TestAmbiguousDateReturnsOrderError(t *testing.T) {
 	for text, want := range map[string]string{
 		"1/5/2023":   `"1/5/2023" is ambiguous: it can be 1 May 2023 or 5 January 2023; specify DMY or MDY after the column, as in month(column, DMY)`,
 		"05.01.2023": `"05.01.2023" is ambiguous: it can be 5 January 2023 or 1 May 2023; specify DMY or MDY after the column, as in month(column, DMY)`,
@@ -117,7 +117,7 @@ func TestAskForTheOrderOfDayAndMonth(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that no text makes the parser fail, and that what it reads it also reads in the usual form.
+// FuzzParse checks that the parser never panics, and that every parsed time round-trips through the ISO format.
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{"2023-01-05T21:40:12.5+09:00", "Thu, 05 Jan 2023 21:40:12 GMT", "1/5/23 3:04 PM", "1772845200.5", "26030701"} {
 		f.Add(text, "DMY")
@@ -131,12 +131,12 @@ func FuzzParse(f *testing.F) {
 		if year := got.at.Year(); year < 1 || year > 9998 {
 			return
 		}
-		usual := got.at.Format(time.DateTime)
+		iso := got.at.Format(time.DateTime)
 		if got.isInstant {
-			usual += "Z"
+			iso += "Z"
 		}
-		if again, err := Parse(usual, Plain); err != nil || !again.at.Equal(got.at.Truncate(time.Second)) || again.isInstant != got.isInstant {
-			t.Errorf("%q is read as %s, and that as %v, %v", text, usual, again, err)
+		if again, err := Parse(iso, Plain); err != nil || !again.at.Equal(got.at.Truncate(time.Second)) || again.isInstant != got.isInstant {
+			t.Errorf("Parse(%q) = %s, which parses as %v, %v", text, iso, again, err)
 		}
 	})
 }

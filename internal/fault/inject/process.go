@@ -14,19 +14,19 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Process is the world of a plan. What it writes goes to Out.
+// Process implements fault.Env for the current process. It logs to Out.
 type Process struct{ Out io.Writer }
 
-// Now returns the time.
+// Now returns the current time.
 func (Process) Now() time.Time { return time.Now() }
 
-// Sleep waits.
+// Sleep blocks for d.
 func (Process) Sleep(d time.Duration) { time.Sleep(d) }
 
-// Write writes a line. Nothing can be done if that fails.
+// Write logs a line, ignoring write errors.
 func (p Process) Write(line string) { fmt.Fprintln(p.Out, line) }
 
-// Suffer ends or freezes the process.
+// Inject kills or freezes the process, or exhausts its memory.
 func (p Process) Suffer(f fault.Fault) {
 	switch f.Kind {
 	case fault.Kill:
@@ -36,8 +36,8 @@ func (p Process) Suffer(f fault.Fault) {
 			p.Write("cannot freeze this process: " + err.Error())
 		}
 	case fault.Memory:
-		if limited() {
-			useAll()
+		if hasMemoryLimit() {
+			exhaustMemory()
 		}
 		p.Write("this process has no memory limit")
 	}
@@ -51,17 +51,17 @@ func killSelf() {
 	if err != nil {
 		panic(fmt.Sprintf("harm: kill this process: %v", err))
 	}
-	select {} // The signal may take a moment to arrive, and the caller must not go on in it.
+	select {} // Signal delivery is asynchronous, and the caller must not continue in the meantime.
 }
 
-// freezeSelf returns when another process has let this one go on: nothing in a frozen process can.
+// freezeSelf stops this process for d. A child shell sends the signals, because a stopped process cannot resume itself.
 func freezeSelf(d time.Duration) error {
 	pid := os.Getpid()
 	return exec.Command("/bin/sh", "-c", fmt.Sprintf("kill -STOP %d; sleep %.3f; kill -CONT %d", pid, d.Seconds(), pid)).Run()
 }
 
-// limited reports whether the system ends this process before it takes memory from others.
-func limited() bool {
+// hasMemoryLimit reports whether a cgroup limit will kill this process before it starves others of memory.
+func hasMemoryLimit() bool {
 	content, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return false
@@ -76,22 +76,22 @@ func limited() bool {
 			return false
 		}
 		bytes, err := strconv.ParseUint(strings.TrimSpace(string(limit)), 10, 64)
-		const most = 8 << 30 // Beyond that, others on the machine would feel it first.
-		return err == nil && bytes <= most
+		const maxLimit = 8 << 30 // A higher limit would affect other processes first.
+		return err == nil && bytes <= maxLimit
 	}
 	return false
 }
 
-// useAll takes memory until the process ends.
-func useAll() {
+// exhaustMemory allocates and touches memory until the process is killed.
+func exhaustMemory() {
 	debug.SetMemoryLimit(1 << 62)
 	var kept [][]byte
 	for {
-		piece := make([]byte, 16<<20)
-		for i := 0; i < len(piece); i += 4096 {
-			piece[i] = 1
+		chunk := make([]byte, 16<<20)
+		for i := 0; i < len(chunk); i += 4096 {
+			chunk[i] = 1
 		}
-		kept = append(kept, piece)
+		kept = append(kept, chunk)
 		if len(kept) > 8<<10 {
 			panic("harm: the memory limit is not enforced")
 		}

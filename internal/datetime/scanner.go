@@ -6,27 +6,27 @@ import (
 	"time"
 )
 
-// scanner takes a text apart into the parts of a time.
+// scanner splits a string into the components of a time.
 type scanner struct {
-	rest    string
-	parts   parts
-	dated   [3]number // the numbers of the date, as they come
-	numbers int       // how many there are
-	named   bool      // The month is named.
-	clocked bool
+	rest         string
+	parts        parts
+	fields       [3]number // numeric date fields in input order
+	numFields    int       // number of fields read
+	hasMonthName bool      // the month is given by name
+	hasClock     bool
 }
 
-// number is one of a date: its value, its digits, and what stands before it.
+// number is a numeric date field: its value, its digit count and the preceding separator.
 type number struct {
 	value, digits int
 	separator     byte
 }
 
-// parseText reads a time with separators.
+// parseText parses a time with separators.
 func parseText(text string, order Order) (Time, error) {
 	s := scanner{rest: text}
 	if !s.scan() {
-		return Time{}, errNoTime(text)
+		return Time{}, errNotTime(text)
 	}
 	orders := s.orders()
 	if len(orders) == 1 {
@@ -42,10 +42,10 @@ func parseText(text string, order Order) (Time, error) {
 			return t, nil
 		}
 	}
-	return Time{}, errNoTime(text)
+	return Time{}, errNotTime(text)
 }
 
-// scan reads the rest of the text.
+// scan consumes the remaining input and reports whether it is valid.
 func (s *scanner) scan() bool {
 	for s.rest != "" {
 		if !s.next() {
@@ -55,34 +55,34 @@ func (s *scanner) scan() bool {
 	return true
 }
 
-// next reads what comes next. It returns false for what no time has.
+// next consumes one token. It returns false if the token cannot be part of a time.
 func (s *scanner) next() bool {
 	c := s.rest[0]
 	switch {
 	case c >= '0' && c <= '9':
 		return s.clock() || s.number(0)
-	case (c == '-' || c == '/' || c == '.') && s.numbers > 0 && !s.clocked:
+	case (c == '-' || c == '/' || c == '.') && s.numFields > 0 && !s.hasClock:
 		s.rest = s.rest[1:]
 		return s.number(c) || s.word(c)
-	case (c == '+' || c == '-') && s.clocked:
+	case (c == '+' || c == '-') && s.hasClock:
 		return s.offset()
 	case c == ' ' || c == ',':
 		s.rest = s.rest[1:]
 		return true
-	case c == ':' && s.named && !s.clocked: // as in 02/Jan/2006:15:04:05
+	case c == ':' && s.hasMonthName && !s.hasClock: // as in 02/Jan/2006:15:04:05
 		s.rest = s.rest[1:]
 		return s.clock()
-	case c == 'T' && s.numbers == 3 && !s.clocked:
+	case c == 'T' && s.numFields == 3 && !s.hasClock:
 		s.rest = s.rest[1:]
 		return s.clock()
 	}
 	return s.word(0)
 }
 
-// digits reads a number of one or more digits.
-func (s *scanner) digits(most int) (value, digits int) {
+// digits consumes a run of at most limit digits. It returns a count of 0 if there are none or too many.
+func (s *scanner) digits(limit int) (value, digits int) {
 	for digits < len(s.rest) && s.rest[digits] >= '0' && s.rest[digits] <= '9' {
-		if digits == most {
+		if digits == limit {
 			return 0, 0
 		}
 		value = 10*value + int(s.rest[digits]-'0')
@@ -92,21 +92,21 @@ func (s *scanner) digits(most int) (value, digits int) {
 	return value, digits
 }
 
-// number reads one of a date.
+// number consumes a numeric date field.
 func (s *scanner) number(separator byte) bool {
 	value, digits := s.digits(4)
-	if digits == 0 || digits == 3 || s.numbers == 3 {
+	if digits == 0 || digits == 3 || s.numFields == 3 {
 		return false
 	}
-	s.dated[s.numbers] = number{value, digits, separator}
-	s.numbers++
+	s.fields[s.numFields] = number{value, digits, separator}
+	s.numFields++
 	return true
 }
 
-// clock reads 15:04, 15:04:05 or 15:04:05.678.
+// clock consumes a time of day: 15:04, 15:04:05 or 15:04:05.678.
 func (s *scanner) clock() bool {
 	colon := strings.IndexByte(s.rest, ':')
-	if s.clocked || colon < 1 || colon > 2 {
+	if s.hasClock || colon < 1 || colon > 2 {
 		return false
 	}
 	before := s.rest
@@ -119,7 +119,7 @@ func (s *scanner) clock() bool {
 	if s.parts.minute, digits = s.digits(2); digits != 2 {
 		return false
 	}
-	s.clocked = true
+	s.hasClock = true
 	if !strings.HasPrefix(s.rest, ":") {
 		return true
 	}
@@ -130,7 +130,7 @@ func (s *scanner) clock() bool {
 	return s.fraction()
 }
 
-// fraction passes over that of a second, if there is one.
+// fraction skips fractional seconds, if any.
 func (s *scanner) fraction() bool {
 	if s.rest == "" || s.rest[0] != '.' && s.rest[0] != ',' {
 		return true
@@ -140,7 +140,7 @@ func (s *scanner) fraction() bool {
 	return digits > 0
 }
 
-// offset reads +09:00, +0900 or +09.
+// offset consumes +09:00, +0900 or +09.
 func (s *scanner) offset() bool {
 	sign := 1
 	if s.rest[0] == '-' {
@@ -161,17 +161,17 @@ func (s *scanner) offset() bool {
 		}
 	}
 	s.parts.offset = sign * (hours*60 + minutes) * 60
-	return hours < 24 && minutes < 60 && s.zone()
+	return hours < 24 && minutes < 60 && s.markOffset()
 }
 
-// zone notes that the offset is known, which must come once. An offset may follow UTC or GMT.
-func (s *scanner) zone() bool {
+// markOffset records that the offset is known, and returns false if it was already set.
+func (s *scanner) markOffset() bool {
 	first := !s.parts.hasOffset
 	s.parts.hasOffset = true
 	return first
 }
 
-// word reads the name of a month, and passes over that of a weekday.
+// word consumes a month name, a weekday name (which is ignored), a zone name, AM or PM.
 func (s *scanner) word(separator byte) bool {
 	end := 0
 	for end < len(s.rest) && (s.rest[end]|0x20 >= 'a' && s.rest[end]|0x20 <= 'z') {
@@ -184,15 +184,15 @@ func (s *scanner) word(separator byte) bool {
 		return false
 	case "Z", "UTC", "GMT":
 		if s.rest != "" && (s.rest[0] == '+' || s.rest[0] == '-') {
-			return s.clocked // The offset follows.
+			return s.hasClock // The offset follows.
 		}
-		return s.clocked && s.zone()
+		return s.hasClock && s.markOffset()
 	case "AM", "PM":
-		return s.half(upper == "PM")
+		return s.applyMeridiem(upper == "PM")
 	}
 	for month := time.January; month <= time.December; month++ {
-		if !s.named && (isName(word, month.String()) || month == time.September && strings.EqualFold(word, "sept")) {
-			s.named, s.parts.month = true, int(month)
+		if !s.hasMonthName && (isName(word, month.String()) || month == time.September && strings.EqualFold(word, "sept")) {
+			s.hasMonthName, s.parts.month = true, int(month)
 			s.rest = strings.TrimPrefix(s.rest, ".") // Jan. 2
 			return true
 		}
@@ -205,35 +205,35 @@ func (s *scanner) word(separator byte) bool {
 	return false
 }
 
-// isName reports whether a word is a name, or its first three letters.
+// isName reports whether word is name or its three-letter abbreviation.
 func isName(word, name string) bool {
 	return strings.EqualFold(word, name) || strings.EqualFold(word, name[:3])
 }
 
-// half reads which half of the day a clock with twelve hours means.
-func (s *scanner) half(second bool) bool {
-	if !s.clocked || s.parts.hour < 1 || s.parts.hour > 12 {
+// applyMeridiem converts a 12-hour time to 24 hours.
+func (s *scanner) applyMeridiem(isPM bool) bool {
+	if !s.hasClock || s.parts.hour < 1 || s.parts.hour > 12 {
 		return false
 	}
-	if s.parts.hour %= 12; second {
+	if s.parts.hour %= 12; isPM {
 		s.parts.hour += 12
 	}
 	return true
 }
 
-// orders returns those in which the numbers of the date may come. If there are several, a single text does not tell, even if it is a
-// time in one of them alone: others of its column may be in two.
+// orders returns the date orders that the format allows. If there are several, the string is ambiguous even if it is
+// valid in only one of them, because other values in its column may be valid in two.
 func (s *scanner) orders() []Order {
-	n := s.dated[:s.numbers]
+	n := s.fields[:s.numFields]
 	switch {
-	case s.named && len(n) == 2 && n[0].digits != n[1].digits && max(n[0].digits, n[1].digits) == 4:
+	case s.hasMonthName && len(n) == 2 && n[0].digits != n[1].digits && max(n[0].digits, n[1].digits) == 4:
 		if n[0].digits == 4 {
 			return []Order{YMD}
 		}
 		return []Order{DMY}
-	case s.named && len(n) == 2 && max(n[0].digits, n[1].digits) <= 2:
+	case s.hasMonthName && len(n) == 2 && max(n[0].digits, n[1].digits) <= 2:
 		return []Order{DMY, YMD}
-	case s.named || len(n) != 3 || n[1].separator == 0 || n[1].separator != n[2].separator || n[1].digits > 2:
+	case s.hasMonthName || len(n) != 3 || n[1].separator == 0 || n[1].separator != n[2].separator || n[1].digits > 2:
 		return nil
 	case n[0].digits == 4 && n[2].digits <= 2:
 		return []Order{YMD}
@@ -245,17 +245,17 @@ func (s *scanner) orders() []Order {
 	return []Order{DMY, MDY, YMD}
 }
 
-// date returns the time if the numbers of its date come in an order.
+// date returns the time that results from reading the date fields in the given order.
 func (s *scanner) date(order Order) (Time, bool) {
-	p, n := s.parts, s.dated[:s.numbers]
+	p, n := s.parts, s.fields[:s.numFields]
 	year := n[len(n)-1]
 	switch {
 	case order == YMD:
 		year, p.day = n[0], n[len(n)-1].value
-		if !s.named {
+		if !s.hasMonthName {
 			p.month = n[1].value
 		}
-	case s.named:
+	case s.hasMonthName:
 		p.day = n[0].value
 	case order == DMY:
 		p.day, p.month = n[0].value, n[1].value

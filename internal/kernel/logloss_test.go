@@ -15,7 +15,7 @@ func TestSigmoidCrossEntropy(t *testing.T) {
 			want -= math.Log(math.Abs(float64(1-labels[i]) - p))
 		}
 		got := SigmoidCrossEntropy(logits, labels, grad)
-		if math.Abs(got-want) > 1e-6*want+1e-7*float64(n) { // ln(1 + e^-x) is as exact as 1 + e^-x
+		if math.Abs(got-want) > 1e-6*want+1e-7*float64(n) { // ln(1 + e^-x) is only as accurate as 1 + e^-x
 			t.Errorf("loss of %d logits is %v, want %v", n, got, want)
 		}
 		for i, g := range grad {
@@ -27,8 +27,9 @@ func TestSigmoidCrossEntropy(t *testing.T) {
 	}
 }
 
-// TestSigmoidCrossEntropyOfExtremes holds that certainty costs nothing when it is right and stays finite when it is wrong.
-func TestSigmoidCrossEntropyOfExtremes(t *testing.T) {
+// TestSigmoidCrossEntropyExtremeLogits checks that a confident prediction has zero loss if it is right and a finite
+// loss if it is wrong.
+func TestSigmoidCrossEntropyExtremeLogits(t *testing.T) {
 	for _, test := range []struct {
 		logit float32
 		label int32

@@ -1,0 +1,87 @@
+package edition
+
+// Third is the edition of the rules in this file.
+const Third Edition = 3
+
+// KeptCheckpoints preserves the files in $WEIR_CHECKPOINTS unless the command commits its checkpoints by renaming.
+// Earlier editions delete all but the newest entry.
+const KeptCheckpoints Edition = 3
+
+// LazyLayersFromData initializes the lazy layers of a PyTorch module with training records, in evaluation mode. Earlier
+// editions use random inputs, which also enter the module's running averages.
+const LazyLayersFromData Edition = 3
+
+// Rules for table values.
+const (
+	// TypedFormulas makes formulas and sort compare columns by their content type: times as split parses them, and
+	// integers exactly up to 64 bits. A value that does not fit is an error. Logarithms and powers use float64, and ""
+	// is the empty string. In earlier editions, dates are compared as strings, unparsable dates are missing, and all
+	// numbers are floats.
+	TypedFormulas Edition = 3
+
+	// RobustScaling adds normalize: robust, which clips features.
+	RobustScaling Edition = 3
+)
+
+// Rules for workflows.
+const (
+	// InstalledSoftware makes agents report a step's interpreter and packages, which determine whether a cached result
+	// is valid. In earlier editions, the step cache ignores installed software.
+	InstalledSoftware Edition = 3
+
+	// ValueFiles lets a command receive values as files.
+	ValueFiles Edition = 3
+
+	// FollowedLinks stores the target of a symbolic link that points outside an output directory. Earlier editions
+	// store the link.
+	FollowedLinks Edition = 3
+
+	// FailureValues adds the references ${failure.step}, ${failure.reason}, ${run.number} and ${run.id}.
+	FailureValues Edition = 3
+
+	// PausedLoops lets successive halving pause and resume a custom training loop.
+	PausedLoops Edition = 3
+)
+
+// Rules for warm starts.
+const (
+	// ChainedJobs makes a chain of warm-started training jobs equivalent to one job. Admission counts, row ages, random
+	// streams and the learning rate schedule carry over, the history lists every file, and known files are skipped. A
+	// module whose inputs would change position is rejected. Earlier editions carry over only parameters and optimizer
+	// state.
+	ChainedJobs Edition = 3
+
+	// IncrementalData allows a split without a test set, and a label with a single value. Earlier editions reject both.
+	IncrementalData Edition = 3
+
+	// MissingPredictions makes predict write missing values for non-finite predictions. Earlier editions write NaN and
+	// the first class.
+	MissingPredictions Edition = 3
+)
+
+// TensorControl sends an optim.Control with the gradients of programs. Tensors without a gradient are skipped, batch
+// norm with momentum=None averages over all steps, and scripts send their hyperparameters, buffers, parameter writes
+// and loop state. Earlier editions treat a missing gradient as 0 and ignore the rest.
+const TensorControl Edition = 3
+
+// DriftBaseline makes a split record the distribution of each input in the schema, against which serving measures
+// drift. Models of earlier editions have no baseline.
+const DriftBaseline Edition = 3
+
+// Rules for files and directories.
+const (
+	// TableDirectories reads directories recursively, and a Delta Lake table through its transaction log. Earlier
+	// editions read only the top-level files.
+	TableDirectories Edition = 3
+
+	// SniffedFiles infers title rows, decimal commas and thousands separators, reads .txt, .json, .xlsx and .zip files,
+	// and adds partition columns and the columns of later files. Earlier editions reject such files or drop those
+	// columns.
+	SniffedFiles Edition = 3
+
+	// MoreMarkers also reads n/a and the other markers of pandas and of databases as missing values.
+	MoreMarkers Edition = 3
+)
+
+// ExactKeys adds keys such as exact(version) to unique, group and join, and a warning when other keys merge spellings.
+const ExactKeys Edition = 3
