@@ -1,9 +1,10 @@
 // Package bench benchmarks Weir on the local machine: kernels, readers, parameter servers, training jobs and cluster
-// startup. Every figure comes with a reference that was measured beside it, in turns, so that the ratio of the two says
-// something on a machine whose speed nobody knows or that others use too.
+// startup. Each measurement alternates with a reference measurement, so that their ratio is meaningful even on a shared
+// machine or one of unknown speed.
 //
-// Kernel, Data, Servers, Train and Startup each run the figures of one part. A figure is the median of several repeats; its
-// time is bounded by Options.Seconds. Train and Startup start processes of their own and wait for them.
+// Start with Kernel, Data, Servers, Train and Startup, each of which runs one group of benchmarks. A result is the
+// median of several repetitions, whose total time is bounded by Options.Seconds. Train and Startup start child
+// processes and wait for them.
 package bench
 
 import (
@@ -16,51 +17,53 @@ import (
 	"time"
 )
 
-// Options are those of all benches.
+// Options configures all benchmarks.
 type Options struct {
-	// Seconds is about how long a figure takes together with its reference.
+	// Seconds is the approximate time budget of one benchmark, including its reference.
 	Seconds float64
-	// Only runs the figures whose names contain this text; empty means all.
+	// Only selects the benchmarks whose names contain this string; empty means all.
 	Only string
-	// Version is that of the program, for the conditions.
+	// Version is the Weir version to report in Conditions.
 	Version string
-	// Weir returns a process that runs this program with some arguments. Train has it call Task, by the arguments "bench task
-	// ID"; Startup starts a cluster by it. The others do not need it.
+	// Weir returns a command that runs this binary with the given arguments. Train uses it to run Task ("bench task
+	// ID"), and Startup to start a cluster. Only benchmarks that start child processes need it.
 	Weir func(ctx context.Context, arguments ...string) *exec.Cmd
-	// Report is called with each row as soon as it is there; nil does nothing.
+	// Report, if not nil, is called with each row as soon as it is measured.
 	Report func(Row)
 }
 
-// records returns how many records to make up: fewer if there is little time, since one pass must not take longer than a repeat.
-func (o Options) records(most int) int { return max(int(float64(most)*min(o.Seconds/2, 1)), 1000) }
+// records returns the number of synthetic records to generate. It scales limit down for short budgets, because one pass
+// over the data must fit into one repetition.
+func (o Options) records(limit int) int { return max(int(float64(limit)*min(o.Seconds/2, 1)), 1000) }
 
-// Row is a figure. Names stay the same from version to version.
+// Row is the result of one benchmark. Names are stable across releases.
 type Row struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit"`
-	// Reference was measured in turns with Value, in the same unit. Conditions say what it is.
+	// Reference is the baseline, measured alternately with Value and in the same unit. Conditions.Reference describes
+	// it.
 	Reference float64 `json:"reference"`
-	// Ratio is Value over Reference. Whether more is better depends on the unit.
+	// Ratio is Value divided by Reference. Whether higher is better depends on the unit.
 	Ratio      float64    `json:"ratio"`
 	Conditions Conditions `json:"conditions"`
 }
 
-// repeats is odd, so that a median is one of the values.
+// repeats is odd, so that the median is one of the measurements.
 const repeats = 5
 
-// figure is something to measure and what it is compared with.
-type figure struct {
+// benchmark is a measurement and its reference.
+type benchmark struct {
 	name, unit string
-	// against says what the reference does.
+	// against describes the reference.
 	against string
-	// clock is "processor" where other work on the machine does not count, and "wall" elsewhere.
+	// clock is "processor" for CPU time, which excludes other load on the machine, or "wall" for elapsed time.
 	clock string
-	// value and reference measure once, for about the given time.
+	// value and reference each take one measurement that lasts about budget.
 	value, reference func(ctx context.Context, budget time.Duration) (float64, error)
 }
 
-// suite runs figures one after the other.
+// suite runs benchmarks sequentially and collects their rows.
 type suite struct {
 	options Options
 	host    Conditions
@@ -69,11 +72,11 @@ type suite struct {
 
 func newSuite(o Options) *suite { return &suite{options: o, host: describeHost(o.Version)} }
 
-func (s *suite) wants(name string) bool { return strings.Contains(name, s.options.Only) }
+func (s *suite) selected(name string) bool { return strings.Contains(name, s.options.Only) }
 
-// run measures a figure and its reference in turns, and adds the row of their medians.
-func (s *suite) run(ctx context.Context, f figure) error {
-	if !s.wants(f.name) {
+// run measures a benchmark and its reference alternately, and adds a row with their medians.
+func (s *suite) run(ctx context.Context, f benchmark) error {
+	if !s.selected(f.name) {
 		return nil
 	}
 	budget := time.Duration(s.options.Seconds * float64(time.Second) / (2 * repeats))
@@ -97,8 +100,8 @@ func (s *suite) run(ctx context.Context, f figure) error {
 	return nil
 }
 
-// add makes a row of what was measured.
-func (s *suite) add(f figure, values, references []float64) {
+// add appends and reports a row with the medians of the measurements.
+func (s *suite) add(f benchmark, values, references []float64) {
 	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host}
 	row.Ratio = row.Value / row.Reference
 	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.against, f.clock, len(values)
@@ -114,8 +117,8 @@ func median(values []float64) float64 {
 	return sorted[len(sorted)/2]
 }
 
-// rate measures how much work a function does in a second of a clock. It is called ever more often in a row, until that takes
-// the better half of the budget; the calls before only warm up. amount is the work of one call.
+// rate returns a function that measures the throughput of work per second of clock. It doubles the number of calls
+// until one round takes at least a quarter of the budget; earlier rounds are the warm-up. amount is the work per call.
 func rate(clock func() time.Duration, amount float64, work func() error) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		for calls := 1; ; calls *= 2 {
@@ -136,20 +139,20 @@ func rate(clock func() time.Duration, amount float64, work func() error) func(co
 	}
 }
 
-// always makes work of something that cannot fail.
-func always(f func()) func() error {
+// noError adapts a function that cannot fail.
+func noError(f func()) func() error {
 	return func() error { f(); return nil }
 }
 
 var start = time.Now()
 
-// wall is the time since the program began.
-func wall() time.Duration { return time.Since(start) }
+// wallTime returns the time elapsed since the process started.
+func wallTime() time.Duration { return time.Since(start) }
 
-// processor is the time that this process has used on all processors.
-func processor() time.Duration {
+// cpuTime returns the user and system CPU time of this process.
+func cpuTime() time.Duration {
 	var use syscall.Rusage
-	// It cannot fail: the arguments are constant.
+	// Cannot fail: the arguments are constant.
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &use)
 	return time.Duration(use.Utime.Nano() + use.Stime.Nano())
 }

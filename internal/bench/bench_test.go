@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestMain lets the tests start themselves as tasks of a training.
+// TestMain lets the test binary re-execute itself as a benchmark task.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[2] == "task" {
 		if err := Task(context.Background(), os.Args[3], os.Getenv("WEIR_STORAGE"), os.Stdin, os.Stdout); err != nil {
@@ -29,7 +29,7 @@ func startSelf(ctx context.Context, arguments ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, os.Args[0], arguments...)
 }
 
-// check makes sure that rows are complete. It says nothing of speed.
+// check verifies that rows are well formed. It does not assert on performance.
 func check(t *testing.T, rows []Row, err error, want int) {
 	t.Helper()
 	if err != nil {
@@ -54,7 +54,7 @@ func check(t *testing.T, rows []Row, err error, want int) {
 	}
 }
 
-// quick measures as little as possible.
+// quick returns options with the smallest possible time budget.
 func quick(only string) Options {
 	return Options{Seconds: 1e-9, Only: only, Version: "test", Weir: startSelf}
 }
@@ -82,12 +82,12 @@ func TestRowsAreWellFormed(t *testing.T) {
 	}
 }
 
-func TestDividedTrainingsAreComparedWithWholeOnes(t *testing.T) {
+func TestModelParallelIsComparedWithUnsharded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pictures.csv")
-	if err := writePictures(path, 1000); err != nil {
+	if err := writeImages(path, 1000); err != nil {
 		t.Fatal(err)
 	}
-	data, err := describePictures(t.Context(), path, 0.1)
+	data, err := describeImages(t.Context(), path, 0.1)
 	if err != nil {
 		t.Fatal(err)
 	}

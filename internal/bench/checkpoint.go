@@ -26,13 +26,13 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Checkpoints measures what a training feels of a checkpoint: one worker and one server in this process, which share memory, and a
-// store in the system's folder for temporary files.
+// Checkpoints measures the impact of checkpointing on a training job. It runs one worker and one server in this
+// process, connected by shared memory, with a blob store in the system's temporary directory.
 func Checkpoints(ctx context.Context, o Options) ([]Row, error) {
 	s := newSuite(o)
 	for _, mebibytes := range []int{64, 1024} {
-		for _, w := range []saving{denseSaving(mebibytes), sparseSaving(mebibytes)} {
-			if err := s.save(ctx, w); err != nil {
+		for _, w := range []checkpointWorkload{denseWorkload(mebibytes), sparseWorkload(mebibytes)} {
+			if err := s.measureCheckpoints(ctx, w); err != nil {
 				return nil, fmt.Errorf("%s: %w", w.name, err)
 			}
 		}
@@ -40,30 +40,30 @@ func Checkpoints(ctx context.Context, o Options) ([]Row, error) {
 	return s.rows, nil
 }
 
-// saving is a training whose state becomes a checkpoint.
-type saving struct {
+// checkpointWorkload is a training job whose state is checkpointed.
+type checkpointWorkload struct {
 	name      string
-	bytes     int // of the state: parameters and what the optimizer keeps
+	bytes     int // size of the parameters and optimizer state
 	server    serverConfig
-	rows      int // of its table
+	rows      int // rows of the embedding table
 	dimension int
 }
 
-// denseSaving has a state of which half are parameters. Every step changes all of it.
-func denseSaving(mebibytes int) saving {
-	const width = 4 * layerWidth // a layer has a most number of units
-	spec, schema := layered(mebibytes << 20 / 8 / width)
+// denseWorkload returns a job whose state is half parameters and half optimizer state. Every step changes all of it.
+func denseWorkload(mebibytes int) checkpointWorkload {
+	const width = 4 * layerWidth // wider, because the number of units per layer is limited
+	spec, schema := layeredModel(mebibytes << 20 / 8 / width)
 	schema.Features = make([]model.Feature, width-3)
-	return saving{
+	return checkpointWorkload{
 		name: fmt.Sprintf("checkpoint/dense/%dMiB/", mebibytes), bytes: mebibytes << 20,
 		server: serverConfig{partitions: max(mebibytes/16, defaultPartitions), spec: spec, schema: schema, optimizer: optim.Spec{Name: "momentum", Rate: 1e-6}},
 	}
 }
 
-// sparseSaving has a table. A step changes some thousand of its rows.
-func sparseSaving(mebibytes int) saving {
-	const dimension = 64 // A row has a weight before its factors.
-	return saving{
+// sparseWorkload returns a job with an embedding table. Each step changes a few thousand rows.
+func sparseWorkload(mebibytes int) checkpointWorkload {
+	const dimension = 64 // A row is one weight followed by the factors.
+	return checkpointWorkload{
 		name: fmt.Sprintf("checkpoint/rows/%dMiB/", mebibytes), bytes: mebibytes << 20,
 		server: serverConfig{
 			partitions: defaultPartitions, spec: model.Spec{Factors: dimension - 1}, schema: model.Schema{Categories: []string{"id"}, Classes: []string{"a", "b"}},
@@ -73,27 +73,28 @@ func sparseSaving(mebibytes int) saving {
 	}
 }
 
-// save measures three checkpoints of a training. The first one, in which memory is new to the process, counts like the others.
-func (s *suite) save(ctx context.Context, w saving) (err error) {
-	figures := []figure{
+// measureCheckpoints measures three checkpoints of a job. The first one, which touches fresh memory, is not discarded
+// as a warm-up.
+func (s *suite) measureCheckpoints(ctx context.Context, w checkpointWorkload) (err error) {
+	benchmarks := []benchmark{
 		{name: "stall", unit: "s", against: "the median step without a checkpoint"},
 		{name: "steps", unit: "1/s", against: "steps without a checkpoint"},
 		{name: "durable", unit: "GB/s", against: "writing and syncing the same number of bytes to one file"},
 		{name: "memory", unit: "GB", against: "the process before the checkpoint"},
 	}
-	if !slices.ContainsFunc(figures, func(f figure) bool { return s.wants(w.name + f.name) }) && !s.wants(w.name+"restore") {
+	if !slices.ContainsFunc(benchmarks, func(f benchmark) bool { return s.selected(w.name + f.name) }) && !s.selected(w.name+"restore") {
 		return nil
 	}
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(folder)
-	if w.server.store, err = blob.Open(ctx, blob.DirectoryURL(filepath.Join(folder, "store"))); err != nil {
+	defer os.RemoveAll(dir)
+	if w.server.store, err = blob.Open(ctx, blob.DirectoryURL(filepath.Join(dir, "store"))); err != nil {
 		return err
 	}
 	defer w.server.store.Close()
-	server, err := startServer(ctx, medium{"unix", "unix", filepath.Join(folder, "socket")}, w.server)
+	server, err := startServer(ctx, medium{"unix", "unix", filepath.Join(dir, "socket")}, w.server)
 	if err != nil {
 		return err
 	}
@@ -103,35 +104,35 @@ func (s *suite) save(ctx context.Context, w saving) (err error) {
 		return err
 	}
 	defer t.close()
-	t.share()
+	t.useSharedMemory()
 	if w.rows > 0 {
-		if err := t.bear(w.rows, w.dimension); err != nil {
+		if err := t.populateTable(w.rows, w.dimension); err != nil {
 			return err
 		}
 	}
-	values, references := make([][]float64, len(figures)), make([][]float64, len(figures))
+	values, references := make([][]float64, len(benchmarks)), make([][]float64, len(benchmarks))
 	for range 3 {
-		got, err := s.saveOnce(ctx, w, server, t, folder)
+		got, err := s.checkpointOnce(ctx, w, server, t, dir)
 		if err != nil {
 			return err
 		}
-		for i := range figures {
+		for i := range benchmarks {
 			values[i], references[i] = append(values[i], got[i][0]), append(references[i], got[i][1])
 		}
 	}
-	for i, f := range figures {
+	for i, f := range benchmarks {
 		f.name, f.clock = w.name+f.name, "wall"
-		if s.wants(f.name) {
+		if s.selected(f.name) {
 			s.add(f, values[i], references[i])
 		}
 	}
-	restore := figure{name: w.name + "restore", unit: "GB/s", against: "reading the same number of bytes from one file", clock: "wall"}
-	if !s.wants(restore.name) {
+	restore := benchmark{name: w.name + "restore", unit: "GB/s", against: "reading the same number of bytes from one file", clock: "wall"}
+	if !s.selected(restore.name) {
 		return nil
 	}
 	var restored, read []float64
 	for range 3 {
-		value, reference, err := server.restore(ctx, w.bytes, filepath.Join(folder, "raw"))
+		value, reference, err := server.restore(ctx, w.bytes, filepath.Join(dir, "raw"))
 		if err != nil {
 			return err
 		}
@@ -141,15 +142,15 @@ func (s *suite) save(ctx context.Context, w saving) (err error) {
 	return nil
 }
 
-// restore lets the server go back to its last checkpoint, and returns how many GB/s it reads until it answers. The reference is a plain file, from
-// memory like the chunks.
+// restore rolls the server back to its last checkpoint and returns the read throughput, in GB/s, until it responds. The
+// reference reads a plain file, which is in the page cache like the chunks.
 func (s *server) restore(ctx context.Context, size int, path string) (value, reference float64, err error) {
 	if _, err := writeFile(path, size); err != nil {
 		return 0, 0, err
 	}
-	began := wall()
+	began := wallTime()
 	err = readFile(path)
-	reference = float64(size) / 1e9 / (wall() - began).Seconds()
+	reference = float64(size) / 1e9 / (wallTime() - began).Seconds()
 	if err := errors.Join(err, os.Remove(path)); err != nil {
 		return 0, 0, err
 	}
@@ -161,7 +162,7 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	}
 	next.Restore = s.committed
 	s.assignment = next
-	began = wall()
+	began = wallTime()
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: next}}
 	t, err := s.connect(ctx)
 	if err != nil {
@@ -169,7 +170,7 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	}
 	defer t.close()
 	version, err := t.client.Newest()
-	value = float64(size) / 1e9 / (wall() - began).Seconds()
+	value = float64(size) / 1e9 / (wallTime() - began).Seconds()
 	if err == nil && version != s.committed.Version {
 		err = fmt.Errorf("restored step %d, want %d", version, s.committed.Version)
 	}
@@ -182,9 +183,9 @@ func readFile(path string) error {
 		return err
 	}
 	defer file.Close()
-	piece := make([]byte, 4<<20)
+	buf := make([]byte, 4<<20)
 	for err == nil {
-		_, err = file.Read(piece)
+		_, err = file.Read(buf)
 	}
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -192,49 +193,50 @@ func readFile(path string) error {
 	return err
 }
 
-// saveOnce trains for a while, and then as long as a checkpoint takes. It returns each figure with its reference.
-func (s *suite) saveOnce(ctx context.Context, w saving, server *server, t *trainer, folder string) (figures [4][2]float64, err error) {
-	var before, during []float64 // seconds of steps
-	for began := wall(); len(before) < 3 || (wall()-began).Seconds() < s.options.Seconds; {
-		took, err := t.timed(false)
+// checkpointOnce trains without a checkpoint for a while, and then for the duration of one checkpoint. It returns a
+// value and a reference for each benchmark.
+func (s *suite) checkpointOnce(ctx context.Context, w checkpointWorkload, server *server, t *trainer, dir string) (benchmarks [4][2]float64, err error) {
+	var before, during []float64 // step durations in seconds
+	for began := wallTime(); len(before) < 3 || (wallTime()-began).Seconds() < s.options.Seconds; {
+		took, err := t.timedStep(false)
 		if err != nil {
-			return figures, err
+			return benchmarks, err
 		}
 		before = append(before, took)
 	}
-	path := filepath.Join(folder, "raw")
+	path := filepath.Join(dir, "raw")
 	raw, err := writeFile(path, w.bytes)
 	if err = errors.Join(err, os.Remove(path)); err != nil {
-		return figures, err
+		return benchmarks, err
 	}
 	debug.FreeOSMemory()
-	memoryBefore := memory()
-	forgetPeak()
+	memoryBefore := currentMemory()
+	resetPeakMemory()
 
-	began, parts := wall(), []checkpoint.Part(nil)
+	began, parts := wallTime(), []checkpoint.Part(nil)
 	var durable time.Duration
 	for freeze := true; len(parts) < w.server.partitions; freeze = false {
-		took, err := t.timed(freeze)
+		took, err := t.timedStep(freeze)
 		if err != nil {
-			return figures, err
+			return benchmarks, err
 		}
 		during = append(during, took)
 		for len(server.parts) > 0 {
 			parts = append(parts, <-server.parts)
-			durable = wall() - began
+			durable = wallTime() - began
 		}
 	}
 	peak := peakMemory()
 	err = server.commit(ctx, w.server.store, parts)
 	return [4][2]float64{
 		{slices.Max(during) - median(before), median(before)},
-		{pace(during), pace(before)},
+		{stepsPerSecond(during), stepsPerSecond(before)},
 		{float64(w.bytes) / 1e9 / durable.Seconds(), raw},
 		{float64(peak) / 1e9, float64(memoryBefore) / 1e9},
 	}, err
 }
 
-func pace(seconds []float64) float64 {
+func stepsPerSecond(seconds []float64) float64 {
 	sum := 0.0
 	for _, s := range seconds {
 		sum += s
@@ -242,23 +244,23 @@ func pace(seconds []float64) float64 {
 	return float64(len(seconds)) / sum
 }
 
-// writeFile returns how many GB/s a file takes until they are on the disk.
+// writeFile writes and syncs a file of the given size and returns the throughput in GB/s.
 func writeFile(path string, size int) (float64, error) {
 	file, err := os.Create(path)
 	if err != nil {
 		return 0, err
 	}
-	piece := numbers(1<<20, 3)
-	began := wall()
-	for written := 0; written < size && err == nil; written += 4 * len(piece) {
-		_, err = file.Write(wire.Bytes(piece))
+	buf := randomFloats(1<<20, 3)
+	began := wallTime()
+	for written := 0; written < size && err == nil; written += 4 * len(buf) {
+		_, err = file.Write(wire.Bytes(buf))
 	}
 	err = errors.Join(err, file.Sync())
-	took := wall() - began
+	took := wallTime() - began
 	return float64(size) / 1e9 / took.Seconds(), errors.Join(err, file.Close())
 }
 
-// commit makes a checkpoint of parts, from which the next one may take what has not changed.
+// commit commits parts as a checkpoint, so that the next checkpoint can reuse unchanged chunks.
 func (s *server) commit(ctx context.Context, store blob.Store, parts []checkpoint.Part) error {
 	m := checkpoint.Manifest{
 		Training: s.assignment.Training, Lineage: s.assignment.Lineage, Version: parts[0].Version, Parts: parts,
@@ -273,26 +275,27 @@ func (s *server) commit(ctx context.Context, store blob.Store, parts []checkpoin
 	return nil
 }
 
-// share puts parameters and gradient where the server reaches them.
-func (t *trainer) share() {
+// useSharedMemory moves the parameters and the gradient into memory shared with the server.
+func (t *trainer) useSharedMemory() {
 	n := len(t.parameters)
 	vectors := t.client.Vectors(n, n)
 	copy(vectors[1], t.contributions[0].Gradient)
 	t.parameters, t.contributions[0].Gradient = vectors[0], vectors[1]
 }
 
-// bear makes all rows of a table, and then lists of some thousand of them, which the steps read and change in turn.
-func (t *trainer) bear(rows, dimension int) error {
-	const together, lists, named = 1 << 15, 64, 4096
+// populateTable creates all rows of the table, and prepares lists of a few thousand keys that the steps read and update
+// in rotation.
+func (t *trainer) populateTable(rows, dimension int) error {
+	const batchRows, lists, keysPerList = 1 << 15, 64, 4096
 	key := func(i int) uint64 { return random.Uint64(random.Key{Stream: 9}, uint64(i)) }
 	list := func(keys []uint64) shard.RowGradients {
 		slices.Sort(keys)
 		keys = slices.Compact(keys)
-		return shard.RowGradients{Keys: keys, Counts: slices.Repeat([]uint32{1}, len(keys)), Values: numbers(len(keys)*dimension, 7)}
+		return shard.RowGradients{Keys: keys, Counts: slices.Repeat([]uint32{1}, len(keys)), Values: randomFloats(len(keys)*dimension, 7)}
 	}
-	for first := 0; first < rows; first += together {
+	for first := 0; first < rows; first += batchRows {
 		var keys []uint64
-		for i := first; i < min(first+together, rows); i++ {
+		for i := first; i < min(first+batchRows, rows); i++ {
 			keys = append(keys, key(i))
 		}
 		t.contributions[0].Tables = []shard.RowGradients{list(keys)}
@@ -301,10 +304,10 @@ func (t *trainer) bear(rows, dimension int) error {
 		}
 		t.version++
 	}
-	values := make([]float32, named*dimension)
+	values := make([]float32, keysPerList*dimension)
 	for i := range lists {
 		var keys []uint64
-		for j := range named {
+		for j := range keysPerList {
 			keys = append(keys, key(int(random.Uint64(random.Key{Stream: uint64(100 + i)}, uint64(j))%uint64(rows))))
 		}
 		g := list(keys)
@@ -314,10 +317,10 @@ func (t *trainer) bear(rows, dimension int) error {
 	return nil
 }
 
-// timed makes a step and returns how many seconds it took.
-func (t *trainer) timed(freeze bool) (float64, error) {
+// timedStep runs one training step and returns its duration in seconds.
+func (t *trainer) timedStep(freeze bool) (float64, error) {
 	t.freeze = freeze
-	began := wall()
+	began := wallTime()
 	err := t.step()
-	return (wall() - began).Seconds(), err
+	return (wallTime() - began).Seconds(), err
 }

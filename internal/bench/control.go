@@ -20,16 +20,17 @@ import (
 )
 
 const (
-	// watchers is how many people follow a run of their own each while others submit.
+	// watchers is the number of clients that each watch one run while others submit.
 	watchers = 1000
-	// Each run of control/steps and control/commands has so many steps, which do not need each other.
-	stepsOfRun = 50
-	// entryBytes is about what a submission adds to the log.
+	// stepsPerRun is the number of independent steps in each run of control/steps and control/commands.
+	stepsPerRun = 50
+	// entryBytes is the approximate size of a submission in the Raft log.
 	entryBytes = 3000
 )
 
-// Two nodes start no process. The quick one ends each task at once. The busy one keeps its first task, and is full from then on. The one has
-// more cores than any machine, the other more memory, so that it is clear whose runs are.
+// Resource requests that select one of two simulated nodes, neither of which starts a process. The quick node completes
+// each task immediately. The busy node keeps its first task running and stays full. One has more cores than any real
+// machine and the other more memory, so each request fits exactly one node.
 const (
 	forQuick = "{cpu: 100}"
 	forBusy  = "{memory: 16TiB}"
@@ -42,23 +43,23 @@ func nodes() map[string]*weirv1.Resources {
 	}
 }
 
-// Control measures what the coordinators of a cluster on this machine get done: submissions, runs and steps on a node that starts no
-// process, and commands that do nothing. References are the disk, and the start of that command, by themselves.
+// Control measures the control plane throughput of a local cluster: submissions, runs and steps on a simulated node,
+// and no-op commands. The references are synced disk writes and starting the same command directly.
 func Control(ctx context.Context, o Options) (rows []Row, err error) {
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
-	contextPath := filepath.Join(folder, "context.json")
-	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(folder, "cluster"))
+	defer os.RemoveAll(dir)
+	contextPath := filepath.Join(dir, "context.json")
+	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"))
 	dev.Env = append(os.Environ(), "WEIR_CONTEXT="+contextPath)
 	stop, err := startCluster(dev)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	p := &plane{contextPath: contextPath, file: filepath.Join(folder, "reference")}
+	p := &controlPlane{contextPath: contextPath, file: filepath.Join(dir, "reference")}
 	if err := p.open(ctx); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
@@ -67,22 +68,22 @@ func Control(ctx context.Context, o Options) (rows []Row, err error) {
 	if err := p.measure(ctx, s); err != nil {
 		return s.rows, err
 	}
-	return s.rows, p.fleet(ctx, s, dev.Process.Pid)
+	return s.rows, p.measureFleet(ctx, s, dev.Process.Pid)
 }
 
-func (p *plane) measure(ctx context.Context, s *suite) error {
+func (p *controlPlane) measure(ctx context.Context, s *suite) error {
 	const disk = "repeated synced writes of 3 kB"
-	for _, f := range []figure{
-		{name: "control/submit/1", unit: "runs/s", against: disk, value: p.submissions(1, 1), reference: p.writes},
-		{name: "control/submit/32-in-flight", unit: "runs/s", against: disk, value: p.submissions(1, 32), reference: p.writes},
-		{name: "control/submit/16-clients", unit: "runs/s", against: disk, value: p.submissions(16, 1), reference: p.writes},
-		{name: "control/start", unit: "ms", against: disk, value: p.starts, reference: p.write},
-		{name: "control/runs", unit: "runs/s", against: disk, value: p.runs(spec(1, forQuick), 1), reference: p.writes},
-		{name: "control/steps", unit: "steps/s", against: disk, value: p.runs(spec(stepsOfRun, forQuick), stepsOfRun), reference: p.writes},
-		{name: "control/commands", unit: "steps/s", against: "starting the same command in a loop", value: p.runs(spec(stepsOfRun, "{}"), stepsOfRun), reference: commands},
+	for _, f := range []benchmark{
+		{name: "control/submit/1", unit: "runs/s", against: disk, value: p.submissions(1, 1), reference: p.writeRate},
+		{name: "control/submit/32-in-flight", unit: "runs/s", against: disk, value: p.submissions(1, 32), reference: p.writeRate},
+		{name: "control/submit/16-clients", unit: "runs/s", against: disk, value: p.submissions(16, 1), reference: p.writeRate},
+		{name: "control/start", unit: "ms", against: disk, value: p.startLatency, reference: p.writeLatency},
+		{name: "control/runs", unit: "runs/s", against: disk, value: p.runs(spec(1, forQuick), 1), reference: p.writeRate},
+		{name: "control/steps", unit: "steps/s", against: disk, value: p.runs(spec(stepsPerRun, forQuick), stepsPerRun), reference: p.writeRate},
+		{name: "control/commands", unit: "steps/s", against: "starting the same command in a loop", value: p.runs(spec(stepsPerRun, "{}"), stepsPerRun), reference: commandRate},
 		{
 			name: "control/watchers", unit: "runs/s", against: "the same without 1,000 clients watching other runs",
-			value: p.watched(p.submissions(1, 32)), reference: p.submissions(1, 32),
+			value: p.withWatchers(p.submissions(1, 32)), reference: p.submissions(1, 32),
 		},
 	} {
 		f.clock = "wall"
@@ -93,7 +94,7 @@ func (p *plane) measure(ctx context.Context, s *suite) error {
 	return nil
 }
 
-// spec returns a workflow of steps that do nothing.
+// spec returns a workflow of independent no-op steps.
 func spec(steps int, resources string) string {
 	text := "apiVersion: weir/v1\nkind: Workflow\nname: nothing\nsteps:\n"
 	for i := range steps {
@@ -102,59 +103,59 @@ func spec(steps int, resources string) string {
 	return text
 }
 
-// plane is a cluster that is measured.
-type plane struct {
-	contextPath string
-	file        string // for the reference
-	clients     []*control.Client
-	leave       context.CancelFunc
-	nodes       sync.WaitGroup
-	ended       chan error // of the nodes
-	number      atomic.Uint64
-	outputs     func(*weirv1.TaskSpec) map[string]string // what a task of the quick node has made; nil for nothing
-	placed      chan string                              // runs whose tasks the quick node has got, while starts listens
-	listens     atomic.Bool
+// controlPlane is the cluster under test, with its clients and simulated nodes.
+type controlPlane struct {
+	contextPath   string
+	file          string // file for the reference disk writes
+	clients       []*control.Client
+	stopNodes     context.CancelFunc
+	nodes         sync.WaitGroup
+	ended         chan error // exit errors of the simulated nodes
+	lastRequestID atomic.Uint64
+	outputs       func(*weirv1.TaskSpec) map[string]string // outputs of a task on the quick node; nil for none
+	placed        chan string                              // tasks received by the quick node while startLatency runs
+	timingStarts  atomic.Bool
 }
 
-// open connects clients and the two nodes.
-func (p *plane) open(ctx context.Context) error {
-	here, err := readContext(p.contextPath)
+// open connects the clients and the two simulated nodes.
+func (p *controlPlane) open(ctx context.Context) error {
+	dev, err := readContext(p.contextPath)
 	if err != nil {
 		return err
 	}
 	for range 16 {
-		client, err := control.New(control.Config{Addresses: here.Addresses, Token: here.Token})
+		client, err := control.New(control.Config{Addresses: dev.Addresses, Token: dev.Token})
 		if err != nil {
 			return err
 		}
 		p.clients = append(p.clients, client)
 	}
-	ctx, p.leave = context.WithCancel(ctx)
+	ctx, p.stopNodes = context.WithCancel(ctx)
 	p.ended, p.placed = make(chan error, 2), make(chan string, 1)
-	introduced := make(chan struct{}, 2)
+	registered := make(chan struct{}, 2)
 	for name, capacity := range nodes() {
-		client, err := control.New(control.Config{Addresses: here.Addresses, Token: coordinator.NodeToken(here.Token), Keys: pki.KeyringOf(here.Token)})
+		client, err := control.New(control.Config{Addresses: dev.Addresses, Token: coordinator.NodeToken(dev.Token), Keys: pki.KeyringOf(dev.Token)})
 		if err != nil {
 			return err
 		}
 		p.nodes.Go(func() {
-			err := p.node(ctx, client, name, capacity, introduced)
+			err := p.simulateNode(ctx, client, name, capacity, registered)
 			p.ended <- errors.Join(err, client.Close())
 		})
 	}
 	for range 2 {
 		select {
-		case <-introduced:
+		case <-registered:
 		case err := <-p.ended:
 			return fmt.Errorf("simulated node: %w", err)
 		}
 	}
-	return p.submit(ctx, p.clients[0], spec(1, forBusy)) // which keeps that node
+	return p.submit(ctx, p.clients[0], spec(1, forBusy)) // fills the busy node
 }
 
-func (p *plane) close() (err error) {
-	if p.leave != nil {
-		p.leave()
+func (p *controlPlane) close() (err error) {
+	if p.stopNodes != nil {
+		p.stopNodes()
 		p.nodes.Wait()
 	}
 	for _, client := range p.clients {
@@ -163,8 +164,9 @@ func (p *plane) close() (err error) {
 	return err
 }
 
-// node is an agent that starts nothing. The quick one says at once that its tasks have ended, the busy one that they run.
-func (p *plane) node(ctx context.Context, client *control.Client, name string, capacity *weirv1.Resources, introduced chan<- struct{}) error {
+// simulateNode acts as an agent that starts no processes. The quick node immediately reports its tasks as ended, and
+// the busy node reports them as running.
+func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client, name string, capacity *weirv1.Resources, registered chan<- struct{}) error {
 	stream, err := client.Node(ctx)
 	if err != nil {
 		return err
@@ -185,7 +187,7 @@ func (p *plane) node(ctx context.Context, client *control.Client, name string, c
 		for {
 			select {
 			case <-ticker.C:
-				_ = send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}) // Recv tells why not
+				_ = send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}) // Recv reports any failure
 			case <-ctx.Done():
 				return
 			}
@@ -200,7 +202,7 @@ func (p *plane) node(ctx context.Context, client *control.Client, name string, c
 			return err
 		}
 		if first {
-			introduced <- struct{}{}
+			registered <- struct{}{}
 		}
 		for _, id := range order.GetConfirmed() {
 			delete(known, id)
@@ -216,7 +218,7 @@ func (p *plane) node(ctx context.Context, client *control.Client, name string, c
 			}
 			if name == "busy" {
 				status.State, status.Exit = weirv1.TaskState_TASK_STATE_RUNNING, nil
-			} else if p.listens.Load() {
+			} else if p.timingStarts.Load() {
 				p.placed <- task.TaskId
 			}
 			if err := send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: status}}); err != nil {
@@ -226,17 +228,17 @@ func (p *plane) node(ctx context.Context, client *control.Client, name string, c
 	}
 }
 
-func (p *plane) request(spec string) *weirv1.SubmitRunRequest {
-	return &weirv1.SubmitRunRequest{RequestId: fmt.Sprint("bench-", p.number.Add(1)), SpecName: "nothing.yaml", Spec: spec}
+func (p *controlPlane) request(spec string) *weirv1.SubmitRunRequest {
+	return &weirv1.SubmitRunRequest{RequestId: fmt.Sprint("bench-", p.lastRequestID.Add(1)), SpecName: "nothing.yaml", Spec: spec}
 }
 
-func (p *plane) submit(ctx context.Context, client *control.Client, spec string) error {
+func (p *controlPlane) submit(ctx context.Context, client *control.Client, spec string) error {
 	_, err := client.Control().SubmitRun(ctx, p.request(spec))
 	return err
 }
 
-// each calls work again and again, by so many goroutines for each client, and returns how often in a second.
-func (p *plane) each(ctx context.Context, clients, inFlight int, budget time.Duration, work func(client *control.Client) error) (float64, error) {
+// throughput calls work in a loop from inFlight goroutines per client, and returns the calls per second.
+func (p *controlPlane) throughput(ctx context.Context, clients, inFlight int, budget time.Duration, work func(client *control.Client) error) (float64, error) {
 	var calls atomic.Int64
 	var workers sync.WaitGroup
 	failures := make(chan error, clients*inFlight)
@@ -264,33 +266,33 @@ func (p *plane) each(ctx context.Context, clients, inFlight int, budget time.Dur
 	}
 }
 
-// submissions measures how many runs are accepted in a second. They wait for the busy node.
-func (p *plane) submissions(clients, inFlight int) func(context.Context, time.Duration) (float64, error) {
+// submissions measures accepted runs per second. The runs stay queued for the busy node.
+func (p *controlPlane) submissions(clients, inFlight int) func(context.Context, time.Duration) (float64, error) {
 	text := spec(1, forBusy)
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		return p.each(ctx, clients, inFlight, budget, func(client *control.Client) error { return p.submit(ctx, client, text) })
+		return p.throughput(ctx, clients, inFlight, budget, func(client *control.Client) error { return p.submit(ctx, client, text) })
 	}
 }
 
-// runs measures how much is done of runs, from their submission until somebody who watches them has seen their end.
-func (p *plane) runs(text string, amount float64) func(context.Context, time.Duration) (float64, error) {
+// runs measures the throughput of runs, from submission until a watcher sees them end. amount is the work per run.
+func (p *controlPlane) runs(text string, amount float64) func(context.Context, time.Duration) (float64, error) {
 	inFlight := 32
 	if amount > 1 {
 		inFlight = 4
 	}
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		rate, err := p.each(ctx, 1, inFlight, budget, func(client *control.Client) error {
-			_, err := follow(ctx, client.Control(), p.request(text), func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+		rate, err := p.throughput(ctx, 1, inFlight, budget, func(client *control.Client) error {
+			_, err := submitAndWatch(ctx, client.Control(), p.request(text), func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
 			return err
 		})
 		return rate * amount, err
 	}
 }
 
-// starts measures how many milliseconds pass from a submission until the node has its task.
-func (p *plane) starts(ctx context.Context, budget time.Duration) (float64, error) {
-	p.listens.Store(true)
-	defer p.listens.Store(false)
+// startLatency measures the milliseconds from a submission until the node receives its task.
+func (p *controlPlane) startLatency(ctx context.Context, budget time.Duration) (float64, error) {
+	p.timingStarts.Store(true)
+	defer p.timingStarts.Store(false)
 	text := spec(1, forQuick)
 	var took []float64
 	for began := time.Now(); len(took) == 0 || time.Since(began) < budget; {
@@ -308,12 +310,12 @@ func (p *plane) starts(ctx context.Context, budget time.Duration) (float64, erro
 	return median(took), nil
 }
 
-// watched measures while many watch runs that wait.
-func (p *plane) watched(value func(context.Context, time.Duration) (float64, error)) func(context.Context, time.Duration) (float64, error) {
+// withWatchers wraps a measurement so that it runs while many clients watch queued runs.
+func (p *controlPlane) withWatchers(value func(context.Context, time.Duration) (float64, error)) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		watching, end := context.WithCancel(ctx)
-		var people sync.WaitGroup
-		defer people.Wait()
+		var readers sync.WaitGroup
+		defer readers.Wait()
 		defer end()
 		for i := range watchers {
 			client := p.clients[1+i%(len(p.clients)-1)].Control()
@@ -328,7 +330,7 @@ func (p *plane) watched(value func(context.Context, time.Duration) (float64, err
 			if err != nil {
 				return 0, err
 			}
-			people.Go(func() {
+			readers.Go(func() {
 				for err == nil {
 					_, err = stream.Recv()
 				}
@@ -338,27 +340,27 @@ func (p *plane) watched(value func(context.Context, time.Duration) (float64, err
 	}
 }
 
-// write returns how many milliseconds the disk takes for what a submission writes.
-func (p *plane) write(ctx context.Context, budget time.Duration) (float64, error) {
-	perSecond, err := p.writes(ctx, budget)
+// writeLatency returns the milliseconds per synced write of one submission's size.
+func (p *controlPlane) writeLatency(ctx context.Context, budget time.Duration) (float64, error) {
+	perSecond, err := p.writeRate(ctx, budget)
 	return 1000 / perSecond, err
 }
 
-// writes returns how often in a second the disk takes what a submission writes.
-func (p *plane) writes(ctx context.Context, budget time.Duration) (float64, error) {
+// writeRate returns the synced writes of one submission's size per second.
+func (p *controlPlane) writeRate(ctx context.Context, budget time.Duration) (float64, error) {
 	file, err := os.Create(p.file)
 	if err != nil {
 		return 0, err
 	}
 	content := make([]byte, entryBytes)
-	perSecond, err := rate(wall, 1, func() error {
+	perSecond, err := rate(wallTime, 1, func() error {
 		_, err := file.Write(content)
 		return errors.Join(err, file.Sync())
 	})(ctx, budget)
 	return perSecond, errors.Join(err, file.Close())
 }
 
-// commands starts a command that does nothing again and again.
-func commands(ctx context.Context, budget time.Duration) (float64, error) {
-	return rate(wall, 1, func() error { return exec.CommandContext(ctx, "true").Run() })(ctx, budget)
+// commandRate returns how many no-op commands can be run per second.
+func commandRate(ctx context.Context, budget time.Duration) (float64, error) {
+	return rate(wallTime, 1, func() error { return exec.CommandContext(ctx, "true").Run() })(ctx, budget)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/worker"
 )
 
-// flight is a record of the made-up data: what a model of delays would see. Its label follows from some of the others, with
-// noise, so that there is something to learn.
+// flight is a synthetic record for a flight delay model. Its label is a noisy function of other fields, so that there
+// is something to learn.
 type flight struct {
 	Origin      string  `parquet:"origin,dict"`
 	Destination string  `parquet:"destination,dict"`
@@ -30,17 +30,18 @@ type flight struct {
 	Late        int32   `parquet:"late"`
 }
 
-// flightCategories make seven features of a flight.
+// flightCategories derives seven categorical features from a flight.
 var flightCategories = []string{"origin", "destination", "origin * destination", "hour", "weekday", "origin * hour", "bin(distance, 250)"}
 
 func makeFlight(number int) flight {
 	draw := func(purpose, below uint64) uint64 {
 		return random.Uint64(random.Key{Stream: purpose}, uint64(number)) % below
 	}
-	const airports, neighbours = 200, 15
-	// The smaller of two draws: some airports are busier than others. Each has some others that one can fly to.
+	const airports, neighbors = 200, 15
+	// Taking the smaller of two draws makes some airports busier than others. Each airport serves a limited set of
+	// destinations.
 	origin := min(draw(1, airports), draw(2, airports))
-	destination := (origin + 1 + 7*min(draw(3, neighbours), draw(4, neighbours))) % airports
+	destination := (origin + 1 + 7*min(draw(3, neighbors), draw(4, neighbors))) % airports
 	hour := 5 + draw(5, 19)
 	f := flight{
 		Origin: fmt.Sprintf("A%03d", origin), Destination: fmt.Sprintf("A%03d", destination),
@@ -53,8 +54,8 @@ func makeFlight(number int) flight {
 }
 
 // writeFlights writes the same records as CSV and as Parquet.
-func writeFlights(folder string, records int) (csvPath, parquetPath string, err error) {
-	csvPath, parquetPath = filepath.Join(folder, "flights.csv"), filepath.Join(folder, "flights.parquet")
+func writeFlights(dir string, records int) (csvPath, parquetPath string, err error) {
+	csvPath, parquetPath = filepath.Join(dir, "flights.csv"), filepath.Join(dir, "flights.parquet")
 	plain, err := os.Create(csvPath)
 	if err != nil {
 		return "", "", err
@@ -66,7 +67,7 @@ func writeFlights(folder string, records int) (csvPath, parquetPath string, err 
 	}
 	defer columns.Close()
 	text, table := bufio.NewWriter(plain), parquet.NewGenericWriter[flight](columns)
-	fmt.Fprintln(text, "origin,destination,hour,weekday,distance,late") // Flush returns its error
+	fmt.Fprintln(text, "origin,destination,hour,weekday,distance,late") // Flush reports any error
 	for i := range records {
 		f := makeFlight(i)
 		fmt.Fprintf(text, "%s,%s,%d,%d,%g,%d\n", f.Origin, f.Destination, f.Hour, f.Weekday, f.Distance, f.Late)
@@ -77,20 +78,21 @@ func writeFlights(folder string, records int) (csvPath, parquetPath string, err 
 	return csvPath, parquetPath, errors.Join(text.Flush(), table.Close(), plain.Close(), columns.Close())
 }
 
-// Data measures how fast files become batches, against encoding/csv, which only splits the same records into fields.
+// Data measures how fast files are converted to batches. The reference is encoding/csv, which only splits the same
+// records into fields.
 func Data(ctx context.Context, o Options) ([]Row, error) {
 	records := o.records(200_000)
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
-	csvPath, parquetPath, err := writeFlights(folder, records)
+	defer os.RemoveAll(dir)
+	csvPath, parquetPath, err := writeFlights(dir, records)
 	if err != nil {
 		return nil, err
 	}
 	s := newSuite(o)
-	split := rate(processor, float64(records)/1e6, func() error { return splitFields(csvPath, records) })
+	split := rate(cpuTime, float64(records)/1e6, func() error { return splitFields(csvPath, records) })
 	for _, source := range []struct {
 		name, path string
 		categories []string
@@ -100,16 +102,16 @@ func Data(ctx context.Context, o Options) ([]Row, error) {
 		{"data/parquet/numbers", parquetPath, nil},
 		{"data/parquet/categories", parquetPath, flightCategories},
 	} {
-		if !s.wants(source.name) {
+		if !s.selected(source.name) {
 			continue
 		}
 		data, err := describeFlights(ctx, source.path, source.categories)
 		if err != nil {
 			return nil, err
 		}
-		err = s.run(ctx, figure{
+		err = s.run(ctx, benchmark{
 			name: source.name, unit: "Mrecords/s", clock: "processor", against: "encoding/csv splitting the same records into fields",
-			value: rate(processor, float64(records)/1e6, func() error {
+			value: rate(cpuTime, float64(records)/1e6, func() error {
 				_, err := dataloader.Open(ctx, worker.OpenFile, data)
 				return err
 			}),
@@ -122,7 +124,8 @@ func Data(ctx context.Context, o Options) ([]Row, error) {
 	return s.rows, nil
 }
 
-// describeFlights returns all flights but a few as a data set: with these categories, or else with the columns of numbers.
+// describeFlights returns a dataset of almost all flights. It uses the given categories, or the numeric columns if
+// categories is nil.
 func describeFlights(ctx context.Context, path string, categories []string) (dataloader.Dataset, error) {
 	d := dataloader.Description{Edition: edition.Newest, Files: []dataloader.File{{Path: path}}, Label: "late", Holdout: 0.001, HoldOut: "last", Categories: categories}
 	if categories == nil {
@@ -132,16 +135,16 @@ func describeFlights(ctx context.Context, path string, categories []string) (dat
 	return data, err
 }
 
-// splitFields is how a Go program reads a CSV file without further ado; it counts the records, to be sure.
+// splitFields reads a CSV file with encoding/csv and verifies the record count.
 func splitFields(path string, records int) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	defer file.Close() // was only read
+	defer file.Close() // read-only
 	reader := csv.NewReader(file)
 	reader.ReuseRecord = true
-	for n := -1; ; n++ { // the first one is the header
+	for n := -1; ; n++ { // the first record is the header
 		_, err := reader.Read()
 		if errors.Is(err, io.EOF) {
 			if n != records {

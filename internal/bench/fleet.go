@@ -28,25 +28,26 @@ import (
 )
 
 const (
-	// fleetSize is how many agents a leader hears each second, if this process may have so many connections.
+	// fleetSize is the number of simulated agents, each of which sends one heartbeat per second. The open file limit
+	// may reduce it.
 	fleetSize = 10_000
-	// otherFiles are those that a process has open besides.
+	// otherFiles is the number of file descriptors reserved for other uses.
 	otherFiles = 500
-	// arriving is how many agents introduce themselves at once.
-	arriving = 100
-	// drummers is how many goroutines send heartbeats.
-	drummers = 16
-	// calm is how long the leader has to forget the arrival.
-	calm = 3 * time.Second
+	// concurrentJoins is the number of agents that register concurrently.
+	concurrentJoins = 100
+	// heartbeatSenders is the number of goroutines that send heartbeats.
+	heartbeatSenders = 16
+	// settleTime is the pause before each measurement, which lets the load of the registrations subside.
+	settleTime = 3 * time.Second
 )
 
-// fleet measures what a leader takes for agents that have nothing to do: cores, and memory for each. The reference is a server of gRPC that reads
-// the same messages and does nothing.
-func (p *plane) fleet(ctx context.Context, s *suite, clusterPID int) error {
-	if !s.wants("control/agents") {
+// measureFleet measures the leader's CPU usage and per-agent memory with idle agents. The reference is a gRPC server
+// that only reads the same messages.
+func (p *controlPlane) measureFleet(ctx context.Context, s *suite, clusterPID int) error {
+	if !s.selected("control/agents") {
 		return nil
 	}
-	here, err := readContext(p.contextPath)
+	dev, err := readContext(p.contextPath)
 	if err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (p *plane) fleet(ctx context.Context, s *suite, clusterPID int) error {
 		return err
 	}
 	defer func() {
-		_ = listener.Process.Kill() // it has nothing to save
+		_ = listener.Process.Kill() // stateless
 		_ = listener.Wait()
 	}()
 	address := make([]byte, 64)
@@ -81,27 +82,27 @@ func (p *plane) fleet(ctx context.Context, s *suite, clusterPID int) error {
 	if err != nil {
 		return fmt.Errorf("start the reference: %w", err)
 	}
-	token := coordinator.NodeToken(here.Token)
+	token := coordinator.NodeToken(dev.Token)
 	budget := time.Duration(s.options.Seconds * float64(time.Second))
-	reference, err := hearFleet(ctx, strings.TrimSpace(string(address[:n])), token, listener.Process.Pid, budget)
+	reference, err := runFleet(ctx, strings.TrimSpace(string(address[:n])), token, listener.Process.Pid, budget)
 	if err != nil {
 		return err
 	}
-	value, err := hearFleet(ctx, leader.GetAddress(), token, pid, budget)
+	value, err := runFleet(ctx, leader.GetAddress(), token, pid, budget)
 	if err != nil {
 		return err
 	}
 	const against = "a gRPC server that only reads the same messages"
-	s.add(figure{name: "control/agents", unit: "cores", against: against, clock: "processor"}, value.cores, reference.cores)
-	s.add(figure{name: "control/agents/memory", unit: "KiB/agent", against: against, clock: "processor"}, value.memory, reference.memory)
+	s.add(benchmark{name: "control/agents", unit: "cores", against: against, clock: "processor"}, value.cores, reference.cores)
+	s.add(benchmark{name: "control/agents/memory", unit: "KiB/agent", against: against, clock: "processor"}, value.memory, reference.memory)
 	return nil
 }
 
-// heard is what a server took: cores for fleetSize agents, and KiB for each.
-type heard struct{ cores, memory []float64 }
+// fleetUsage is a server's resource usage: cores for fleetSize agents, and KiB per agent.
+type fleetUsage struct{ cores, memory []float64 }
 
-// hearFleet lets a fleet speak with a server, and measures that.
-func hearFleet(ctx context.Context, address, token string, pid int, budget time.Duration) (h heard, err error) {
+// runFleet connects a fleet of simulated agents to a server and measures the server's resource usage.
+func runFleet(ctx context.Context, address, token string, pid int, budget time.Duration) (h fleetUsage, err error) {
 	size := fleetSize
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil && files.Cur < fleetSize+otherFiles {
@@ -111,32 +112,32 @@ func hearFleet(ctx context.Context, address, token string, pid int, budget time.
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	streams := make([]atomic.Pointer[agentStream], size)
-	var beating sync.WaitGroup
-	defer beating.Wait()
+	var senders sync.WaitGroup
+	defer senders.Wait()
 	defer end()
-	var silent atomic.Int64
-	for i := range drummers {
-		own := streams[i*size/drummers : (i+1)*size/drummers]
-		beating.Go(func() { beat(ctx, own, &silent) }) // The first agents must not be silent until the last ones have come.
+	var failed atomic.Int64
+	for i := range heartbeatSenders {
+		own := streams[i*size/heartbeatSenders : (i+1)*size/heartbeatSenders]
+		senders.Go(func() { sendHeartbeats(ctx, own, &failed) }) // Start now, or the first agents would time out before the last ones join.
 	}
-	leave, err := gatherFleet(ctx, streams, address, token)
-	defer leave()
+	disconnect, err := connectFleet(ctx, streams, address, token)
+	defer disconnect()
 	if err != nil {
 		return h, err
 	}
 	whole := float64(fleetSize) / float64(size)
 	for range repeats {
-		if err := sleep(ctx, calm); err != nil {
+		if err := sleep(ctx, settleTime); err != nil {
 			return h, err
 		}
-		began, used := time.Now(), processorOf(pid)
+		began, used := time.Now(), cpuTimeOf(pid)
 		if err := sleep(ctx, budget); err != nil {
 			return h, err
 		}
-		h.cores = append(h.cores, whole*float64(processorOf(pid)-used)/float64(time.Since(began)))
+		h.cores = append(h.cores, whole*float64(cpuTimeOf(pid)-used)/float64(time.Since(began)))
 		h.memory = append(h.memory, float64(memoryOfProcess(pid)-before)/1024/float64(size))
 	}
-	if n := silent.Load(); n > 0 {
+	if n := failed.Load(); n > 0 {
 		return h, fmt.Errorf("%d heartbeats from %d agents were not delivered", n, size)
 	}
 	return h, nil
@@ -151,24 +152,24 @@ func sleep(ctx context.Context, pause time.Duration) error {
 	}
 }
 
-// agentStream is what an agent says.
+// agentStream is the connection of one simulated agent.
 type agentStream struct {
 	weirv1.NodeService_ConnectClient
 }
 
-// gatherFleet connects agents, each by itself as agents of different machines are.
-func gatherFleet(ctx context.Context, streams []atomic.Pointer[agentStream], address, token string) (leave func(), err error) {
+// connectFleet connects the agents, each over a separate connection like agents on different machines.
+func connectFleet(ctx context.Context, streams []atomic.Pointer[agentStream], address, token string) (disconnect func(), err error) {
 	conns := make([]*grpc.ClientConn, len(streams))
-	leave = func() {
+	disconnect = func() {
 		for _, conn := range conns {
 			if conn != nil {
-				_ = conn.Close() // has nothing more to say
+				_ = conn.Close() // nothing left to send
 			}
 		}
 	}
 	calls := metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+token)
 	group, _ := errgroup.WithContext(ctx)
-	group.SetLimit(arriving)
+	group.SetLimit(concurrentJoins)
 	for i := range streams {
 		group.Go(func() (err error) {
 			conns[i], err = grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -188,17 +189,17 @@ func gatherFleet(ctx context.Context, streams []atomic.Pointer[agentStream], add
 			if err := stream.Send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}); err != nil && !errors.Is(err, io.EOF) {
 				return err
 			}
-			if _, err = stream.Recv(); err == nil { // the leader knows the node
+			if _, err = stream.Recv(); err == nil { // the leader has registered the node
 				streams[i].Store(&agentStream{stream})
 			}
 			return err
 		})
 	}
-	return leave, group.Wait()
+	return disconnect, group.Wait()
 }
 
-// beat sends a heartbeat for each agent that is there every second, one after the other.
-func beat(ctx context.Context, streams []atomic.Pointer[agentStream], silent *atomic.Int64) {
+// sendHeartbeats sends one heartbeat per second for each connected agent, spread evenly over the second.
+func sendHeartbeats(ctx context.Context, streams []atomic.Pointer[agentStream], failed *atomic.Int64) {
 	heartbeat := &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}
 	for began := time.Now(); ctx.Err() == nil; began = began.Add(time.Second) {
 		for i := range streams {
@@ -206,19 +207,19 @@ func beat(ctx context.Context, streams []atomic.Pointer[agentStream], silent *at
 				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(len(streams)))))
 			}
 			if stream := streams[i].Load(); stream != nil && stream.Send(heartbeat) != nil && ctx.Err() == nil {
-				silent.Add(1)
+				failed.Add(1)
 			}
 		}
 		time.Sleep(time.Until(began.Add(time.Second)))
 	}
 }
 
-// listener takes what agents say, and does nothing with it.
-type listener struct {
+// sinkServer is a NodeService that discards all reports.
+type sinkServer struct {
 	weirv1.UnimplementedNodeServiceServer
 }
 
-func (listener) Connect(stream weirv1.NodeService_ConnectServer) error {
+func (sinkServer) Connect(stream weirv1.NodeService_ConnectServer) error {
 	for first := true; ; first = false {
 		if _, err := stream.Recv(); err != nil {
 			return err
@@ -231,7 +232,8 @@ func (listener) Connect(stream weirv1.NodeService_ConnectServer) error {
 	}
 }
 
-// Listen is the reference of the fleet, as a process of its own. It writes its address to out, and ends with ctx.
+// Listen runs the reference server of the fleet benchmark, in a separate process. It prints its address to out and
+// serves until ctx is canceled.
 func Listen(ctx context.Context, out io.Writer) error {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -241,20 +243,20 @@ func Listen(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	server := grpc.NewServer()
-	weirv1.RegisterNodeServiceServer(server, listener{})
+	weirv1.RegisterNodeServiceServer(server, sinkServer{})
 	defer context.AfterFunc(ctx, server.Stop)()
 	return server.Serve(socket)
 }
 
-// childOf returns the process that another one has started with these arguments, one behind the other; 0 if there is none.
+// childOf returns the child of pid whose command line contains the given consecutive arguments, or 0 if there is none.
 func childOf(pid int, arguments ...string) int {
 	wanted := "\x00" + strings.Join(arguments, "\x00") + "\x00"
 	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // the pattern is valid
 	for _, task := range tasks {
-		content, _ := os.ReadFile(task) // other systems have none
+		content, _ := os.ReadFile(task) // Linux only
 		for child := range strings.FieldsSeq(string(content)) {
 			if line, _ := os.ReadFile("/proc/" + child + "/cmdline"); strings.Contains(string(line), wanted) {
-				found, _ := strconv.Atoi(child) // the system has written it
+				found, _ := strconv.Atoi(child) // always numeric
 				return found
 			}
 		}

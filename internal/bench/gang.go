@@ -19,12 +19,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// gang is a training's processes, with as much of a coordinator as they need: they get one assignment, and the checkpoint of
-// the last version counts as committed as soon as its digest is there.
+// gang runs the processes of a training job and acts as a minimal coordinator. It sends one assignment, and treats the
+// final checkpoint as committed as soon as its digest is reported.
 type gang struct {
 	weir func(ctx context.Context, arguments ...string) *exec.Cmd // see Options
 	spec *weirv1.TaskSpec
-	// replicas, or their shards, and partitions are spread over workers and servers. Without servers there is one process, which trains alone.
+	// Replicas, or their shards, are spread over the workers, and partitions over the servers. With no servers, a
+	// single process trains alone.
 	replicas, shards, partitions int
 	workers, servers             int
 	copies                       int // of each partition; 0 means one
@@ -32,30 +33,30 @@ type gang struct {
 	tasks     []*task
 	listening int // servers whose address is known
 	digest    string
-	ended     time.Time // when it was
+	ended     time.Time // when the digest arrived
 	reports   chan report
 	reading   sync.WaitGroup
 }
 
-// outcome is what a training came to.
+// outcome is the result of a training job.
 type outcome struct {
 	digest string
-	// used is the processor time of all processes, but not that to start them and to read data.
+	// used is the CPU time of all processes, excluding startup and data loading.
 	used time.Duration
-	// took is the time from when all workers had read their data to the digest of the last version.
+	// took is the time from when all workers had loaded their data until the final digest.
 	took time.Duration
-	// memory is the most that any worker had, in bytes.
+	// memory is the highest peak memory of any worker, in bytes.
 	memory int64
 }
 
-// task is a process.
+// task is a child process of the gang.
 type task struct {
 	id      string
 	command *exec.Cmd
 	orders  io.WriteCloser
-	stderr  bytes.Buffer // read when it has ended
+	stderr  bytes.Buffer // read only after the process exits
 	address string       // of a server
-	done    bool         // it has said the following
+	done    bool         // the fields below have been reported
 	began   time.Time
 	used    time.Duration
 	memory  int64
@@ -64,20 +65,20 @@ type task struct {
 type report struct {
 	task *task
 	*weirv1.TaskReport
-	err error // the last one of a task has an error: io.EOF if it ended well
+	err error // set on a task's last report: io.EOF after a clean exit
 }
 
-// run trains and returns when all processes have ended.
+// run trains the model and returns when all processes have exited.
 func (g *gang) run(ctx context.Context) (outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g.reports = make(chan report)
 	err := g.start(ctx)
 	if err == nil {
-		err = g.lead(ctx)
+		err = g.coordinate(ctx)
 	}
 	if err != nil {
-		cancel() // kills what is left
+		cancel() // kills the remaining processes
 	}
 	go func() { g.reading.Wait(); close(g.reports) }()
 	for range g.reports {
@@ -116,7 +117,7 @@ func (g *gang) start(ctx context.Context) error {
 	return nil
 }
 
-// startTask starts a process, gives it the training's spec and reads its reports.
+// startTask starts a process, sends it the job's spec and starts reading its reports.
 func (g *gang) startTask(ctx context.Context, role string, index int) error {
 	t := &task{id: fmt.Sprintf("bench/train/1/%s/%d/1", role, index)}
 	t.command = g.weir(ctx, "bench", "task", t.id)
@@ -145,33 +146,33 @@ func (g *gang) startTask(ctx context.Context, role string, index int) error {
 			}
 		}
 	})
-	return t.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: g.spec}})
+	return t.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: g.spec}})
 }
 
-func (t *task) order(order *weirv1.TaskOrder) error {
+func (t *task) send(order *weirv1.TaskOrder) error {
 	if _, err := protodelim.MarshalTo(t.orders, order); err != nil {
 		return fmt.Errorf("task %s is not listening: %w", t.id, err)
 	}
 	return nil
 }
 
-func (g *gang) tell(order *weirv1.TaskOrder) error {
+func (g *gang) broadcast(order *weirv1.TaskOrder) error {
 	var err error
 	for _, t := range g.tasks {
-		err = errors.Join(err, t.order(order))
+		err = errors.Join(err, t.send(order))
 	}
 	return err
 }
 
-// lead answers reports until every task has said what it used.
-func (g *gang) lead(ctx context.Context) error {
+// coordinate handles reports until every task has reported its resource usage.
+func (g *gang) coordinate(ctx context.Context) error {
 	for slices.ContainsFunc(g.tasks, func(t *task) bool { return !t.done }) {
 		select {
 		case r := <-g.reports:
 			if r.err != nil && !r.task.done {
 				return fmt.Errorf("task %s exited early: %w", r.task.id, r.err)
 			}
-			if err := g.take(r); err != nil {
+			if err := g.handleReport(r); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -181,12 +182,12 @@ func (g *gang) lead(ctx context.Context) error {
 	return nil
 }
 
-func (g *gang) take(r report) error {
+func (g *gang) handleReport(r report) error {
 	if f := r.GetFailure(); f != nil {
 		return fmt.Errorf("task %s: %s", r.task.id, f.GetMessage())
 	}
 	if d := r.GetDigest(); d != nil {
-		return g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: &weirv1.Checkpoint{
+		return g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 			Training: d.GetTraining(), Lineage: d.GetLineage(), Version: d.GetVersion(), Manifest: "none", ModelDigest: d.GetModelDigest(),
 		}}})
 	}
@@ -194,13 +195,13 @@ func (g *gang) take(r report) error {
 	if address := outputs[outputAddress]; address != "" {
 		r.task.address = address
 		if g.listening++; g.listening == g.servers {
-			return g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: g.assignment()}})
+			return g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: g.assignment()}})
 		}
 	}
 	if digest := outputs[outputDigest]; digest != "" {
 		g.digest, g.ended = digest, time.Now()
-		// An error is that of a task which has ended already.
-		_ = g.tell(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
+		// An error means that a task has already exited.
+		_ = g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
 	}
 	if used := outputs[outputUsed]; used != "" {
 		nanoseconds, usedErr := strconv.ParseInt(used, 10, 64)

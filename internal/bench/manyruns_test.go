@@ -18,22 +18,22 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// manyRuns is how many runs end in the cluster, each tenth of them with the schema of a table with 784 columns.
+// manyRuns is the number of runs to complete. Every tenth one outputs the schema of a table with 784 columns.
 const manyRuns = 100_000
 
-// TestManyRunsLeaveTheClusterAsItWas submits a hundred thousand runs and lets them end. Coordinators, log, store and index are real, the
-// nodes start no processes. Lists stay quick, and coordinators and their snapshots as small as after a hundred.
-func TestManyRunsLeaveTheClusterAsItWas(t *testing.T) {
+// TestManyRunsDoNotGrowCoordinatorState runs 100,000 workflows to completion with real coordinators, log, store and
+// index, and simulated nodes. It checks that snapshots stay small, and logs the listing latency and coordinator memory.
+func TestManyRunsDoNotGrowCoordinatorState(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
 		t.Skip("SKIPPED: takes some minutes; WEIR_SOAK=1 runs it")
 	}
-	folder := t.TempDir()
-	program := filepath.Join(folder, "weir")
+	dir := t.TempDir()
+	program := filepath.Join(dir, "weir")
 	if out, err := exec.Command("go", "build", "-o", program, "../../cmd/weir").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	cluster := filepath.Join(folder, "cluster")
-	p := &plane{contextPath: filepath.Join(folder, "context.json")}
+	cluster := filepath.Join(dir, "cluster")
+	p := &controlPlane{contextPath: filepath.Join(dir, "context.json")}
 	dev := exec.CommandContext(t.Context(), program, "dev", "--port", "0", "--serve-port", "0", "--dir", cluster)
 	dev.Env = append(os.Environ(), "WEIR_CONTEXT="+p.contextPath)
 	stop, err := startCluster(dev)
@@ -58,19 +58,19 @@ func TestManyRunsLeaveTheClusterAsItWas(t *testing.T) {
 	defer p.close()
 	schema = p.storeSchema(t, 784)
 
-	p.end(t, 100)
+	p.completeRuns(t, 100)
 	memory := coordinatorMemory(t, dev.Process.Pid)
-	p.end(t, manyRuns)
+	p.completeRuns(t, manyRuns)
 	var took []float64
 	for range 9 {
 		began := time.Now()
 		if found := p.count(t, "metrics.auc > 0.7"); found != manyRuns/10+10 {
-			t.Fatalf("%d runs have such a score, want %d", found, manyRuns/10+10)
+			t.Fatalf("%d runs match the filter, want %d", found, manyRuns/10+10)
 		}
 		took = append(took, milliseconds(time.Since(began)))
 	}
 	busy := coordinatorMemory(t, dev.Process.Pid)
-	// Go gives memory back some minutes after it was needed.
+	// The Go runtime returns freed memory to the OS only after some minutes.
 	grown := busy
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -83,19 +83,19 @@ func TestManyRunsLeaveTheClusterAsItWas(t *testing.T) {
 	}
 	largest := int64(0)
 	for _, path := range snapshots {
-		if info, err := os.Stat(path); err == nil { // else it has given way to a newer one
+		if info, err := os.Stat(path); err == nil { // it may have been replaced by a newer snapshot
 			largest = max(largest, info.Size())
 		}
 	}
-	t.Logf("a filtered list takes %.0f ms; coordinators %d MiB at once, %d MiB at rest, %d MiB after 100 runs; their largest snapshot %d kB",
+	t.Logf("a filtered list takes %.0f ms; coordinators %d MiB immediately, %d MiB at rest, %d MiB after 100 runs; their largest snapshot %d kB",
 		median(took), busy>>20, grown>>20, memory>>20, largest>>10)
 	if largest > 16<<20 {
-		t.Errorf("a snapshot has %d bytes: it grows with the runs that have ended", largest)
+		t.Errorf("snapshot has %d bytes, want at most 16 MiB: it grows with finished runs", largest)
 	}
 }
 
-// end submits runs and returns when all have ended.
-func (p *plane) end(t *testing.T, count int) {
+// completeRuns submits count runs and waits until all have succeeded.
+func (p *controlPlane) completeRuns(t *testing.T, count int) {
 	t.Helper()
 	before, began := p.count(t, "state = 'succeeded'"), time.Now()
 	narrow := spec(1, forQuick)
@@ -107,7 +107,7 @@ func (p *plane) end(t *testing.T, count int) {
 			next <- map[bool]string{true: wide, false: narrow}[i%10 == 0]
 		}
 	}()
-	if _, err := p.each(t.Context(), 1, 32, 0, func(client *control.Client) error {
+	if _, err := p.throughput(t.Context(), 1, 32, 0, func(client *control.Client) error {
 		for text := range next {
 			if err := p.submit(t.Context(), client, text); err != nil {
 				return err
@@ -125,8 +125,8 @@ func (p *plane) end(t *testing.T, count int) {
 	t.Logf("%d runs from the first submission to the last end: %.0f s", count, time.Since(began).Seconds())
 }
 
-// count returns how many runs fit a filter.
-func (p *plane) count(t *testing.T, filter string) int {
+// count returns the number of runs that match a filter.
+func (p *controlPlane) count(t *testing.T, filter string) int {
 	t.Helper()
 	list, err := p.clients[0].Control().ListRuns(t.Context(), &weirv1.ListRunsRequest{Summaries: true, Filter: filter})
 	if err != nil {
@@ -135,8 +135,9 @@ func (p *plane) count(t *testing.T, filter string) int {
 	return int(list.GetTotal())
 }
 
-// storeSchema stores the schema of a table with so many columns, as an agent does, and returns what a step hands on in its place.
-func (p *plane) storeSchema(t *testing.T, columns int) string {
+// storeSchema stores the schema of a table with the given number of columns, as an agent does, and returns the
+// reference that a step outputs in its place.
+func (p *controlPlane) storeSchema(t *testing.T, columns int) string {
 	t.Helper()
 	var schema model.Schema
 	for i := range columns {
@@ -152,25 +153,25 @@ func (p *plane) storeSchema(t *testing.T, columns int) string {
 	return fmt.Sprintf(`{"$object":"%x","bytes":%d}`, sha256.Sum256(content), len(content))
 }
 
-// coordinatorMemory returns what the largest coordinator among the children of a process has in memory, in bytes.
-func coordinatorMemory(t *testing.T, parent int) (most int) {
+// coordinatorMemory returns the largest RSS, in bytes, among the coordinators that are children of parent.
+func coordinatorMemory(t *testing.T, parent int) (limit int) {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
 	if err != nil || len(threads) == 0 {
-		t.Skipf("SKIPPED: the memory of processes is read where Linux shows it: %v", err)
+		t.Skipf("SKIPPED: reading process memory requires Linux's /proc: %v", err)
 	}
 	var children []string
-	for _, path := range threads { // a child belongs to the thread that started it
-		content, _ := os.ReadFile(path) // nothing after the end of a thread
+	for _, path := range threads { // children are listed under the thread that started them
+		content, _ := os.ReadFile(path) // empty if the thread has exited
 		children = append(children, strings.Fields(string(content))...)
 	}
 	for _, pid := range children {
-		command, _ := os.ReadFile("/proc/" + pid + "/cmdline") // empty for one that has ended
+		command, _ := os.ReadFile("/proc/" + pid + "/cmdline") // empty if the process has exited
 		statm, _ := os.ReadFile("/proc/" + pid + "/statm")
 		if fields := strings.Fields(string(statm)); strings.Contains(string(command), "coordinator") && len(fields) > 1 {
 			pages, _ := strconv.Atoi(fields[1])
-			most = max(most, pages*os.Getpagesize())
+			limit = max(limit, pages*os.Getpagesize())
 		}
 	}
-	return most
+	return limit
 }

@@ -1,6 +1,6 @@
-"""What weir bench torch compares with: PyTorch alone, in two processes that exchange nothing, or by DistributedDataParallel with gloo.
+"""The reference for weir bench torch: plain PyTorch, as two independent processes or with DistributedDataParallel over gloo.
 
-python module.py alone|ddp BATCH SECONDS prints the images that both processes have learned from in a second. BATCH is that of each.
+python module.py alone|ddp BATCH SECONDS prints the combined throughput in images per second. BATCH is the batch size per process.
 """
 
 import os
@@ -20,12 +20,12 @@ class Net(torch.nn.Module):
         return self.layers(x)
 
 
-def train(rank: int, together: bool, batch: int, seconds: float, meeting: str, ready: int, go: int) -> float:
+def train(rank: int, distributed: bool, batch: int, seconds: float, rendezvous: str, ready: int, go: int) -> float:
     torch.set_num_threads(1)
     net: torch.nn.Module = Net(784, 10)
-    if together:
+    if distributed:
         os.environ["GLOO_SOCKET_IFNAME"] = "lo"
-        torch.distributed.init_process_group("gloo", init_method=f"file://{meeting}", rank=rank, world_size=2)
+        torch.distributed.init_process_group("gloo", init_method=f"file://{rendezvous}", rank=rank, world_size=2)
         net = torch.nn.parallel.DistributedDataParallel(net)
     optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9)
     images, labels = torch.rand(2048, 784), torch.randint(10, (2048,))
@@ -41,10 +41,10 @@ def train(rank: int, together: bool, batch: int, seconds: float, meeting: str, r
     os.write(ready, b".")
     os.read(go, 1)
     began, done = time.perf_counter(), 0
-    while done < 100 or (time.perf_counter() - began < seconds and not together):
+    while done < 100 or (time.perf_counter() - began < seconds and not distributed):
         steps(50)
         done += 50
-    if together:  # Both have to make as many steps.
+    if distributed:  # Both ranks must run the same number of steps.
         rest = max(int(seconds / (time.perf_counter() - began) * done) - done, 0)
         count = torch.tensor([rest])
         torch.distributed.broadcast(count, 0)
@@ -55,10 +55,10 @@ def train(rank: int, together: bool, batch: int, seconds: float, meeting: str, r
 
 def main(kind: str, batch: int, seconds: float) -> None:
     (readable, ready), (go, start), (results, result) = os.pipe(), os.pipe(), os.pipe()
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         for rank in range(2):
             if os.fork() == 0:
-                speed = train(rank, kind == "ddp", batch, seconds, f"{folder}/meeting", ready, go)
+                speed = train(rank, kind == "ddp", batch, seconds, f"{directory}/rendezvous", ready, go)
                 os.write(result, f"{speed}\n".encode())
                 os._exit(0)
         for _ in range(2):

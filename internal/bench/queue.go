@@ -15,21 +15,21 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-// Queue measures the scheduler of a cluster with 10,000 nodes and 100,000 waiting gangs: the coordinators' own state and queue, without log and
-// agents. With less than two seconds for a figure the cluster is smaller in proportion.
+// Queue measures the scheduler on a cluster with 10,000 nodes and 100,000 queued gangs. It uses the real state machine
+// and queue, without Raft or agents. If Options.Seconds is below 2, the cluster is scaled down proportionally.
 func Queue(ctx context.Context, o Options) ([]Row, error) {
 	s, scale := newSuite(o), min(o.Seconds/2, 1)
-	if !slices.ContainsFunc([]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}, s.wants) {
+	if !slices.ContainsFunc([]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}, s.selected) {
 		return nil, nil
 	}
 	c := newCrowdedCluster(max(int(10_000*scale), 100))
-	if err := c.fill(ctx, 10*len(c.room)); err != nil {
+	if err := c.fill(ctx, 10*len(c.nodes)); err != nil {
 		return nil, err
 	}
 	const events = 300
-	var quick, full, anew, reading []float64
+	var quick, full, newLeader, reading []float64
 	for i := range events {
-		if err := c.change(ctx); err != nil {
+		if err := c.replaceRun(ctx); err != nil {
 			return nil, err
 		}
 		took, err := c.round(schedule.Quick)
@@ -42,47 +42,47 @@ func Queue(ctx context.Context, o Options) ([]Row, error) {
 		}
 	}
 	for range repeats {
-		began := processor()
+		began := cpuTime()
 		c.Waiting(c.now)
 		c.Room()
-		reading = append(reading, 1000*(processor()-began).Seconds())
+		reading = append(reading, 1000*(cpuTime()-began).Seconds())
 		c.feed, c.queue = new(state.Feed), schedule.New()
 		took, err := c.round(schedule.Full)
 		if err != nil {
 			return nil, err
 		}
-		anew = append(anew, took)
+		newLeader = append(newLeader, took)
 	}
 	slices.Sort(quick)
-	against := fmt.Sprintf("listing the %d queued gangs and %d nodes once", c.waiting, len(c.room))
-	for i, values := range [][]float64{quick, {quick[len(quick)*99/100]}, full, anew} {
-		if name := [...]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}[i]; s.wants(name) {
-			s.add(figure{name: name, unit: "ms", clock: "processor", against: against}, values, reading)
+	against := fmt.Sprintf("listing the %d queued gangs and %d nodes once", c.waiting, len(c.nodes))
+	for i, values := range [][]float64{quick, {quick[len(quick)*99/100]}, full, newLeader} {
+		if name := [...]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}[i]; s.selected(name) {
+			s.add(benchmark{name: name, unit: "ms", clock: "processor", against: against}, values, reading)
 		}
 	}
 	return s.rows, nil
 }
 
-// crowdedCluster is a state machine with the leader's queue.
+// crowdedCluster is a state machine and the leader's queue for an oversubscribed cluster.
 type crowdedCluster struct {
 	*state.Machine
 	random  *rand.Rand
 	now     time.Time
 	feed    *state.Feed
 	queue   *schedule.Queue
-	room    []schedule.Node
-	running []string // ids of runs
+	nodes   []schedule.Node
+	running []string // run ids
 	waiting int
 	runs    int
 }
 
-const queueTeams, queuePeople = 20, 700
+const queueTeams, queueUsers = 20, 700
 
 func newCrowdedCluster(numNodes int) *crowdedCluster {
 	c := &crowdedCluster{Machine: state.New(), random: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1e9, 0), feed: new(state.Feed), queue: schedule.New()}
 	for n := range numNodes {
 		capacity := &weirv1.Resources{CpuMillis: 96_000, MemoryBytes: 768 << 30, Gpus: 8}
-		_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: fmt.Sprintf("node%05d", n), Capacity: capacity}}}) // it has a name
+		_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: fmt.Sprintf("node%05d", n), Capacity: capacity}}}) // cannot fail: the node has a name
 	}
 	settings := &weirv1.QueueSettings{Teams: make(map[string]*weirv1.Allowance), People: map[string]*weirv1.Allowance{
 		schedule.Everybody: {Limit: &weirv1.Amount{Gpus: new(uint64(max(numNodes, 512)))}},
@@ -90,8 +90,8 @@ func newCrowdedCluster(numNodes int) *crowdedCluster {
 	for team := range queueTeams / 2 { // A quarter of the cluster is guaranteed to half of the teams.
 		settings.Teams[fmt.Sprint("team", team)] = &weirv1.Allowance{Quota: &weirv1.Amount{Gpus: new(uint64(numNodes / 5))}}
 	}
-	_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}) // the state takes any
-	c.room = c.Room()
+	_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}) // the state machine accepts any settings
+	c.nodes = c.Room()
 	return c
 }
 
@@ -102,8 +102,9 @@ func (c *crowdedCluster) apply(entry *weirv1.Entry) error {
 	return err
 }
 
-// submit adds a run. Sizes up to 8 GPUs and durations are those of Microsoft's Philly trace (Jeon et al. 2019) as Narayanan et al. 2020 sample
-// it. Added to that: one in fifty takes 2 to 64 whole nodes, and CPU and memory for each GPU vary, which makes some 300 shapes.
+// submit adds a random run. GPU counts up to 8 and durations follow Microsoft's Philly trace (Jeon et al. 2019) as
+// sampled by Narayanan et al. 2020. In addition, one run in fifty needs 2 to 64 whole nodes, and CPU and memory per GPU
+// vary, which yields about 300 distinct shapes.
 func (c *crowdedCluster) submit() error {
 	r := c.random
 	gpus, processes := [...]uint32{1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 4, 4, 8}[r.IntN(20)], uint32(1)
@@ -124,19 +125,19 @@ func (c *crowdedCluster) submit() error {
 		}
 		step.TimeoutMs = uint64(60_000 * math.Pow(10, exponent))
 	}
-	person := int(queuePeople * r.Float64() * r.Float64()) // Few submit most.
+	user := int(queueUsers * r.Float64() * r.Float64()) // A few users submit most runs.
 	c.runs++
 	return c.apply(&weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: &weirv1.Run{
 		Id: fmt.Sprintf("R%09d", c.runs), State: weirv1.RunState_RUN_STATE_PENDING, Steps: []*weirv1.Step{step},
-		User: fmt.Sprint("person", person), Team: fmt.Sprint("team", person%queueTeams),
+		User: fmt.Sprint("person", user), Team: fmt.Sprint("team", user%queueTeams),
 		Priority: [...]weirv1.Priority{weirv1.Priority_PRIORITY_LOW, 0, 0, 0, 0, 0, 0, 0, 0, weirv1.Priority_PRIORITY_HIGH}[r.IntN(10)],
 	}}})
 }
 
-// fill submits runs until the nodes are full and so many wait.
+// fill submits runs until the nodes are full and the given number of gangs is queued.
 func (c *crowdedCluster) fill(ctx context.Context, waiting int) error {
 	for c.waiting < waiting && ctx.Err() == nil {
-		for range min(waiting-c.waiting+1, 4*len(c.room)) {
+		for range min(waiting-c.waiting+1, 4*len(c.nodes)) {
 			if err := c.submit(); err != nil {
 				return err
 			}
@@ -151,8 +152,8 @@ func (c *crowdedCluster) fill(ctx context.Context, waiting int) error {
 	return ctx.Err()
 }
 
-// change lets a run end and another one come.
-func (c *crowdedCluster) change(ctx context.Context) error {
+// replaceRun cancels a random running run and submits a new one.
+func (c *crowdedCluster) replaceRun(ctx context.Context) error {
 	c.now = c.now.Add(100 * time.Millisecond)
 	i := c.random.IntN(len(c.running))
 	id := c.running[i]
@@ -166,20 +167,21 @@ func (c *crowdedCluster) change(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// round does what the leader does after a change. It returns the milliseconds that reading the state and the pass took.
+// round runs one scheduling round, as the leader does after a change. It returns the CPU milliseconds spent reading the
+// state and running the pass.
 func (c *crowdedCluster) round(depth schedule.Depth) (took float64, err error) {
-	began := processor()
+	began := cpuTime()
 	demand := c.feed.Read(c.Machine, c.now, func(string) bool { return true })
 	if demand.Tell(c.queue); demand.NewNodes {
 		c.queue.SetNodes(demand.Nodes)
 	}
 	plan := c.queue.Pass(c.now, depth)
-	took = 1000 * (processor() - began).Seconds()
+	took = 1000 * (cpuTime() - began).Seconds()
 	if !plan.Partial {
 		c.waiting = len(plan.Waiting)
 	}
 	for _, gang := range plan.Started {
-		id, _ := state.ParseTaskID(gang.Places[0].TaskID) // the state has made it
+		id, _ := state.ParseTaskID(gang.Places[0].TaskID) // generated by the state machine
 		c.running = append(c.running, id.Run)
 	}
 	if err := c.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}}); err != nil {

@@ -6,10 +6,11 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// plainRows is the least that a table could do: it reads some rows and adds gradients to others, and knows where all of them are.
+// plainRows is the reference for an embedding table. It reads some rows and adds gradients to others, with precomputed
+// indexes instead of key lookups.
 type plainRows struct {
 	dimension       int
-	places          [][]int // of rows, for each list
+	indexes         [][]int // row indexes of each list
 	table           []float32
 	gradients, read []float32
 	next            int
@@ -17,24 +18,24 @@ type plainRows struct {
 
 func newPlainRows(lists, rows, dimension int) *plainRows {
 	p := &plainRows{
-		dimension: dimension, places: make([][]int, lists), table: numbers(lists*rows*dimension, 1),
-		gradients: numbers(rows*dimension, 2), read: numbers(rows*dimension, 3),
+		dimension: dimension, indexes: make([][]int, lists), table: randomFloats(lists*rows*dimension, 1),
+		gradients: randomFloats(rows*dimension, 2), read: randomFloats(rows*dimension, 3),
 	}
 	order := rand.New(rand.NewPCG(1, 1)).Perm(lists * rows)
-	for i := range p.places {
-		p.places[i] = order[i*rows:][:rows]
+	for i := range p.indexes {
+		p.indexes[i] = order[i*rows:][:rows]
 	}
 	return p
 }
 
-// step changes the rows of one list and reads those of the next.
+// step updates the rows of one list and reads those of the next.
 func (p *plainRows) step() {
 	d := p.dimension
-	for i, place := range p.places[p.next] {
-		kernel.Add(p.table[place*d:][:d], p.gradients[i*d:][:d])
+	for i, index := range p.indexes[p.next] {
+		kernel.Add(p.table[index*d:][:d], p.gradients[i*d:][:d])
 	}
-	p.next = (p.next + 1) % len(p.places)
-	for i, place := range p.places[p.next] {
-		copy(p.read[i*d:][:d], p.table[place*d:][:d])
+	p.next = (p.next + 1) % len(p.indexes)
+	for i, index := range p.indexes[p.next] {
+		copy(p.read[i*d:][:d], p.table[index*d:][:d])
 	}
 }

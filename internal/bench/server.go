@@ -22,18 +22,18 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// medium is what connects a worker with a server on one machine.
+// medium is a transport between a worker and a server on the same machine.
 type medium struct {
 	name    string
 	network string
 	address string // to listen on
 }
 
-// encrypted is how workers and servers of different machines speak. What it is compared with uses crypto/tls as it is.
+// encrypted names the medium that is used between machines. Its reference uses unmodified crypto/tls.
 const encrypted = "tls"
 
-func media(folder string) []medium {
-	return []medium{{"tcp", "tcp", "127.0.0.1:0"}, {encrypted, "tcp", "127.0.0.1:0"}, {"unix", "unix", filepath.Join(folder, "socket")}}
+func media(dir string) []medium {
+	return []medium{{"tcp", "tcp", "127.0.0.1:0"}, {encrypted, "tcp", "127.0.0.1:0"}, {"unix", "unix", filepath.Join(dir, "socket")}}
 }
 
 func (m medium) listen() (net.Listener, error) { return net.Listen(m.network, m.address) }
@@ -42,24 +42,25 @@ func (m medium) dial(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, m.network, address)
 }
 
-// server is a parameter server in this process that holds all partitions of a model with one replica.
+// server is an in-process parameter server that holds all partitions of a model with one replica.
 type server struct {
 	medium     medium
 	model      *model.Model
 	assignment *weirv1.Assignment
 	orders     chan *weirv1.TaskOrder
 	ended      chan error
-	parts      chan checkpoint.Part // of checkpoints; nil if nobody wants them
-	committed  *weirv1.Checkpoint   // the last one
+	parts      chan checkpoint.Part // checkpoint parts; nil if there is no store
+	committed  *weirv1.Checkpoint   // latest checkpoint
 }
 
-// Orders, Tell and Deliver make a server the session of itself. There is nobody to report to: what fails ends Run.
+// Orders, together with Tell and Deliver, lets server act as its own task session. There is no coordinator, so failures
+// surface as the result of paramserver.Run.
 func (s *server) Orders() <-chan *weirv1.TaskOrder { return s.orders }
 
-// Tell drops what a coordinator would show.
+// Tell discards progress reports.
 func (s *server) Tell(*weirv1.TaskReport) {}
 
-// Deliver takes the parts of checkpoints. It drops the end of a server that failed, which stop returns.
+// Deliver collects checkpoint parts. It discards failure reports, because stop returns the same error.
 func (s *server) Deliver(_ context.Context, report *weirv1.TaskReport) error {
 	if report.GetPart() == nil || s.parts == nil {
 		return nil
@@ -68,17 +69,17 @@ func (s *server) Deliver(_ context.Context, report *weirv1.TaskReport) error {
 	if err := json.Unmarshal(report.GetPart().GetPart(), &part); err != nil {
 		return err
 	}
-	s.parts <- part // has room for all
+	s.parts <- part // buffered for all partitions
 	return nil
 }
 
-// serverConfig is what a server has to hold.
+// serverConfig describes the model that a server holds.
 type serverConfig struct {
 	partitions int
 	spec       model.Spec
 	schema     model.Schema
 	optimizer  optim.Spec
-	store      blob.Store // for checkpoints; nil if there are none
+	store      blob.Store // for checkpoints; may be nil
 }
 
 // startServer runs a server for a model.
@@ -133,24 +134,24 @@ func (s *server) stop() error {
 	return <-s.ended
 }
 
-// trainer is the side of a worker: it pushes the same gradient again and again.
+// trainer is a simulated worker that pushes the same gradient in every step.
 type trainer struct {
 	client        *paramserver.Client
 	cancel        context.CancelCauseFunc
 	version       uint64
-	freeze        bool // the next step asks for a checkpoint
+	freeze        bool // the next step requests a checkpoint
 	parameters    []float32
 	contributions []paramserver.Contribution
-	// Of a model with a table: in turn, each list of rows is read and then changed.
+	// For a model with an embedding table: lists of rows, which are read and then updated in rotation.
 	gradients []shard.RowGradients
 	rows      []paramserver.Rows
 }
 
-// connect returns a client that has read version 0. The caller closes it.
+// connect returns a trainer that is connected to the server, at version 0. The caller must close it.
 func (s *server) connect(ctx context.Context) (*trainer, error) {
 	t := &trainer{parameters: make([]float32, s.model.NumParameters())}
 	t.contributions = []paramserver.Contribution{{
-		Subtree: shard.Subtree{Lo: 0, Hi: 1}, Records: 32, Gradient: numbers(s.model.NumParameters(), 6),
+		Subtree: shard.Subtree{Lo: 0, Hi: 1}, Records: 32, Gradient: randomFloats(s.model.NumParameters(), 6),
 	}}
 	var dimensions []int
 	for _, table := range s.model.Tables() {
@@ -174,11 +175,12 @@ func (t *trainer) close() {
 	t.cancel(nil)
 }
 
-// useRows prepares lists of keys for a model with a table, spread as evenly as those of categories. Like a worker it has the same memory for
-// the rows of each step, and two pieces in turn for their gradients, where a server on its machine reaches them.
+// useRows prepares lists of uniformly distributed keys, like those of hashed categories. As in a real worker, all steps
+// share one buffer for the rows and alternate between two for their gradients, all in memory shared with a local
+// server.
 func (t *trainer) useRows(lists, rows, dimension int) {
 	vectors := t.client.Vectors(rows*dimension, rows*dimension, rows*dimension)
-	copy(vectors[1], numbers(rows*dimension, 7))
+	copy(vectors[1], randomFloats(rows*dimension, 7))
 	copy(vectors[2], vectors[1])
 	for i := range lists {
 		g := shard.RowGradients{Keys: make([]uint64, rows), Counts: make([]uint32, rows), Values: vectors[1+i%2]}
@@ -191,7 +193,7 @@ func (t *trainer) useRows(lists, rows, dimension int) {
 	}
 }
 
-// step pushes a gradient and pulls the version that it makes, with the rows of the step after that.
+// step pushes a gradient and pulls the resulting version, along with the rows for the next step.
 func (t *trainer) step() error {
 	var next []paramserver.Rows
 	if lists := uint64(len(t.rows)); lists > 0 {
@@ -207,7 +209,7 @@ func (t *trainer) step() error {
 	return nil
 }
 
-// pull reads the newest version.
+// pull reads the latest version.
 func (t *trainer) pull() error {
 	_, err := t.client.Pull(t.version, t.parameters)
 	return err

@@ -24,36 +24,38 @@ import (
 )
 
 const (
-	// servingClients is how many connections ask at once.
+	// servingClients is the number of concurrent connections.
 	servingClients = 32
-	// pixels is the size of a picture of Fashion MNIST. The network that is asked has one hidden layer of 128 units.
+	// pixels is the size of a Fashion-MNIST image. The served network has one hidden layer of 128 units.
 	pixels = 28 * 28
-	// answerBytes is about what an answer of that network has, and what the servers without a model answer.
-	answerBytes = 220
+	// responseBytes approximates the size of that network's response. The servers without a model respond with this
+	// many bytes.
+	responseBytes = 220
 )
 
-// Serving measures predictions through a gateway, by 32 connections with a picture each. The reference is a server of net/http that reads
-// the same requests and answers with as many bytes. Clients and servers share this machine.
+// Serving measures predictions through a gateway, with 32 connections that send one image per request. The reference is
+// a net/http server that reads the same requests and sends responses of the same size. Clients and servers share this
+// machine.
 func Serving(ctx context.Context, o Options) (rows []Row, err error) {
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
-	s := &serving{folder: folder}
+	defer os.RemoveAll(dir)
+	s := &serving{dir: dir}
 	defer func() { err = errors.Join(err, s.stop()) }()
 	if err := s.start(ctx, o); err != nil {
 		return nil, err
 	}
 	const hello = "net/http returning a response of the same size"
 	all := newSuite(o)
-	for _, f := range []figure{
+	for _, f := range []benchmark{
 		{name: "serving/gateway/no-model", unit: "answers/s", against: hello, value: s.rate(s.gateway, "empty"), reference: s.rate(s.hello, "")},
 		{name: "serving/gateway/fashion", unit: "answers/s", against: hello, value: s.rate(s.gateway, "fashion"), reference: s.rate(s.hello, "")},
 		{name: "serving/process/fashion", unit: "answers/s", against: hello, value: s.rate(s.models, "fashion"), reference: s.rate(s.hello, "")},
 		{name: "serving/gateway/no-model/cost", unit: "µs", clock: "processor", against: hello, value: s.cost(s.gateway, "empty"), reference: s.cost(s.hello, "")},
 		{name: "serving/gateway/fashion/cost", unit: "µs", clock: "processor", against: hello, value: s.cost(s.gateway, "fashion"), reference: s.cost(s.hello, "")},
-		{name: "serving/gateway/p99-at-half-load", unit: "ms", against: hello + ", at the same rate", value: s.late(s.gateway, "empty"), reference: s.late(s.hello, "")},
+		{name: "serving/gateway/p99-at-half-load", unit: "ms", against: hello + ", at the same rate", value: s.tailLatency(s.gateway, "empty"), reference: s.tailLatency(s.hello, "")},
 	} {
 		if f.clock == "" {
 			if f.clock == "" {
@@ -67,17 +69,17 @@ func Serving(ctx context.Context, o Options) (rows []Row, err error) {
 	return all.rows, nil
 }
 
-// serving has the processes that are measured.
+// serving holds the processes under test.
 type serving struct {
-	folder                        string
+	dir                           string
 	hello, empty, models, gateway string // addresses
 	stops                         []func() error
 	pids                          []int
-	half                          float64 // half of what the gateway has answered a second
+	halfRate                      float64 // half of the gateway's measured requests per second
 }
 
 func (s *serving) start(ctx context.Context, o Options) error {
-	version, err := writeFashion(ctx, filepath.Join(s.folder, "store"))
+	version, err := writeFashion(ctx, filepath.Join(s.dir, "store"))
 	if err != nil {
 		return err
 	}
@@ -103,16 +105,16 @@ func (s *serving) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(s.folder, discovery.RoutesFile), content, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.dir, discovery.RoutesFile), content, 0o600); err != nil {
 		return err
 	}
 	s.gateway, err = s.run(ctx, o, "gateway")
 	return err
 }
 
-// run starts a process that answers predictions, see answering, and returns its address.
+// run starts one of servingProcesses and returns its address.
 func (s *serving) run(ctx context.Context, o Options, kind string) (address string, err error) {
-	command := o.Weir(ctx, "bench", "task", kind+"="+s.folder)
+	command := o.Weir(ctx, "bench", "task", kind+"="+s.dir)
 	command.Stderr = os.Stderr
 	end, err := command.StdinPipe()
 	if err != nil {
@@ -141,8 +143,8 @@ func (s *serving) stop() (err error) {
 	return err
 }
 
-// writeFashion exports a network that nobody has trained, which takes as long as any other.
-func writeFashion(ctx context.Context, folder string) (*weirv1.ServedVersion, error) {
+// writeFashion exports an untrained network, whose inference cost equals that of a trained one.
+func writeFashion(ctx context.Context, dir string) (*weirv1.ServedVersion, error) {
 	b := model.Bundle{Name: "fashion", Spec: model.Spec{Layers: []model.Layer{{Type: "dense", Units: 128}}}, Schema: model.Schema{Label: "class"}}
 	for i := range pixels {
 		b.Schema.Features = append(b.Schema.Features, model.Feature{Name: fmt.Sprint("pixel", i), Scale: 1.0 / 255})
@@ -157,7 +159,7 @@ func writeFashion(ctx context.Context, folder string) (*weirv1.ServedVersion, er
 	b.Parameters = make([]float32, m.NumParameters())
 	m.Initialize(b.Parameters, 0, 1)
 	b.Digest = m.Digest(b.Parameters)
-	store, err := openFolder(ctx, folder)
+	store, err := openDirStore(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -170,8 +172,8 @@ func writeFashion(ctx context.Context, folder string) (*weirv1.ServedVersion, er
 	return &weirv1.ServedVersion{Model: "fashion", Version: 1, Prefix: prefix, Digest: b.Digest}, err
 }
 
-// picture is a request for a prediction, as common clients write it.
-func picture(deployment string) ([]byte, error) {
+// predictRequest returns a raw HTTP prediction request for one image, encoded as common clients do.
+func predictRequest(deployment string) ([]byte, error) {
 	header, err := json.Marshal(map[string]any{
 		"inputs": []any{map[string]any{
 			"name": model.FeaturesInput, "shape": []int{1, pixels}, "datatype": "FP32", "parameters": map[string]int{"binary_data_size": 4 * pixels},
@@ -188,14 +190,14 @@ func picture(deployment string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// asker is a connection that asks one request after the other, at as little cost as possible.
-type asker struct {
+// loadClient is a minimal-overhead HTTP client that sends sequential requests on one connection.
+type loadClient struct {
 	conn    net.Conn
 	r       *bufio.Reader
 	request []byte
 }
 
-func (c *asker) ask() error {
+func (c *loadClient) roundTrip() error {
 	if _, err := c.conn.Write(c.request); err != nil {
 		return err
 	}
@@ -226,70 +228,70 @@ func (c *asker) ask() error {
 	return err
 }
 
-// ask lets all clients ask an address for some time. With an interval each waits that long from one request to the next. It returns how
-// long each answer took, and the whole time.
-func ask(ctx context.Context, address, deployment string, budget, interval time.Duration) (times []time.Duration, took time.Duration, err error) {
-	request, err := picture(deployment)
+// generateLoad sends requests to address from all clients for the duration of budget. A positive interval paces the
+// requests of each client. It returns the latency of each request and the total elapsed time.
+func generateLoad(ctx context.Context, address, deployment string, budget, interval time.Duration) (times []time.Duration, took time.Duration, err error) {
+	request, err := predictRequest(deployment)
 	if err != nil {
 		return nil, 0, err
 	}
 	var mu sync.Mutex // guards times and err
-	var asking sync.WaitGroup
+	var clients sync.WaitGroup
 	began := time.Now()
 	end := began.Add(budget)
 	for i := range servingClients {
-		asking.Go(func() {
-			mine, failure := func() (mine []time.Duration, err error) {
+		clients.Go(func() {
+			latencies, failure := func() (latencies []time.Duration, err error) {
 				conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 				if err != nil {
 					return nil, err
 				}
 				defer conn.Close()
-				c := &asker{conn, bufio.NewReader(conn), request}
+				c := &loadClient{conn, bufio.NewReader(conn), request}
 				next := began.Add(interval * time.Duration(i) / servingClients)
-				for len(mine) == 0 || time.Now().Before(end) {
+				for len(latencies) == 0 || time.Now().Before(end) {
 					if interval > 0 {
 						time.Sleep(time.Until(next))
 						next = next.Add(interval)
 					}
-					asked := time.Now()
-					if err := c.ask(); err != nil {
+					sent := time.Now()
+					if err := c.roundTrip(); err != nil {
 						return nil, err
 					}
-					mine = append(mine, time.Since(asked))
+					latencies = append(latencies, time.Since(sent))
 				}
-				return mine, nil
+				return latencies, nil
 			}()
 			mu.Lock()
 			defer mu.Unlock()
-			times, err = append(times, mine...), errors.Join(err, failure)
+			times, err = append(times, latencies...), errors.Join(err, failure)
 		})
 	}
-	asking.Wait()
+	clients.Wait()
 	return times, time.Since(began), err
 }
 
-// rate measures answers a second.
+// rate measures responses per second.
 func (s *serving) rate(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		times, took, err := ask(ctx, address, deployment, budget, 0)
+		times, took, err := generateLoad(ctx, address, deployment, budget, 0)
 		if err != nil {
 			return 0, err
 		}
 		rate := float64(len(times)) / took.Seconds()
 		if address == s.gateway && deployment == "empty" {
-			s.half = rate / 2
+			s.halfRate = rate / 2
 		}
 		return rate, nil
 	}
 }
 
-// cost measures the processor time that an answer takes of clients and servers together, in microseconds. Other work on the machine does
-// not count.
+// cost measures the combined CPU time of clients and servers per request, in microseconds. Other load on the machine
+// does not count.
 func (s *serving) cost(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		before := s.used()
-		times, _, err := ask(ctx, address, deployment, budget, 0)
+		times, _, err := generateLoad(ctx, address, deployment, budget, 0)
 		if err != nil {
 			return 0, err
 		}
@@ -298,23 +300,23 @@ func (s *serving) cost(address, deployment string) func(context.Context, time.Du
 }
 
 func (s *serving) used() time.Duration {
-	used := processor()
+	used := cpuTime()
 	for _, pid := range s.pids {
-		used += processorOf(pid)
+		used += cpuTimeOf(pid)
 	}
 	return used
 }
 
-// late measures the time within which 99 of 100 answers come, in milliseconds, at half of what the gateway can answer.
-func (s *serving) late(address, deployment string) func(context.Context, time.Duration) (float64, error) {
+// tailLatency measures the p99 latency in milliseconds at half of the gateway's maximum throughput.
+func (s *serving) tailLatency(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		if s.half == 0 {
+		if s.halfRate == 0 {
 			if _, err := s.rate(s.gateway, "empty")(ctx, budget); err != nil {
 				return 0, err
 			}
 		}
-		interval := time.Duration(servingClients / s.half * float64(time.Second))
-		times, _, err := ask(ctx, address, deployment, budget, interval)
+		interval := time.Duration(servingClients / s.halfRate * float64(time.Second))
+		times, _, err := generateLoad(ctx, address, deployment, budget, interval)
 		if err != nil {
 			return 0, err
 		}

@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	// startRepeats is the number of clusters that are started if there is a second or more, commandRepeats that of commands in each.
+	// startRepeats is the number of clusters to start if the budget is at least one second, and commandRepeats is the
+	// number of commands to run in each.
 	startRepeats   = 3
 	commandRepeats = 7
 )
 
-// A training of one step, so that its first report of progress comes when that is done.
+// firstStepSpec trains for a single step, so that its first progress report marks the end of that step.
 const firstStepSpec = `apiVersion: weir/v1
 kind: Workflow
 name: first-step
@@ -50,10 +51,10 @@ steps:
     with: {command: ["true"]}
 `
 
-// Startup measures how long people wait who start a cluster, a first training and a command that does nothing. The references
-// are the start of this program, and of that command, by themselves. It takes as long as that takes.
+// Startup measures the latency of starting a cluster, a first training job and a no-op command. The references are
+// running this binary and that command directly. Its duration is not bounded by Options.Seconds.
 func Startup(ctx context.Context, o Options) ([]Row, error) {
-	figures := [3]figure{
+	benchmarks := [3]benchmark{
 		{name: "startup/ready", against: "the run time of 'weir version'"},
 		{name: "startup/first-step", against: "the run time of 'weir version'"},
 		{name: "startup/command", against: "the same command without a cluster"},
@@ -75,9 +76,9 @@ func Startup(ctx context.Context, o Options) ([]Row, error) {
 		}
 	}
 	s := newSuite(o)
-	for i, f := range figures {
+	for i, f := range benchmarks {
 		f.unit, f.clock = "ms", "wall"
-		if s.wants(f.name) {
+		if s.selected(f.name) {
 			s.add(f, values[i], references[i])
 		}
 	}
@@ -86,18 +87,18 @@ func Startup(ctx context.Context, o Options) ([]Row, error) {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1e3 }
 
-// measureCluster starts a cluster in a folder of its own, uses it, and stops it.
+// measureCluster starts a cluster in a temporary directory, takes the measurements, and stops it.
 func measureCluster(ctx context.Context, o Options, values *[3][]float64, commands *[]float64) (err error) {
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(folder)
-	if err := os.CopyFS(folder, examples.Digits); err != nil {
+	defer os.RemoveAll(dir)
+	if err := os.CopyFS(dir, examples.Digits); err != nil {
 		return fmt.Errorf("unpack the example: %w", err)
 	}
-	contextPath := filepath.Join(folder, "context.json")
-	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(folder, "cluster"))
+	contextPath := filepath.Join(dir, "context.json")
+	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"))
 	dev.Env = append(os.Environ(), "WEIR_CONTEXT="+contextPath)
 	began := time.Now()
 	stop, err := startCluster(dev)
@@ -112,7 +113,7 @@ func measureCluster(ctx context.Context, o Options, values *[3][]float64, comman
 		return err
 	}
 	defer client.Close()
-	took, err := firstStep(ctx, client.Control(), filepath.Join(folder, "digits", "digits.csv.gz"))
+	took, err := firstStep(ctx, client.Control(), filepath.Join(dir, "digits", "digits.csv.gz"))
 	if err != nil {
 		return err
 	}
@@ -132,13 +133,13 @@ func measureCluster(ctx context.Context, o Options, values *[3][]float64, comman
 	return nil
 }
 
-// startCluster returns when 'weir dev' says that the cluster is ready. stop ends it as Ctrl-C does.
+// startCluster starts 'weir dev' and waits until it reports that the cluster is ready. stop shuts it down gracefully.
 func startCluster(dev *exec.Cmd) (stop func() error, err error) {
 	output, err := dev.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
-	dev.Cancel = func() error { return dev.Process.Signal(syscall.SIGTERM) } // it ends its processes
+	dev.Cancel = func() error { return dev.Process.Signal(syscall.SIGTERM) } // lets it stop its children
 	if err := dev.Start(); err != nil {
 		return nil, err
 	}
@@ -150,10 +151,10 @@ func startCluster(dev *exec.Cmd) (stop func() error, err error) {
 		drained := make(chan struct{})
 		go func() {
 			defer close(drained)
-			_, _ = io.Copy(io.Discard, output) // ends with the process
+			_, _ = io.Copy(io.Discard, output) // returns when the process exits
 		}()
 		return func() error {
-			_ = dev.Process.Signal(syscall.SIGTERM) // fails if it has ended, which Wait tells
+			_ = dev.Process.Signal(syscall.SIGTERM) // fails only if it has exited, which Wait reports
 			<-drained
 			return dev.Wait()
 		}, nil
@@ -161,13 +162,13 @@ func startCluster(dev *exec.Cmd) (stop func() error, err error) {
 	return nil, fmt.Errorf("the development cluster exited before it was ready: %w", dev.Wait())
 }
 
-// here is what 'weir dev' writes for other commands.
-type here struct {
+// devContext is the connection file that 'weir dev' writes for other commands.
+type devContext struct {
 	Addresses []string `json:"addresses"`
 	Token     string   `json:"token"`
 }
 
-func readContext(path string) (h here, err error) {
+func readContext(path string) (h devContext, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return h, err
@@ -179,14 +180,14 @@ func readContext(path string) (h here, err error) {
 }
 
 func connect(contextPath string) (*control.Client, error) {
-	here, err := readContext(contextPath)
+	dev, err := readContext(contextPath)
 	if err != nil {
 		return nil, err
 	}
-	return control.New(control.Config{Addresses: here.Addresses, Token: here.Token})
+	return control.New(control.Config{Addresses: dev.Addresses, Token: dev.Token})
 }
 
-// firstStep submits a training and returns the time until its first training step is done.
+// firstStep submits a training job and returns the time until its first training step completes.
 func firstStep(ctx context.Context, client weirv1.ControlClient, path string) (time.Duration, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -198,7 +199,7 @@ func firstStep(ctx context.Context, client weirv1.ControlClient, path string) (t
 		return 0, err
 	}
 	began := time.Now()
-	_, err = follow(ctx, client, &weirv1.SubmitRunRequest{
+	_, err = submitAndWatch(ctx, client, &weirv1.SubmitRunRequest{
 		RequestId: fmt.Sprint("first-step-", began.UnixNano()), SpecName: "first-step.yaml", Spec: firstStepSpec,
 		Inputs: map[string]string{"data": string(name)}, Fresh: true,
 		Files: []*weirv1.InputFile{{Path: path, Sha256: hex.EncodeToString(sum[:]), Bytes: uint64(len(content))}},
@@ -208,9 +209,9 @@ func firstStep(ctx context.Context, client weirv1.ControlClient, path string) (t
 	return time.Since(began), err
 }
 
-// runCommand runs a command that does nothing and returns the time from when its step was queued to its end.
+// runCommand runs a no-op command and returns the time from when its step was queued until it ended.
 func runCommand(ctx context.Context, client weirv1.ControlClient) (time.Duration, error) {
-	run, err := follow(ctx, client, &weirv1.SubmitRunRequest{
+	run, err := submitAndWatch(ctx, client, &weirv1.SubmitRunRequest{
 		RequestId: fmt.Sprint("nothing-", time.Now().UnixNano()), SpecName: "nothing.yaml", Spec: commandSpec,
 	}, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
 	if err != nil {
@@ -220,8 +221,8 @@ func runCommand(ctx context.Context, client weirv1.ControlClient) (time.Duration
 	return step.GetEndedAt().AsTime().Sub(step.GetQueuedAt().AsTime()), nil
 }
 
-// follow submits a run and returns its state when enough has happened. It may go on.
-func follow(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest, enough func(*weirv1.WatchRunResponse) bool) (*weirv1.Run, error) {
+// submitAndWatch submits a run and watches it until done returns true. The run may still be active on return.
+func submitAndWatch(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest, done func(*weirv1.WatchRunResponse) bool) (*weirv1.Run, error) {
 	submitted, err := client.SubmitRun(ctx, request)
 	if err != nil {
 		return nil, err
@@ -240,7 +241,7 @@ func follow(ctx context.Context, client weirv1.ControlClient, request *weirv1.Su
 		if run := update.GetRun(); run.GetState() == weirv1.RunState_RUN_STATE_FAILED {
 			return nil, fmt.Errorf("run %s failed: %v", request.GetSpecName(), run.GetEvents()[len(run.GetEvents())-1].GetMessage())
 		}
-		if enough(update) {
+		if done(update) {
 			return update.GetRun(), nil
 		}
 	}

@@ -23,54 +23,54 @@ import (
 	"github.com/weir-ml/weir/worker"
 )
 
-// outputDigest is what a worker calls the digest of its model, as JSON.
+// outputDigest is the name of the worker output that holds the model digest as JSON.
 const outputDigest = "digest"
 
-// Outputs that a task of a measured training delivers besides those of a worker.
+// Additional outputs that benchmark tasks deliver.
 const (
-	outputAddress = "address" // of a server that listens
-	outputBegan   = "began"   // when it had read its data and could begin, in Unix nanoseconds
-	outputUsed    = "used"    // processor time from then to its end, in nanoseconds
-	outputMemory  = "memory"  // most memory that it had at any time, in bytes; 0 if the system does not tell
+	outputAddress = "address" // listening address of a server
+	outputBegan   = "began"   // when data loading finished, in Unix nanoseconds
+	outputUsed    = "used"    // CPU time from then until exit, in nanoseconds
+	outputMemory  = "memory"  // peak memory in bytes; 0 if unavailable
 )
 
-// Task is a process of a measured training. The task id says what it does: be a worker or a ps of a gang, or, as "single", the
-// one process that the gang is compared with. Orders come from in and reports go to out as they would from and to a
-// coordinator. It ends when an order says so, when its work is done, or when in ends.
+// Task runs a child process of a training benchmark. The task id selects the role: a worker or ps of a gang, or
+// "single", the one-process reference. It reads orders from in and writes reports to out in place of a coordinator
+// connection. It returns on a stop order, when its work is done, or when in is closed.
 //
-// storage is the URL of the store that the tasks share; empty if each has its own, in memory.
+// storage is the URL of the blob store that the tasks share. If it is empty, each task uses a private in-memory store.
 //
-// A process of Serving is named by its kind and a folder: "gateway=/tmp/x".
+// For a child process of Serving, the task id is a kind and a directory: "gateway=/tmp/x".
 func Task(ctx context.Context, taskID, storage string, in io.Reader, out io.Writer) error {
-	if kind, folder, of := strings.Cut(taskID, "="); of {
-		return answerUntil(ctx, kind, folder, in, out)
+	if kind, dir, of := strings.Cut(taskID, "="); of {
+		return runServingProcess(ctx, kind, dir, in, out)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p := &pipe{out: out, orders: make(chan *weirv1.TaskOrder, 8)}
-	// Reading cannot be interrupted, so this goroutine may stay until the process ends, which is soon.
+	// The read cannot be interrupted, so this goroutine may live until the process exits, which is soon.
 	go func() { defer cancel(); p.read(ctx, in) }()
 
 	var meter meter
 	err := p.work(ctx, taskID, cmp.Or(storage, "mem://"), &meter)
-	meter.begin() // for a task that never came so far
+	meter.begin() // in case the task failed before training
 	return errors.Join(err, p.deliver(map[string]string{
 		outputBegan:  strconv.FormatInt(meter.began.UnixNano(), 10),
-		outputUsed:   strconv.FormatInt(int64(processor()-meter.before), 10),
+		outputUsed:   strconv.FormatInt(int64(cpuTime()-meter.before), 10),
 		outputMemory: strconv.FormatInt(peakMemory(), 10),
 	}))
 }
 
-// meter notes when a task has read its data and begins to train.
+// meter records when a task has loaded its data and starts training.
 type meter struct {
 	once   sync.Once
 	began  time.Time
-	before time.Duration // processor time used until then
+	before time.Duration // CPU time used until then
 }
 
-func (m *meter) begin() { m.once.Do(func() { m.began, m.before = time.Now(), processor() }) }
+func (m *meter) begin() { m.once.Do(func() { m.began, m.before = time.Now(), cpuTime() }) }
 
-// pipe is a session with whoever started this process.
+// pipe is a task session with the parent process, over stdin and stdout.
 type pipe struct {
 	orders chan *weirv1.TaskOrder
 	mu     sync.Mutex // guards out
@@ -87,7 +87,7 @@ func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) e
 	switch role := roleOf(taskID); role {
 	case "worker":
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
-			meter.begin() // A worker looks for servers when it has read its data.
+			meter.begin() // A worker dials the servers after loading its data.
 			return transport.Dial(ctx, address)
 		}
 		return worker.Run(ctx, worker.Config{TaskID: taskID, Store: store, Dial: dial, Logger: logger}, p)
@@ -108,7 +108,7 @@ func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) e
 	}
 }
 
-// roleOf reads a task id such as "bench/train/1/worker/0/1".
+// roleOf returns the role in a task id such as "bench/train/1/worker/0/1".
 func roleOf(taskID string) string {
 	if parts := strings.Split(taskID, "/"); len(parts) > 3 {
 		return parts[3]
@@ -136,7 +136,7 @@ func (p *pipe) trainSingle(ctx context.Context, meter *meter, logger *slog.Logge
 	return p.deliver(map[string]string{outputDigest: strconv.Quote(digest)})
 }
 
-// read passes orders on until there are no more.
+// read forwards orders from in until it is closed or ctx is canceled.
 func (p *pipe) read(ctx context.Context, in io.Reader) {
 	buffered := bufio.NewReader(in)
 	for {
@@ -152,10 +152,10 @@ func (p *pipe) read(ctx context.Context, in io.Reader) {
 	}
 }
 
-// Orders is a method of a session.
+// Orders returns the orders from the parent process.
 func (p *pipe) Orders() <-chan *weirv1.TaskOrder { return p.orders }
 
-// Tell drops reports of progress: nobody watches.
+// Tell discards progress reports.
 func (p *pipe) Tell(*weirv1.TaskReport) {}
 
 // Deliver writes a report.

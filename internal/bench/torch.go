@@ -27,20 +27,20 @@ import (
 //go:embed module.py
 var torchScript []byte
 
-// Torch measures a PyTorch module that is trained by two workers and two parameter servers against PyTorch alone: in two processes that
-// exchange nothing, which is the most that two processors could give, and by its own DistributedDataParallel.
+// Torch measures the training of a PyTorch module by two workers and two parameter servers. The references use plain
+// PyTorch: two processes that do not communicate, which is the upper bound for two CPUs, and DistributedDataParallel.
 func Torch(ctx context.Context, o Options) ([]Row, error) {
-	folder, err := os.MkdirTemp("", "weir-bench-")
+	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
-	t := &torchBench{suite: newSuite(o), folder: folder}
+	defer os.RemoveAll(dir)
+	t := &torchBench{suite: newSuite(o), dir: dir}
 	if err := t.prepare(ctx, o.records(2_000)); err != nil {
 		return nil, err
 	}
 	for _, batch := range []int{128, 32} {
-		if !t.wants(fmt.Sprintf("torch/2x%d", batch)) {
+		if !t.selected(fmt.Sprintf("torch/2x%d", batch)) {
 			continue
 		}
 		if err := t.measure(ctx, batch); err != nil {
@@ -50,7 +50,7 @@ func Torch(ctx context.Context, o Options) ([]Row, error) {
 	return t.rows, nil
 }
 
-// measure takes turns between Weir and both references. Each has to import PyTorch every time, so there are few.
+// measure alternates between Weir and both references. It uses few repetitions, because each one has to import PyTorch.
 func (t *torchBench) measure(ctx context.Context, batch int) error {
 	budget := time.Duration(t.options.Seconds * float64(time.Second) / trainRepeats)
 	references := []struct{ kind, words string }{
@@ -72,27 +72,27 @@ func (t *torchBench) measure(ctx context.Context, batch int) error {
 		}
 	}
 	for i, r := range references {
-		t.add(figure{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", against: r.words, clock: "wall"}, speeds, others[i])
+		t.add(benchmark{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", against: r.words, clock: "wall"}, speeds, others[i])
 	}
 	return nil
 }
 
 type torchBench struct {
 	*suite
-	folder string
+	dir    string
 	config workflow.TrainConfig
 	code   *weirv1.Content
 }
 
-func (t *torchBench) store() string { return blob.DirectoryURL(filepath.Join(t.folder, "store")) }
+func (t *torchBench) store() string { return blob.DirectoryURL(filepath.Join(t.dir, "store")) }
 
 // prepare writes images and stores the module.
 func (t *torchBench) prepare(ctx context.Context, records int) error {
-	code, pictures := filepath.Join(t.folder, "code"), filepath.Join(t.folder, "pictures.csv")
-	if err := errors.Join(os.Mkdir(code, 0o700), os.WriteFile(filepath.Join(code, "own.py"), torchScript, 0o600), writePictures(pictures, records)); err != nil {
+	code, images := filepath.Join(t.dir, "code"), filepath.Join(t.dir, "pictures.csv")
+	if err := errors.Join(os.Mkdir(code, 0o700), os.WriteFile(filepath.Join(code, "own.py"), torchScript, 0o600), writeImages(images, records)); err != nil {
 		return err
 	}
-	data, err := describePictures(ctx, pictures, 0.999)
+	data, err := describeImages(ctx, images, 0.999)
 	if err != nil {
 		return err
 	}
@@ -110,10 +110,10 @@ func (t *torchBench) prepare(ctx context.Context, records int) error {
 	return err
 }
 
-// weir returns how many images a gang learns from in a second. To begin and to end takes as long as thousands of steps, so a short training
-// is subtracted from a long one.
+// weir returns a gang's throughput in images per second. Startup and shutdown take as long as thousands of steps, so it
+// subtracts the time of a short job from that of a long one.
 func (t *torchBench) weir(ctx context.Context, batch int, budget time.Duration) (float64, error) {
-	const short, guess = 5, 30_000 // epochs, and images a second
+	const short, guess = 5, 30_000 // epochs; estimated images per second
 	config := t.config
 	config.Batch, config.Epochs = batch, short
 	begins, err := t.train(ctx, config)
@@ -126,7 +126,7 @@ func (t *torchBench) weir(ctx context.Context, batch int, budget time.Duration) 
 	return float64(config.Data.Records*more) / max(took-begins, time.Microsecond).Seconds(), err
 }
 
-// train returns how long a gang needs for a training.
+// train runs a training job on a gang and returns its duration.
 func (t *torchBench) train(ctx context.Context, config workflow.TrainConfig) (time.Duration, error) {
 	encoded, err := json.Marshal(config)
 	if err != nil {
@@ -147,10 +147,10 @@ func (t *torchBench) train(ctx context.Context, config workflow.TrainConfig) (ti
 	return result.took, err
 }
 
-// torch returns the same for PyTorch alone.
+// torch returns the throughput of plain PyTorch in images per second.
 func (t *torchBench) torch(ctx context.Context, kind string, batch int, budget time.Duration) (float64, error) {
 	command := exec.CommandContext(ctx, plugin.Interpreter(),
-		filepath.Join(t.folder, "code", "own.py"), kind, strconv.Itoa(batch), fmt.Sprint(budget.Seconds()))
+		filepath.Join(t.dir, "code", "own.py"), kind, strconv.Itoa(batch), fmt.Sprint(budget.Seconds()))
 	command.Stderr = os.Stderr
 	printed, err := command.Output()
 	if err != nil {

@@ -21,54 +21,54 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Workload is a training to measure.
+// Workload is a training job to benchmark.
 type Workload struct {
-	// Name is part of the names of its figures.
+	// Name is used in the names of the resulting rows.
 	Name string
-	// Config has all settings but Epochs, which follow from Options.Seconds.
+	// Config has all settings except Epochs, which is derived from Options.Seconds.
 	Config workflow.TrainConfig
 	Seed   uint64
-	// large is set if the model takes too long for several repeats.
+	// large is set if the model is too slow for several repetitions.
 	large bool
-	// copies of each partition; 0 means one.
+	// copies is the number of copies of each partition; 0 means one.
 	copies int
 }
 
-// trainRepeats are few, since each starts a gang of processes.
+// trainRepeats is small, because each repetition starts a gang of processes.
 const trainRepeats = 3
 
-// Train measures trainings by a gang of processes against one process that trains the same model alone, in memory. Both must
-// end in the same bits; an error says if they do not. Without workloads it takes three made-up ones: a wide linear model over
-// categories, a factorization machine and a small network. Trainings whose model is divided are also compared with those of the
-// whole one.
+// Train compares distributed training with a single process that trains the same model in memory. It returns an error
+// unless both produce bit-for-bit identical models. Without workloads, it uses synthetic ones: a wide linear model over
+// categories, a factorization machine and small networks. Model-parallel jobs are also compared with the same job
+// without model parallelism.
 func Train(ctx context.Context, o Options, workloads ...Workload) ([]Row, error) {
 	if len(workloads) == 0 {
-		folder, err := os.MkdirTemp("", "weir-bench-")
+		dir, err := os.MkdirTemp("", "weir-bench-")
 		if err != nil {
 			return nil, err
 		}
-		defer os.RemoveAll(folder)
-		if workloads, err = madeUp(ctx, folder, o); err != nil {
+		defer os.RemoveAll(dir)
+		if workloads, err = syntheticWorkloads(ctx, dir, o); err != nil {
 			return nil, err
 		}
 	}
 	s := newSuite(o)
 	for _, w := range workloads {
-		if err := errors.Join(s.train(ctx, w), s.trainCopied(ctx, w), s.trainDivided(ctx, w)); err != nil {
+		if err := errors.Join(s.train(ctx, w), s.trainReplicated(ctx, w), s.trainModelParallel(ctx, w)); err != nil {
 			return nil, fmt.Errorf("%s: %w", w.Name, err)
 		}
 	}
 	return s.rows, nil
 }
 
-// train adds two rows: processor time for each record, whose ratio is the price of distribution, and records in a second.
+// train adds two rows: CPU time per record, whose ratio is the overhead of distribution, and records per second.
 func (s *suite) train(ctx context.Context, w Workload) error {
-	price := figure{
+	cost := benchmark{
 		name: "train/" + w.Name + "/price", unit: "µs/record", clock: "processor",
 		against: "one process training the same model in memory (same digest)",
 	}
-	speed := figure{name: "train/" + w.Name + "/speed", unit: "krecords/s", clock: "wall", against: price.against}
-	if w.large || !s.wants(price.name) && !s.wants(speed.name) {
+	speed := benchmark{name: "train/" + w.Name + "/speed", unit: "krecords/s", clock: "wall", against: cost.against}
+	if w.large || !s.selected(cost.name) && !s.selected(speed.name) {
 		return nil
 	}
 	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
@@ -76,7 +76,7 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 		return err
 	}
 	records := float64(w.Config.Data.Records * w.Config.Epochs)
-	var prices, speeds [2][]float64 // of the gang, then of the one process
+	var costs, speeds [2][]float64 // index 0 is the gang, 1 the single process
 	for range trainRepeats {
 		var digests [2]string
 		for i, servers := range []int{w.Config.Servers, 0} {
@@ -85,26 +85,27 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 				return err
 			}
 			digests[i] = result.digest
-			prices[i] = append(prices[i], float64(result.used.Microseconds())/records)
+			costs[i] = append(costs[i], float64(result.used.Microseconds())/records)
 			speeds[i] = append(speeds[i], records/1e3/result.took.Seconds())
 		}
 		if digests[0] != digests[1] {
 			return fmt.Errorf("determinism violated: the model digest is %s with distributed training, but %s in a single process", digests[0], digests[1])
 		}
 	}
-	if s.wants(price.name) {
-		s.add(price, prices[0], prices[1])
+	if s.selected(cost.name) {
+		s.add(cost, costs[0], costs[1])
 	}
-	if s.wants(speed.name) {
+	if s.selected(speed.name) {
 		s.add(speed, speeds[0], speeds[1])
 	}
 	return nil
 }
 
-// trainCopied adds the price of a second copy of each partition: records in a second with it and without.
-func (s *suite) trainCopied(ctx context.Context, w Workload) error {
-	f := figure{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", against: "the same gang with one copy of each partition instead of two"}
-	if w.large || w.Config.Servers < 2 || !s.wants(f.name) {
+// trainReplicated adds a row for the cost of replication: records per second with two copies of each partition and with
+// one.
+func (s *suite) trainReplicated(ctx context.Context, w Workload) error {
+	f := benchmark{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", against: "the same gang with one copy of each partition instead of two"}
+	if w.large || w.Config.Servers < 2 || !s.selected(f.name) {
 		return nil
 	}
 	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
@@ -131,7 +132,7 @@ func (s *suite) trainCopied(ctx context.Context, w Workload) error {
 	return nil
 }
 
-// chooseEpochs lets one process train for about its share of the time.
+// chooseEpochs sets the number of epochs so that the single process trains for about its share of the time budget.
 func (s *suite) chooseEpochs(ctx context.Context, w *Workload) error {
 	w.Config.Epochs = 1
 	result, err := s.trainOnce(ctx, *w, 0)
@@ -156,9 +157,9 @@ func (s *suite) trainOnce(ctx context.Context, w Workload, servers int) (outcome
 	return g.run(ctx)
 }
 
-// madeUp writes data for the trainings that are measured by default.
-func madeUp(ctx context.Context, folder string, o Options) ([]Workload, error) {
-	_, flightsPath, err := writeFlights(folder, o.records(200_000))
+// syntheticWorkloads writes synthetic data and returns the default workloads.
+func syntheticWorkloads(ctx context.Context, dir string, o Options) ([]Workload, error) {
+	_, flightsPath, err := writeFlights(dir, o.records(200_000))
 	if err != nil {
 		return nil, err
 	}
@@ -166,15 +167,15 @@ func madeUp(ctx context.Context, folder string, o Options) ([]Workload, error) {
 	if err != nil {
 		return nil, err
 	}
-	picturesPath := filepath.Join(folder, "pictures.csv")
-	if err := writePictures(picturesPath, o.records(2_000)); err != nil {
+	imagesPath := filepath.Join(dir, "pictures.csv")
+	if err := writeImages(imagesPath, o.records(2_000)); err != nil {
 		return nil, err
 	}
-	digits, err := describePictures(ctx, picturesPath, 0.999)
+	digits, err := describeImages(ctx, imagesPath, 0.999)
 	if err != nil {
 		return nil, err
 	}
-	few, err := describePictures(ctx, picturesPath, 0.1) // a large network needs only some steps
+	few, err := describeImages(ctx, imagesPath, 0.1) // a large network needs only a few steps
 	if err != nil {
 		return nil, err
 	}
@@ -196,26 +197,26 @@ func madeUp(ctx context.Context, folder string, o Options) ([]Workload, error) {
 		{Name: "factors/2x1024", Config: factors},
 		{Name: "network/2x32", Config: network},
 		{Name: "network/8x32", Config: wide},
-	}, dividedWorkloads(large)...), nil
+	}, modelParallelWorkloads(large)...), nil
 }
 
-// describePictures returns the first records of a file, a share of all.
-func describePictures(ctx context.Context, path string, share float64) (dataloader.Dataset, error) {
+// describeImages returns a dataset of the first records of a file; share is the fraction to include.
+func describeImages(ctx context.Context, path string, share float64) (dataloader.Dataset, error) {
 	data, _, err := dataloader.Describe(ctx, worker.OpenFile, dataloader.Description{
 		Files: []dataloader.File{{Path: path}}, Label: "label", Holdout: 1 - share, HoldOut: "last",
 	})
 	return data, err
 }
 
-// writePictures writes records of 28 × 28 grey values, of ten classes that differ in their brighter rows.
-func writePictures(path string, records int) (err error) {
+// writeImages writes 28 × 28 grayscale images in ten classes, which differ in which rows are brighter.
+func writeImages(path string, records int) (err error) {
 	const side = 28
 	file, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	text := bufio.NewWriter(file) // Flush returns its errors
+	text := bufio.NewWriter(file) // Flush reports any error
 	for i := range side * side {
 		fmt.Fprintf(text, "p%d,", i)
 	}
@@ -223,11 +224,11 @@ func writePictures(path string, records int) (err error) {
 	for record := range records {
 		label := record % 10
 		for i := range side * side {
-			grey := random.Uint64(random.Key{Stream: uint64(record)}, uint64(i)) % 8
+			gray := random.Uint64(random.Key{Stream: uint64(record)}, uint64(i)) % 8
 			if i/side/3 == label {
-				grey += 2
+				gray += 2
 			}
-			fmt.Fprintf(text, "%d,", grey)
+			fmt.Fprintf(text, "%d,", gray)
 		}
 		fmt.Fprintln(text, label)
 	}

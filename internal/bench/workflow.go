@@ -13,7 +13,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// FromWorkflow returns the trainings of a workflow that need nothing but its data. It splits the data in this process.
+// FromWorkflow returns the training steps of a workflow that depend only on its input data. It runs the split steps in
+// this process.
 func FromWorkflow(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) ([]Workload, error) {
 	run := &weirv1.Run{Steps: w.Steps(), Files: files, Seed: w.Seed, State: weirv1.RunState_RUN_STATE_PENDING}
 	var workloads []Workload
@@ -36,7 +37,7 @@ func FromWorkflow(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 			workloads = append(workloads, workload)
 			step.State = weirv1.StepState_STEP_STATE_RUNNING
 		default:
-			step.State = weirv1.StepState_STEP_STATE_RUNNING // and never ends
+			step.State = weirv1.StepState_STEP_STATE_RUNNING // never completes, so its dependents stay blocked
 		}
 	}
 	if len(workloads) == 0 {
@@ -54,7 +55,7 @@ func queued(run *weirv1.Run) *weirv1.Step {
 	return nil
 }
 
-// split does what a worker would do for this step.
+// split runs a split step in this process, as a worker would.
 func split(ctx context.Context, run *weirv1.Run, step *weirv1.Step) error {
 	spec := &weirv1.TaskSpec{Operator: "split", Config: step.GetConfig(), Seed: run.GetSeed(), Files: run.GetFiles()}
 	outputs, err := worker.Split(ctx, worker.Step{Spec: spec, Logger: slog.New(slog.DiscardHandler)})

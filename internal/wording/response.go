@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// fields are the string fields of the API that can contain stored messages. Fields that hold the text of users, such as
-// notes, tags, outputs and log lines, must never be listed.
+// fields lists the string fields of the API that can contain stored messages. Fields that hold user-supplied text, such
+// as notes, tags, outputs and log lines, must never be listed.
 var fields = map[protoreflect.FullName]bool{
 	"weir.v1.AuditRecord.problem":            true,
 	"weir.v1.Cause.message":                  true,

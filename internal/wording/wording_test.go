@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// A failure of this test usually means that someone has edited text that is part of the replicated state.
-func TestStoredPhrasesExistInTheSource(t *testing.T) {
+// A failure of this test usually means that text in the replicated state was edited at its source.
+func TestStoredPhrasesExistInSource(t *testing.T) {
 	var source strings.Builder
 	for _, dir := range []string{"coordinator/state", "workflow", "workflow/internal/*", "serve/traffic"} {
 		files, _ := filepath.Glob(filepath.Join("../..", dir, "*.go"))

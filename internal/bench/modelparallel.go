@@ -9,24 +9,25 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trainDivided adds rows for a training whose model is divided: what its largest worker has in memory, and what a record costs.
-func (s *suite) trainDivided(ctx context.Context, w Workload) error {
-	memory := figure{
+// trainModelParallel adds rows for a model-parallel job: the peak memory of its largest worker and the CPU time per
+// record.
+func (s *suite) trainModelParallel(ctx context.Context, w Workload) error {
+	memory := benchmark{
 		name: "train/" + w.Name + "/memory", unit: "MiB", clock: "wall",
 		against: "the largest worker of the same job without model parallelism (same digest)",
 	}
-	price := figure{
+	cost := benchmark{
 		name: "train/" + w.Name + "/division", unit: "µs/record", clock: "processor",
 		against: "all processes of the same job without model parallelism (same digest)",
 	}
-	if !w.Config.ModelParallel.Active() || !s.wants(memory.name) && !s.wants(price.name) {
+	if !w.Config.ModelParallel.Active() || !s.selected(memory.name) && !s.selected(cost.name) {
 		return nil
 	}
 	w.Config.Epochs, w.Config.CheckpointEvery = 1, math.MaxInt32
 	whole := w
 	whole.Config.ModelParallel = model.Parallel{}
 	whole.Config.Workers = min(w.Config.Workers, w.Config.Replicas)
-	var sizes, prices [2][]float64
+	var sizes, costs [2][]float64
 	var digests [2]string
 	for i, w := range []Workload{w, whole} {
 		result, err := s.trainOnce(ctx, w, w.Config.Servers)
@@ -35,22 +36,23 @@ func (s *suite) trainDivided(ctx context.Context, w Workload) error {
 		}
 		digests[i] = result.digest
 		sizes[i] = append(sizes[i], float64(result.memory)/(1<<20))
-		prices[i] = append(prices[i], float64(result.used.Microseconds())/float64(w.Config.Data.Records))
+		costs[i] = append(costs[i], float64(result.used.Microseconds())/float64(w.Config.Data.Records))
 	}
 	if digests[0] != digests[1] {
 		return fmt.Errorf("determinism violated: the model digest is %s with model parallelism, but %s without it", digests[0], digests[1])
 	}
-	if s.wants(memory.name) && sizes[0][0] > 0 { // Not every system tells.
+	if s.selected(memory.name) && sizes[0][0] > 0 { // Not every OS reports it.
 		s.add(memory, sizes[0], sizes[1])
 	}
-	if s.wants(price.name) {
-		s.add(price, prices[0], prices[1])
+	if s.selected(cost.name) {
+		s.add(cost, costs[0], costs[1])
 	}
 	return nil
 }
 
-// dividedWorkloads are trainings of a network with 40 million parameters, whose two shards have workers of their own.
-func dividedWorkloads(network workflow.TrainConfig) []Workload {
+// modelParallelWorkloads returns jobs that train a network with 40 million parameters, split into two shards on
+// separate workers.
+func modelParallelWorkloads(network workflow.TrainConfig) []Workload {
 	network.Workers = 2 * network.Replicas
 	network.Model.Layers = []model.Layer{{Type: "dense", Units: 4096}, {Type: "dense", Units: 4096}, {Type: "dense", Units: 4864}}
 	layers, pipeline := network, network

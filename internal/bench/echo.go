@@ -1,0 +1,102 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+// echo is a minimal server that reads fixed-size requests and sends fixed-size responses. It is the reference for the
+// data plane on the same kind of socket.
+type echo struct {
+	medium            medium
+	digest            []byte // certificate digest; nil without TLS
+	listener          net.Listener
+	request, response int // bytes
+	serving           sync.WaitGroup
+}
+
+func startEcho(m medium, request, response int) (*echo, error) {
+	if m.network == "unix" {
+		m.address += "-echo"
+	}
+	listener, err := m.listen()
+	if err != nil {
+		return nil, err
+	}
+	var digest []byte
+	if m.name == encrypted {
+		certificate, of, err := pki.NewBare()
+		if err != nil {
+			return nil, errors.Join(err, listener.Close())
+		}
+		digest = of
+		listener = tls.NewListener(listener, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}})
+	}
+	e := &echo{digest: digest, medium: m, listener: listener, request: request, response: response}
+	e.serving.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return // closed by stop
+			}
+			e.serving.Go(func() { e.serve(conn) })
+		}
+	})
+	return e, nil
+}
+
+// serve handles one connection until the client closes it.
+func (e *echo) serve(conn net.Conn) {
+	defer conn.Close()
+	request, response := make([]byte, e.request), touchedBuffer(e.response)
+	for {
+		if _, err := io.ReadFull(conn, request); err != nil {
+			return
+		}
+		if _, err := conn.Write(response); err != nil {
+			return
+		}
+	}
+}
+
+// stop closes the listener and waits until all clients have disconnected.
+func (e *echo) stop() error {
+	err := e.listener.Close()
+	e.serving.Wait()
+	return err
+}
+
+// echoClient is a client of an echo server.
+type echoClient struct {
+	conn              net.Conn
+	request, response []byte
+}
+
+func (e *echo) connect(ctx context.Context) (*echoClient, error) {
+	conn, err := e.medium.dial(ctx, e.listener.Addr().String())
+	if err != nil {
+		return nil, err
+	}
+	if e.digest != nil {
+		conn = tls.Client(conn, pki.Bare(e.digest))
+	}
+	return &echoClient{conn: conn, request: touchedBuffer(e.request), response: make([]byte, e.response)}, nil
+}
+
+// touchedBuffer returns a buffer that is backed by real pages. Untouched memory maps to a single zero page, which would
+// always be copied from the cache.
+func touchedBuffer(size int) []byte { return bytes.Repeat([]byte{1}, size) }
+
+// call sends a request and reads the whole response.
+func (c *echoClient) call() error {
+	_, writeErr := c.conn.Write(c.request)
+	_, readErr := io.ReadFull(c.conn, c.response)
+	return errors.Join(writeErr, readErr)
+}
