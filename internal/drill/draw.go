@@ -9,142 +9,146 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Shape is what an undisturbed training has shown of itself.
+// Shape describes a training job as observed in a fault-free run.
 type Shape struct {
 	Workers, Servers, Nodes int
-	// Copies is how many copies its partitions have.
+	// Copies is the number of copies of each partition.
 	Copies   int
 	Versions uint64
-	// Reached has the points that processes of a role have reached, each with the version at which they first did.
+	// Reached maps each role to the points that its processes reached, with the version of the first visit.
 	Reached map[fault.Role]map[fault.Point]uint64
-	// Own says that the cluster was started for the drill: its agents and coordinators may suffer too.
+	// OwnsCluster reports that the drill started the cluster, so faults may also target its agents and coordinators.
 	Own bool
 }
 
-// Blow is what happens at one time. The next blow waits until the training has recovered.
+// Injection is a set of faults that are injected together. The next injection waits until the job has recovered.
 type Blow struct {
 	Faults []Fault
-	// First faults are told to processes before they start, with the training.
+	// AtStart is set if the faults are submitted with the job, before its processes start.
 	First bool
 }
 
-// Version is the one from which on the blow falls.
+// Version returns the earliest training step at which the injection fires.
 func (b Blow) Version() uint64 { return b.Faults[0].Version }
 
-// OnTasks reports whether the blow hits processes of the training alone. These know its versions; agents and coordinators are told when it is time.
+// OnTasks reports whether the injection targets only the job's own processes. These track the version themselves,
+// whereas agents and coordinators must be sent a fault when it is due.
 func (b Blow) OnTasks() bool {
 	return !slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
 }
 
-// Lasts is how long the blow takes at least, with a moment in which a process that was late is used again.
+// MinDuration returns the minimum duration of the injection, including a margin for a late process to rejoin.
 func (b Blow) Lasts() (longest time.Duration) {
-	const moment = 300 * time.Millisecond
+	const margin = 300 * time.Millisecond
 	for _, f := range b.Faults {
 		if f.For > 0 || f.Role == fault.Agent || f.Role == fault.Coordinator {
-			longest = max(longest, f.For+moment)
+			longest = max(longest, f.For+margin)
 		}
 	}
 	return longest
 }
 
-// Next stands in Fault.Process for the successor of the process that is there when the fault is due.
+// Next is a Fault.Process value that selects the successor of the process that is running when the fault is due.
 const Next = -1
 
-// joining are points that a server reaches when it takes the place of another one, and helping those of the servers that help it.
+// joinPoints are reached by a process that replaces another, and resyncPoints by the servers that bring a replacement
+// up to date.
 var (
-	joining = []fault.Point{
+	joinPoints = []fault.Point{
 		fault.AssignmentReceived, fault.AssignmentInForce, fault.PartitionsLoaded, fault.SnapshotReceived, fault.PeerConnected,
 		fault.RecordsOpened, fault.ReplicasReceived, fault.ServersConnected, fault.VersionFound, fault.VersionRead,
 	}
-	helping = []fault.Point{
+	resyncPoints = []fault.Point{
 		fault.SnapshotAsked, fault.SnapshotHalfSent, fault.SnapshotSent, fault.CopyJoined, fault.CopyReported,
 		fault.CopyListed, fault.CopyGivenUp, fault.Promoted,
 	}
-	// beginning are points from before a process can be told of anything, and ending those after which there is no time to do so.
-	beginning = []fault.Point{fault.ServerStarted, fault.WorkerStarted}
-	ending    = []fault.Point{fault.LastVersion, fault.OutputsMade}
-	// speaking are points of the worker with replica 0, which speaks for all.
-	speaking = []fault.Point{
+	// startPoints are reached before a process can receive faults, and endPoints too late to send any.
+	startPoints = []fault.Point{fault.ServerStarted, fault.WorkerStarted}
+	endPoints   = []fault.Point{fault.LastVersion, fault.OutputsMade}
+	// chiefPoints are reached only by the worker that runs replica 0.
+	chiefPoints = []fault.Point{
 		fault.CheckpointWished, fault.DigestComputed, fault.DigestReported, fault.ProgressTold, fault.PointsCollected, fault.PointsWritten,
 		fault.VersionScored, fault.LastVersion, fault.OutputsMade,
 	}
-	// replacing are points that agents and coordinators reach when a process is replaced. A training that goes on brings them to none of rare.
-	replacing = []fault.Point{
+	// replacePoints are reached by agents and coordinators when a process is replaced. A running job does not trigger
+	// rarePoints.
+	replacePoints = []fault.Point{
 		fault.OrderReceived, fault.FolderMade, fault.TaskStarted, fault.TaskEnded, fault.StatusReported, fault.StatusKept,
 		fault.StepPlaced, fault.TaskJoined, fault.AssignmentSent,
 	}
-	rare = []fault.Point{
+	rarePoints = []fault.Point{
 		fault.AgentStarted, fault.AgentJoined, fault.CoordinatorStarted, fault.LeadershipBegun, fault.SnapshotTaken, fault.AccusationHeard,
 	}
 )
 
-// Draw returns all blows of a plan. Equal seeds give equal blows. skipped names what this training or this cluster cannot show.
-func (p *Plan) Draw(seed uint64, shape Shape) (blows []Blow, skipped []string) {
+// Draw returns all injections of a plan, deterministically for a given seed. skipped lists the faults that are
+// impossible for this job or cluster, with the reason.
+func (p *Plan) Draw(seed uint64, shape Shape) (injections []Blow, skipped []string) {
 	for _, f := range p.Faults {
-		if reason := shape.lacks(f); reason != "" {
+		if reason := shape.skipReason(f); reason != "" {
 			skipped = append(skipped, f.String()+": "+reason)
 			continue
 		}
-		if last := len(blows) - 1; last >= 0 && blows[last].Faults[0].Version == f.Version && !blows[last].First {
-			blows[last].Faults = append(blows[last].Faults, f)
+		if last := len(injections) - 1; last >= 0 && injections[last].Faults[0].Version == f.Version && !injections[last].First {
+			injections[last].Faults = append(injections[last].Faults, f)
 			continue
 		}
-		blows = append(blows, Blow{Faults: []Fault{f}, First: f.Process == 1 || slices.Contains(beginning, f.Point) || slices.Contains(ending, f.Point)})
+		injections = append(injections, Blow{Faults: []Fault{f}, First: f.Process == 1 || slices.Contains(startPoints, f.Point) || slices.Contains(endPoints, f.Point)})
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	if p.Each != "" {
 		var left []string
-		for _, place := range fault.Places() {
-			for _, role := range place.Roles {
-				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: place.Point, For: p.lasts(p.Each, random)}}
-				if reason := shape.lacks(f); reason != "" {
-					left = append(left, string(role)+"@"+string(place.Point)+": "+reason)
+		for _, info := range fault.Places() {
+			for _, role := range info.Roles {
+				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: info.Point, For: p.drawDuration(p.Each, random)}}
+				if reason := shape.skipReason(f); reason != "" {
+					left = append(left, string(role)+"@"+string(info.Point)+": "+reason)
 					continue
 				}
-				blows = append(blows, shape.blow(f, random))
+				injections = append(injections, shape.injectionFor(f, random))
 			}
 		}
 		skipped = append(skipped, left...)
 	}
 	if p.Random.Faults == 0 {
-		return blows, skipped
+		return injections, skipped
 	}
 	targets, left := p.targets(shape)
 	if skipped = append(skipped, left...); len(targets) == 0 {
-		return blows, skipped
+		return injections, skipped
 	}
 	var drawn []Blow
 	for range p.Random.Faults {
 		f := pick(random, pick(random, pick(random, targets)))
-		f.For = p.lasts(f.Kind, random)
+		f.For = p.drawDuration(f.Kind, random)
 		if p.Every() == 0 {
 			f.Version = 1 + random.Uint64N(max(shape.Versions*9/10, 1))
 		}
-		b := shape.blow(f, random)
-		if b.First { // There is one beginning.
+		b := shape.injectionFor(f, random)
+		if b.First { // A job starts only once, so use the default point instead.
 			b.First, b.Faults[0].Point = false, fault.Published
 		}
 		drawn = append(drawn, b)
 	}
 	slices.SortStableFunc(drawn, func(a, b Blow) int { return int(a.Faults[0].Version) - int(b.Faults[0].Version) })
-	return append(blows, drawn...), skipped
+	return append(injections, drawn...), skipped
 }
 
-// targets returns the entries of Random.Roles that some fault can hit, each with its possible faults by entry of
-// Random.Kinds. Role, kind and point are drawn in this order, so that the lists of the plan give the shares, however many
-// points a role has.
+// targets returns the possible faults, grouped by entry of Random.Roles and then by entry of Random.Kinds, omitting
+// empty groups. Role, kind and point are drawn in this order, so the plan's lists determine the probabilities
+// regardless of how many points a role has.
 func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 	for _, role := range p.Random.Roles {
 		var byKind [][]Fault
 		reason := "the role reaches none of the fault points"
 		for _, kind := range p.Random.Kinds {
 			var possible []Fault
-			for _, place := range fault.Places() {
-				if !place.In(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, place.Point) {
+			for _, info := range fault.Places() {
+				if !info.In(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point) {
 					continue
 				}
-				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: place.Point}}
-				if reason = shape.lacks(f); reason == "" {
+				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: info.Point}}
+				if reason = shape.skipReason(f); reason == "" {
 					possible = append(possible, f)
 				}
 			}
@@ -163,15 +167,15 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 
 func pick[T any](random *rand.Rand, list []T) T { return list[random.IntN(len(list))] }
 
-func (p *Plan) lasts(kind fault.Kind, random *rand.Rand) time.Duration {
+func (p *Plan) drawDuration(kind fault.Kind, random *rand.Rand) time.Duration {
 	if !kind.Lasts() {
 		return 0
 	}
 	return time.Duration(1+random.Int64N(max(p.Random.ForMS, 1))) * time.Millisecond
 }
 
-// lacks says why a fault cannot happen here; empty if it can.
-func (s Shape) lacks(f Fault) string {
+// skipReason returns why a fault is impossible for this job or cluster, or "" if it is possible.
+func (s Shape) skipReason(f Fault) string {
 	if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
 		return "this kind of fault is not possible at this injection point"
 	}
@@ -183,7 +187,7 @@ func (s Shape) lacks(f Fault) string {
 			return "no such node"
 		case f.Kind != fault.Kill && f.Kind != fault.Stop && f.Kind != fault.Delay:
 			return "agents and coordinators support only the fault kinds 'kill', 'stop' and 'delay'"
-		case slices.Contains(rare, f.Point):
+		case slices.Contains(rarePoints, f.Point):
 			return "a training job does not reach this point"
 		}
 		return ""
@@ -194,12 +198,12 @@ func (s Shape) lacks(f Fault) string {
 	if role, index, err := fault.ParsePeer(f.Peer); err == nil && !s.has(role, index) {
 		return "the training job has no " + f.Peer
 	}
-	if place, _ := fault.Find(f.Point); place.Only == fault.WithCopies && s.Copies < 2 {
+	if info, _ := fault.Find(f.Point); info.Only == fault.WithCopies && s.Copies < 2 {
 		return "the partitions have only one copy"
-	} else if s.Copies < 3 && slices.Contains(helping, f.Point) {
+	} else if s.Copies < 3 && slices.Contains(resyncPoints, f.Point) {
 		return "needs three copies of each partition: one copy is already missing at this point, so the fault could destroy the last one"
-	} else if place.Only == fault.WithCopies && (slices.Contains(joining, f.Point) || slices.Contains(helping, f.Point)) {
-		return "" // It is reached when a process was lost.
+	} else if info.Only == fault.WithCopies && (slices.Contains(joinPoints, f.Point) || slices.Contains(resyncPoints, f.Point)) {
+		return "" // Reached only after a process is lost, so the baseline does not show it.
 	}
 	if _, reached := s.Reached[f.Role][f.Point]; !reached {
 		return "the training job does not reach this point"
@@ -224,18 +228,18 @@ func (s Shape) peers(f Fault) (peers []string) {
 	return peers
 }
 
-// blow gives a fault a process, and whatever has to happen before.
-func (s Shape) blow(f Fault, random *rand.Rand) Blow {
+// injectionFor picks a target process for a fault, and adds any kill that is needed to reach its point.
+func (s Shape) injectionFor(f Fault, random *rand.Rand) Blow {
 	switch f.Role {
 	case fault.Server:
 		f.Index = random.IntN(s.Servers)
 	case fault.Worker:
-		if f.Index = random.IntN(s.Workers); slices.Contains(speaking, f.Point) {
+		if f.Index = random.IntN(s.Workers); slices.Contains(chiefPoints, f.Point) {
 			f.Index = 0
 		}
 	default:
 		f.Index, f.Leader = random.IntN(s.Nodes), f.Role == fault.Coordinator
-		if !slices.Contains(replacing, f.Point) {
+		if !slices.Contains(replacePoints, f.Point) {
 			return Blow{Faults: []Fault{f}}
 		}
 		f.Host = f.Role == fault.Agent
@@ -246,13 +250,13 @@ func (s Shape) blow(f Fault, random *rand.Rand) Blow {
 	}
 	cause := Fault{Role: f.Role, Index: f.Index, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: f.Version}}
 	switch {
-	case slices.Contains(beginning, f.Point), slices.Contains(ending, f.Point):
+	case slices.Contains(startPoints, f.Point), slices.Contains(endPoints, f.Point):
 		f.Process = 1
 		return Blow{Faults: []Fault{f}, First: true}
-	case slices.Contains(joining, f.Point):
+	case slices.Contains(joinPoints, f.Point):
 		f.Process = Next
 		return Blow{Faults: []Fault{f, cause}}
-	case slices.Contains(helping, f.Point) && s.Servers > 1:
+	case slices.Contains(resyncPoints, f.Point) && s.Servers > 1:
 		cause.Index = (f.Index + 1) % s.Servers
 		return Blow{Faults: []Fault{f, cause}}
 	}

@@ -11,20 +11,21 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Fault is something that shall happen to a process of the training, or of the cluster, once.
+// Fault is a failure to inject once into a process of the training job or of the cluster.
 type Fault struct {
 	Role fault.Role
-	// Index is the place of a task in its gang, and counts agents and coordinators. Leader stands for the coordinator that leads then.
+	// Index is the index of a task in its gang, or of an agent or coordinator. Leader selects the coordinator that is
+	// the leader when the fault is due.
 	Index  int
 	Leader bool
-	// Host stands for the agent of worker 0.
+	// Host selects the agent that hosts worker 0.
 	Host bool
-	// Process is the one in that place that is hit, counted from 1; 0 means the one that is there when the fault is due.
+	// Process is the incarnation of the task to target, counted from 1; 0 means the one running when the fault is due.
 	Process int
 	fault.Fault
 }
 
-// Place writes where the fault happens, as a plan has it: "ps/0@held:40".
+// Location returns where the fault fires, in plan syntax: "ps/0@held:40".
 func (f Fault) Place() string {
 	index := strconv.Itoa(f.Index)
 	if f.Leader {
@@ -33,7 +34,7 @@ func (f Fault) Place() string {
 	return fmt.Sprintf("%s/%s@%s:%d", f.Role, index, f.Point, f.Version)
 }
 
-// String is Place with what happens: "stop 5s ps/0@held:40".
+// String returns the kind, duration and location: "stop 5s ps/0@held:40".
 func (f Fault) String() string {
 	words := []string{string(f.Kind)}
 	if f.For > 0 {
@@ -46,15 +47,15 @@ func (f Fault) String() string {
 	return strings.Join(words, " ")
 }
 
-// ParsePlace reads "ps/0@held:40". "ps/0@40" means the moment at which version 40 is published.
+// ParseLocation parses a location such as "ps/0@held:40". "ps/0@40" means the point at which version 40 is published.
 func ParsePlace(text string) (f Fault, err error) {
-	who, at, ok := strings.Cut(text, "@")
-	role, index, indexed := strings.Cut(who, "/")
+	target, at, ok := strings.Cut(text, "@")
+	role, index, indexed := strings.Cut(target, "/")
 	if !ok || !indexed {
 		return f, errors.New("must have the form ROLE/INDEX@POINT:STEP, such as ps/0@held:40")
 	}
 	if role, _, named := strings.Cut(index, "/"); named {
-		return f, fmt.Errorf("a plan covers one training job, so omit the step name; write %s%s", role, text[strings.LastIndex(who, "/"):])
+		return f, fmt.Errorf("a plan covers one training job, so omit the step name; write %s%s", role, text[strings.LastIndex(target, "/"):])
 	}
 	roles := []string{string(fault.Server), string(fault.Worker), string(fault.Agent), string(fault.Coordinator)}
 	if !slices.Contains(roles, role) {
@@ -77,13 +78,13 @@ func ParsePlace(text string) (f Fault, err error) {
 		return f, fmt.Errorf("invalid training step %q", version)
 	}
 	f.Point = fault.Point(point)
-	if place, known := fault.Find(f.Point); !known || !place.In(f.Role) {
+	if info, known := fault.Find(f.Point); !known || !info.In(f.Role) {
 		return f, fmt.Errorf("role %s has no fault point %q%s", role, point, workflow.Suggest(point, pointsOf(f.Role)))
 	}
 	return f, nil
 }
 
-// checkPeer returns an error unless the fault has a peer exactly if it needs one, and the two processes communicate.
+// checkPeer verifies that the fault has a peer if and only if it needs one, and that the two processes communicate.
 func (f Fault) checkPeer() error {
 	switch {
 	case f.Kind != fault.OneWay && f.Peer == "":
@@ -103,9 +104,9 @@ func (f Fault) checkPeer() error {
 }
 
 func pointsOf(role fault.Role) (names []string) {
-	for _, place := range fault.Places() {
-		if place.In(role) {
-			names = append(names, string(place.Point))
+	for _, info := range fault.Places() {
+		if info.In(role) {
+			names = append(names, string(info.Point))
 		}
 	}
 	return names

@@ -9,34 +9,34 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// Observation is what was seen of one training.
+// Observation records what happened during one training job.
 type Observation struct {
-	// Digest of the model; empty if the training has failed. Failure then says why.
+	// Digest is the model digest. If the job failed, it is empty and Failure gives the reason.
 	Digest, Failure string
-	// Repeatable trainings have the same digest whatever happens: those in the modes sync and local.
+	// Deterministic is set for the sync and local modes, whose digest must not depend on faults.
 	Repeatable bool
 	// CustomLoop is set if a user's script runs the training loop. Recovering a worker then includes the start of that
 	// script, whose duration Weir cannot guarantee.
 	CustomLoop bool
 	Versions   uint64
-	// Undone updates were acknowledged, and went back to a checkpoint with all partitions.
+	// Undone is the number of acknowledged updates that a rollback to a checkpoint discarded.
 	Undone uint64
-	// Count is zero if the training did not say: it has failed, or gone back to a checkpoint.
+	// Count is zero if the job did not report it, because it failed or rolled back to a checkpoint.
 	Count fault.Count
-	// Hits are the faults that happened, Told what workers said of the versions that they read, and Gangs who carried what; each in the
-	// order of time.
+	// Hits are the faults that fired, Traces the workers' reports of the versions that they read, and Gangs the
+	// successive assignments. Each is in chronological order.
 	Hits  []Hit
 	Told  []Told
 	Gangs []Gang
-	// Ended are the processes that were lost, by a fault or not.
+	// LostTasks are the processes that were lost, whether or not a fault caused it.
 	Ended []End
-	// Pace is how long a version takes without faults.
+	// StepTime is the duration of a training step without faults.
 	Pace time.Duration
-	// Stalls are the times in which the machine itself stood still.
+	// Stalls are the intervals during which the host itself was stalled.
 	Stalls []Interval
-	// ETTR is the share of the time that was productive; 0 if nobody knows.
+	// ETTR is the effective training time ratio (goodput), or 0 if unknown.
 	ETTR float64
-	// Left names what was left over when all was over.
+	// Leftovers lists resources that were not cleaned up after the job.
 	Left []string
 }
 
@@ -45,68 +45,68 @@ func (o *Observation) Lost() uint64 {
 	return o.Undone + o.Count.Made - min(o.Count.Counted, o.Count.Made)
 }
 
-// Duplicated returns how many updates are in the model twice.
+// Duplicated returns how many updates were applied twice.
 func (o *Observation) Duplicated() uint64 {
 	return o.Count.Counted - min(o.Count.Counted, o.Count.Made)
 }
 
-// Missed returns the faults of a blow that did not happen.
+// Missed returns the faults of an injection that did not fire.
 func (o *Observation) Missed(b Blow) []Fault {
 	return slices.DeleteFunc(slices.Clone(b.Faults), func(f Fault) bool {
 		return slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind })
 	})
 }
 
-// Hit is a fault that happened to a process.
+// Hit is a fault that fired.
 type Hit struct {
 	Fault Fault
 	At    time.Time
-	// Task is the process; empty for agents and coordinators. Node is the machine of an agent.
+	// Task is the affected task, or empty for agents and coordinators. Node is the node of an affected agent.
 	Task, Node string
 }
 
-// until is when the fault was over.
+// until returns when the fault ended.
 func (h Hit) until() time.Time { return h.At.Add(h.Fault.For) }
 
-// End is the loss of a process, as the coordinators tell it.
+// TaskLoss is the loss of a process, as reported by the coordinators.
 type End struct {
 	Task, Message string
 	At            time.Time
 }
 
-// Told is a line of a worker, see fault.Tell.
+// Trace is an event that a worker logged; see fault.Trace.
 type Told struct {
 	Task string
 	fault.Happened
 }
 
-// Gang is who carries a training from some time on.
+// Gang is the assignment of a training job from time At onward.
 type Gang struct {
 	At      time.Time
 	Lineage uint32
-	// Copies are the tasks that have each partition, without those that still join. Nodes are those of all tasks.
+	// Copies lists the tasks that hold each partition, excluding joining copies. Nodes maps every task to its node.
 	Copies [][]string
 	Nodes  map[string]string
-	// Restored is the version at which the lineage began.
+	// Restored is the version at which the lineage started.
 	Restored uint64
 }
 
-// Interval is a time.
+// Interval is a time span.
 type Interval struct{ From, To time.Time }
 
-// Verdict is what a drill has shown of one training.
+// Verdict is the evaluation of one training job.
 type Verdict struct {
 	Recoveries []Recovery
 	Rollbacks  int
 	Violations []string
-	// Notes say what a fault has done that no promise is about.
+	// Notes describe effects of faults that no guarantee covers.
 	Notes []string
 }
 
-// Judge compares what was seen with what is promised. clean is the digest of the undisturbed training.
+// Judge checks an observation against the fault tolerance guarantees. clean is the digest of the fault-free job.
 func Judge(o Observation, clean string, expect Expect) Verdict {
 	var v Verdict
-	wrong := func(format string, args ...any) { v.Violations = append(v.Violations, fmt.Sprintf(format, args...)) }
+	violate := func(format string, args ...any) { v.Violations = append(v.Violations, fmt.Sprintf(format, args...)) }
 	poisoned := slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Kind == fault.FlipBit || h.Fault.Kind == fault.NaN })
 	v.Recoveries = o.recoveries()
 	for _, r := range v.Recoveries {
@@ -130,7 +130,7 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 			excused = excused || v.Recoveries[j].LastCopy && hit.until().After(before) && hit.At.Before(now.At)
 		}
 		if !excused {
-			wrong("training rolled back to step %d although a copy of every partition survived", now.Restored)
+			violate("training rolled back to step %d although a copy of every partition survived", now.Restored)
 		}
 		before = now.At
 	}
@@ -143,32 +143,33 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 	case o.Failure != "" && poisoned:
 		v.Notes = append(v.Notes, "corrupted values stopped the training job: "+o.Failure)
 	case o.Failure != "":
-		wrong("the training job failed: %s", o.Failure)
+		violate("the training job failed: %s", o.Failure)
 	case o.Repeatable && o.Digest != clean && poisoned:
 		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; set 'speculate_after' so that other workers can cross-check results")
 	case o.Repeatable && o.Digest != clean:
-		wrong("the model's digest is %s, but %s without faults", o.Digest, clean)
+		violate("the model's digest is %s, but %s without faults", o.Digest, clean)
 	}
 	if o.Lost() > 0 && !slices.ContainsFunc(v.Recoveries, func(r Recovery) bool { return r.LastCopy }) {
-		wrong("%d acknowledged updates were lost", o.Lost())
+		violate("%d acknowledged updates were lost", o.Lost())
 	}
 	if o.Duplicated() > 0 {
-		wrong("%d updates were applied twice", o.Duplicated())
+		violate("%d updates were applied twice", o.Duplicated())
 	}
 	for _, left := range o.Left {
-		wrong("not cleaned up: %s", left)
+		violate("not cleaned up: %s", left)
 	}
 	return v
 }
 
-// wasKilled reports whether a fault has ended a process, or its agent. Others were given up: they were silent, and no other could do their work.
+// wasKilled reports whether a fault killed the process or an agent. Otherwise the coordinators abandoned the process,
+// because it was unresponsive and no other process could do its work.
 func (o *Observation) wasKilled(end End) bool {
 	return slices.ContainsFunc(o.Hits, func(h Hit) bool {
 		return h.Fault.Kind.Ends() && (h.Task == end.Task || h.Fault.Role == fault.Agent && h.At.Before(end.At))
 	})
 }
 
-// quantile returns the value below which a share of all lies: the nearest rank.
+// quantile returns the nearest-rank quantile of times; share is in [0, 1].
 func quantile(times []time.Duration, share float64) time.Duration {
 	if len(times) == 0 {
 		return 0

@@ -29,18 +29,18 @@ func TestOneWayPlans(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blows, skipped := plan.Draw(1, shape())
-	if want := "one-way 8s ps/0@published:4 from ps/7: the training job has no ps/7"; len(blows) != 100 || !slices.Equal(skipped, []string{want}) {
-		t.Errorf("%d faults are drawn, and these are skipped: %q", len(blows), skipped)
+	injections, skipped := plan.Draw(1, shape())
+	if want := "one-way 8s ps/0@published:4 from ps/7: the training job has no ps/7"; len(injections) != 100 || !slices.Equal(skipped, []string{want}) {
+		t.Errorf("%d faults are drawn, and these are skipped: %q", len(injections), skipped)
 	}
-	for _, b := range blows {
+	for _, b := range injections {
 		if err := b.Faults[0].checkPeer(); err != nil {
 			t.Errorf("%v: %v", b.Faults[0], err)
 		}
 	}
 }
 
-func TestJudgeOfOneWayFailures(t *testing.T) {
+func TestJudgeOneWayFailures(t *testing.T) {
 	for name, test := range map[string]struct {
 		copies, resumeMS int
 		rollback         bool
@@ -51,10 +51,10 @@ func TestJudgeOfOneWayFailures(t *testing.T) {
 		"waited for the last copy":  {copies: 1, resumeMS: 21000},
 		"evicted the last copy":     {copies: 1, resumeMS: 6500, rollback: true, want: "rolled back to step 40"},
 	} {
-		o := story()
+		o := baseScenario()
 		o.Hits[0].Fault.Fault = fault.Fault{Kind: fault.OneWay, Point: fault.Held, For: 20 * time.Second, Peer: "ps/1"}
 		o.Gangs[0].Copies[0] = o.Gangs[0].Copies[0][:test.copies]
-		o.Told = append(o.Told[:2], told("w0", 50, 999, 51, test.resumeMS))
+		o.Told = append(o.Told[:2], trace("w0", 50, 999, 51, test.resumeMS))
 		if test.rollback {
 			o.Gangs = append(o.Gangs, Gang{At: at(6000), Lineage: 2, Restored: 40})
 		}
@@ -65,7 +65,7 @@ func TestJudgeOfOneWayFailures(t *testing.T) {
 	}
 }
 
-func TestRolesAreDrawnByTheirShares(t *testing.T) {
+func TestRolesAreDrawnInProportion(t *testing.T) {
 	const faults = 1000
 	plan := Plan{Random: Random{
 		Faults: faults, Kinds: []fault.Kind{fault.Kill, fault.Slow}, ForMS: 100,
@@ -73,9 +73,9 @@ func TestRolesAreDrawnByTheirShares(t *testing.T) {
 	}}
 	local := shape()
 	local.Own = true
-	blows, _ := plan.Draw(1, local)
+	injections, _ := plan.Draw(1, local)
 	hits := make(map[fault.Role]int)
-	for _, b := range blows {
+	for _, b := range injections {
 		hits[b.Faults[0].Role]++
 	}
 	// The tolerance is about four standard deviations.
@@ -84,7 +84,7 @@ func TestRolesAreDrawnByTheirShares(t *testing.T) {
 			t.Errorf("%d of %d faults hit the role %s, want about %d", hits[role], faults, role, want)
 		}
 	}
-	if blows, skipped := plan.Draw(1, shape()); len(blows) != faults || len(skipped) != 2 {
-		t.Errorf("on a shared cluster %d faults are drawn, and these roles are skipped: %q", len(blows), skipped)
+	if injections, skipped := plan.Draw(1, shape()); len(injections) != faults || len(skipped) != 2 {
+		t.Errorf("on a shared cluster %d faults are drawn, and these roles are skipped: %q", len(injections), skipped)
 	}
 }

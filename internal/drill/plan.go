@@ -1,6 +1,6 @@
 // Package drill plans fault injection for a training job and checks that the fault tolerance guarantees held. It is
-// pure: whoever runs a drill starts processes, tells them of their faults (see package fault) and writes down what it
-// sees; this package says which faults there are, what was promised, and whether that was kept.
+// pure: package runner starts the processes, sends them their faults (see package fault) and records observations. This
+// package chooses the faults, determines which guarantees apply, and checks them.
 //
 // Start with Read, Plan.Draw and Judge.
 package drill
@@ -15,51 +15,51 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Plan says what a training has to stand.
+// Plan specifies a training job and the faults that it must tolerate.
 type Plan struct {
-	// Workflow is the path of its file, relative to that of the plan. With has values of its inputs, Set other values of settings such as
-	// train.copies.
+	// Workflow is the path of the workflow file, relative to the plan file. With sets its inputs, and Set overrides
+	// settings such as train.copies.
 	Workflow string         `json:"workflow"`
 	With     map[string]any `json:"with"`
 	Set      map[string]any `json:"set"`
-	// Step is the training; empty for the only one.
+	// Step names the training step; it may be empty if the workflow has only one.
 	Step string `json:"step"`
-	// Nodes is how many a cluster has that is started for the drill.
+	// Nodes is the size of the cluster, if the drill starts one.
 	Nodes int `json:"nodes"`
-	// Faults are those that the plan names.
+	// Faults are the explicitly listed faults.
 	Faults []Fault `json:"-"`
 	Random Random  `json:"random"`
-	// Each is what happens once at every point that the training reaches; empty for nothing.
+	// Each is a kind of fault to inject once at every point that the job reaches; empty for none.
 	Each   fault.Kind `json:"each_point"`
 	Expect Expect     `json:"expect"`
 }
 
-// Random faults are drawn under the seed of the drill.
+// Random configures the faults that are drawn from the drill's seed.
 type Random struct {
 	Faults int           `json:"faults"`
 	Kinds  []fault.Kind  `json:"kinds"`
 	Roles  []fault.Role  `json:"roles"`
 	Points []fault.Point `json:"points"`
-	// ForMS bounds how long a pause or a bad network lasts.
+	// ForMS is the maximum duration of a pause or network fault.
 	ForMS int64 `json:"for"`
-	// EveryMS is the time from one fault to the next. Without it they are spread over the versions of the training.
+	// EveryMS is the interval between faults. If it is 0, they are spread over the job's training steps.
 	EveryMS int64 `json:"every"`
 }
 
-// Every is the least time between two blows.
+// Every returns the minimum interval between two injections.
 func (p *Plan) Every() time.Duration { return time.Duration(p.Random.EveryMS) * time.Millisecond }
 
-// Expect has the limits beyond which a drill fails.
+// Expect holds the limits beyond which a drill fails.
 type Expect struct {
-	// NextStepMS is how long after a fault the next version may take, if nothing was to be repeated but a training step. What the machine
-	// itself stood still does not count.
+	// NextStepMS limits the time from a fault to the next version, if no rollback is needed. Host stalls do not count.
 	NextStepMS int64 `json:"next_step"`
 	Repeated   int   `json:"repeated"`
-	// GoBackMS is how long it may take to go on from a checkpoint when all copies of a partition are gone, without the steps that are made again.
+	// GoBackMS limits the time to resume from a checkpoint after all copies of a partition are lost, excluding the
+	// repeated steps.
 	GoBackMS int64 `json:"go_back"`
 }
 
-// plannedFault is a fault as the file has it.
+// plannedFault is a fault as written in the plan file.
 type plannedFault struct {
 	At      string     `json:"at"`
 	Kind    fault.Kind `json:"kind"`
@@ -68,10 +68,10 @@ type plannedFault struct {
 	From    string     `json:"from"`
 }
 
-// maxFaults is far more than a training lives to see.
+// maxFaults is far more than can be injected into one training job.
 const maxFaults = 10_000
 
-func texts[T ~string](list []T) []string {
+func toStrings[T ~string](list []T) []string {
 	out := make([]string, len(list))
 	for i := range list {
 		out[i] = string(list[i])
@@ -87,8 +87,8 @@ func atLeast(low float64) workflow.Range { return workflow.Range{Low: low, HasLo
 
 var (
 	anyValue  = workflow.Type{Kind: workflow.Map, Items: &workflow.Type{Kind: workflow.JSON}}
-	kindType  = workflow.Type{Kind: workflow.Text, Choices: texts(fault.Kinds())}
-	roleType  = workflow.Type{Kind: workflow.Text, Choices: texts([]fault.Role{fault.Server, fault.Worker, fault.Agent, fault.Coordinator})}
+	kindType  = workflow.Type{Kind: workflow.Text, Choices: toStrings(fault.Kinds())}
+	roleType  = workflow.Type{Kind: workflow.Text, Choices: toStrings([]fault.Role{fault.Server, fault.Worker, fault.Agent, fault.Coordinator})}
 	faultType = object(
 		workflow.Setting{Name: "at", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Where to inject the fault: ROLE/INDEX@POINT:STEP, such as ps/0@held:40."},
 		workflow.Setting{Name: "kind", Default: string(fault.Kill), Type: kindType, Doc: "Kind of fault."},
@@ -122,7 +122,7 @@ var (
 	)
 )
 
-// Read reads the file of a plan. Mistakes have their places in it.
+// Read parses a plan file. Errors include their position in the file.
 func Read(file, source string) (*Plan, error) {
 	var written struct {
 		Plan
@@ -148,15 +148,15 @@ func Read(file, source string) (*Plan, error) {
 			document.Refuse(fmt.Sprintf("faults[%d]: duration is missing; add one, such as 'for: 5s'", i), "faults", i, "kind")
 		}
 		if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
-			document.Refuse(fmt.Sprintf("faults[%d]: %s is possible only at %s, not at %s", i, f.Kind, strings.Join(texts(points), " or "), f.Point), "faults", i, "kind")
+			document.Refuse(fmt.Sprintf("faults[%d]: %s is possible only at %s, not at %s", i, f.Kind, strings.Join(toStrings(points), " or "), f.Point), "faults", i, "kind")
 		}
 		plan.Faults = append(plan.Faults, f)
 	}
 	for i, point := range plan.Random.Points {
 		if _, known := fault.Find(point); !known {
 			var names []string
-			for _, place := range fault.Places() {
-				names = append(names, string(place.Point))
+			for _, info := range fault.Places() {
+				names = append(names, string(info.Point))
 			}
 			document.Refuse(fmt.Sprintf("random.points[%d]: unknown fault point %q%s", i, point, workflow.Suggest(string(point), names)), "random", "points", i)
 		}

@@ -58,7 +58,7 @@ random: {faults: 4, kinds: [kill, delay]}
 	}
 }
 
-func TestMistakesHaveTheirPlace(t *testing.T) {
+func TestPlanErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"faults: [{at: ps/0@hold:4}]":                    `plan.yaml:4:15: faults[0].at: role ps has no fault point "hold" (did you mean "held"?)`,
 		"faults: [{at: server/0@4}]":                     `unknown role "server"`,
@@ -83,33 +83,33 @@ func TestMistakesHaveTheirPlace(t *testing.T) {
 
 func shape() Shape {
 	s := Shape{Workers: 2, Servers: 3, Nodes: 1, Copies: 3, Versions: 1000, Reached: map[fault.Role]map[fault.Point]uint64{fault.Server: {}, fault.Worker: {}}}
-	for _, place := range fault.Places() {
-		for _, role := range place.Roles {
-			if s.Reached[role] != nil && place.Only == "" {
-				s.Reached[role][place.Point] = 1
+	for _, info := range fault.Places() {
+		for _, role := range info.Roles {
+			if s.Reached[role] != nil && info.Only == "" {
+				s.Reached[role][info.Point] = 1
 			}
 		}
 	}
 	return s
 }
 
-func TestEqualSeedsGiveEqualFaults(t *testing.T) {
+func TestDrawIsDeterministic(t *testing.T) {
 	plan := Plan{Random: Random{Faults: 50, Kinds: []fault.Kind{fault.Kill, fault.Stop}, Roles: []fault.Role{fault.Server, fault.Worker, fault.Agent}, ForMS: 100}}
 	flat := func(seed uint64) (faults []Fault) {
-		blows, _ := plan.Draw(seed, shape())
-		for _, b := range blows {
+		injections, _ := plan.Draw(seed, shape())
+		for _, b := range injections {
 			faults = append(faults, b.Faults...)
 		}
 		return faults
 	}
 	first := flat(7)
 	if !slices.Equal(first, flat(7)) || slices.Equal(first, flat(8)) {
-		t.Error("the faults do not follow from the seed alone")
+		t.Error("the faults are not determined by the seed alone")
 	}
 	last := uint64(0)
 	for _, f := range first {
 		if f.Role == fault.Agent || f.Kind == fault.Stop && f.For == 0 || f.Version < last && f.Process != Next {
-			t.Errorf("%v is not what the plan says, behind version %d", f, last)
+			t.Errorf("%v does not match the plan, or is out of order after version %d", f, last)
 		}
 		last = max(last, f.Version)
 	}
@@ -117,34 +117,34 @@ func TestEqualSeedsGiveEqualFaults(t *testing.T) {
 
 func TestEachPointIsHitOnce(t *testing.T) {
 	plan := Plan{Each: fault.Kill}
-	blows, skipped := plan.Draw(1, shape())
+	injections, skipped := plan.Draw(1, shape())
 	hit := map[fault.Point]int{}
-	for _, b := range blows {
+	for _, b := range injections {
 		hit[b.Faults[0].Point]++
 	}
-	for _, place := range fault.Places() {
+	for _, info := range fault.Places() {
 		wanted := 0
-		for _, role := range place.Roles {
-			if (role == fault.Server || role == fault.Worker) && (place.Only == "" || place.Only == fault.WithCopies && slices.Contains(append(joining, helping...), place.Point)) {
+		for _, role := range info.Roles {
+			if (role == fault.Server || role == fault.Worker) && (info.Only == "" || info.Only == fault.WithCopies && slices.Contains(append(joinPoints, resyncPoints...), info.Point)) {
 				wanted++
 			}
 		}
-		if hit[place.Point] != wanted {
-			t.Errorf("%s is hit %d times, want %d", place.Point, hit[place.Point], wanted)
+		if hit[info.Point] != wanted {
+			t.Errorf("%s is hit %d times, want %d", info.Point, hit[info.Point], wanted)
 		}
 	}
 	if !slices.ContainsFunc(skipped, func(s string) bool { return s == "agent@task-started: agent and coordinator faults need --local" }) {
-		t.Errorf("nobody says why agents are left alone: %q", skipped)
+		t.Errorf("no skip reason for agent faults: %q", skipped)
 	}
 }
 
-func TestFaultsOfOneVersionFallTogether(t *testing.T) {
+func TestFaultsOfOneVersionAreInjectedTogether(t *testing.T) {
 	plan, err := Read("plan.yaml", head+"faults: [{at: ps/0@9}, {at: ps/1@9}, {at: ps/7@20}, {at: ps/0@30}]\n")
 	if err != nil {
 		t.Fatal(err)
 	}
-	blows, skipped := plan.Draw(1, shape())
-	if len(blows) != 2 || len(blows[0].Faults) != 2 || len(skipped) != 1 || skipped[0] != "kill ps/7@published:20: the training job has no such process" {
-		t.Errorf("%v, %v", blows, skipped)
+	injections, skipped := plan.Draw(1, shape())
+	if len(injections) != 2 || len(injections[0].Faults) != 2 || len(skipped) != 1 || skipped[0] != "kill ps/7@published:20: the training job has no such process" {
+		t.Errorf("%v, %v", injections, skipped)
 	}
 }

@@ -9,35 +9,37 @@ import (
 	"github.com/weir-ml/weir/internal/linkfail"
 )
 
-// Recovery is what followed from a fault.
+// Recovery describes how a job recovered from one fault.
 type Recovery struct {
 	Hit Hit
-	// Took is how long it was until a version that was not there before, and Own is that without the stalls of the machine. Both are 0 if no worker
-	// waited longer than usual.
+	// Took is the time from the fault to the first new version, and Net is the same excluding host stalls. Both are 0
+	// if no worker waited longer than usual.
 	Took, Own time.Duration
-	// Replay is the part of Took in which versions were made again.
+	// Replay is the part of Took that was spent repeating versions.
 	Replay   time.Duration
 	Repeated int
-	// LastCopy says that nothing was left of some partition before the next version, so that the training may go back to a checkpoint.
+	// LastCopy reports that some partition lost all its copies before the next version, which permits a rollback to a
+	// checkpoint.
 	LastCopy bool
 	// Redundant is true if every partition had at least two copies, so that either end of a failed link could be set
 	// aside.
 	Redundant bool
-	// Overtaken says that another fault came before the next version. Both then share one recovery, which is judged for the later one.
+	// Overlapped reports that another fault fired before the next version. The two share one recovery, which is judged
+	// for the later fault.
 	Overtaken bool
-	// Known is false if no version came after the fault, as at the end of a training.
+	// Known is false if no version followed the fault, as at the end of a job.
 	Known bool
 }
 
-// judge returns the promises that a recovery has broken. pace is how long a version takes anyway.
-func (r Recovery) judge(expect Expect, pace time.Duration) (broken []string) {
+// judge returns the guarantees that the recovery violated. stepTime is the normal duration of a training step.
+func (r Recovery) judge(expect Expect, stepTime time.Duration) (broken []string) {
 	if !r.Known || r.Overtaken {
 		return nil
 	}
 	if r.LastCopy {
-		// A server with the only copy that stands still is waited for, since that is cheaper than to go back.
+		// The job waits for a frozen server that holds the only copy, because that is cheaper than a rollback.
 		limit := time.Duration(expect.GoBackMS)*time.Millisecond + r.Hit.Fault.For
-		if took := r.Own - r.Replay; expect.GoBackMS > 0 && took > limit+pace {
+		if took := r.Own - r.Replay; expect.GoBackMS > 0 && took > limit+stepTime {
 			return []string{fmt.Sprintf("%v: resuming from a checkpoint took %s; the limit is %v", r.Hit.Fault, round(took), limit)}
 		}
 		return nil
@@ -52,13 +54,13 @@ func (r Recovery) judge(expect Expect, pace time.Duration) (broken []string) {
 	case f.Kind == fault.OneWay, f.Kind.Slows(): // A job waits for a link rather than give up a last copy.
 		limit += f.For
 	}
-	if expect.NextStepMS > 0 && r.Own > limit+time.Duration(1+r.Repeated)*pace {
+	if expect.NextStepMS > 0 && r.Own > limit+time.Duration(1+r.Repeated)*stepTime {
 		broken = append(broken, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, round(r.Own), limit))
 	}
 	return broken
 }
 
-// recoveries returns what followed from each hit.
+// recoveries returns the recovery from each hit.
 func (o *Observation) recoveries() []Recovery {
 	byTask := map[string][]Told{}
 	for _, t := range o.Told {
@@ -83,7 +85,7 @@ func (o *Observation) recoveries() []Recovery {
 	return all
 }
 
-// VersionAt returns the newest version of which a worker has told up to a time.
+// VersionAt returns the latest version that any worker had reported by the given time.
 func (o *Observation) VersionAt(at time.Time) (version uint64) {
 	for _, t := range o.Told {
 		if !t.At.After(at) {
@@ -104,7 +106,7 @@ func (o *Observation) gangAt(at time.Time) *Gang {
 	return found
 }
 
-// lastCopy reports whether some partition had no copy left that could answer after hit i.
+// lastCopy reports whether some partition had no responsive copy after hit i.
 func (o *Observation) lastCopy(i int) bool {
 	hit := o.Hits[i]
 	gang := o.gangAt(hit.At)
@@ -119,7 +121,7 @@ func (o *Observation) lastCopy(i int) bool {
 		}
 		for task, node := range gang.Nodes {
 			if kind.Ends() && h.Fault.Role == fault.Agent && node == h.Node && !h.At.Before(gang.At) {
-				gone[task] = true // Tasks end with their agent.
+				gone[task] = true // Tasks die with their agent.
 			}
 		}
 	}
@@ -128,9 +130,9 @@ func (o *Observation) lastCopy(i int) bool {
 	})
 }
 
-// reaction is how long after a fault a worker may still read a version that was on its way. A process is stopped by another one, which has to
-// start first.
-func reaction(f Fault) time.Duration {
+// onsetDelay returns how long after a fault a worker may still receive an in-flight version. A Stop takes longer,
+// because a helper process has to start and send the signal.
+func onsetDelay(f Fault) time.Duration {
 	const usual, starting = 50 * time.Millisecond, 250 * time.Millisecond
 	if f.Kind == fault.Stop {
 		return max(usual, min(f.For, starting))
@@ -138,24 +140,25 @@ func reaction(f Fault) time.Duration {
 	return usual
 }
 
-// wait is what a fault has cost one worker.
+// wait is the delay that a fault caused for one worker.
 type wait struct {
-	resumed, next time.Time // when it read a version, and when one that it did not have before
+	resumed, next time.Time // when it read any version again, and when it first read a new one
 	had           uint64
 	repeated      int
 }
 
-// waitAfter finds that among the lines of a worker. ok is false if the worker came later, or ended before a new version.
-func waitAfter(hit Hit, told []Told) (w wait, ok bool) {
+// waitAfter derives a worker's wait from its traces. ok is false if the worker started after the hit, or exited before
+// a new version.
+func waitAfter(hit Hit, traces []Told) (w wait, ok bool) {
 	at := hit.At
-	first := slices.IndexFunc(told, func(t Told) bool { return t.At.After(at) })
+	first := slices.IndexFunc(traces, func(t Told) bool { return t.At.After(at) })
 	if first <= 0 {
 		return w, false
 	}
 	longest := -1
-	pause := func(i int) time.Duration { return told[i].At.Sub(told[i].Since) }
-	for i := first; i < len(told) && !told[i].Since.After(at.Add(reaction(hit.Fault))); i++ {
-		if told[i].Version <= told[i].Before {
+	pause := func(i int) time.Duration { return traces[i].At.Sub(traces[i].Since) }
+	for i := first; i < len(traces) && !traces[i].Since.After(at.Add(onsetDelay(hit.Fault))); i++ {
+		if traces[i].Version <= traces[i].Before {
 			longest = i
 			break
 		}
@@ -166,9 +169,9 @@ func waitAfter(hit Hit, told []Told) (w wait, ok bool) {
 	if longest < 0 {
 		return wait{resumed: at, next: at}, true
 	}
-	t := told[longest]
+	t := traces[longest]
 	w = wait{resumed: t.At, had: t.Before}
-	for _, later := range told[longest:] {
+	for _, later := range traces[longest:] {
 		if later.Version > w.had {
 			w.next = later.At
 			return w, true
@@ -178,21 +181,22 @@ func waitAfter(hit Hit, told []Told) (w wait, ok bool) {
 	return w, false
 }
 
-// recovery finds out when the next version was there after a hit. The workers that live through it say so: each tells when it had to wait for a
-// version, or read one again. If none does, the first words of a successor count.
+// recovery determines when the first new version appeared after a hit. It uses the traces of the surviving workers,
+// which log every wait for a version and every repeated version. If there are none, it uses the first trace of a
+// replacement worker.
 func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	r := Recovery{Hit: hit}
 	var soonest wait
 	var successor *Told
-	for task, told := range byTask {
-		if first := &told[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
+	for task, traces := range byTask {
+		if first := &traces[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
 			successor = first
 		}
 		if task == hit.Task && hit.Fault.Kind.Ends() {
 			continue
 		}
-		w, ok := waitAfter(hit, told)
-		if !o.Repeatable && !w.resumed.IsZero() { // A worker that gets replicas which are behind goes on from their steps, and repeats none.
+		w, ok := waitAfter(hit, traces)
+		if !o.Repeatable && !w.resumed.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
 			w, ok = wait{resumed: w.resumed, next: w.resumed}, true
 		}
 		if !ok {
@@ -217,7 +221,7 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	return r
 }
 
-// overlap adds up how much of some intervals lies in another one.
+// overlap returns the total length of the parts of intervals that fall within in.
 func overlap(intervals []Interval, in Interval) (sum time.Duration) {
 	for _, i := range intervals {
 		from, to := i.From, i.To

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Report is what programs read of a drill. Its names stay as they are.
+// Report is the machine-readable summary of a drill. Its JSON field names are stable.
 type Report struct {
 	Violations         int      `json:"violations"`
 	Faults             int      `json:"faults"`
@@ -27,7 +27,7 @@ type Report struct {
 	Skipped            []string `json:"skipped"`
 }
 
-// Result is a whole drill: one or more trainings.
+// Result is the outcome of a whole drill, which has one or more training jobs.
 type Result struct {
 	Clean    string
 	Observed []Observation
@@ -35,14 +35,14 @@ type Result struct {
 	Skipped  []string
 }
 
-// Add judges a training and keeps it.
+// Add judges an observation and records it with its verdict.
 func (r *Result) Add(o Observation, expect Expect) Verdict {
 	v := Judge(o, r.Clean, expect)
 	r.Observed, r.Verdicts = append(r.Observed, o), append(r.Verdicts, v)
 	return v
 }
 
-// Violations returns all that was promised and not kept.
+// Violations returns the violated guarantees of all jobs.
 func (r *Result) Violations() (all []string) {
 	for _, v := range r.Verdicts {
 		all = append(all, v.Violations...)
@@ -50,18 +50,18 @@ func (r *Result) Violations() (all []string) {
 	return all
 }
 
-func (r *Result) recoveries() (took, own []time.Duration) {
+func (r *Result) recoveries() (took, net []time.Duration) {
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
 			if recovery.Known && !recovery.LastCopy && !recovery.Overtaken {
-				took, own = append(took, recovery.Took), append(own, recovery.Own)
+				took, net = append(took, recovery.Took), append(net, recovery.Own)
 			}
 		}
 	}
-	return took, own
+	return took, net
 }
 
-// Report returns the figures of the drill.
+// Report returns the summary of the drill.
 func (r *Result) Report() Report {
 	report := Report{CleanDigest: r.Clean, Skipped: append([]string{}, r.Skipped...), Violations: len(r.Violations())}
 	took, _ := r.recoveries()
@@ -76,7 +76,7 @@ func (r *Result) Report() Report {
 			report.MaxStepsRepeated = max(report.MaxStepsRepeated, recovery.Repeated)
 		}
 		if i == 0 || report.Digest == r.Clean {
-			report.Digest = o.Digest // One that differs stays.
+			report.Digest = o.Digest // Keep the first digest that differs.
 		}
 		if o.ETTR > 0 {
 			report.ETTR += o.ETTR
@@ -89,16 +89,16 @@ func (r *Result) Report() Report {
 	return report
 }
 
-// Write tells people what happened.
+// Write prints a human-readable summary.
 func (r *Result) Write(out io.Writer) error {
 	report := r.Report()
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "FAULT\tRECOVERY TIME\tEXCLUDING HOST STALLS\tREPEATED\t")
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
-			note, took, own, repeated := "", "-", "-", "-"
+			note, took, net, repeated := "", "-", "-", "-"
 			if recovery.Known {
-				took, own, repeated = round(recovery.Took), round(recovery.Own), humanize.Amount(recovery.Repeated, "step")
+				took, net, repeated = round(recovery.Took), round(recovery.Own), humanize.Amount(recovery.Repeated, "step")
 			}
 			if recovery.LastCopy {
 				note = "the last copy of a partition was lost"
@@ -108,17 +108,17 @@ func (r *Result) Write(out io.Writer) error {
 			} else if recovery.Overtaken {
 				note = "overlaps the next fault"
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, took, own, repeated, note)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, took, net, repeated, note)
 		}
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	took, own := r.recoveries()
+	took, net := r.recoveries()
 	fmt.Fprintf(out, "\n%s in %s\n", humanize.Amount(report.Faults, "fault"), humanize.Amount(len(r.Observed), "training job"))
 	if len(took) > 0 {
 		fmt.Fprintf(out, "recovery time  p50 %s, p99 %s; excluding host stalls, p50 %s, p99 %s\n",
-			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(own, 0.5)), round(quantile(own, 0.99)))
+			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(net, 0.5)), round(quantile(net, 0.99)))
 	}
 	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", humanize.Amount(report.MaxStepsRepeated, "step"), humanize.Amount(report.Rollbacks, "rollback"))
 	counted := uint64(0)

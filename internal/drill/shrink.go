@@ -1,24 +1,25 @@
 package drill
 
-// Shrink returns as few blows as still make a training fail. fails runs a training with some of them; it is called at most tries times, and an error
-// ends the search with what is known by then.
-func Shrink(blows []Blow, tries int, fails func([]Blow) (bool, error)) ([]Blow, error) {
-	// Halves first, then quarters, and so on: Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
-	for parts := 2; len(blows) > 1 && tries > 0; {
-		size := (len(blows) + parts - 1) / parts
+// Shrink returns a minimal subset of injections that still makes a job fail. fails runs a job with a subset and is
+// called at most maxAttempts times. If it returns an error, Shrink returns the smallest subset found so far.
+func Shrink(injections []Blow, maxAttempts int, fails func([]Blow) (bool, error)) ([]Blow, error) {
+	// Delta debugging: remove halves, then quarters, and so on. Source: Zeller and Hildebrandt, "Simplifying and
+	// isolating failure-inducing input", 2002.
+	for parts := 2; len(injections) > 1 && maxAttempts > 0; {
+		size := (len(injections) + parts - 1) / parts
 		reduced := false
-		for from := 0; from < len(blows) && tries > 0; from += size {
-			without := append(append([]Blow{}, blows[:from]...), blows[min(from+size, len(blows)):]...)
+		for from := 0; from < len(injections) && maxAttempts > 0; from += size {
+			without := append(append([]Blow{}, injections[:from]...), injections[min(from+size, len(injections)):]...)
 			if len(without) == 0 {
 				continue
 			}
-			tries--
+			maxAttempts--
 			failed, err := fails(without)
 			if err != nil {
-				return blows, err
+				return injections, err
 			}
 			if failed {
-				blows, reduced = without, true
+				injections, reduced = without, true
 				break
 			}
 		}
@@ -26,10 +27,10 @@ func Shrink(blows []Blow, tries int, fails func([]Blow) (bool, error)) ([]Blow, 
 		case reduced:
 			parts = max(parts-1, 2)
 		case size == 1:
-			return blows, nil
+			return injections, nil
 		default:
-			parts = min(2*parts, len(blows))
+			parts = min(2*parts, len(injections))
 		}
 	}
-	return blows, nil
+	return injections, nil
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 )
 
-// Machine is a node of Kubernetes.
+// Machine is a Kubernetes node.
 type Machine struct {
 	Name   string
 	CPU    string // such as "8"; default 8
@@ -30,21 +30,21 @@ type Machine struct {
 	Labels map[string]string
 }
 
-// Config says what a cluster of Kubernetes has.
+// Config describes a test cluster.
 type Config struct {
-	// Machines default to one with the name machine1.
+	// Machines defaults to a single node named machine1.
 	Machines []Machine
-	// Images are what pods can name. Others cannot be pulled.
+	// Images are the images that pods can use. Pulling any other image fails.
 	Images map[string]Image
 }
 
-// Cluster is a Kubernetes that ends with its test.
+// Cluster is a Kubernetes cluster that is shut down when its test ends.
 type Cluster struct {
-	// Client may do everything.
+	// Client has cluster-admin permissions.
 	Client *apiserver.Client
-	// Kubeconfig is the file by which others find it.
+	// Kubeconfig is the path of a kubeconfig file for the cluster.
 	Kubeconfig string
-	// Binary is Weir's program.
+	// Binary is the path of the weir binary.
 	Binary string
 
 	t       testing.TB
@@ -52,30 +52,30 @@ type Cluster struct {
 	kinds   map[string]kind // by version and kind
 }
 
-// startTime bounds the start of Kubernetes.
-const startTime = 5 * time.Minute
+// startTimeout bounds the startup of Kubernetes.
+const startTimeout = 5 * time.Minute
 
-// Start starts Kubernetes, or skips the test where that cannot be. One test of a program can do so.
+// Start starts Kubernetes, or skips the test if that is not possible. Only one test per test binary can call it.
 func Start(t testing.TB, config Config) *Cluster {
 	t.Helper()
-	if reason := missing(); reason != "" {
+	if reason := skipReason(); reason != "" {
 		t.Skip("SKIPPED: " + reason)
 	}
 	if os.Getenv(insideVariable) == "" {
 		t.Fatal("the TestMain of this package has to call kubernetes.Main")
 	}
-	if err := furnish(); err != nil {
+	if err := setUpNamespaces(); err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), startTime, errors.New("the start of Kubernetes takes too long"))
+	dir := t.TempDir()
+	ctx, cancel := context.WithTimeoutCause(t.Context(), startTimeout, errors.New("Kubernetes did not start in time"))
 	defer cancel()
-	client, end, err := startAll(ctx, folder)
+	client, end, err := startAll(ctx, dir)
 	t.Cleanup(end)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{Client: client, Kubeconfig: filepath.Join(folder, "kubeconfig"), Binary: os.Getenv(binaryVariable), t: t, kinds: make(map[string]kind)}
+	c := &Cluster{Client: client, Kubeconfig: filepath.Join(dir, "kubeconfig"), Binary: os.Getenv(binaryVariable), t: t, kinds: make(map[string]kind)}
 	if len(config.Machines) == 0 {
 		config.Machines = []Machine{{Name: "machine1"}}
 	}
@@ -87,13 +87,13 @@ func Start(t testing.TB, config Config) *Cluster {
 	if err := c.addStorage(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := until(ctx, func() error { return client.Get(ctx, "/api/v1/namespaces/default/serviceaccounts/default", nil, nil) }); err != nil {
+	if err := retry(ctx, func() error { return client.Get(ctx, "/api/v1/namespaces/default/serviceaccounts/default", nil, nil) }); err != nil {
 		t.Fatal(err)
 	}
-	if c.kubelet, err = newKubelet(client, folder, config.Images, t.Logf); err != nil {
+	if c.kubelet, err = newKubelet(client, dir, config.Images, t.Logf); err != nil {
 		t.Fatal(err)
 	}
-	// So processes of the test find pods and services as pods do.
+	// Let the test's processes resolve pod and service names as pods do.
 	if err := unix.Mount(c.kubelet.hosts(), "/etc/hosts", "", unix.MS_BIND, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func Start(t testing.TB, config Config) *Cluster {
 	return c
 }
 
-// For returns the same cluster for a part of the test.
+// For returns a copy of c that reports to a subtest.
 func (c *Cluster) For(t testing.TB) *Cluster {
 	part := *c
 	part.t = t
@@ -129,10 +129,10 @@ func (c *Cluster) addMachine(ctx context.Context, m Machine) error {
 	}}, nil); err != nil {
 		return err
 	}
-	return c.Client.Merge(ctx, path, map[string]any{"spec": map[string]any{"taints": nil}}, nil) // new ones are not ready
+	return c.Client.Merge(ctx, path, map[string]any{"spec": map[string]any{"taints": nil}}, nil) // remove the not-ready taint of new nodes
 }
 
-// addStorage lets claims have folders.
+// addStorage creates the default storage class, whose volumes are local directories.
 func (c *Cluster) addStorage(ctx context.Context) error {
 	return c.Client.Create(ctx, "/apis/storage.k8s.io/v1/storageclasses", map[string]any{
 		"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": provisioner,
@@ -140,14 +140,14 @@ func (c *Cluster) addStorage(ctx context.Context) error {
 	}, nil)
 }
 
-// kind says where objects of a kind are.
+// kind is the API discovery entry of a resource type.
 type kind struct {
 	Name       string `json:"name"`
 	Kind       string `json:"kind"`
 	Namespaced bool   `json:"namespaced"`
 }
 
-// Path returns the path of an object, from what it says of itself.
+// Path returns the API path of an object, derived from its apiVersion, kind and metadata.
 func (c *Cluster) Path(object map[string]any) string {
 	c.t.Helper()
 	version, _ := object["apiVersion"].(string)
@@ -170,7 +170,7 @@ func (c *Cluster) Path(object map[string]any) string {
 	}
 	k, ok := c.kinds[version+" "+name]
 	if !ok {
-		c.t.Fatalf("Kubernetes knows no %s in %s", name, version)
+		c.t.Fatalf("unknown kind %s in API version %s", name, version)
 	}
 	if k.Namespaced {
 		namespace, _ := metadata["namespace"].(string)
@@ -179,11 +179,11 @@ func (c *Cluster) Path(object map[string]any) string {
 	return fmt.Sprintf("%s/%s/%v", prefix, k.Name, metadata["name"])
 }
 
-// Read returns the objects of a YAML file.
+// Read parses the objects in a multi-document YAML file.
 func Read(t testing.TB, content []byte) []map[string]any {
 	t.Helper()
 	var objects []map[string]any
-	for document := range strings.SplitSeq("\n"+string(content), "\n---") { // the decoder ends at one that has comments alone
+	for document := range strings.SplitSeq("\n"+string(content), "\n---") { // the YAML decoder would stop at a comment-only document
 		var object map[string]any
 		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func Read(t testing.TB, content []byte) []map[string]any {
 	return objects
 }
 
-// Apply makes objects as `kubectl apply --server-side --validate=strict` does.
+// Apply creates or updates objects like `kubectl apply --server-side --validate=strict`.
 func (c *Cluster) Apply(objects ...map[string]any) {
 	c.t.Helper()
 	for _, object := range objects {
@@ -206,7 +206,7 @@ func (c *Cluster) Apply(objects ...map[string]any) {
 	}
 }
 
-// Pods returns the pods with these labels, such as "app=weir", in all namespaces.
+// Pods returns the pods in all namespaces that match a label selector, such as "app=weir".
 func (c *Cluster) Pods(labels string) []Pod {
 	c.t.Helper()
 	var list struct{ Items []Pod }
@@ -216,17 +216,17 @@ func (c *Cluster) Pods(labels string) []Pod {
 	return list.Items
 }
 
-// Await waits until a condition holds. It ends the test after a time with what the pods say.
-func (c *Cluster) Await(what string, within time.Duration, holds func() bool) {
+// Await polls until a condition holds. On timeout, it fails the test with the status and logs of all pods.
+func (c *Cluster) Await(what string, within time.Duration, condition func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(within); !holds(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(within); !condition(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("%s: not within %v\n%s", what, within, c.Describe())
 		}
 	}
 }
 
-// Describe says how all pods are, with the end of what they wrote.
+// Describe returns the status and the log tail of every pod.
 func (c *Cluster) Describe() string {
 	var text strings.Builder
 	for _, pod := range c.Pods("") {
@@ -236,10 +236,10 @@ func (c *Cluster) Describe() string {
 	return text.String()
 }
 
-// Log returns what the containers of a pod have written, also if it is gone.
+// Log returns the log tails of a pod's containers, even if the pod has been deleted.
 func (c *Cluster) Log(pod string) string {
 	var text strings.Builder
-	files, _ := filepath.Glob(filepath.Join(c.kubelet.folder, "logs", "*_"+pod+"_*.log"))
+	files, _ := filepath.Glob(filepath.Join(c.kubelet.dir, "logs", "*_"+pod+"_*.log"))
 	for _, file := range files {
 		content, _ := os.ReadFile(file)
 		content = content[max(0, len(content)-8000):]
@@ -248,7 +248,7 @@ func (c *Cluster) Log(pod string) string {
 	return text.String()
 }
 
-// Delete ends a pod at once, as the loss of its machine does.
+// Delete force-deletes a pod, which simulates the loss of its node.
 func (c *Cluster) Delete(pod Pod) {
 	c.t.Helper()
 	path := "/api/v1/namespaces/" + pod.Metadata.Namespace + "/pods/" + pod.Metadata.Name
@@ -257,7 +257,7 @@ func (c *Cluster) Delete(pod Pod) {
 	}
 }
 
-// Evict ends a pod as a machine does that runs out of something.
+// Evict fails a pod like a node-pressure eviction.
 func (c *Cluster) Evict(pod Pod, message string) { c.kubelet.fail(pod, "Evicted", message) }
 
 func (c *Cluster) command(ctx context.Context, environment, arguments []string) *exec.Cmd {
@@ -266,13 +266,13 @@ func (c *Cluster) command(ctx context.Context, environment, arguments []string) 
 	return command
 }
 
-// Run runs Weir's program beside the pods, and returns what it prints.
+// Run runs weir outside the pods and returns its combined output.
 func (c *Cluster) Run(environment []string, arguments ...string) (string, error) {
 	output, err := c.command(c.t.Context(), environment, arguments).CombinedOutput()
 	return string(output), err
 }
 
-// Runner returns a function that runs Weir's program, and ends the test if that fails.
+// Runner returns a function that runs weir and fails the test on error.
 func (c *Cluster) Runner(environment []string) func(arguments ...string) string {
 	return func(arguments ...string) string {
 		c.t.Helper()
@@ -284,7 +284,7 @@ func (c *Cluster) Runner(environment []string) func(arguments ...string) string 
 	}
 }
 
-// Background runs Weir's program until the test ends.
+// Background runs weir until the test ends.
 func (c *Cluster) Background(environment []string, arguments ...string) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -296,6 +296,6 @@ func (c *Cluster) Background(environment []string, arguments ...string) {
 	}
 	c.t.Cleanup(func() {
 		cancel()
-		_ = command.Wait() // it was ended
+		_ = command.Wait() // terminated by cancel
 	})
 }

@@ -15,35 +15,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// containerVariable tells this program what it shall become, see becomeContainer.
+// containerVariable passes the container spec to the re-executed test binary; see execContainer.
 const containerVariable = "WEIR_TEST_CONTAINER"
 
-// Image is what containers that name it begin with.
+// Image is a fake container image.
 type Image struct {
-	// Files are what it has, by their paths in the container: files and folders of this machine.
+	// Files maps paths in the container to files and directories on the host.
 	Files map[string]string
-	// Folders are empty ones in which everybody may write.
+	// Dirs are empty, world-writable directories.
 	Folders []string
-	// Entrypoint is the command of containers that name none.
+	// Entrypoint is the command of containers that do not specify one.
 	Entrypoint []string
-	// Environment is what processes have unless the pod says otherwise, "NAME=value".
+	// Environment holds the default variables, as "NAME=value".
 	Environment []string
-	// User is the number of the one who runs the command.
+	// User is the default uid.
 	User int
 }
 
-// System returns an image with the programs of this machine, as that of a distribution has them.
+// System returns an image with the host's programs, similar to a distribution's base image.
 func System() Image {
 	files := make(map[string]string)
-	for _, folder := range []string{"/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc", "/opt"} {
-		if _, err := os.Stat(folder); err == nil {
-			files[folder] = folder
+	for _, dir := range []string{"/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc", "/opt"} {
+		if _, err := os.Stat(dir); err == nil {
+			files[dir] = dir
 		}
 	}
 	return Image{Files: files, Folders: []string{"/tmp"}, Environment: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "HOME=/"}}
 }
 
-// Weir returns an image as `make package` makes them.
+// Weir returns an image equivalent to the one that `make package` builds.
 func Weir() Image {
 	return Image{
 		Files: map[string]string{"/usr/bin/weir": os.Getenv(binaryVariable)}, Folders: []string{"/tmp", "/data"}, Entrypoint: []string{"/usr/bin/weir"},
@@ -51,12 +51,12 @@ func Weir() Image {
 	}
 }
 
-// container is a process and what it finds.
+// container is the resolved specification of a container process.
 type container struct {
-	Root        string            `json:"root"` // an empty folder
+	Root        string            `json:"root"` // an empty directory
 	Files       map[string]string `json:"files"`
 	Folders     []string          `json:"folders"`
-	Volumes     []layer           `json:"volumes"`
+	Volumes     []bindMount       `json:"volumes"`
 	Command     []string          `json:"command"`
 	Environment []string          `json:"environment"`
 	Directory   string            `json:"directory"`
@@ -67,14 +67,14 @@ type container struct {
 	ReadOnly    bool              `json:"read_only"`
 }
 
-// layer is a folder or file that is laid over the image.
-type layer struct {
+// bindMount is a directory or file that is mounted over the image.
+type bindMount struct {
 	Source   string `json:"source"`
 	Target   string `json:"target"`
 	ReadOnly bool   `json:"read_only"`
 }
 
-// start starts the process in the network of a pod, with its output in a file.
+// start starts the container in a pod's network namespace and appends its output to the file log.
 func (c container) start(network, log string) (*exec.Cmd, error) {
 	encoded, err := json.Marshal(c)
 	if err != nil {
@@ -92,8 +92,8 @@ func (c container) start(network, log string) (*exec.Cmd, error) {
 	return command, startIn(network, command)
 }
 
-// becomeContainer puts the command of a container in the place of this process. It returns only if that fails.
-func becomeContainer() error {
+// execContainer sets up the container and replaces this process with its command. It returns only on failure.
+func execContainer() error {
 	runtime.LockOSThread()
 	var c container
 	if err := json.Unmarshal([]byte(os.Getenv(containerVariable)), &c); err != nil {
@@ -114,8 +114,8 @@ func becomeContainer() error {
 	path := c.Command[0]
 	if !strings.Contains(path, "/") {
 		for _, variable := range c.Environment {
-			if folders, ok := strings.CutPrefix(variable, "PATH="); ok {
-				os.Setenv("PATH", folders)
+			if dirs, ok := strings.CutPrefix(variable, "PATH="); ok {
+				os.Setenv("PATH", dirs)
 			}
 		}
 		found, err := exec.LookPath(path)
@@ -127,39 +127,39 @@ func becomeContainer() error {
 	return fmt.Errorf("%s: %w", path, syscall.Exec(path, c.Command, c.Environment))
 }
 
-// mount makes the files that the container sees.
+// mount builds the container's file system.
 func (c container) mount() error {
 	if err := unix.Mount("tmpfs", c.Root, "tmpfs", 0, "mode=755"); err != nil {
 		return fmt.Errorf("mount the root: %w", err)
 	}
-	for _, folder := range []string{"proc", "dev"} {
-		if err := os.Mkdir(filepath.Join(c.Root, folder), 0o755); err != nil {
+	for _, dir := range []string{"proc", "dev"} {
+		if err := os.Mkdir(filepath.Join(c.Root, dir), 0o755); err != nil {
 			return err
 		}
 	}
-	for _, folder := range c.Folders {
-		if err := os.MkdirAll(filepath.Join(c.Root, folder), 0o755); err != nil {
+	for _, dir := range c.Folders {
+		if err := os.MkdirAll(filepath.Join(c.Root, dir), 0o755); err != nil {
 			return err
 		}
-		if err := os.Chmod(filepath.Join(c.Root, folder), 0o777|os.ModeSticky); err != nil {
+		if err := os.Chmod(filepath.Join(c.Root, dir), 0o777|os.ModeSticky); err != nil {
 			return err
 		}
 	}
 	if err := unix.Mount("proc", filepath.Join(c.Root, "proc"), "proc", 0, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
-	layers := make([]layer, 0, len(c.Files)+len(c.Volumes))
+	mounts := make([]bindMount, 0, len(c.Files)+len(c.Volumes))
 	for target, source := range c.Files {
-		layers = append(layers, layer{source, target, true})
+		mounts = append(mounts, bindMount{source, target, true})
 	}
 	for _, device := range []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"} {
-		layers = append(layers, layer{device, device, false})
+		mounts = append(mounts, bindMount{device, device, false})
 	}
-	slices.SortFunc(layers, func(a, b layer) int { return strings.Compare(a.Target, b.Target) })
-	slices.SortStableFunc(c.Volumes, func(a, b layer) int { return strings.Compare(a.Target, b.Target) })
-	for _, l := range append(layers, c.Volumes...) {
-		if err := l.lay(c.Root); err != nil {
-			return fmt.Errorf("lay %s over %s: %w", l.Source, l.Target, err)
+	slices.SortFunc(mounts, func(a, b bindMount) int { return strings.Compare(a.Target, b.Target) })
+	slices.SortStableFunc(c.Volumes, func(a, b bindMount) int { return strings.Compare(a.Target, b.Target) })
+	for _, l := range append(mounts, c.Volumes...) {
+		if err := l.mount(c.Root); err != nil {
+			return fmt.Errorf("mount %s on %s: %w", l.Source, l.Target, err)
 		}
 	}
 	if c.ReadOnly {
@@ -168,7 +168,7 @@ func (c container) mount() error {
 	return nil
 }
 
-func (l layer) lay(root string) error {
+func (l bindMount) mount(root string) error {
 	info, err := os.Stat(l.Source)
 	if err != nil {
 		return err

@@ -14,12 +14,12 @@ func TestKubernetes(t *testing.T) {
 	c := kubernetes.Start(t, kubernetes.Config{Images: map[string]kubernetes.Image{
 		"system": kubernetes.System(), image: kubernetes.Weir(),
 	}})
-	t.Run("the stand-in runs pods as a kubelet does", func(t *testing.T) { standIn(t, c.For(t)) })
+	t.Run("the fake kubelet runs pods", func(t *testing.T) { testFakeKubelet(t, c.For(t)) })
 	t.Run("pods are admitted under a ResourceQuota", func(t *testing.T) { quota(t, c.For(t)) })
-	t.Run("a training has the bits that it has on agents, through the loss of pods", func(t *testing.T) { train(t, c.For(t)) })
+	t.Run("training is deterministic despite pod loss", func(t *testing.T) { train(t, c.For(t)) })
 }
 
-func standIn(t *testing.T, c *kubernetes.Cluster) {
+func testFakeKubelet(t *testing.T, c *kubernetes.Cluster) {
 	c.Apply(kubernetes.Read(t, []byte(`
 apiVersion: v1
 kind: Secret
@@ -47,7 +47,7 @@ spec:
 	})
 	ended := c.Pods("app=stand-in")[0].Status.ContainerStatuses[0].State.Terminated
 	if ended.ExitCode != 3 || ended.Message != "hello" {
-		t.Errorf("it ended with %+v", ended)
+		t.Errorf("container terminated with %+v, want exit code 3 and message hello", ended)
 	}
 	t.Log(c.Log("speaker"))
 }

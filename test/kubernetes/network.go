@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gateway is where the API server is for pods.
+// gateway is the bridge address, at which pods reach the API server.
 const gateway = "10.244.0.1"
 
-// network changes the network by commands of the program ip.
-func network(commands ...string) error {
+// runIP runs each command with ip(8).
+func runIP(commands ...string) error {
 	for _, command := range commands {
 		if output, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("ip %s: %w: %s", command, err, output)
@@ -25,10 +25,10 @@ func network(commands ...string) error {
 	return nil
 }
 
-// connect makes the network of a pod and returns its address.
+// connect creates a pod's network namespace and returns its name and IP address.
 func connect(number int) (name, address string, err error) {
 	name, address = fmt.Sprintf("p%d", number), fmt.Sprintf("10.244.%d.%d", 1+number/250, 1+number%250)
-	return name, address, network(
+	return name, address, runIP(
 		"netns add "+name,
 		"link add v"+name+" type veth peer name eth0 netns "+name,
 		"link set v"+name+" master weir0 up",
@@ -39,13 +39,13 @@ func connect(number int) (name, address string, err error) {
 	)
 }
 
-func disconnect(name string) { _ = network("netns del " + name) } // goes with the test at the latest
+func disconnect(name string) { _ = runIP("netns del " + name) } // otherwise removed when the test ends
 
-// startIn starts a process in the network of a pod.
+// startIn starts a process in the named network namespace.
 func startIn(name string, command *exec.Cmd) error {
 	started := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with this goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
 		handle, err := os.Open(filepath.Join("/run/netns", name))
 		if err == nil {
 			err = unix.Setns(int(handle.Fd()), unix.CLONE_NEWNET)
@@ -59,8 +59,8 @@ func startIn(name string, command *exec.Cmd) error {
 	return <-started
 }
 
-// names writes the file by which pods find each other and services.
-func names(pods map[string]Pod, services map[string]Service) string {
+// renderHosts returns the content of the hosts file that resolves pod and service names.
+func renderHosts(pods map[string]Pod, services map[string]Service) string {
 	var lines []string
 	add := func(address, namespace, name string) {
 		if address == "" {

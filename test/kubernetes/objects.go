@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// Metadata is what all objects have.
+// Metadata is the subset of Kubernetes object metadata that the tests use.
 type Metadata struct {
 	Name              string            `json:"name,omitempty"`
 	Namespace         string            `json:"namespace,omitempty"`
@@ -15,14 +15,14 @@ type Metadata struct {
 	DeletionGrace     *int              `json:"deletionGracePeriodSeconds,omitempty"`
 }
 
-// Pod has the fields that a kubelet reads, as far as they are used here.
+// Pod is the subset of a Kubernetes pod that the fake kubelet uses.
 type Pod struct {
 	Metadata Metadata  `json:"metadata"`
 	Spec     PodSpec   `json:"spec"`
 	Status   PodStatus `json:"status"`
 }
 
-// PodSpec is what shall run.
+// PodSpec is the desired state of a pod.
 type PodSpec struct {
 	NodeName           string      `json:"nodeName"`
 	Hostname           string      `json:"hostname"`
@@ -35,7 +35,7 @@ type PodSpec struct {
 	SecurityContext    Security    `json:"securityContext"`
 }
 
-// Security says who a process is.
+// Security is the security context of a pod or container.
 type Security struct {
 	RunAsUser              *int  `json:"runAsUser"`
 	RunAsGroup             *int  `json:"runAsGroup"`
@@ -44,7 +44,7 @@ type Security struct {
 	ReadOnlyRootFilesystem *bool `json:"readOnlyRootFilesystem"`
 }
 
-// Container is a command with its surroundings.
+// Container is the specification of a container in a pod.
 type Container struct {
 	Name       string     `json:"name"`
 	Image      string     `json:"image"`
@@ -66,7 +66,7 @@ type Container struct {
 	TerminationMessagePath string `json:"terminationMessagePath"`
 }
 
-// Variable is one of the environment.
+// Variable is an environment variable of a container.
 type Variable struct {
 	Name      string `json:"name"`
 	Value     string `json:"value"`
@@ -77,25 +77,25 @@ type Variable struct {
 	} `json:"valueFrom"`
 }
 
-// EnvFrom takes all of an object.
+// EnvFrom imports all keys of a Secret or ConfigMap as environment variables.
 type EnvFrom struct {
 	SecretRef    *KeyRef `json:"secretRef"`
 	ConfigMapRef *KeyRef `json:"configMapRef"`
 }
 
-// KeyRef names a value of a Secret or ConfigMap.
+// KeyRef refers to a Secret or ConfigMap, or to one of its keys.
 type KeyRef struct {
 	Name     string `json:"name"`
 	Key      string `json:"key"`
 	Optional bool   `json:"optional"`
 }
 
-// FieldRef names a field of the pod itself.
+// FieldRef refers to a field of the pod, through the downward API.
 type FieldRef struct {
 	FieldPath string `json:"fieldPath"`
 }
 
-// Mount lays a volume into a container.
+// Mount mounts a volume in a container.
 type Mount struct {
 	Name      string `json:"name"`
 	MountPath string `json:"mountPath"`
@@ -103,7 +103,7 @@ type Mount struct {
 	ReadOnly  bool   `json:"readOnly"`
 }
 
-// Volume is a folder for containers.
+// Volume is a pod volume.
 type Volume struct {
 	Name      string        `json:"name"`
 	EmptyDir  *struct{}     `json:"emptyDir"`
@@ -129,7 +129,7 @@ type Volume struct {
 	} `json:"projected"`
 }
 
-// VolumeSource is a Secret or ConfigMap as files.
+// VolumeSource exposes a Secret or ConfigMap as files.
 type VolumeSource struct {
 	Name       string `json:"name"`
 	SecretName string `json:"secretName"`
@@ -140,7 +140,7 @@ type VolumeSource struct {
 	} `json:"items"`
 }
 
-// Probe asks a container whether it is well.
+// Probe is a readiness probe.
 type Probe struct {
 	HTTPGet *struct {
 		Path   string `json:"path"`
@@ -152,7 +152,7 @@ type Probe struct {
 	} `json:"tcpSocket"`
 }
 
-// PodStatus is what a kubelet tells.
+// PodStatus is the status that a kubelet reports for a pod.
 type PodStatus struct {
 	Phase             string            `json:"phase,omitempty"`
 	Reason            string            `json:"reason,omitempty"`
@@ -171,7 +171,7 @@ type PodIP struct {
 	IP string `json:"ip"`
 }
 
-// Condition is one fact of a pod.
+// Condition is a pod condition, such as Ready.
 type Condition struct {
 	Type    string `json:"type"`
 	Status  string `json:"status"`
@@ -179,7 +179,7 @@ type Condition struct {
 	Message string `json:"message,omitempty"`
 }
 
-// ContainerStatus is how a container is.
+// ContainerStatus is the status of one container.
 type ContainerStatus struct {
 	Name         string         `json:"name"`
 	Image        string         `json:"image"`
@@ -189,25 +189,25 @@ type ContainerStatus struct {
 	State        ContainerState `json:"state"`
 }
 
-// ContainerState has one of its fields.
+// ContainerState is a container's state. Exactly one field is set.
 type ContainerState struct {
 	Waiting    *Waiting    `json:"waiting,omitempty"`
 	Running    *Running    `json:"running,omitempty"`
 	Terminated *Terminated `json:"terminated,omitempty"`
 }
 
-// Waiting containers have no process.
+// Waiting is the state of a container that has not started.
 type Waiting struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message,omitempty"`
 }
 
-// Running containers have one.
+// Running is the state of a running container.
 type Running struct {
 	StartedAt time.Time `json:"startedAt"`
 }
 
-// Terminated containers had one.
+// Terminated is the state of a container that has exited.
 type Terminated struct {
 	ExitCode   int       `json:"exitCode"`
 	Signal     int       `json:"signal,omitempty"`
@@ -219,7 +219,7 @@ type Terminated struct {
 
 func (p Pod) ended() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
-// Ready reports whether the pod answers.
+// Ready reports whether the pod's Ready condition is true.
 func (p Pod) Ready() bool {
 	for _, condition := range p.Status.Conditions {
 		if condition.Type == "Ready" {
@@ -229,7 +229,7 @@ func (p Pod) Ready() bool {
 	return false
 }
 
-// Service is a name for pods.
+// Service is a Kubernetes service, which gives a set of pods a DNS name.
 type Service struct {
 	Metadata Metadata `json:"metadata"`
 	Spec     struct {
@@ -250,7 +250,7 @@ func (s Service) selects(pod Pod) bool {
 	return true
 }
 
-// Claim asks for a folder that outlives pods.
+// Claim is a PersistentVolumeClaim.
 type Claim struct {
 	Metadata Metadata `json:"metadata"`
 	Spec     struct {

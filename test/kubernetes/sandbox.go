@@ -19,22 +19,22 @@ import (
 type sandbox struct {
 	kubelet          *kubelet
 	pod              Pod
-	folder           string
+	dir              string
 	network, address string
 
-	ending  chan struct{} // closed when the pod shall end
-	changed chan struct{} // holds a value while the status was not told
-	deleted chan struct{} // closed when somebody has deleted the pod
+	ending  chan struct{} // closed when the pod must stop
+	changed chan struct{} // holds a value while a status change is unreported
+	deleted chan struct{} // closed when the pod is deleted through the API
 
 	mu              sync.Mutex // guards the fields below
 	status          PodStatus
-	grace           time.Duration // for processes, once ending is closed
-	reason, message string        // why the machine has ended it
+	grace           time.Duration // termination grace period, once ending is closed
+	reason, message string        // node-level cause of termination
 }
 
 func newSandbox(k *kubelet, number int, pod Pod) *sandbox {
 	s := &sandbox{
-		kubelet: k, pod: pod, folder: filepath.Join(k.folder, "pods", fmt.Sprint(number)),
+		kubelet: k, pod: pod, dir: filepath.Join(k.dir, "pods", fmt.Sprint(number)),
 		ending: make(chan struct{}), changed: make(chan struct{}, 1), deleted: make(chan struct{}),
 	}
 	var err error
@@ -46,8 +46,8 @@ func newSandbox(k *kubelet, number int, pod Pod) *sandbox {
 	return s
 }
 
-// end asks the processes to end. Only the first call counts.
-func (s *sandbox) end(grace time.Duration) {
+// terminate stops the pod's processes within the grace period. Only the first call has an effect.
+func (s *sandbox) terminate(grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -59,7 +59,7 @@ func (s *sandbox) end(grace time.Duration) {
 }
 
 func (s *sandbox) delete(grace time.Duration) {
-	s.end(grace)
+	s.terminate(grace)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -69,16 +69,16 @@ func (s *sandbox) delete(grace time.Duration) {
 	}
 }
 
-// fail ends the pod for a reason of the machine.
+// fail terminates the pod with a node-level reason, such as an eviction.
 func (s *sandbox) fail(reason, message string) {
 	s.mu.Lock()
 	s.reason, s.message = reason, message
 	s.mu.Unlock()
-	s.end(0)
+	s.terminate(0)
 }
 
-// change changes the status, which is told soon.
-func (s *sandbox) change(by func(*PodStatus)) {
+// updateStatus modifies the status and schedules a report to the API server.
+func (s *sandbox) updateStatus(by func(*PodStatus)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	by(&s.status)
@@ -93,33 +93,33 @@ func (s *sandbox) path() string {
 }
 
 func (s *sandbox) run(ctx context.Context) {
-	telling, told := context.WithCancel(ctx)
-	var teller sync.WaitGroup
-	teller.Go(func() {
+	reportCtx, stopReporting := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
 		for {
 			select {
-			case <-telling.Done():
+			case <-reportCtx.Done():
 				return
 			case <-s.changed:
-				s.tell(ctx)
+				s.reportStatus(ctx)
 			}
 		}
 	})
-	s.work(ctx)
+	s.runContainers(ctx)
 	disconnect(s.network)
-	told()
-	teller.Wait()
-	s.tell(ctx)
+	stopReporting()
+	reporter.Wait()
+	s.reportStatus(ctx)
 	select {
 	case <-ctx.Done():
 	case <-s.deleted:
-		_ = s.kubelet.client.Delete(ctx, s.path(), map[string]any{ // may be gone
+		_ = s.kubelet.client.Delete(ctx, s.path(), map[string]any{ // the pod may already be gone
 			"gracePeriodSeconds": 0, "preconditions": map[string]any{"uid": s.pod.Metadata.UID},
 		})
 	}
 }
 
-func (s *sandbox) tell(ctx context.Context) {
+func (s *sandbox) reportStatus(ctx context.Context) {
 	s.mu.Lock()
 	status := s.status
 	ready := "False"
@@ -133,11 +133,11 @@ func (s *sandbox) tell(ctx context.Context) {
 	}
 	status.Conditions = []Condition{{Type: "Initialized", Status: "True"}, {Type: "ContainersReady", Status: ready}, {Type: "Ready", Status: ready}}
 	s.mu.Unlock()
-	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}, nil) // it may be gone
+	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}, nil) // the pod may already be gone
 }
 
-// work runs the containers from the first to the last.
-func (s *sandbox) work(ctx context.Context) {
+// runContainers runs the init containers in order and then the main containers concurrently.
+func (s *sandbox) runContainers(ctx context.Context) {
 	statuses := func(containers []Container) []ContainerStatus {
 		list := make([]ContainerStatus, len(containers))
 		for i, c := range containers {
@@ -145,19 +145,19 @@ func (s *sandbox) work(ctx context.Context) {
 		}
 		return list
 	}
-	s.change(func(status *PodStatus) {
+	s.updateStatus(func(status *PodStatus) {
 		status.InitStatuses, status.ContainerStatuses = statuses(s.pod.Spec.InitContainers), statuses(s.pod.Spec.Containers)
 	})
 	succeeded := true
 	for i, c := range s.pod.Spec.InitContainers {
-		succeeded = succeeded && s.keep(ctx, c, false, func(status *PodStatus) *ContainerStatus { return &status.InitStatuses[i] })
+		succeeded = succeeded && s.supervise(ctx, c, false, func(status *PodStatus) *ContainerStatus { return &status.InitStatuses[i] })
 	}
 	if succeeded {
 		results := make([]bool, len(s.pod.Spec.Containers))
 		var running sync.WaitGroup
 		for i, c := range s.pod.Spec.Containers {
 			running.Go(func() {
-				results[i] = s.keep(ctx, c, true, func(status *PodStatus) *ContainerStatus { return &status.ContainerStatuses[i] })
+				results[i] = s.supervise(ctx, c, true, func(status *PodStatus) *ContainerStatus { return &status.ContainerStatuses[i] })
 			})
 		}
 		running.Wait()
@@ -165,7 +165,7 @@ func (s *sandbox) work(ctx context.Context) {
 			succeeded = succeeded && result
 		}
 	}
-	s.change(func(status *PodStatus) {
+	s.updateStatus(func(status *PodStatus) {
 		status.Phase, status.Reason, status.Message = "Failed", s.reason, s.message
 		if succeeded && s.reason == "" {
 			status.Phase = "Succeeded"
@@ -173,13 +173,13 @@ func (s *sandbox) work(ctx context.Context) {
 	})
 }
 
-// keep runs a container until it shall not run any more, and reports whether it ended well.
-func (s *sandbox) keep(ctx context.Context, c Container, main bool, status func(*PodStatus) *ContainerStatus) bool {
+// supervise runs a container according to the pod's restart policy, and reports whether it succeeded.
+func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status func(*PodStatus) *ContainerStatus) bool {
 	for restarts := 0; ; restarts++ {
-		s.change(func(p *PodStatus) { status(p).RestartCount = restarts })
+		s.updateStatus(func(p *PodStatus) { status(p).RestartCount = restarts })
 		prepared, reason, err := s.prepare(ctx, c)
 		for err != nil {
-			s.change(func(p *PodStatus) { status(p).State = ContainerState{Waiting: &Waiting{reason, err.Error()}} })
+			s.updateStatus(func(p *PodStatus) { status(p).State = ContainerState{Waiting: &Waiting{reason, err.Error()}} })
 			select {
 			case <-s.ending:
 				return false
@@ -194,18 +194,18 @@ func (s *sandbox) keep(ctx context.Context, c Container, main bool, status func(
 			return false
 		default:
 		}
-		ended := s.once(ctx, c, prepared, func(change func(*ContainerStatus)) {
-			s.change(func(p *PodStatus) {
+		ended := s.runOnce(ctx, c, prepared, func(change func(*ContainerStatus)) {
+			s.updateStatus(func(p *PodStatus) {
 				if main {
 					p.Phase = "Running"
 				}
 				change(status(p))
 			})
 		})
-		s.change(func(p *PodStatus) { status(p).Ready, status(p).State = false, ContainerState{Terminated: ended} })
+		s.updateStatus(func(p *PodStatus) { status(p).Ready, status(p).State = false, ContainerState{Terminated: ended} })
 		policy := cmp.Or(s.pod.Spec.RestartPolicy, "Always")
-		if well := ended.ExitCode == 0; policy == "Never" || well && (policy == "OnFailure" || !main) {
-			return well
+		if succeeded := ended.ExitCode == 0; policy == "Never" || succeeded && (policy == "OnFailure" || !main) {
+			return succeeded
 		}
 		select {
 		case <-s.ending:
@@ -217,21 +217,21 @@ func (s *sandbox) keep(ctx context.Context, c Container, main bool, status func(
 	}
 }
 
-// once runs the process of a container.
-func (s *sandbox) once(ctx context.Context, c Container, prepared container, tell func(func(*ContainerStatus))) *Terminated {
+// runOnce runs a container's process until it exits.
+func (s *sandbox) runOnce(ctx context.Context, c Container, prepared container, report func(func(*ContainerStatus))) *Terminated {
 	began := time.Now()
-	log := filepath.Join(s.kubelet.folder, "logs", s.pod.Metadata.Namespace+"_"+s.pod.Metadata.Name+"_"+c.Name+".log")
+	log := filepath.Join(s.kubelet.dir, "logs", s.pod.Metadata.Namespace+"_"+s.pod.Metadata.Name+"_"+c.Name+".log")
 	command, err := prepared.start(s.network, log)
 	if err != nil {
 		return &Terminated{ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: began, FinishedAt: time.Now()}
 	}
-	tell(func(status *ContainerStatus) {
+	report(func(status *ContainerStatus) {
 		status.Ready, status.State = c.ReadinessProbe == nil, ContainerState{Running: &Running{began}}
 	})
 	exited := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		s.probe(c, exited, func(ready bool) { tell(func(status *ContainerStatus) { status.Ready = ready }) })
+		s.probe(c, exited, func(ready bool) { report(func(status *ContainerStatus) { status.Ready = ready }) })
 	})
 	watching.Go(func() {
 		select {
@@ -242,7 +242,7 @@ func (s *sandbox) once(ctx context.Context, c Container, prepared container, tel
 			return
 		case <-s.ending:
 		}
-		_ = command.Process.Signal(syscall.SIGTERM) // it may have ended
+		_ = command.Process.Signal(syscall.SIGTERM) // it may have exited
 		s.mu.Lock()
 		grace := s.grace
 		s.mu.Unlock()
@@ -254,7 +254,7 @@ func (s *sandbox) once(ctx context.Context, c Container, prepared container, tel
 			_ = command.Process.Kill()
 		}
 	})
-	_ = command.Wait() // the state says it all
+	_ = command.Wait() // ProcessState has the result
 	close(exited)
 	watching.Wait()
 	ended := &Terminated{ExitCode: command.ProcessState.ExitCode(), Reason: "Completed", StartedAt: began, FinishedAt: time.Now()}
@@ -264,26 +264,26 @@ func (s *sandbox) once(ctx context.Context, c Container, prepared container, tel
 	if ended.ExitCode != 0 {
 		ended.Reason = "Error"
 	}
-	message, _ := os.ReadFile(s.messageOf(c))
+	message, _ := os.ReadFile(s.messagePath(c))
 	ended.Message = string(message)
 	return ended
 }
 
-// probe asks again and again whether the container is ready.
-func (s *sandbox) probe(c Container, exited <-chan struct{}, tell func(bool)) {
+// probe polls the container's readiness probe until the container exits.
+func (s *sandbox) probe(c Container, exited <-chan struct{}, report func(bool)) {
 	if c.ReadinessProbe == nil {
 		return
 	}
-	// As a kubelet, it takes any certificate.
+	// Like a real kubelet, skip certificate verification.
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	for last := false; ; {
 		ready := false
 		switch probe := c.ReadinessProbe; {
 		case probe.HTTPGet != nil:
 			address := strings.ToLower(cmp.Or(probe.HTTPGet.Scheme, "http")) + "://" + net.JoinHostPort(s.address, c.port(probe.HTTPGet.Port)) + probe.HTTPGet.Path
-			if answer, err := client.Get(address); err == nil {
-				answer.Body.Close()
-				ready = answer.StatusCode < 400
+			if response, err := client.Get(address); err == nil {
+				response.Body.Close()
+				ready = response.StatusCode < 400
 			}
 		case probe.TCPSocket != nil:
 			if conn, err := net.DialTimeout("tcp", net.JoinHostPort(s.address, c.port(probe.TCPSocket.Port)), time.Second); err == nil {
@@ -292,7 +292,7 @@ func (s *sandbox) probe(c Container, exited <-chan struct{}, tell func(bool)) {
 			}
 		}
 		if ready != last {
-			tell(ready)
+			report(ready)
 			last = ready
 		}
 		select {
@@ -303,7 +303,7 @@ func (s *sandbox) probe(c Container, exited <-chan struct{}, tell func(bool)) {
 	}
 }
 
-// port returns the number of a port that may have a name.
+// port resolves a named or numeric port to its number.
 func (c Container) port(port any) string {
 	for _, p := range c.Ports {
 		if p.Name == port {

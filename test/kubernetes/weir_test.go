@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	image = "weir" // as the manifests have it
+	image = "weir" // the image name in the manifests
 	token = "0123456789abcdef0123456789abcdef"
 )
 
-// secretAndFolder are what the user adds to the manifests: here a folder that all pods share. The pods wait for the Secret, so it comes last.
-const secretAndFolder = `
+// secretAndStorage holds the objects that a user adds to the manifests: a volume that all pods share, and the Secret.
+// The pods wait for the Secret, so it comes last.
+const secretAndStorage = `
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: shared, namespace: weir}
@@ -44,7 +45,7 @@ metadata: {name: weir, namespace: weir}
 stringData: {WEIR_TOKEN: ` + token + `, WEIR_STORAGE: "file:///srv/weir"}
 `
 
-// manifests returns those of the project, with the shared folder in every pod.
+// manifests returns the objects in deploy/kubernetes, with the shared volume mounted in every pod.
 func manifests(t *testing.T) (objects []map[string]any) {
 	t.Helper()
 	files, err := filepath.Glob("../../deploy/kubernetes/*.yaml")
@@ -69,7 +70,7 @@ func manifests(t *testing.T) (objects []map[string]any) {
 	return objects
 }
 
-// ready reports whether so many pods are, and no others are there.
+// ready reports whether exactly number pods match labels and all of them are ready.
 func ready(c *kubernetes.Cluster, labels string, number int) bool {
 	pods := c.Pods(labels)
 	for _, pod := range pods {
@@ -80,28 +81,28 @@ func ready(c *kubernetes.Cluster, labels string, number int) bool {
 	return len(pods) == number
 }
 
-// trained finds the digest of the model in what people read of a run of examples/digits.
-var trained = regexp.MustCompile(`train\.digest +([0-9a-f]{64})`)
+// digestPattern matches the model digest in the output of 'weir run show' for examples/digits.
+var digestPattern = regexp.MustCompile(`train\.digest +([0-9a-f]{64})`)
 
-// digest waits for the end of a run and returns the digest of its model.
+// digest waits for a run to finish and returns its model digest.
 func digest(t *testing.T, run func(arguments ...string) string, number string) string {
 	t.Helper()
 	run("run", "watch", number) // fails if the run does
 	shown := run("run", "show", number)
-	found := trained.FindStringSubmatch(shown)
+	found := digestPattern.FindStringSubmatch(shown)
 	if found == nil {
 		t.Fatalf("the run has no model:\n%s", shown)
 	}
 	return found[1]
 }
 
-// reference returns the digest that the same training has on an agent.
-func reference(t *testing.T, c *kubernetes.Cluster) string {
+// variableRef returns the digest of the same training job on a regular agent.
+func variableRef(t *testing.T, c *kubernetes.Cluster) string {
 	t.Helper()
-	folder := t.TempDir()
-	environment := []string{"WEIR_CONTEXT=" + filepath.Join(folder, "context")}
-	c.Background(environment, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(folder, "data"))
-	c.Await("weir dev answers", time.Minute, func() bool {
+	dir := t.TempDir()
+	environment := []string{"WEIR_CONTEXT=" + filepath.Join(dir, "context")}
+	c.Background(environment, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "data"))
+	c.Await("weir dev responds", time.Minute, func() bool {
 		_, err := c.Run(environment, "node", "ls")
 		return err == nil
 	})
@@ -109,10 +110,10 @@ func reference(t *testing.T, c *kubernetes.Cluster) string {
 	return digest(t, run, submit(t, run))
 }
 
-// zero is the first picture of examples/digits.
+// zero is the first image in examples/digits.
 const zero = "0,0,5,13,9,1,0,0,0,0,13,15,10,15,5,0,0,3,15,2,0,11,8,0,0,4,12,0,0,8,8,0,0,5,8,0,0,9,8,0,0,4,11,0,1,12,7,0,0,2,14,5,10,12,0,0,0,0,6,13,10,0,0,0"
 
-// submit starts a training that lasts long enough to be disturbed.
+// submit starts a training job that runs long enough for pods to be deleted during it.
 func submit(t *testing.T, run func(arguments ...string) string) (number string) {
 	t.Helper()
 	var made struct{ Number json.Number }
@@ -124,8 +125,8 @@ func submit(t *testing.T, run func(arguments ...string) string) (number string) 
 
 func train(t *testing.T, c *kubernetes.Cluster) {
 	c.Apply(manifests(t)...)
-	c.Apply(kubernetes.Read(t, []byte(secretAndFolder))...)
-	want := reference(t, c)
+	c.Apply(kubernetes.Read(t, []byte(secretAndStorage))...)
+	want := variableRef(t, c)
 	c.Await("coordinators and engine are ready", 2*time.Minute, func() bool {
 		return ready(c, "app.kubernetes.io/component=coordinator", 3) && ready(c, "app.kubernetes.io/component=engine", 1)
 	})
@@ -133,7 +134,7 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 	number := submit(t, run)
 	for _, victim := range []string{"-train-worker-0-", "-train-ps-1-"} {
 		checkpoints := strings.Count(run("run", "show", number, "-o", "json"), "saved a checkpoint")
-		c.Await("the training goes on", time.Minute, func() bool {
+		c.Await("the job saves another checkpoint", time.Minute, func() bool {
 			return strings.Count(run("run", "show", number, "-o", "json"), "saved a checkpoint") > checkpoints
 		})
 		for _, pod := range c.Pods("app.kubernetes.io/managed-by=weir") {
@@ -146,13 +147,13 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 		t.Errorf("the model has the digest %s on Kubernetes, and %s on an agent", got, want)
 	}
 	if shown := run("run", "show", number, "-o", "json"); strings.Count(shown, "its pod was deleted") < 2 {
-		t.Errorf("the run does not say that two pods were deleted:\n%s", shown)
+		t.Errorf("the run does not report two deleted pods:\n%s", shown)
 	}
 	c.Await("gateways are ready", time.Minute, func() bool { return ready(c, "app.kubernetes.io/component=serving", 2) })
-	if answer := run("predict", "digits", zero); !strings.Contains(answer, "\n0 ") {
-		t.Errorf("the picture of a zero is taken for\n%s", answer)
+	if response := run("predict", "digits", zero); !strings.Contains(response, "\n0 ") {
+		t.Errorf("prediction for an image of a zero:\n%s", response)
 	}
-	c.Await("pods and orders of the run are gone", time.Minute, func() bool {
+	c.Await("the run's pods and secrets are deleted", time.Minute, func() bool {
 		var secrets struct{ Items []any }
 		if err := c.Client.Get(t.Context(), "/api/v1/namespaces/weir-tasks/secrets", nil, &secrets); err != nil {
 			t.Fatal(err)

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// With returns a Python in which all the modules can be imported, such as "torch": that of $WEIR_PYTHON, or the one that
-// "make test-python" has installed. The test is skipped if there is none, and fails if WEIR_TEST_PYTHON is set, as it is there.
-// "make test-python" finds tests by their names, which begin with TestPython.
+// With returns a Python interpreter that can import all the given modules, such as "torch": either $WEIR_PYTHON or the
+// one that "make test-python" installed. If there is none, it skips the test, or fails it if WEIR_TEST_PYTHON is set,
+// as it is under "make test-python". That target selects tests by name, so the test's name must start with TestPython.
 func With(t testing.TB, modules ...string) string {
 	t.Helper()
 	if !strings.HasPrefix(t.Name(), "TestPython") {
@@ -22,7 +22,7 @@ func With(t testing.TB, modules ...string) string {
 		if python == "" {
 			continue
 		}
-		// A module is looked for and not imported, since torch takes seconds for that.
+		// Locate the modules without importing them, because importing torch takes seconds.
 		const find = "import sys; from importlib.util import find_spec; sys.exit(' '.join(m for m in sys.argv[1:] if not find_spec(m)) or None)"
 		output, err := exec.Command(python, append([]string{"-c", find}, modules...)...).CombinedOutput()
 		if err == nil {
@@ -37,26 +37,27 @@ func With(t testing.TB, modules ...string) string {
 	return ""
 }
 
-// installed returns the Python that "make test-python" has installed, or nothing.
+// installed returns the interpreter that "make test-python" installed, or "".
 func installed(t testing.TB) string {
 	t.Helper()
-	folder, err := os.Getwd()
+	dir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for ; ; folder = filepath.Dir(folder) {
-		python := filepath.Join(folder, ".tools", "test-python", "bin", "python")
+	for ; ; dir = filepath.Dir(dir) {
+		python := filepath.Join(dir, ".tools", "test-python", "bin", "python")
 		if _, err := os.Stat(python); err == nil {
 			return python
 		}
-		if _, err := os.Stat(filepath.Join(folder, "go.mod")); err == nil || folder == filepath.Dir(folder) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil || dir == filepath.Dir(dir) {
 			return ""
 		}
 	}
 }
 
-// Environment returns a Python that has a package, such as "torch==2.15.0", in a virtual environment of its own. That is made once
-// and stays in the user's cache. A test outside the long suites is skipped.
+// Environment returns the interpreter of a dedicated virtual environment that contains a package, such as
+// "torch==2.15.0". The environment is created once in the user's cache directory. The test is skipped unless WEIR_SOAK
+// is set.
 func Environment(t *testing.T, requirement string) string {
 	t.Helper()
 	if os.Getenv("WEIR_SOAK") == "" {
@@ -69,12 +70,12 @@ func Environment(t *testing.T, requirement string) string {
 	if err != nil {
 		t.Skip(err)
 	}
-	folder := filepath.Join(cache, "weir", requirement)
-	python := filepath.Join(folder, "bin", "python")
+	dir := filepath.Join(cache, "weir", requirement)
+	python := filepath.Join(dir, "bin", "python")
 	if _, err := os.Stat(python); err == nil {
 		return python
 	}
-	unfinished := folder + ".new"
+	unfinished := dir + ".new"
 	if err := os.RemoveAll(unfinished); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func Environment(t *testing.T, requirement string) string {
 			t.Fatalf("%q: %v\n%s", command, err, output)
 		}
 	}
-	if err := os.Rename(unfinished, folder); err != nil {
+	if err := os.Rename(unfinished, dir); err != nil {
 		t.Fatal(err)
 	}
 	return python

@@ -22,48 +22,49 @@ import (
 )
 
 const (
-	// MachineCPUs and MachineMebibytes are what each machine says that it has.
+	// MachineCPUs and MachineMebibytes are the default resources that each node advertises.
 	MachineCPUs      = 4
 	MachineMebibytes = 4000
-	// patience is how long a test waits for Slurm. It answers within a second or two.
-	patience = time.Minute
+	// awaitTimeout is how long a test waits for Slurm, which normally responds within two seconds.
+	awaitTimeout = time.Minute
 )
 
-// Cluster is a Slurm that belongs to a test.
+// Cluster is a Slurm cluster owned by a test.
 type Cluster struct {
-	folder  string
+	dir     string
 	daemons []*exec.Cmd
 }
 
-// Config says what a Slurm has.
+// Config describes a test cluster.
 type Config struct {
-	// Machines are called m1 and so on.
+	// Machines is the number of nodes, which are named m1, m2 and so on.
 	Machines int
-	// CPUs and Mebibytes are what each says that it has; by default MachineCPUs and MachineMebibytes.
+	// CPUs and Mebibytes are the resources that each node advertises. They default to MachineCPUs and MachineMebibytes.
 	CPUs, Mebibytes int
-	// GPUs gives m1 two, for which other devices stand in, and a partition "gpu" of its own.
+	// GPUs gives m1 two fake GPUs and a separate partition "gpu".
 	GPUs bool
-	// Partition is the name of the one with all machines; by default "main".
+	// Partition names the partition that contains all nodes. It defaults to "main".
 	Partition string
 	// Scheduling is the value of SchedulerParameters, which may be empty.
 	Scheduling string
-	// Settings are further lines of slurm.conf.
+	// Settings are additional lines for slurm.conf.
 	Settings []string
 	// Parallel leaves the environment of the test process unchanged, as t.Parallel requires. Slurm's commands then
 	// need Cluster.Environment.
 	Parallel bool
 }
 
-// Eager is a value of Config.Scheduling that lets jobs begin soon.
+// Eager is a Config.Scheduling value that minimizes scheduling latency.
 const Eager = "bf_interval=1,sched_interval=1,sched_min_interval=100000"
 
-// Start returns a Slurm with some machines, called m1 and so on, and ends it with the test. Programs of Slurm that the test starts find it.
+// Start starts a cluster with nodes m1, m2 and so on, and stops it when the test ends. It sets SLURM_CONF, so Slurm
+// commands that the test runs use this cluster.
 func Start(t testing.TB, machines int) *Cluster {
 	t.Helper()
 	return StartWith(t, Config{Machines: machines, Scheduling: Eager})
 }
 
-// StartWith is Start for any Slurm.
+// StartWith is like Start but takes a full configuration.
 func StartWith(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	machines := cfg.Machines
@@ -72,37 +73,37 @@ func StartWith(t testing.TB, cfg Config) *Cluster {
 			t.Skipf("SKIPPED: this machine has no %s: install slurm-wlm", program)
 		}
 	}
-	folder, err := os.MkdirTemp("", "slurm-") // sockets need a short path
+	dir, err := os.MkdirTemp("", "slurm-") // sockets need a short path
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // of no use to anyone after this
-	c := &Cluster{folder: folder}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // best effort
+	c := &Cluster{dir: dir}
 	c.write(t, "munge.key", rand.Text()+rand.Text())
 	c.write(t, "slurm.conf", c.configuration(t, cfg))
 	if cfg.GPUs {
 		c.write(t, "gres.conf", "NodeName=m1 Name=gpu File=/dev/zero,/dev/full Flags=nvidia_gpu_env\n")
 	}
 	if !cfg.Parallel {
-		t.Setenv("SLURM_CONF", filepath.Join(folder, "slurm.conf"))
+		t.Setenv("SLURM_CONF", filepath.Join(dir, "slurm.conf"))
 	}
 	t.Cleanup(func() { c.stop(t) })
-	c.start(t, "munged", "--foreground", "--force", "--key-file="+filepath.Join(folder, "munge.key"), "--socket="+c.munge(),
-		"--pid-file="+filepath.Join(folder, "munged.pid"), "--log-file="+filepath.Join(folder, "munged.log"), "--seed-file="+filepath.Join(folder, "munged.seed"))
+	c.start(t, "munged", "--foreground", "--force", "--key-file="+filepath.Join(dir, "munge.key"), "--socket="+c.munge(),
+		"--pid-file="+filepath.Join(dir, "munged.pid"), "--log-file="+filepath.Join(dir, "munged.log"), "--seed-file="+filepath.Join(dir, "munged.seed"))
 	c.Await(t, "munged", func() bool { _, err := os.Stat(c.munge()); return err == nil })
 	c.start(t, "slurmctld", "-D")
 	for i := range machines {
 		c.start(t, "slurmd", "-D", "-N", fmt.Sprintf("m%d", i+1))
 	}
 	c.Await(t, "all machines", func() bool {
-		printed, err := c.command(context.Background(), "sinfo", "--noheader", "--Node", "--states=idle", "--format=%N").Output()
-		return err == nil && len(slices.Compact(strings.Fields(string(printed)))) == machines
+		output, err := c.command(context.Background(), "sinfo", "--noheader", "--Node", "--states=idle", "--format=%N").Output()
+		return err == nil && len(slices.Compact(strings.Fields(string(output)))) == machines
 	})
 	return c
 }
 
 // Environment returns the variable, as NAME=VALUE, that directs Slurm's commands to c.
-func (c *Cluster) Environment() string { return "SLURM_CONF=" + filepath.Join(c.folder, "slurm.conf") }
+func (c *Cluster) Environment() string { return "SLURM_CONF=" + filepath.Join(c.dir, "slurm.conf") }
 
 func (c *Cluster) command(ctx context.Context, name string, arguments ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, cmp.Or(findProgram(name), name), arguments...)
@@ -120,16 +121,16 @@ func findProgram(name string) string {
 	return ""
 }
 
-func (c *Cluster) munge() string { return filepath.Join(c.folder, "munge.socket") }
+func (c *Cluster) munge() string { return filepath.Join(c.dir, "munge.socket") }
 
 func (c *Cluster) write(t testing.TB, name, content string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(c.folder, name), []byte(content), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(c.dir, name), []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// configuration lets jobs end soon, and begin again soon after a requeue.
+// configuration returns slurm.conf, with short delays for killing and requeueing jobs.
 func (c *Cluster) configuration(t testing.TB, cfg Config) string {
 	t.Helper()
 	machines := cfg.Machines
@@ -167,7 +168,7 @@ SelectTypeParameters=CR_CPU_Memory
 SlurmdParameters=config_overrides
 ReturnToService=2
 KillWait=5
-`, host, ports[0], me.Username, c.folder)
+`, host, ports[0], me.Username, c.dir)
 	for i := range machines {
 		fmt.Fprintf(&text, "NodeName=m%d NodeHostname=%s NodeAddr=127.0.0.1 Port=%d CPUs=%d RealMemory=%d", i+1, host, ports[i+1],
 			cmp.Or(cfg.CPUs, MachineCPUs), cmp.Or(cfg.Mebibytes, MachineMebibytes))
@@ -177,7 +178,7 @@ KillWait=5
 		text.WriteString("\n")
 	}
 	fmt.Fprintf(&text, "PartitionName=%s Nodes=m[1-%d] Default=YES MaxTime=INFINITE State=UP\n", cmp.Or(cfg.Partition, "main"), machines)
-	if addresses, _ := net.LookupHost(host); slices.Equal(addresses, []string{"127.0.0.1"}) { // The daemons then listen at the host's name alone.
+	if addresses, _ := net.LookupHost(host); slices.Equal(addresses, []string{"127.0.0.1"}) { // Bind the daemons to loopback only.
 		text.WriteString("CommunicationParameters=NoCtldInAddrAny,NoInAddrAny\n")
 	}
 	if cfg.GPUs {
@@ -189,7 +190,7 @@ KillWait=5
 	return text.String() + strings.Join(cfg.Settings, "\n") + "\n"
 }
 
-// freePorts returns ports of loopback on which nobody listens.
+// freePorts returns distinct unused loopback ports.
 func freePorts(t testing.TB, count int) []int {
 	t.Helper()
 	ports := make([]int, count)
@@ -198,20 +199,20 @@ func freePorts(t testing.TB, count int) []int {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer listener.Close() // after all have one of their own
+		defer listener.Close() // keep it open so that the ports differ
 		ports[i] = listener.Addr().(*net.TCPAddr).Port
 	}
 	return ports
 }
 
-// start runs a daemon until stop.
+// start starts a daemon, which runs until stop is called.
 func (c *Cluster) start(t testing.TB, name string, arguments ...string) {
 	t.Helper()
-	log, err := os.OpenFile(filepath.Join(c.folder, "daemons.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(c.dir, "daemons.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close() // the daemon has its own
+	defer log.Close() // the daemon has its own descriptor
 	daemon := c.command(context.Background(), name, arguments...)
 	daemon.Stdout, daemon.Stderr = log, log
 	if err := daemon.Start(); err != nil {
@@ -220,63 +221,63 @@ func (c *Cluster) start(t testing.TB, name string, arguments ...string) {
 	c.daemons = append(c.daemons, daemon)
 }
 
-// stop ends all jobs and then the daemons, last ones first.
+// stop cancels all jobs and then stops the daemons in reverse order.
 func (c *Cluster) stop(t testing.TB) {
 	if t.Failed() {
-		c.explain(t)
+		c.dumpLogs(t)
 	}
 	if jobs := c.jobs(); len(jobs) > 0 {
-		_ = c.command(context.Background(), "scancel", jobs...).Run() // they are looked for again
+		_ = c.command(context.Background(), "scancel", jobs...).Run() // Await verifies the result
 		c.Await(t, "the end of all jobs", func() bool { return len(c.jobs()) == 0 })
 	}
 	for i := len(c.daemons) - 1; i >= 0; i-- {
 		daemon := c.daemons[i]
-		_ = daemon.Process.Signal(syscall.SIGTERM) // it may have ended
-		kill := time.AfterFunc(patience/4, func() { _ = daemon.Process.Kill() })
-		_ = daemon.Wait() // its code says nothing
+		_ = daemon.Process.Signal(syscall.SIGTERM) // it may have exited
+		kill := time.AfterFunc(awaitTimeout/4, func() { _ = daemon.Process.Kill() })
+		_ = daemon.Wait() // the exit code is irrelevant
 		kill.Stop()
 	}
 }
 
-// explain prints what the daemons have said.
-func (c *Cluster) explain(t testing.TB) {
-	_ = filepath.WalkDir(c.folder, func(path string, entry fs.DirEntry, err error) error {
+// dumpLogs writes the tails of the daemons' logs to the test log.
+func (c *Cluster) dumpLogs(t testing.TB) {
+	_ = filepath.WalkDir(c.dir, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && strings.HasSuffix(path, ".log") {
-			content, _ := os.ReadFile(path) // what cannot be read is not shown
+			content, _ := os.ReadFile(path) // best effort
 			t.Logf("%s:\n%s", entry.Name(), content[max(0, len(content)-4000):])
 		}
 		return nil
 	})
 }
 
-// jobs returns the ids of those that have not ended.
+// jobs returns the ids of pending and running jobs.
 func (c *Cluster) jobs() []string {
-	printed, _ := c.command(context.Background(), "squeue", "--noheader", "--format=%i").Output() // none if the controller is gone
-	return strings.Fields(string(printed))
+	output, _ := c.command(context.Background(), "squeue", "--noheader", "--format=%i").Output() // none if the controller is gone
+	return strings.Fields(string(output))
 }
 
-// Run calls a program of Slurm and returns what it prints.
+// Run runs a Slurm command and returns its output. It fails the test on error.
 func (c *Cluster) Run(t testing.TB, name string, arguments ...string) string {
 	t.Helper()
-	printed, err := c.command(t.Context(), name, arguments...).Output()
+	output, err := c.command(t.Context(), name, arguments...).Output()
 	var failed *exec.ExitError
 	if errors.As(err, &failed) {
 		t.Fatalf("%s %s: %v\n%s", name, strings.Join(arguments, " "), err, failed.Stderr)
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	return strings.TrimSpace(string(printed))
+	return strings.TrimSpace(string(output))
 }
 
-// Await returns when the condition holds.
-func (c *Cluster) Await(t testing.TB, what string, holds func() bool) {
+// Await polls until the condition holds, and fails the test on timeout.
+func (c *Cluster) Await(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), awaitTimeout)
 	defer cancel()
-	for !holds() {
+	for !condition() {
 		select {
 		case <-ctx.Done():
-			t.Fatalf("Slurm: %s: not within %v", what, patience)
+			t.Fatalf("Slurm: %s: not within %v", what, awaitTimeout)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

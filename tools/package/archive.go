@@ -13,10 +13,10 @@ import (
 	"strings"
 )
 
-// archive writes a folder with the binary, the licences and what shells and man read.
+// archive writes a tar.gz with the binary, licenses, systemd units, man pages and shell completions.
 func (r release) archive(p platform, b binary) error {
-	path := r.name(p, ".tar.gz")
-	folder := strings.TrimSuffix(filepath.Base(path), ".tar.gz")
+	path := r.artifactPath(p, ".tar.gz")
+	dir := strings.TrimSuffix(filepath.Base(path), ".tar.gz")
 	files := []file{{"weir", nil, 0o755}, {noticesFile, b.notices, 0o644}}
 	for _, pattern := range []string{"LICENSE", "README.md", "deploy/systemd/*"} {
 		found, err := readFiles(r.source, pattern)
@@ -40,7 +40,7 @@ func (r release) archive(p platform, b binary) error {
 		zipped := gzip.NewWriter(w)
 		archive := tar.NewWriter(zipped)
 		for _, f := range files {
-			f.path = folder + "/" + f.path
+			f.path = dir + "/" + f.path
 			if err := r.put(archive, f); err != nil {
 				return err
 			}
@@ -65,9 +65,9 @@ func readFiles(root, pattern string) (files []file, err error) {
 	return files, err
 }
 
-// put writes a file, or a folder if the path ends with a slash.
+// put adds a file to the archive, or a directory if the path ends with a slash.
 func (r release) put(archive *tar.Writer, f file) error {
-	header := &tar.Header{Name: f.path, Mode: int64(f.mode.Perm()), Size: int64(len(f.content)), ModTime: r.made, Format: tar.FormatPAX}
+	header := &tar.Header{Name: f.path, Mode: int64(f.mode.Perm()), Size: int64(len(f.content)), ModTime: r.commitTime, Format: tar.FormatPAX}
 	if header.Typeflag = tar.TypeReg; strings.HasSuffix(f.path, "/") {
 		header.Typeflag = tar.TypeDir
 	}
@@ -81,7 +81,7 @@ func (r release) put(archive *tar.Writer, f file) error {
 	return err
 }
 
-// create writes a file.
+// create creates a file and fills it by calling write.
 func create(path string, write func(io.Writer) error) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -90,7 +90,7 @@ func create(path string, write func(io.Writer) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-// checksums lists all results as sha256sum does: 'sha256sum -c checksums.txt' compares them.
+// checksums writes checksums.txt for all artifacts, in the format that 'sha256sum -c' verifies.
 func (r release) checksums() error {
 	paths, err := filepath.Glob(filepath.Join(r.out, "weir*"))
 	if err != nil {
@@ -100,7 +100,7 @@ func (r release) checksums() error {
 	var list strings.Builder
 	for _, path := range paths {
 		if !strings.Contains(path, r.version) {
-			continue // of another release
+			continue // from another release
 		}
 		f, err := os.Open(path)
 		if err != nil {

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// file is a part of a release with its place on an installed system.
+// file is one file of a release, with its path in the artifact.
 type file struct {
 	path    string
 	content []byte
 	mode    os.FileMode
 }
 
-// docDir holds the licences in packages and images.
+// docDir holds the licenses in packages and images.
 const docDir = "usr/share/doc/weir/"
 
-// installed returns all files but the binary as package managers lay them down.
+// installed returns the files of a system package, except the binary, with their installation paths.
 func (r release) installed(b binary) (files []file, err error) {
 	add := func(path string, content []byte) { files = append(files, file{path, content, 0o644}) }
 	add("/"+docDir+noticesFile, b.notices)
@@ -42,8 +42,8 @@ func (r release) installed(b binary) (files []file, err error) {
 			name := filepath.Base(path)
 			switch {
 			case strings.HasSuffix(name, ".1"):
-				name, content = name+".gz", packed(content)
-			case strings.HasSuffix(name, ".service"): // They are written for a binary that was copied by hand.
+				name, content = name+".gz", compress(content)
+			case strings.HasSuffix(name, ".service"): // The units in the repository assume a manual installation.
 				content = bytes.ReplaceAll(content, []byte("/usr/local/bin/"), []byte("/usr/bin/"))
 			case name == "weir.bash":
 				name = "weir"
@@ -56,11 +56,11 @@ func (r release) installed(b binary) (files []file, err error) {
 	return files, nil
 }
 
-// packed compresses a page of the manual, without a time.
-func packed(content []byte) []byte {
+// compress gzips a man page without a timestamp, for reproducibility.
+func compress(content []byte) []byte {
 	var b bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid
-	_, _ = w.Write(content)                               // memory takes all
+	_, _ = w.Write(content)                               // writes to memory cannot fail
 	_ = w.Close()
 	return b.Bytes()
 }

@@ -14,16 +14,17 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// nobody is the user of the image. It has no rights and no shell.
-const nobody = "65532"
+// imageUID is the uid and gid of the image's unprivileged user, which has no shell.
+const imageUID = "65532"
 
-// image writes a container image for 'docker load' and its kin: the binary, its licences and writable directories.
+// image writes a container image for 'docker load' and compatible tools. It contains the binary, its licenses and
+// writable directories.
 func (r release) image(p platform, b binary) error {
 	content, err := os.ReadFile(b.path)
 	if err != nil {
 		return err
 	}
-	licence, err := os.ReadFile(filepath.Join(r.source, "LICENSE"))
+	license, err := os.ReadFile(filepath.Join(r.source, "LICENSE"))
 	if err != nil {
 		return err
 	}
@@ -31,8 +32,8 @@ func (r release) image(p platform, b binary) error {
 	archive := tar.NewWriter(&layer)
 	for _, f := range []file{
 		{"etc/", nil, 0o755},
-		{"etc/passwd", []byte("root:x:0:0:root:/:\nweir:x:" + nobody + ":" + nobody + ":weir:/data:\n"), 0o644},
-		{"etc/group", []byte("root:x:0:\nweir:x:" + nobody + ":\n"), 0o644},
+		{"etc/passwd", []byte("root:x:0:0:root:/:\nweir:x:" + imageUID + ":" + imageUID + ":weir:/data:\n"), 0o644},
+		{"etc/group", []byte("root:x:0:\nweir:x:" + imageUID + ":\n"), 0o644},
 		{"tmp/", nil, 0o777 | os.ModeSticky},
 		{"data/", nil, 0o777},
 		{"usr/", nil, 0o755},
@@ -41,7 +42,7 @@ func (r release) image(p platform, b binary) error {
 		{"usr/share/", nil, 0o755},
 		{"usr/share/doc/", nil, 0o755},
 		{docDir, nil, 0o755},
-		{docDir + "copyright", licence, 0o644},
+		{docDir + "copyright", license, 0o644},
 		{docDir + noticesFile, b.notices, 0o644},
 	} {
 		if err := r.put(archive, f); err != nil {
@@ -60,10 +61,10 @@ func (r release) image(p platform, b binary) error {
 		return err
 	}
 	image, err = mutate.ConfigFile(image, &v1.ConfigFile{
-		OS: p.system, Architecture: p.processor, Created: v1.Time{Time: r.made},
+		OS: p.goos, Architecture: p.goarch, Created: v1.Time{Time: r.commitTime},
 		RootFS: rootOf(image),
 		Config: v1.Config{
-			Entrypoint: []string{"/usr/bin/weir"}, User: nobody + ":" + nobody, WorkingDir: "/data", Env: []string{"HOME=/data", "PATH=/usr/bin"},
+			Entrypoint: []string{"/usr/bin/weir"}, User: imageUID + ":" + imageUID, WorkingDir: "/data", Env: []string{"HOME=/data", "PATH=/usr/bin"},
 			Labels: map[string]string{"org.opencontainers.image.title": "weir", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"},
 		},
 	})
@@ -74,19 +75,19 @@ func (r release) image(p platform, b binary) error {
 	if err != nil {
 		return err
 	}
-	return tarball.WriteToFile(r.name(p, ".image.tar"), tag, image)
+	return tarball.WriteToFile(r.artifactPath(p, ".image.tar"), tag, image)
 }
 
 // rootOf returns the layers of an image.
 func rootOf(image v1.Image) v1.RootFS {
 	config, err := image.ConfigFile()
 	if err != nil {
-		return v1.RootFS{} // never: it is in memory
+		return v1.RootFS{} // unreachable: the image is in memory
 	}
 	return config.RootFS
 }
 
-// tagOf writes a version with the letters that tags may have.
+// tagOf converts a version to a valid image tag.
 func tagOf(version string) string {
 	return string(bytes.ReplaceAll([]byte(version), []byte("+"), []byte("-")))
 }

@@ -14,13 +14,14 @@ import (
 	"time"
 )
 
-// release is what all files of one release have in common.
+// release holds the settings shared by all artifacts of one release.
 type release struct {
-	// source is the root of the project, built has the binaries as OS_ARCH/weir beside man and completions.
+	// source is the repository root. built contains the binaries as OS_ARCH/weir, and the man and completions
+	// directories.
 	source, built string
 	out           string
 	version       string
-	made          time.Time
+	commitTime    time.Time
 }
 
 func main() {
@@ -32,26 +33,27 @@ func main() {
 	flag.StringVar(&r.version, "version", "", "version, such as v1.2.3, or a commit hash before the first release")
 	flag.Int64Var(&seconds, "time", 0, "commit time in Unix seconds, which makes the packages reproducible")
 	flag.Parse()
-	r.made = time.Unix(seconds, 0).UTC()
-	r.version = number(r.version, r.made)
+	r.commitTime = time.Unix(seconds, 0).UTC()
+	r.version = packageVersion(r.version, r.commitTime)
 	if err := r.write(r.notices); err != nil {
 		fmt.Fprintln(os.Stderr, "package:", err)
 		os.Exit(1)
 	}
 }
 
-// number returns a version that package managers put in order: 1.2.3, or the time of a commit before the first release.
-func number(version string, made time.Time) string {
+// packageVersion returns a version that package managers sort correctly: 1.2.3, or one derived from the commit time if
+// there is no release tag.
+func packageVersion(version string, commitTime time.Time) string {
 	if v := strings.TrimPrefix(version, "v"); v != "" && v[0] >= '0' && v[0] <= '9' && strings.Contains(v, ".") {
 		return strings.ReplaceAll(v, "-", "+") // commits since the last tag
 	}
-	return made.Format("0.20060102.150405") + "+" + cmp.Or(version, "unknown")
+	return commitTime.Format("0.20060102.150405") + "+" + cmp.Or(version, "unknown")
 }
 
-// platform is a system and a processor, as Go names them.
-type platform struct{ system, processor string }
+// platform is a GOOS and GOARCH pair.
+type platform struct{ goos, goarch string }
 
-func (p platform) String() string { return p.system + "_" + p.processor }
+func (p platform) String() string { return p.goos + "_" + p.goarch }
 
 // binary is a built program with the third-party notices that must accompany it.
 type binary struct {
@@ -59,24 +61,24 @@ type binary struct {
 	notices []byte
 }
 
-// write packages every built binary. notices returns the third-party notices for one.
+// write packages every built binary. notices returns a binary's third-party notices.
 func (r release) write(notices func(binary string) ([]byte, error)) error {
-	folders, err := filepath.Glob(filepath.Join(r.built, "*_*", "weir"))
+	paths, err := filepath.Glob(filepath.Join(r.built, "*_*", "weir"))
 	if err != nil {
 		return err
 	}
-	if len(folders) == 0 {
+	if len(paths) == 0 {
 		return errors.New("no binary found in " + r.built)
 	}
-	slices.Sort(folders)
-	for _, path := range folders {
-		system, processor, _ := strings.Cut(filepath.Base(filepath.Dir(path)), "_")
-		p, b := platform{system, processor}, binary{path: path}
+	slices.Sort(paths)
+	for _, path := range paths {
+		goos, goarch, _ := strings.Cut(filepath.Base(filepath.Dir(path)), "_")
+		p, b := platform{goos, goarch}, binary{path: path}
 		if b.notices, err = notices(path); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
 		steps := []func(platform, binary) error{r.archive}
-		if system == "linux" {
+		if goos == "linux" {
 			steps = append(steps, r.deb, r.rpm, r.image)
 		}
 		for _, step := range steps {
@@ -88,7 +90,7 @@ func (r release) write(notices func(binary string) ([]byte, error)) error {
 	return r.checksums()
 }
 
-// name returns that of a result.
-func (r release) name(p platform, ending string) string {
-	return filepath.Join(r.out, fmt.Sprintf("weir_%s_%s%s", r.version, p, ending))
+// artifactPath returns the output path of the artifact with the given suffix.
+func (r release) artifactPath(p platform, suffix string) string {
+	return filepath.Join(r.out, fmt.Sprintf("weir_%s_%s%s", r.version, p, suffix))
 }

@@ -24,12 +24,12 @@ var embeddedNotices = []string{"web/dist/notices.txt", "examples/digits/ATTRIBUT
 type component struct {
 	name   string // including the version
 	source string // URL of the source code
-	// dir is a local copy of the source code. With rootOnly, its subdirectories are not searched for licence files.
+	// dir is a local copy of the source code. With rootOnly, its subdirectories are not searched for license files.
 	dir      string
 	rootOnly bool
 }
 
-// notices returns the licence notices for everything in a binary that is not Weir's own.
+// notices returns the license notices for all third-party content in a binary.
 func (r release) notices(binary string) ([]byte, error) {
 	components, err := r.components(binary)
 	if err != nil {
@@ -112,12 +112,12 @@ func proxyURL(path, version string) string {
 
 var rule = strings.Repeat("=", 80)
 
-// renderNotices lists the components with their source and licence files. A text that recurs is printed once.
+// renderNotices lists the components with their source URLs and license files. Duplicate texts are printed once.
 func renderNotices(components []component) ([]byte, error) {
 	var mpl, body bytes.Buffer
 	printed := make(map[string]string) // where each text first appears
 	for _, c := range components {
-		paths, err := licenceFiles(c)
+		paths, err := licenseFiles(c)
 		if err != nil {
 			return nil, err
 		}
@@ -150,14 +150,14 @@ func renderNotices(components []component) ([]byte, error) {
 }
 
 var (
-	licenceName = regexp.MustCompile(`(?i)licen[cs]e|copying`)
+	licenseName = regexp.MustCompile(`(?i)licen[cs]e|copying`)
 	noticeName  = regexp.MustCompile(`(?i)^(notice|patents|copyright)`)
 	codeName    = regexp.MustCompile(`\.(go|sh|py|ya?ml|json)$`)
 )
 
-// licenceFiles returns the relative paths of a component's licence and notice files, including those of code that it
-// vendors. A component without a licence at its root cannot be shipped.
-func licenceFiles(c component) (paths []string, err error) {
+// licenseFiles returns the relative paths of a component's license and notice files, including those of vendored code.
+// A component without a license at its root cannot be shipped.
+func licenseFiles(c component) (paths []string, err error) {
 	licensed := false
 	err = fs.WalkDir(os.DirFS(c.dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == "." {
@@ -169,9 +169,9 @@ func licenceFiles(c component) (paths []string, err error) {
 				return fs.SkipDir
 			}
 		case codeName.MatchString(name):
-		case licenceName.MatchString(name), noticeName.MatchString(name):
+		case licenseName.MatchString(name), noticeName.MatchString(name):
 			paths = append(paths, path)
-			licensed = licensed || path == name && licenceName.MatchString(name)
+			licensed = licensed || path == name && licenseName.MatchString(name)
 		}
 		return nil
 	})

@@ -52,11 +52,11 @@ func TestNoticesOfComponents(t *testing.T) {
 	}
 	unlicensed := component{name: "d v4", dir: writeFiles(t, map[string]string{"NOTICE": "n", "vendored/LICENSE": "l"})}
 	if _, err := renderNotices([]component{unlicensed}); err == nil || !strings.Contains(err.Error(), "d v4: no license") {
-		t.Errorf("a module without a licence: got %v", err)
+		t.Errorf("a module without a license: got %v", err)
 	}
 }
 
-func TestNoticesFollowTheBuildInformation(t *testing.T) {
+func TestNoticesFromBuildInfo(t *testing.T) {
 	files := map[string]string{
 		"go.mod":  "module example.com/small\n\ngo 1.26\n\nrequire github.com/AlekSi/pointer v1.2.0\n",
 		"main.go": "package main\n\nimport \"github.com/AlekSi/pointer\"\n\nfunc main() { println(pointer.ToInt(1)) }\n",
@@ -105,7 +105,7 @@ func fileInTar(t *testing.T, r io.Reader, suffix string) string {
 }
 
 func TestEveryArtifactHasTheNoticesOfItsBinary(t *testing.T) {
-	r := made(t)
+	r := buildRelease(t)
 	read := func(name string) []byte {
 		content, err := os.ReadFile(filepath.Join(r.out, "weir_1.2.3_"+name))
 		if err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// made returns the results for a binary that is none.
-func made(t *testing.T) release {
+// buildRelease packages placeholder binaries and returns the release.
+func buildRelease(t *testing.T) release {
 	t.Helper()
 	built := t.TempDir()
 	for name, content := range map[string]string{
@@ -32,7 +32,7 @@ func made(t *testing.T) release {
 			t.Fatal(err)
 		}
 	}
-	r := release{source: "../..", built: built, out: t.TempDir(), version: "1.2.3", made: time.Unix(1e9, 0).UTC()}
+	r := release{source: "../..", built: built, out: t.TempDir(), version: "1.2.3", commitTime: time.Unix(1e9, 0).UTC()}
 	notices := func(binary string) ([]byte, error) {
 		return []byte("notices of " + filepath.Base(filepath.Dir(binary))), nil
 	}
@@ -42,8 +42,8 @@ func made(t *testing.T) release {
 	return r
 }
 
-// listed returns the files of a tar archive with their modes.
-func listed(t *testing.T, r io.Reader) map[string]int64 {
+// listTar returns the files of a tar archive with their modes.
+func listTar(t *testing.T, r io.Reader) map[string]int64 {
 	t.Helper()
 	files := make(map[string]int64)
 	for archive := tar.NewReader(r); ; {
@@ -57,8 +57,8 @@ func listed(t *testing.T, r io.Reader) map[string]int64 {
 	}
 }
 
-func TestImageHasTheBinaryAlone(t *testing.T) {
-	r := made(t)
+func TestImageHasNoOtherExecutable(t *testing.T) {
+	r := buildRelease(t)
 	image, err := tarball.ImageFromPath(filepath.Join(r.out, "weir_1.2.3_linux_amd64.image.tar"), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestImageHasTheBinaryAlone(t *testing.T) {
 	}
 	content := mutate.Extract(image)
 	defer content.Close()
-	files := listed(t, content)
+	files := listTar(t, content)
 	for _, name := range []string{"usr/bin/weir", "tmp", "data", "etc/passwd", "etc/group"} {
 		if _, ok := files[name]; !ok {
 			if _, ok = files[name+"/"]; !ok {
@@ -84,13 +84,13 @@ func TestImageHasTheBinaryAlone(t *testing.T) {
 	}
 	for name, mode := range files {
 		if mode&0o111 != 0 && !strings.HasSuffix(name, "/") && !slices.Contains([]string{"etc", "usr", "usr/bin", "usr/share", "usr/share/doc", "usr/share/doc/weir"}, name) {
-			t.Errorf("the image has another program: %s", name)
+			t.Errorf("the image has an unexpected executable: %s", name)
 		}
 	}
 }
 
 func TestArchivesAndChecksums(t *testing.T) {
-	r := made(t)
+	r := buildRelease(t)
 	f, err := os.Open(filepath.Join(r.out, "weir_1.2.3_darwin_arm64.tar.gz"))
 	if err != nil {
 		t.Fatal(err)
@@ -100,9 +100,9 @@ func TestArchivesAndChecksums(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := listed(t, zipped)
-	const folder = "weir_1.2.3_darwin_arm64/"
-	if files[folder+"weir"] != 0o755 || files[folder+"LICENSE"] == 0 || files[folder+"man/weir.1"] == 0 || files[folder+"completions/_weir"] == 0 {
+	files := listTar(t, zipped)
+	const dir = "weir_1.2.3_darwin_arm64/"
+	if files[dir+"weir"] != 0o755 || files[dir+"LICENSE"] == 0 || files[dir+"man/weir.1"] == 0 || files[dir+"completions/_weir"] == 0 {
 		t.Errorf("the archive has %v", files)
 	}
 	list, err := os.ReadFile(filepath.Join(r.out, "checksums.txt"))
@@ -117,13 +117,13 @@ func TestArchivesAndChecksums(t *testing.T) {
 		sum, name, _ := strings.Cut(line, "  ")
 		content, err := os.ReadFile(filepath.Join(r.out, name))
 		if err != nil || sum != fmt.Sprintf("%x", sha256.Sum256(content)) {
-			t.Errorf("%s has another checksum, or none: %v", name, err)
+			t.Errorf("%s: checksum mismatch or unreadable file: %v", name, err)
 		}
 	}
 }
 
-func TestEqualCommitsGiveEqualFiles(t *testing.T) {
-	first, second := made(t), made(t)
+func TestArtifactsAreReproducible(t *testing.T) {
+	first, second := buildRelease(t), buildRelease(t)
 	a, errA := os.ReadFile(filepath.Join(first.out, "checksums.txt"))
 	b, errB := os.ReadFile(filepath.Join(second.out, "checksums.txt"))
 	if err := errors.Join(errA, errB); err != nil || !bytes.Equal(a, b) {
@@ -131,14 +131,14 @@ func TestEqualCommitsGiveEqualFiles(t *testing.T) {
 	}
 }
 
-func TestDebianInstallsThePackage(t *testing.T) {
+func TestDebContents(t *testing.T) {
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
 		t.Skip("no dpkg-deb here")
 	}
-	r := made(t)
+	r := buildRelease(t)
 	path, root := filepath.Join(r.out, "weir_1.2.3_linux_amd64.deb"), t.TempDir()
-	if said, err := exec.Command("dpkg-deb", "--extract", path, root).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, said)
+	if output, err := exec.Command("dpkg-deb", "--extract", path, root).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
 	}
 	for _, name := range []string{
 		"usr/bin/weir", "usr/share/man/man1/weir.1.gz", "usr/share/bash-completion/completions/weir", "usr/share/doc/weir/copyright",
@@ -150,21 +150,21 @@ func TestDebianInstallsThePackage(t *testing.T) {
 	}
 	unit, err := os.ReadFile(filepath.Join(root, "usr/lib/systemd/system/weir-agent.service"))
 	if err != nil || !bytes.Contains(unit, []byte("/usr/bin/weir agent")) || bytes.Contains(unit, []byte("/usr/local")) {
-		t.Errorf("%v: the unit starts another program: %s", err, unit)
+		t.Errorf("%v: the unit does not start /usr/bin/weir: %s", err, unit)
 	}
 	version, err := exec.Command("dpkg-deb", "--field", path, "Version").Output()
 	if err != nil || !strings.HasPrefix(string(version), "1.2.3") {
-		t.Errorf("%v: Debian reads the version %s", err, version)
+		t.Errorf("%v: package version = %s, want 1.2.3", err, version)
 	}
 }
 
-func TestVersionsAreInOrder(t *testing.T) {
+func TestPackageVersion(t *testing.T) {
 	at := time.Date(2026, 12, 24, 16, 39, 3, 0, time.UTC)
 	for described, want := range map[string]string{
 		"v1.2.3": "1.2.3", "v1.2.3-14-gabcdef0": "1.2.3+14+gabcdef0", "fa95979": "0.20261224.163903+fa95979", "1234567": "0.20261224.163903+1234567",
 	} {
-		if got := number(described, at); got != want {
-			t.Errorf("%s becomes %s, not %s", described, got, want)
+		if got := packageVersion(described, at); got != want {
+			t.Errorf("packageVersion(%s) = %s, want %s", described, got, want)
 		}
 	}
 }

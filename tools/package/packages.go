@@ -13,14 +13,15 @@ import (
 )
 
 func (r release) deb(p platform, b binary) error {
-	return r.systemPackage("deb", r.name(p, ".deb"), p, b)
+	return r.systemPackage("deb", r.artifactPath(p, ".deb"), p, b)
 }
 
 func (r release) rpm(p platform, b binary) error {
-	return r.systemPackage("rpm", r.name(p, ".rpm"), p, b)
+	return r.systemPackage("rpm", r.artifactPath(p, ".rpm"), p, b)
 }
 
-// systemPackage writes what a package manager installs. Nothing is started by that: the units want settings first.
+// systemPackage writes a deb or rpm package. Installing it starts no service, because the units need configuration
+// first.
 func (r release) systemPackage(kind, path string, p platform, b binary) error {
 	installed, err := r.installed(b)
 	if err != nil {
@@ -32,8 +33,8 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 	}
 	defer os.RemoveAll(staged)
 	contents := files.Contents{
-		{Source: b.path, Destination: "/usr/bin/weir", FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.made}},
-		{Destination: "/etc/weir", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, MTime: r.made}},
+		{Source: b.path, Destination: "/usr/bin/weir", FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.commitTime}},
+		{Destination: "/etc/weir", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, MTime: r.commitTime}},
 	}
 	for _, f := range installed {
 		source := filepath.Join(staged, strings.ReplaceAll(f.path, "/", "_"))
@@ -41,12 +42,12 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 			return err
 		}
 		contents = append(contents, &files.Content{
-			Source: source, Destination: f.path, FileInfo: &files.ContentFileInfo{Mode: f.mode, MTime: r.made},
+			Source: source, Destination: f.path, FileInfo: &files.ContentFileInfo{Mode: f.mode, MTime: r.commitTime},
 		})
 	}
 	info := nfpm.WithDefaults(&nfpm.Info{
-		Name: "weir", Arch: p.processor, Platform: p.system, Version: r.version, VersionSchema: "none", Release: "1",
-		Section: "science", Priority: "optional", Maintainer: "Weir <weir@localhost>", License: "Apache-2.0", MTime: r.made, DisableGlobbing: true,
+		Name: "weir", Arch: p.goarch, Platform: p.goos, Version: r.version, VersionSchema: "none", Release: "1",
+		Section: "science", Priority: "optional", Maintainer: "Weir <weir@localhost>", License: "Apache-2.0", MTime: r.commitTime, DisableGlobbing: true,
 		Description:  "Fault-tolerant training, evaluation and serving of ML models.\nOne binary provides the coordinator, the agent and the CLI.",
 		Overridables: nfpm.Overridables{Contents: contents},
 	})

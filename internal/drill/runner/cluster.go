@@ -20,47 +20,47 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// localCluster is started for a drill and may be broken by it.
+// localCluster is a cluster started for a drill, whose agents and coordinators may be targeted too.
 type localCluster struct {
-	folder string
+	dir string
 }
 
-// runOnLocalCluster starts a cluster on this machine, drills there, and looks what is left over when it has ended.
+// runOnLocalCluster starts a cluster on this machine, runs the drill on it, and checks for leftovers after shutdown.
 func runOnLocalCluster(ctx context.Context, o Options) (result *drill.Result, err error) {
-	folder, err := os.MkdirTemp("", "weir-drill-")
+	dir, err := os.MkdirTemp("", "weir-drill-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(dir)
 	for _, name := range []string{"tmp", "faults"} {
-		if err := os.Mkdir(filepath.Join(folder, name), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
 			return nil, err
 		}
 	}
 	fmt.Fprintf(o.Log, "starting a cluster with %s\n", humanize.Amount(o.Plan.Nodes, "node"))
 	options := devcluster.Options{
-		Directory: filepath.Join(folder, "cluster"), Nodes: o.Plan.Nodes, Faults: filepath.Join(folder, "faults"),
-		Environment: []string{"TMPDIR=" + filepath.Join(folder, "tmp")},
+		Directory: filepath.Join(dir, "cluster"), Nodes: o.Plan.Nodes, Faults: filepath.Join(dir, "faults"),
+		Environment: []string{"TMPDIR=" + filepath.Join(dir, "tmp")},
 	}
-	own := &localCluster{folder: folder}
+	cluster := &localCluster{dir: dir}
 	err = devcluster.With(ctx, options, func(ctx context.Context, client weirv1.ControlClient) error {
 		if err := awaitNodes(ctx, client, o.Plan.Nodes); err != nil {
 			return err
 		}
-		result, err = (&runner{Options: o, client: client, cluster: own}).run(ctx)
+		result, err = (&runner{Options: o, client: client, cluster: cluster}).run(ctx)
 		return err
 	})
 	if err != nil || len(result.Verdicts) == 0 {
 		return result, err
 	}
-	for _, left := range own.leftovers() {
+	for _, left := range cluster.leftovers() {
 		last := &result.Verdicts[len(result.Verdicts)-1]
 		last.Violations = append(last.Violations, "not cleaned up: "+left)
 	}
 	return result, nil
 }
 
-// awaitNodes returns when so many nodes are connected.
+// awaitNodes waits until the given number of nodes is connected.
 func awaitNodes(ctx context.Context, client weirv1.ControlClient, nodes int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -86,7 +86,7 @@ func awaitNodes(ctx context.Context, client weirv1.ControlClient, nodes int) err
 	}
 }
 
-// inject tells an agent or a coordinator of a fault, see watchFaultFile.
+// inject sends a fault to an agent or a coordinator by writing the fault file that the process watches.
 func (c *localCluster) inject(ctx context.Context, client weirv1.ControlClient, f drill.Fault, step *weirv1.Step) error {
 	name := devcluster.AgentName(f.Index)
 	for _, task := range step.GetTasks() {
@@ -105,14 +105,14 @@ func (c *localCluster) inject(ctx context.Context, client weirv1.ControlClient, 
 			name = response.GetCoordinators()[max(i, 0)].GetId()
 		}
 	}
-	told := f.Fault
-	told.Version = 0 // It is about versions of the training, and this blow is due.
-	return atomicfile.Replace(filepath.Join(c.folder, "faults", name), []byte(told.String()))
+	planned := f.Fault
+	planned.Version = 0 // The version refers to the training job, and the fault is already due.
+	return atomicfile.Replace(filepath.Join(c.dir, "faults", name), []byte(planned.String()))
 }
 
-// hits returns what happened to agents and coordinators since some time.
+// hits returns the faults that fired in agents and coordinators since the given time.
 func (c *localCluster) hits(since time.Time) (hits []drill.Hit) {
-	for _, path := range glob.In(c.folder, "cluster/logs/*.log") {
+	for _, path := range glob.In(c.dir, "cluster/logs/*.log") {
 		file, err := os.Open(path)
 		if err != nil {
 			continue
@@ -141,8 +141,8 @@ func (c *localCluster) hits(since time.Time) (hits []drill.Hit) {
 	return hits
 }
 
-// awaitFaultsEnd returns when the faults since some time are over. An agent or a coordinator that stands still for longer than a training takes would
-// disturb the next one, or be left over.
+// awaitFaultsEnd waits until all faults that fired since the given time have ended. An agent or coordinator that stays
+// frozen after the job ends would disturb the next job or be reported as a leftover.
 func (c *localCluster) awaitFaultsEnd(ctx context.Context, since time.Time) error {
 	for _, hit := range c.hits(since) {
 		select {
@@ -154,16 +154,16 @@ func (c *localCluster) awaitFaultsEnd(ctx context.Context, since time.Time) erro
 	return nil
 }
 
-// leftovers names processes and temporary files of a cluster that has ended.
+// leftovers lists the processes and temporary files that remain after the cluster has shut down.
 func (c *localCluster) leftovers() (left []string) {
-	entries, _ := os.ReadDir(filepath.Join(c.folder, "tmp")) // It was there, and nobody else knows it.
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "tmp")) // A private directory that the drill created.
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), "torchinductor_") { // PyTorch keeps its compiler cache in $TMPDIR.
 			left = append(left, "temporary file "+entry.Name())
 		}
 	}
-	const patience = 5 * time.Second
-	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) { // One that was killed needs a moment to be gone.
+	const exitTimeout = 5 * time.Second
+	for deadline := time.Now().Add(exitTimeout); ; time.Sleep(20 * time.Millisecond) { // Killed processes take a moment to exit.
 		processes := c.processes()
 		if len(processes) == 0 || time.Now().After(deadline) {
 			return append(left, processes...)
@@ -171,22 +171,23 @@ func (c *localCluster) leftovers() (left []string) {
 	}
 }
 
-// processes returns the command lines of those that know the folder of the cluster. Systems without /proc show none.
+// processes returns the command lines of the processes whose environment mentions the cluster's directory. It finds
+// none on systems without /proc.
 func (c *localCluster) processes() (found []string) {
-	folders, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
-	for _, folder := range folders {
-		environment, err := os.ReadFile(filepath.Join(folder, "environ"))
-		if err != nil || !strings.Contains(string(environment), c.folder) {
+	procDirs, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
+	for _, procDir := range procDirs {
+		environment, err := os.ReadFile(filepath.Join(procDir, "environ"))
+		if err != nil || !strings.Contains(string(environment), c.dir) {
 			continue
 		}
-		if command, err := os.ReadFile(filepath.Join(folder, "cmdline")); err == nil && len(command) > 0 {
-			found = append(found, "process "+filepath.Base(folder)+": "+strings.ReplaceAll(string(command), "\x00", " "))
+		if command, err := os.ReadFile(filepath.Join(procDir, "cmdline")); err == nil && len(command) > 0 {
+			found = append(found, "process "+filepath.Base(procDir)+": "+strings.ReplaceAll(string(command), "\x00", " "))
 		}
 	}
 	return found
 }
 
-// stallWatch notices when the machine itself stands still, since nobody can be blamed for that.
+// stallWatch detects stalls of the host itself, which are excluded from recovery times.
 type stallWatch struct {
 	stop func()
 
@@ -195,7 +196,7 @@ type stallWatch struct {
 }
 
 func watchStalls() *stallWatch {
-	w := &stallWatch{}
+	job := &stallWatch{}
 	end := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -208,21 +209,21 @@ func watchStalls() *stallWatch {
 			}
 			now := time.Now()
 			if now.Sub(last) > late {
-				w.mu.Lock()
-				w.stalls = append(w.stalls, drill.Interval{From: last.Add(tick), To: now})
-				w.mu.Unlock()
+				job.mu.Lock()
+				job.stalls = append(job.stalls, drill.Interval{From: last.Add(tick), To: now})
+				job.mu.Unlock()
 			}
 			last = now
 		}
 	})
-	w.stop = func() { close(end); watching.Wait() }
-	return w
+	job.stop = func() { close(end); watching.Wait() }
+	return job
 }
 
-func (w *stallWatch) since(began time.Time) (stalls []drill.Interval) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, stall := range w.stalls {
+func (job *stallWatch) since(began time.Time) (stalls []drill.Interval) {
+	job.mu.Lock()
+	defer job.mu.Unlock()
+	for _, stall := range job.stalls {
 		if stall.To.After(began) {
 			stalls = append(stalls, stall)
 		}

@@ -29,13 +29,13 @@ type Options struct {
 	Local             bool
 	Duration          time.Duration
 	MaxShrinkAttempts int
-	// Log is told how the drill goes.
+	// Log receives progress messages.
 	Log io.Writer
 	// UploadProgress returns the progress reporter for one upload of input files.
 	UploadProgress func() client.Progress
 }
 
-// CommandLine is the line that repeats the drill.
+// CommandLine returns the command that reproduces the drill.
 func (o Options) CommandLine() string {
 	line := fmt.Sprintf("weir drill run %s --seed %d", shell.Quote(o.File), o.Seed)
 	if o.Local {
@@ -44,7 +44,7 @@ func (o Options) CommandLine() string {
 	return line
 }
 
-// Run finds or starts a cluster and lets the training have its faults there.
+// Run runs a drill on the user's cluster, or on a new local cluster if Options.Local is set or none is reachable.
 func Run(ctx context.Context, o Options) (*drill.Result, error) {
 	known, err := login.Load()
 	if err != nil {
@@ -62,13 +62,13 @@ func Run(ctx context.Context, o Options) (*drill.Result, error) {
 	return runOnLocalCluster(ctx, o)
 }
 
-// runner leads a drill on a cluster.
+// runner executes a drill on a cluster.
 type runner struct {
 	Options
 	client   weirv1.ControlClient
-	cluster  *localCluster // nil if it is not ours
+	cluster  *localCluster // nil unless the drill started the cluster
 	stalls   *stallWatch
-	stepTime time.Duration // of a version without faults
+	stepTime time.Duration // duration of a training step without faults
 }
 
 func (d *runner) run(ctx context.Context) (*drill.Result, error) {
@@ -83,11 +83,11 @@ func (d *runner) run(ctx context.Context) (*drill.Result, error) {
 	result := &drill.Result{Clean: clean.Digest}
 	began := time.Now()
 	for seed := d.Seed; ; seed++ {
-		blows, skipped := d.Plan.Draw(seed, shape)
+		injections, skipped := d.Plan.Draw(seed, shape)
 		if seed == d.Seed {
 			result.Skipped = skipped
 		}
-		if err := d.injectAll(ctx, result, blows); err != nil {
+		if err := d.injectAll(ctx, result, injections); err != nil {
 			return result, err
 		}
 		if len(result.Violations()) > 0 || time.Since(began) >= d.Duration {
@@ -97,16 +97,16 @@ func (d *runner) run(ctx context.Context) (*drill.Result, error) {
 	return result, nil
 }
 
-// injectAll lets trainings have blows until none is left.
-func (d *runner) injectAll(ctx context.Context, result *drill.Result, blows []drill.Blow) error {
+// injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.
+func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections []drill.Blow) error {
 	retried := map[*drill.Fault]bool{}
-	for len(blows) > 0 {
-		fmt.Fprintf(d.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(blows))
-		w, dealt, err := d.trainWithFaults(ctx, blows)
+	for len(injections) > 0 {
+		fmt.Fprintf(d.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(injections))
+		job, injected, err := d.trainWithFaults(ctx, injections)
 		if err != nil {
 			return err
 		}
-		verdict := result.Add(w.o, d.Plan.Expect)
+		verdict := result.Add(job.observed, d.Plan.Expect)
 		for _, recovery := range verdict.Recoveries {
 			fmt.Fprintf(d.Log, "  %s\n", describeRecovery(recovery))
 		}
@@ -114,26 +114,26 @@ func (d *runner) injectAll(ctx context.Context, result *drill.Result, blows []dr
 			for _, violation := range verdict.Violations {
 				fmt.Fprintf(d.Log, "  VIOLATION: %s\n", violation)
 			}
-			if path, err := w.saveLog(); err != nil {
+			if path, err := job.saveLog(); err != nil {
 				fmt.Fprintf(d.Log, "  cannot save the log: %v\n", err)
 			} else {
 				fmt.Fprintf(d.Log, "  log saved to %s\n", path)
 			}
-			return d.shrink(ctx, result.Clean, dealt)
+			return d.shrink(ctx, result.Clean, injected)
 		}
-		if len(dealt) == 0 {
-			for _, blow := range blows {
-				result.Skipped = append(result.Skipped, blow.Faults[0].String()+": the training job finished first")
+		if len(injected) == 0 {
+			for _, injection := range injections {
+				result.Skipped = append(result.Skipped, injection.Faults[0].String()+": the training job finished first")
 			}
 			return nil
 		}
-		blows = slices.DeleteFunc(slices.Clone(blows), func(b drill.Blow) bool {
+		injections = slices.DeleteFunc(slices.Clone(injections), func(b drill.Blow) bool {
 			name := &b.Faults[0]
-			if !slices.ContainsFunc(dealt, func(done drill.Blow) bool { return &done.Faults[0] == name }) {
+			if !slices.ContainsFunc(injected, func(done drill.Blow) bool { return &done.Faults[0] == name }) {
 				return false
 			}
-			missed := w.o.Missed(b)
-			if len(missed) > 0 && !retried[name] { // The training may have ended first.
+			missed := job.observed.Missed(b)
+			if len(missed) > 0 && !retried[name] { // The job may have finished first, so retry once.
 				retried[name] = true
 				return false
 			}
@@ -157,14 +157,14 @@ func describeRecovery(r drill.Recovery) string {
 	return text
 }
 
-// shrink looks for the fewest blows with which the training still fails, and prints them as a plan.
-func (d *runner) shrink(ctx context.Context, clean string, blows []drill.Blow) error {
-	if d.MaxShrinkAttempts > 0 && len(blows) > 1 {
-		fmt.Fprintf(d.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(blows))
+// shrink searches for the smallest subset of injections that still fails, and prints it in plan syntax.
+func (d *runner) shrink(ctx context.Context, clean string, injections []drill.Blow) error {
+	if d.MaxShrinkAttempts > 0 && len(injections) > 1 {
+		fmt.Fprintf(d.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(injections))
 	}
-	fewest, err := drill.Shrink(blows, d.MaxShrinkAttempts, func(some []drill.Blow) (bool, error) {
-		w, _, err := d.trainWithFaults(ctx, some)
-		failed := err == nil && len(drill.Judge(w.o, clean, d.Plan.Expect).Violations) > 0
+	fewest, err := drill.Shrink(injections, d.MaxShrinkAttempts, func(some []drill.Blow) (bool, error) {
+		job, _, err := d.trainWithFaults(ctx, some)
+		failed := err == nil && len(drill.Judge(job.observed, clean, d.Plan.Expect).Violations) > 0
 		if err == nil {
 			fmt.Fprintf(d.Log, "  with %d: %s\n", len(some), map[bool]string{true: "still fails", false: "passes"}[failed])
 		}
@@ -174,8 +174,8 @@ func (d *runner) shrink(ctx context.Context, clean string, blows []drill.Blow) e
 		return errors.Join(err, ctx.Err())
 	}
 	fmt.Fprintln(d.Log, "to reproduce the violation, put these faults in the plan:\nfaults:")
-	for _, blow := range fewest {
-		for _, f := range blow.Faults {
+	for _, injection := range fewest {
+		for _, f := range injection.Faults {
 			fmt.Fprintf(d.Log, "  - {at: %q, kind: %s", f.Place(), f.Kind)
 			if f.Peer != "" {
 				fmt.Fprintf(d.Log, ", from: %s", f.Peer)

@@ -31,13 +31,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// minReportedGap is the shortest pause between two versions of which workers tell.
+// minReportedGap is the shortest gap between two versions that workers trace.
 const minReportedGap = 5 * time.Millisecond
 
-// roles are those of package fault as the coordinators know them.
+// roles maps the roles of package fault to those of the API.
 var roles = map[fault.Role]weirv1.Role{fault.Server: weirv1.Role_ROLE_PS, fault.Worker: weirv1.Role_ROLE_WORKER}
 
-// submit starts the training of the plan. Its workers tell how versions follow each other.
+// submit starts the plan's training job with the given faults, and enables version tracing on its workers.
 func (d *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Run, string, error) {
 	parameters := make([]string, 0, len(d.Plan.With))
 	for name, value := range d.Plan.With {
@@ -80,16 +80,16 @@ func (d *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 	return response.GetRun(), step, err
 }
 
-// formatParameter writes a value as -p takes it.
+// formatParameter formats a value in the syntax of the -p flag.
 func formatParameter(value any) string {
 	if s, ok := value.(string); ok {
 		return s
 	}
-	content, _ := json.Marshal(value) // It came from JSON.
+	content, _ := json.Marshal(value) // Cannot fail: the value was decoded from JSON.
 	return string(content)
 }
 
-// trainingStep returns the name of the step that the drill is about.
+// trainingStep returns the name of the step that the drill targets.
 func (d *runner) trainingStep(steps []*weirv1.Step) (string, error) {
 	var names []string
 	for _, step := range steps {
@@ -108,36 +108,36 @@ func (d *runner) trainingStep(steps []*weirv1.Step) (string, error) {
 	return cmp.Or(d.Plan.Step, names[0]), nil
 }
 
-// trainBaseline trains without faults. Every process tells of each point that it reaches.
+// trainBaseline trains without faults, with every process tracing the points that it reaches.
 func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape drill.Shape, err error) {
-	var tell []*weirv1.Fault
-	for _, place := range fault.Places() {
-		for _, role := range place.Roles {
-			if r, ok := roles[role]; ok && (role != fault.Worker || place.Point != fault.Published) {
-				tell = append(tell, &weirv1.Fault{Role: r, Kind: string(fault.Tell), Point: string(place.Point)})
+	var traces []*weirv1.Fault
+	for _, info := range fault.Places() {
+		for _, role := range info.Roles {
+			if r, ok := roles[role]; ok && (role != fault.Worker || info.Point != fault.Published) {
+				traces = append(traces, &weirv1.Fault{Role: r, Kind: string(fault.Tell), Point: string(info.Point)})
 			}
 		}
 	}
-	w, err := d.follow(ctx, tell, nil)
+	job, err := d.runJob(ctx, traces, nil)
 	if err != nil {
 		return o, shape, err
 	}
-	if w.o.Digest == "" {
-		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s", w.run.GetNumber(), cmp.Or(w.run.GetFailure().GetMessage(), w.o.Failure))
+	if job.observed.Digest == "" {
+		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s", job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
 	}
-	if n := len(w.o.Told); n > 0 {
-		d.stepTime = w.o.Told[n-1].At.Sub(w.o.Told[0].At) / time.Duration(max(w.o.Versions, 1))
+	if n := len(job.observed.Told); n > 0 {
+		d.stepTime = job.observed.Told[n-1].At.Sub(job.observed.Told[0].At) / time.Duration(max(job.observed.Versions, 1))
 	}
-	if w.o.CustomLoop {
+	if job.observed.CustomLoop {
 		fmt.Fprintln(d.Log, "  next_step does not apply to faults of workers and agents, because recovery then restarts your script")
 	}
 	shape = drill.Shape{
-		Versions: w.o.Versions, Copies: w.copies(), Own: d.cluster != nil, Nodes: d.Plan.Nodes,
+		Versions: job.observed.Versions, Copies: job.copies(), Own: d.cluster != nil, Nodes: d.Plan.Nodes,
 		Reached: map[fault.Role]map[fault.Point]uint64{
 			fault.Server: {}, fault.Worker: {fault.Published: 0}, fault.Agent: {}, fault.Coordinator: {},
 		},
 	}
-	for _, group := range runview.Step(w.run, w.step).GetGroups() {
+	for _, group := range runview.Step(job.run, job.step).GetGroups() {
 		switch group.GetRole() {
 		case weirv1.Role_ROLE_WORKER:
 			shape.Workers = int(group.GetCount())
@@ -145,32 +145,33 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 			shape.Servers = int(group.GetCount())
 		}
 	}
-	for _, reached := range w.reached {
+	for _, reached := range job.reached {
 		if _, known := shape.Reached[reached.role][reached.point]; !known {
 			shape.Reached[reached.role][reached.point] = reached.version
 		}
 	}
-	return w.o, shape, nil
+	return job.observed, shape, nil
 }
 
-// trainWithFaults trains while blows fall, as many as there is time for. dealt are those that processes were told of.
-func (d *runner) trainWithFaults(ctx context.Context, blows []drill.Blow) (*trainingJob, []drill.Blow, error) {
-	var dealt []drill.Blow
+// trainWithFaults runs one job and applies as many injections as fit into it. It returns the job and the injections
+// that were sent.
+func (d *runner) trainWithFaults(ctx context.Context, injections []drill.Blow) (*trainingJob, []drill.Blow, error) {
+	var injected []drill.Blow
 	var first []*weirv1.Fault
-	if i := slices.IndexFunc(blows, func(b drill.Blow) bool { return b.First }); i >= 0 {
-		for _, f := range blows[i].Faults {
+	if i := slices.IndexFunc(injections, func(b drill.Blow) bool { return b.First }); i >= 0 {
+		for _, f := range injections[i].Faults {
 			first = append(first, faultProto(f, 1))
 		}
-		dealt = append(dealt, blows[i])
+		injected = append(injected, injections[i])
 	}
-	w, err := d.follow(ctx, first, slices.DeleteFunc(slices.Clone(blows), func(b drill.Blow) bool { return b.First }))
+	job, err := d.runJob(ctx, first, slices.DeleteFunc(slices.Clone(injections), func(b drill.Blow) bool { return b.First }))
 	if err != nil {
 		return nil, nil, err
 	}
-	return w, append(dealt, w.injected...), nil
+	return job, append(injected, job.injected...), nil
 }
 
-// faultProto is a fault as a coordinator takes it. process is the one that is hit.
+// faultProto converts a fault for the API. process is the incarnation to target.
 func faultProto(f drill.Fault, process uint32) *weirv1.Fault {
 	return &weirv1.Fault{
 		Role: roles[f.Role], Index: uint32(f.Index), Version: f.Version, Point: string(f.Point), Kind: string(f.Kind),
@@ -178,40 +179,40 @@ func faultProto(f drill.Fault, process uint32) *weirv1.Fault {
 	}
 }
 
-// trainingJob is a training under observation.
+// trainingJob is the state of one training job under observation.
 type trainingJob struct {
 	*runner
 	run      *weirv1.Run
 	step     string
-	o        drill.Observation
+	observed drill.Observation
 	injected []drill.Blow
 	pending  []drill.Blow
-	// since is when the training reached the version of the last blow; zero before that.
-	since  time.Time
-	due    time.Time       // of the next one, at the earliest
-	struck map[string]bool // tasks that the last blow ends
-	// assignment is the newest one that was seen.
+	// since is when the job reached the version of the last injection; zero until then.
+	since   time.Time
+	due     time.Time       // earliest time of the next injection
+	victims map[string]bool // tasks that the last injection kills
+	// assignment is the latest one observed.
 	assignment *weirv1.Assignment
-	full       int // the most copies that all partitions had
+	fullCopies int // highest replication that all partitions have reached
 
-	version   uint64
-	healthyAt uint64    // version at which it was whole again; 0 while it is not
-	moved     time.Time // when that changed
-	reached   []reachedPoint
-	log       []string // of its processes, each line with its time first
+	version      uint64
+	healthyAt    uint64    // version at which the job became healthy again; 0 while it is not
+	progressedAt time.Time // when version last changed
+	reached      []reachedPoint
+	log          []string // log lines of the job's processes, each prefixed with its time
 }
 
 const clockTime = "15:04:05.000"
 
-// saveLog writes what the processes and the coordinators have said to a file, for whoever looks for the cause.
-func (w *trainingJob) saveLog() (path string, err error) {
-	lines := slices.Clone(w.log)
-	for _, event := range w.run.GetEvents() {
+// saveLog writes the process logs, run events and assignments to a temporary file for debugging.
+func (job *trainingJob) saveLog() (path string, err error) {
+	lines := slices.Clone(job.log)
+	for _, event := range job.run.GetEvents() {
 		lines = append(lines, event.GetTime().AsTime().Format(clockTime)+"  "+event.GetMessage())
 	}
-	for _, gang := range w.o.Gangs {
+	for _, gang := range job.observed.Gangs {
 		lines = append(lines, fmt.Sprintf("%s  lineage %d has the copies %s", gang.At.UTC().Format(clockTime), gang.Lineage,
-			strings.ReplaceAll(fmt.Sprint(gang.Copies), w.run.GetId()+"/"+w.step+"/", "")))
+			strings.ReplaceAll(fmt.Sprint(gang.Copies), job.run.GetId()+"/"+job.step+"/", "")))
 	}
 	slices.SortStableFunc(lines, func(a, b string) int { return strings.Compare(a[:len(clockTime)], b[:len(clockTime)]) })
 	file, err := os.CreateTemp("", "drill-*.log")
@@ -222,10 +223,12 @@ func (w *trainingJob) saveLog() (path string, err error) {
 	return file.Name(), errors.Join(err, file.Close())
 }
 
-// stallTimeout is how long a training may make no version before the drill gives it up.
+// stallTimeout is how long a job may go without a new version before the drill abandons it.
 const stallTimeout = 45 * time.Second
 
-func (w *trainingJob) isStalled() bool { return time.Since(w.moved) > stallTimeout+10*w.stepTime }
+func (job *trainingJob) isStalled() bool {
+	return time.Since(job.progressedAt) > stallTimeout+10*job.stepTime
+}
 
 type reachedPoint struct {
 	role    fault.Role
@@ -233,15 +236,15 @@ type reachedPoint struct {
 	version uint64
 }
 
-// follow runs a training to its end, and deals a blow whenever it has recovered from the last one.
-func (d *runner) follow(ctx context.Context, faults []*weirv1.Fault, blows []drill.Blow) (*trainingJob, error) {
+// runJob runs a training job to completion, applying each injection once the job has recovered from the previous one.
+func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Blow) (*trainingJob, error) {
 	run, step, err := d.submit(ctx, faults)
 	if err != nil {
 		return nil, err
 	}
-	w := &trainingJob{runner: d, run: run, step: step, pending: blows, moved: time.Now(), due: time.Now().Add(d.Plan.Every() / 2)}
+	job := &trainingJob{runner: d, run: run, step: step, pending: injections, progressedAt: time.Now(), due: time.Now().Add(d.Plan.Every() / 2)}
 	defer func() {
-		if w.run.GetEndedAt() == nil { // Nobody waits for it any more.
+		if job.run.GetEndedAt() == nil { // Cancel an abandoned run.
 			ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
 			defer cancel()
 			_, _ = d.client.CancelRun(ending, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.GetId()})
@@ -252,16 +255,16 @@ func (d *runner) follow(ctx context.Context, faults []*weirv1.Fault, blows []dri
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
 	go func() { done <- runview.Watch(receiving, d.client, run.GetId(), updates) }()
-	look := time.NewTicker(time.Second)
-	defer look.Stop()
-	for err == nil && w.run.GetEndedAt() == nil && !w.isStalled() {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for err == nil && job.run.GetEndedAt() == nil && !job.isStalled() {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case update := <-updates:
-			w.observe(update)
-			err = w.injectNext(ctx)
+			job.observe(update)
+			err = job.injectNext(ctx)
 		case err = <-done:
-			if err == nil && w.run.GetEndedAt() == nil {
+			if err == nil && job.run.GetEndedAt() == nil {
 				err = errors.New("the coordinators closed the watch stream before the run finished")
 			}
 		}
@@ -269,47 +272,47 @@ func (d *runner) follow(ctx context.Context, faults []*weirv1.Fault, blows []dri
 	if err != nil {
 		return nil, err
 	}
-	w.recordOutcome()
+	job.recordOutcome()
 	if d.cluster != nil {
 		if err := d.cluster.awaitFaultsEnd(ctx, began); err != nil {
 			return nil, err
 		}
 	}
-	if err := w.readLogs(ctx); err != nil {
+	if err := job.readLogs(ctx); err != nil {
 		return nil, err
 	}
 	if d.cluster != nil {
 		for _, hit := range d.cluster.hits(began) {
-			hit.Fault.Version = w.o.VersionAt(hit.At) // Agents and coordinators know none.
-			w.o.Hits = append(w.o.Hits, hit)
+			hit.Fault.Version = job.observed.VersionAt(hit.At) // Agents and coordinators do not track the version.
+			job.observed.Hits = append(job.observed.Hits, hit)
 		}
 	}
-	slices.SortStableFunc(w.o.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
-	w.o.Stalls, w.o.Pace = d.stalls.since(began), d.stepTime
-	return w, nil
+	slices.SortStableFunc(job.observed.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
+	job.observed.Stalls, job.observed.Pace = d.stalls.since(began), d.stepTime
+	return job, nil
 }
 
-// observe takes what is new of the run.
-func (w *trainingJob) observe(update *weirv1.WatchRunResponse) {
-	w.run = update.GetRun()
+// observe records an update of the run.
+func (job *trainingJob) observe(update *weirv1.WatchRunResponse) {
+	job.run = update.GetRun()
 	for _, p := range update.GetProgress() {
-		if p.GetStep() == w.step {
-			if w.version != p.GetVersion() {
-				w.version, w.moved = p.GetVersion(), time.Now()
+		if p.GetStep() == job.step {
+			if job.version != p.GetVersion() {
+				job.version, job.progressedAt = p.GetVersion(), time.Now()
 			}
-			w.o.ETTR = cmp.Or(p.GetLedger().GetEttr(), w.o.ETTR)
+			job.observed.ETTR = cmp.Or(p.GetLedger().GetEttr(), job.observed.ETTR)
 		}
 	}
-	step := runview.Step(w.run, w.step)
+	step := runview.Step(job.run, job.step)
 	a := step.GetAssignment()
-	if a == nil || proto.Equal(a, w.assignment) {
+	if a == nil || proto.Equal(a, job.assignment) {
 		return
 	}
-	at := assignedAt(w.run, a)
-	if w.assignment.GetFence().GetIndex() == a.GetFence().GetIndex() { // Copies alone have changed, of which no event tells.
+	at := assignedAt(job.run, a)
+	if job.assignment.GetFence().GetIndex() == a.GetFence().GetIndex() { // Only the copies changed, and no event records that.
 		at = time.Now()
 	}
-	w.assignment = a
+	job.assignment = a
 	gang := drill.Gang{At: at, Lineage: a.GetLineage(), Restored: a.GetRestore().GetVersion(), Nodes: map[string]string{}, Copies: make([][]string, a.GetPartitions())}
 	for _, task := range step.GetTasks() {
 		gang.Nodes[task.GetId()] = task.GetNode()
@@ -326,8 +329,8 @@ func (w *trainingJob) observe(update *weirv1.WatchRunResponse) {
 			}
 		}
 	}
-	w.o.Gangs = append(w.o.Gangs, gang)
-	w.full = max(w.full, w.copies())
+	job.observed.Gangs = append(job.observed.Gangs, gang)
+	job.fullCopies = max(job.fullCopies, job.copies())
 }
 
 // assignedAt returns when an assignment was decided.
@@ -340,11 +343,11 @@ func assignedAt(run *weirv1.Run, a *weirv1.Assignment) time.Time {
 	return time.Now()
 }
 
-// copies returns how many copies each partition has.
-func (w *trainingJob) copies() int {
+// copies returns the smallest number of copies that any partition has.
+func (job *trainingJob) copies() int {
 	least := 0
-	if len(w.o.Gangs) > 0 {
-		for i, tasks := range w.o.Gangs[len(w.o.Gangs)-1].Copies {
+	if len(job.observed.Gangs) > 0 {
+		for i, tasks := range job.observed.Gangs[len(job.observed.Gangs)-1].Copies {
 			if i == 0 || len(tasks) < least {
 				least = len(tasks)
 			}
@@ -353,69 +356,70 @@ func (w *trainingJob) copies() int {
 	return least
 }
 
-// isHealthy reports whether all places have a process that takes part, and all partitions as many copies as at the beginning.
-func (w *trainingJob) isHealthy() bool {
-	step := runview.Step(w.run, w.step)
+// isHealthy reports whether every task is running and assigned, and every partition is fully replicated.
+func (job *trainingJob) isHealthy() bool {
+	step := runview.Step(job.run, job.step)
 	a := step.GetAssignment()
-	if a == nil || w.version == 0 {
+	if a == nil || job.version == 0 {
 		return false
 	}
-	taking := map[string]bool{}
+	assigned := map[string]bool{}
 	for _, member := range append(slices.Clone(a.GetWorkers()), a.GetServers()...) {
-		taking[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
+		assigned[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
 	}
 	for _, task := range step.GetTasks() {
-		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !taking[task.GetId()] || w.struck[task.GetId()] && time.Since(w.since) < missedAfter {
+		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.since) < missedAfter {
 			return false
 		}
 	}
 	for _, copies := range a.GetCopies() {
-		if copies.Joining != nil || len(copies.GetListed()) < w.full {
+		if copies.Joining != nil || len(copies.GetListed()) < job.fullCopies {
 			return false
 		}
 	}
 	return true
 }
 
-// missedAfter is how long a process may take to reach the point at which it was told to fail. The next blow waits: the fault stays planned, and might
-// take the last copy later. Points of checkpoints come once a minute at least.
+// missedAfter is how long a process may take to reach the point of a planned kill. The next injection waits that long,
+// because the kill stays armed and could destroy the last copy later. Checkpoint points are reached at least once a
+// minute.
 const missedAfter = 90 * time.Second
 
-// isReady reports whether the last blow is over, and it is time for the next.
-func (w *trainingJob) isReady() bool {
-	if len(w.injected) > 0 && w.since.IsZero() {
-		last := w.injected[len(w.injected)-1]
-		if w.version < last.Version() {
+// isReady reports whether the job has recovered from the last injection and the next one is due.
+func (job *trainingJob) isReady() bool {
+	if len(job.injected) > 0 && job.since.IsZero() {
+		last := job.injected[len(job.injected)-1]
+		if job.version < last.Version() {
 			return false
 		}
-		w.since = time.Now()
-		w.due = w.since.Add(max(last.Lasts(), w.Plan.Every()))
+		job.since = time.Now()
+		job.due = job.since.Add(max(last.Lasts(), job.Plan.Every()))
 	}
-	if !w.isHealthy() {
-		w.healthyAt = 0
+	if !job.isHealthy() {
+		job.healthyAt = 0
 		return false
 	}
-	w.healthyAt = cmp.Or(w.healthyAt, w.version)
-	wentOn := len(w.injected) == 0 || w.version > w.healthyAt // It has recovered when it makes versions again.
-	return wentOn && !time.Now().Before(w.due) && (w.pending[0].OnTasks() || w.version >= w.pending[0].Version())
+	job.healthyAt = cmp.Or(job.healthyAt, job.version)
+	progressed := len(job.injected) == 0 || job.version > job.healthyAt // Recovery is complete once new versions appear.
+	return progressed && !time.Now().Before(job.due) && (job.pending[0].OnTasks() || job.version >= job.pending[0].Version())
 }
 
-// injectNext tells processes of the next blow once the training is whole.
-func (w *trainingJob) injectNext(ctx context.Context) error {
-	if len(w.pending) == 0 || w.run.GetEndedAt() != nil || !w.isReady() {
+// injectNext sends the next injection if the job is ready for it.
+func (job *trainingJob) injectNext(ctx context.Context) error {
+	if len(job.pending) == 0 || job.run.GetEndedAt() != nil || !job.isReady() {
 		return nil
 	}
-	blow := w.pending[0]
-	request := &weirv1.PlanFaultsRequest{Run: w.run.GetId()}
-	struck := map[string]bool{}
-	for _, f := range blow.Faults {
+	injection := job.pending[0]
+	request := &weirv1.PlanFaultsRequest{Run: job.run.GetId()}
+	victims := map[string]bool{}
+	for _, f := range injection.Faults {
 		if f.Role == fault.Agent || f.Role == fault.Coordinator {
-			if err := w.cluster.inject(ctx, w.client, f, runview.Step(w.run, w.step)); err != nil {
+			if err := job.cluster.inject(ctx, job.client, f, runview.Step(job.run, job.step)); err != nil {
 				return err
 			}
 			continue
 		}
-		for _, task := range runview.Step(w.run, w.step).GetTasks() {
+		for _, task := range runview.Step(job.run, job.step).GetTasks() {
 			if task.GetRole() != roles[f.Role] || task.GetIndex() != uint32(f.Index) {
 				continue
 			}
@@ -424,63 +428,64 @@ func (w *trainingJob) injectNext(ctx context.Context) error {
 				process++
 			}
 			if f.Kind.Ends() {
-				struck[fmt.Sprintf("%s/%d", path.Dir(task.GetId()), process)] = true
+				victims[fmt.Sprintf("%s/%d", path.Dir(task.GetId()), process)] = true
 			}
-			told := faultProto(f, process)
-			if told.Step = w.step; f.Process == drill.Next {
-				told.Version = 0 // It begins with a version that nobody knows yet.
+			planned := faultProto(f, process)
+			if planned.Step = job.step; f.Process == drill.Next {
+				planned.Version = 0 // The successor's starting version is not known yet.
 			}
-			request.Faults = append(request.Faults, told)
+			request.Faults = append(request.Faults, planned)
 		}
 	}
 	if len(request.GetFaults()) > 0 {
-		// The training may have ended just now. Then the blow counts as missed, and the next training gets it.
-		if _, err := w.client.PlanFaults(ctx, request); err != nil && status.Code(err) != codes.FailedPrecondition {
+		// The job may have just finished. The injection then counts as missed and is retried in the next job.
+		if _, err := job.client.PlanFaults(ctx, request); err != nil && status.Code(err) != codes.FailedPrecondition {
 			return err
 		}
 	}
-	w.pending, w.injected = w.pending[1:], append(w.injected, blow)
-	w.since, w.struck, w.healthyAt = time.Time{}, struck, 0
+	job.pending, job.injected = job.pending[1:], append(job.injected, injection)
+	job.since, job.victims, job.healthyAt = time.Time{}, victims, 0
 	return nil
 }
 
-// recordOutcome notes how the training ended.
-func (w *trainingJob) recordOutcome() {
-	step := runview.Step(w.run, w.step)
+// recordOutcome records how the job ended.
+func (job *trainingJob) recordOutcome() {
+	step := runview.Step(job.run, job.step)
 	var config struct{ Mode string }
-	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // The mode of a training is a text.
-	for _, event := range w.run.GetEvents() {
-		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == w.step {
-			w.o.Ended = append(w.o.Ended, drill.End{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
+	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // The mode is always a string.
+	for _, event := range job.run.GetEvents() {
+		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == job.step {
+			job.observed.Ended = append(job.observed.Ended, drill.End{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
 		}
 	}
-	w.o.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
-	w.o.Repeatable = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
-	if w.run.GetEndedAt() == nil {
-		w.o.Failure = fmt.Sprintf("stalled at step %d for %v", w.version, stallTimeout)
+	job.observed.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
+	job.observed.Repeatable = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
+	if job.run.GetEndedAt() == nil {
+		job.observed.Failure = fmt.Sprintf("stalled at step %d for %v", job.version, stallTimeout)
 		return
 	}
 	if step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		w.o.Failure = cmp.Or(step.GetReason(), w.run.GetFailure().GetMessage(), apijson.Enum(step.GetState().Descriptor(), step.GetState().Number()))
+		job.observed.Failure = cmp.Or(step.GetReason(), job.run.GetFailure().GetMessage(), apijson.Enum(step.GetState().Descriptor(), step.GetState().Number()))
 		return
 	}
-	err := errors.Join(runview.DecodeOutput(step, "digest", &w.o.Digest), runview.DecodeOutput(step, "versions", &w.o.Versions))
-	if !w.o.Repeatable { // Only the asynchronous modes lose updates, and a custom loop has no such output.
-		err = errors.Join(err, runview.DecodeOutput(step, "lost", &w.o.Undone))
+	err := errors.Join(runview.DecodeOutput(step, "digest", &job.observed.Digest), runview.DecodeOutput(step, "versions", &job.observed.Versions))
+	if !job.observed.Repeatable { // Only the asynchronous modes lose updates, and a custom loop has no such output.
+		err = errors.Join(err, runview.DecodeOutput(step, "lost", &job.observed.Undone))
 	}
 	if err != nil {
-		w.o.Failure = err.Error()
+		job.observed.Failure = err.Error()
 	}
 }
 
-// lines returns what the processes of the training have written. A blow may still hit the leader that tells it: then the next one is asked.
-func (w *trainingJob) lines(ctx context.Context) (lines []*weirv1.LogLine, err error) {
+// fetchLogs returns the log lines of the job's processes. A pending fault may still kill the leader that streams them,
+// in which case it retries with the next leader.
+func (job *trainingJob) fetchLogs(ctx context.Context) (lines []*weirv1.LogLine, err error) {
 	request := &weirv1.ReadLogsRequest{
-		Run: w.run.GetId(), Step: w.step,
-		Follow: w.run.GetEndedAt() != nil, // until its processes have ended too, and their last lines are stored
+		Run: job.run.GetId(), Step: job.step,
+		Follow: job.run.GetEndedAt() != nil, // wait until the processes have exited and their last lines are stored
 	}
 	for began := time.Now(); ; lines = nil {
-		stream, err := w.client.ReadLogs(ctx, request)
+		stream, err := job.client.ReadLogs(ctx, request)
 		for err == nil {
 			var response *weirv1.ReadLogsResponse
 			response, err = stream.Recv()
@@ -495,16 +500,16 @@ func (w *trainingJob) lines(ctx context.Context) (lines []*weirv1.LogLine, err e
 	}
 }
 
-// readLogs finds what the processes of the training have told.
-func (w *trainingJob) readLogs(ctx context.Context) error {
-	lines, err := w.lines(ctx)
+// readLogs extracts the fault events, traces and gradient counts from the job's logs.
+func (job *trainingJob) readLogs(ctx context.Context) error {
+	lines, err := job.fetchLogs(ctx)
 	if err != nil {
 		return err
 	}
 	for _, line := range lines {
-		w.log = append(w.log, fmt.Sprintf("%s  %s  %s", line.GetTime().AsTime().Format(clockTime), runview.TaskName(line), line.GetText()))
+		job.log = append(job.log, fmt.Sprintf("%s  %s  %s", line.GetTime().AsTime().Format(clockTime), runview.TaskName(line), line.GetText()))
 		if count, ok := fault.ParseCount(line.GetText()); ok {
-			w.o.Count = count
+			job.observed.Count = count
 		}
 		h, ok := fault.ParseHappened(line.GetText())
 		if !ok {
@@ -513,24 +518,24 @@ func (w *trainingJob) readLogs(ctx context.Context) error {
 		role, index := parseTaskID(line.GetTaskId())
 		switch {
 		case h.Fault.Kind != fault.Tell:
-			h.Fault.Version = h.Version // So people can plan the same again.
-			w.o.Hits = append(w.o.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
+			h.Fault.Version = h.Version // Record the actual version, so that users can reproduce the fault.
+			job.observed.Hits = append(job.observed.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
 		case h.Fault.For == 0:
-			w.reached = append(w.reached, reachedPoint{role, h.Fault.Point, h.Version})
+			job.reached = append(job.reached, reachedPoint{role, h.Fault.Point, h.Version})
 		default:
-			w.o.Told = append(w.o.Told, drill.Told{Task: line.GetTaskId(), Happened: h})
+			job.observed.Told = append(job.observed.Told, drill.Told{Task: line.GetTaskId(), Happened: h})
 		}
 	}
-	slices.SortStableFunc(w.o.Told, func(a, b drill.Told) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(job.observed.Told, func(a, b drill.Told) int { return a.At.Compare(b.At) })
 	return nil
 }
 
-// parseTaskID reads role and index from the id of a task: "<run>/<step>/<attempt>/<role>/<index>/<incarnation>".
+// parseTaskID returns the role and index in a task id: "<run>/<step>/<attempt>/<role>/<index>/<incarnation>".
 func parseTaskID(id string) (fault.Role, int) {
 	parts := strings.Split(id, "/")
 	if len(parts) < 6 {
 		return "", 0
 	}
-	index, _ := strconv.Atoi(parts[len(parts)-2]) // The coordinators make ids.
+	index, _ := strconv.Atoi(parts[len(parts)-2]) // Generated by the coordinators.
 	return fault.Role(parts[len(parts)-3]), index
 }

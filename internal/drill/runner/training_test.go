@@ -13,31 +13,31 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A kill at a point of a checkpoint may be due for a minute. Dealt meanwhile, the next one would take the other copy.
-func TestDrillWaitsForAKillThatIsLate(t *testing.T) {
+// A kill at a checkpoint point can stay armed for a minute. Another kill in that time could destroy the remaining copy.
+func TestDrillWaitsForPendingKill(t *testing.T) {
 	step := &weirv1.Step{Name: "train", Assignment: &weirv1.Assignment{Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}}}
 	for _, id := range []string{"ps/0/1", "ps/1/1"} {
 		step.Tasks = append(step.Tasks, &weirv1.Task{Id: id, State: weirv1.TaskState_TASK_STATE_RUNNING})
 		step.Assignment.Servers = append(step.Assignment.Servers, &weirv1.Member{TaskId: id})
 	}
-	w := &trainingJob{run: &weirv1.Run{Steps: []*weirv1.Step{step}}, step: "train", version: 1, full: 2, since: time.Now().Add(-time.Minute)}
-	if !w.isHealthy() {
-		t.Fatal("a training without faults is not whole")
+	job := &trainingJob{run: &weirv1.Run{Steps: []*weirv1.Step{step}}, step: "train", version: 1, fullCopies: 2, since: time.Now().Add(-time.Minute)}
+	if !job.isHealthy() {
+		t.Fatal("a job without faults is not healthy")
 	}
-	if w.struck = map[string]bool{"ps/1/1": true}; w.isHealthy() {
-		t.Error("the next blow does not wait for a server that is about to die")
+	if job.victims = map[string]bool{"ps/1/1": true}; job.isHealthy() {
+		t.Error("the job is healthy although a server is about to be killed")
 	}
-	if w.struck, step.Tasks[1].Leaving = nil, true; w.isHealthy() {
-		t.Error("the next blow does not wait for a server that moves")
+	if job.victims, step.Tasks[1].Leaving = nil, true; job.isHealthy() {
+		t.Error("the job is healthy although a server is leaving")
 	}
 }
 
-// dyingLeaders tell one line of a log each, and then end as ends says.
+// dyingLeaders fakes a series of leaders. Each streams one log line and then returns the next error in ends.
 type dyingLeaders struct {
 	weirv1.ControlClient
 	weirv1.Control_ReadLogsClient
 	ends []error
-	told bool
+	sent bool
 }
 
 func (l *dyingLeaders) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...grpc.CallOption) (weirv1.Control_ReadLogsClient, error) {
@@ -45,7 +45,7 @@ func (l *dyingLeaders) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...grp
 }
 
 func (l *dyingLeaders) Recv() (*weirv1.ReadLogsResponse, error) {
-	if l.told = !l.told; l.told {
+	if l.sent = !l.sent; l.sent {
 		return &weirv1.ReadLogsResponse{Lines: []*weirv1.LogLine{{Text: "a line"}}}, nil
 	}
 	end := l.ends[0]
@@ -53,9 +53,9 @@ func (l *dyingLeaders) Recv() (*weirv1.ReadLogsResponse, error) {
 	return nil, end
 }
 
-func TestDrillOutlivesTheLeaderThatTellsItTheLog(t *testing.T) {
-	w := &trainingJob{runner: &runner{client: &dyingLeaders{ends: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
-	if lines, err := w.lines(t.Context()); err != nil || len(lines) != 1 {
-		t.Errorf("%d lines of one: %v", len(lines), err)
+func TestFetchLogsRetriesAfterLeaderFailure(t *testing.T) {
+	job := &trainingJob{runner: &runner{client: &dyingLeaders{ends: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
+	if lines, err := job.fetchLogs(t.Context()); err != nil || len(lines) != 1 {
+		t.Errorf("got %d lines, want 1: %v", len(lines), err)
 	}
 }

@@ -1,8 +1,8 @@
 // Package kubernetes starts a real Kubernetes API server, scheduler and controllers, with fake kubelets that run each
 // pod as a local process with a separate address.
 //
-// All of it lies in namespaces of Linux that end with the test: nothing of the machine is touched, and nothing is left over. Tests of a package
-// have a TestMain that calls Main, and begin with Start.
+// Everything runs in Linux namespaces that are destroyed with the test, so the host is not modified. A test package
+// must call Main from its TestMain, and a test begins with Start.
 package kubernetes
 
 import (
@@ -20,41 +20,41 @@ import (
 )
 
 const (
-	// programsVariable names the folder with the programs of Kubernetes, as `make test-kubernetes` gets them.
+	// programsVariable names the directory with the Kubernetes binaries, which `make test-kubernetes` installs.
 	programsVariable = "WEIR_TEST_KUBERNETES"
 	insideVariable   = "WEIR_TEST_INSIDE"
-	// binaryVariable names a program of Weir that is built already.
+	// binaryVariable names a prebuilt weir binary.
 	binaryVariable = "WEIR_TEST_BINARY"
 )
 
-// missing says why there is no Kubernetes here; empty if there is.
-func missing() string {
-	switch folder := os.Getenv(programsVariable); {
-	case folder == "":
-		return "make test-kubernetes gets the programs of Kubernetes"
+// skipReason returns why Kubernetes cannot run here, or "" if it can.
+func skipReason() string {
+	switch dir := os.Getenv(programsVariable); {
+	case dir == "":
+		return "the Kubernetes binaries are not installed; run make test-kubernetes"
 	case os.Getuid() != 0:
-		return "pods need an address of their own, which only root can give them"
+		return "creating pod networks requires root"
 	default:
 		if _, err := exec.LookPath("ip"); err != nil {
-			return "pods get their addresses from the program ip, which is not installed"
+			return "creating pod networks requires the ip command"
 		}
-		if _, err := os.Stat(filepath.Join(folder, "bin", "kube-apiserver")); err != nil {
+		if _, err := os.Stat(filepath.Join(dir, "bin", "kube-apiserver")); err != nil {
 			return err.Error()
 		}
 		return ""
 	}
 }
 
-// Main runs the tests of a package in namespaces of their own. A TestMain ends with what it returns.
+// Main runs a package's tests in new namespaces. It returns the exit code for TestMain.
 func Main(m *testing.M) int {
 	if os.Getenv(containerVariable) != "" {
-		fmt.Fprintln(os.Stderr, becomeContainer())
+		fmt.Fprintln(os.Stderr, execContainer())
 		return 127
 	}
-	if missing() != "" || os.Getenv(insideVariable) != "" {
+	if skipReason() != "" || os.Getenv(insideVariable) != "" {
 		return m.Run()
 	}
-	code, err := enter()
+	code, err := runInNamespaces()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "test/kubernetes:", err)
 		return 1
@@ -62,18 +62,18 @@ func Main(m *testing.M) int {
 	return code
 }
 
-// enter runs this program again, inside. What it has started ends with it, since it is the first process there.
-func enter() (code int, err error) {
-	folder, err := os.MkdirTemp("", "weir-kubernetes-")
+// runInNamespaces re-executes the test binary in new namespaces. It is PID 1 there, so all its descendants die with it.
+func runInNamespaces() (code int, err error) {
+	dir, err := os.MkdirTemp("", "weir-kubernetes-")
 	if err != nil {
 		return 0, err
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(dir)
 	binary := os.Getenv(binaryVariable)
 	if binary == "" {
-		binary = filepath.Join(folder, "weir")
+		binary = filepath.Join(dir, "weir")
 		build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "github.com/weir-ml/weir/cmd/weir")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0") // images have no libraries
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // the image has no shared libraries
 		if output, err := build.CombinedOutput(); err != nil {
 			return 0, fmt.Errorf("build weir: %w\n%s", err, output)
 		}
@@ -81,7 +81,7 @@ func enter() (code int, err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	inside := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
-	inside.Env = append(os.Environ(), insideVariable+"=1", binaryVariable+"="+binary, "TMPDIR="+folder)
+	inside.Env = append(os.Environ(), insideVariable+"=1", binaryVariable+"="+binary, "TMPDIR="+dir)
 	inside.Stdin, inside.Stdout, inside.Stderr = os.Stdin, os.Stdout, os.Stderr
 	inside.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS, Pdeathsig: syscall.SIGKILL,
@@ -94,10 +94,10 @@ func enter() (code int, err error) {
 	return 0, err
 }
 
-// furnish makes the place: processes see each other alone, and all machines hang on one bridge.
-func furnish() error {
+// setUpNamespaces makes mounts private, mounts a fresh /proc and /run, and creates the bridge that connects all pods.
+func setUpNamespaces() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("keep mounts to ourselves: %w", err)
+		return fmt.Errorf("make mounts private: %w", err)
 	}
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
@@ -105,7 +105,7 @@ func furnish() error {
 	if err := unix.Mount("tmpfs", "/run", "tmpfs", 0, ""); err != nil {
 		return fmt.Errorf("mount /run: %w", err)
 	}
-	return network(
+	return runIP(
 		"link set lo up", "link add weir0 type bridge", "addr add "+gateway+"/16 dev weir0", "link set weir0 up",
 	)
 }

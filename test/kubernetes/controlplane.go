@@ -26,20 +26,21 @@ import (
 
 const adminToken = "admin"
 
-// controllers are those that manifests of Weir need. Machines are what the stand-in says.
+// controllers lists the controllers that Weir's manifests need. The node controllers are omitted, because the nodes are
+// fake.
 const controllers = "deployment-controller,replicaset-controller,statefulset-controller,job-controller,garbage-collector-controller,namespace-controller," +
 	"serviceaccount-controller,root-ca-certificate-publisher-controller,persistentvolume-binder-controller,disruption-controller,endpointslice-controller," +
 	"resourcequota-controller"
 
-// program is one of Kubernetes, with its output in a file.
+// program is a running control plane component whose output goes to a log file.
 type program struct {
 	name string
 	*exec.Cmd
 	log string
 }
 
-func start(folder, name string, arguments ...string) (*program, error) {
-	p := &program{name, exec.Command(filepath.Join(os.Getenv(programsVariable), "bin", name), arguments...), filepath.Join(folder, name+".log")}
+func start(dir, name string, arguments ...string) (*program, error) {
+	p := &program{name, exec.Command(filepath.Join(os.Getenv(programsVariable), "bin", name), arguments...), filepath.Join(dir, name+".log")}
 	output, err := os.Create(p.log)
 	if err != nil {
 		return nil, err
@@ -49,37 +50,37 @@ func start(folder, name string, arguments ...string) (*program, error) {
 	return p, p.Start()
 }
 
-// startAll starts Kubernetes and returns a client that may do everything. The caller ends it, after an error too.
-func startAll(ctx context.Context, folder string) (client *apiserver.Client, end func(), err error) {
+// startAll starts the control plane and returns an admin client. The caller must call stop, even after an error.
+func startAll(ctx context.Context, dir string) (client *apiserver.Client, stop func(), err error) {
 	var programs []*program
-	end = func() {
+	stop = func() {
 		for _, p := range slices.Backward(programs) {
 			_ = p.Process.Kill()
 			_ = p.Wait() // it was killed
 		}
-		_ = unix.Unmount(filepath.Join(folder, "etcd"), 0) // it goes with the test at the latest
+		_ = unix.Unmount(filepath.Join(dir, "etcd"), 0) // otherwise unmounted when the test ends
 	}
-	client, err = launchAll(ctx, folder, func(name string, arguments ...string) (*program, error) {
-		p, err := start(folder, name, arguments...)
+	client, err = launchAll(ctx, dir, func(name string, arguments ...string) (*program, error) {
+		p, err := start(dir, name, arguments...)
 		if err == nil {
 			programs = append(programs, p)
 		}
 		return p, err
 	})
-	return client, end, err
+	return client, stop, err
 }
 
-func launchAll(ctx context.Context, folder string, start func(string, ...string) (*program, error)) (*apiserver.Client, error) {
-	if err := os.MkdirAll(filepath.Join(folder, "etcd"), 0o700); err != nil {
+func launchAll(ctx context.Context, dir string, start func(string, ...string) (*program, error)) (*apiserver.Client, error) {
+	if err := os.MkdirAll(filepath.Join(dir, "etcd"), 0o700); err != nil {
 		return nil, err
 	}
-	if err := unix.Mount("tmpfs", filepath.Join(folder, "etcd"), "tmpfs", 0, ""); err != nil { // it syncs everything
+	if err := unix.Mount("tmpfs", filepath.Join(dir, "etcd"), "tmpfs", 0, ""); err != nil { // etcd fsyncs every write
 		return nil, err
 	}
-	if err := writeKeys(folder); err != nil {
+	if err := writeKeys(dir); err != nil {
 		return nil, err
 	}
-	file := func(name string) string { return filepath.Join(folder, name) }
+	file := func(name string) string { return filepath.Join(dir, name) }
 	if _, err := start("etcd", "--data-dir", file("etcd"), "--listen-client-urls", "http://127.0.0.1:2379", "--advertise-client-urls",
 		"http://127.0.0.1:2379", "--listen-peer-urls", "http://127.0.0.1:2380", "--initial-advertise-peer-urls", "http://127.0.0.1:2380",
 		"--initial-cluster", "default=http://127.0.0.1:2380"); err != nil {
@@ -107,9 +108,9 @@ users: [{name: admin, user: {token: %s}}]
 	if err != nil {
 		return nil, err
 	}
-	if err := until(ctx, func() error { return client.Get(ctx, "/api/v1/namespaces/default", nil, nil) }); err != nil {
+	if err := retry(ctx, func() error { return client.Get(ctx, "/api/v1/namespaces/default", nil, nil) }); err != nil {
 		log, _ := os.ReadFile(server.log)
-		return nil, fmt.Errorf("the API server does not answer: %w\n%s", err, log)
+		return nil, fmt.Errorf("the API server does not respond: %w\n%s", err, log)
 	}
 	if _, err := start("kube-controller-manager", "--kubeconfig", file("kubeconfig"), "--leader-elect=false", "--controllers", controllers,
 		"--service-account-private-key-file", file("accounts.key"), "--root-ca-file", file("ca.crt"), "--secure-port", "0"); err != nil {
@@ -119,10 +120,10 @@ users: [{name: admin, user: {token: %s}}]
 	return client, err
 }
 
-// until tries again until there is no error, or ctx ends.
-func until(ctx context.Context, try func() error) error {
+// retry calls attempt until it succeeds or ctx is done.
+func retry(ctx context.Context, attempt func() error) error {
 	for {
-		err := try()
+		err := attempt()
 		if err == nil {
 			return nil
 		}
@@ -134,8 +135,8 @@ func until(ctx context.Context, try func() error) error {
 	}
 }
 
-// writeKeys makes an authority, the certificate of the API server, the key for tokens of accounts, and the token of the admin.
-func writeKeys(folder string) error {
+// writeKeys writes a CA, the API server's certificate, the service account signing key and the admin token.
+func writeKeys(dir string) error {
 	authorityKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -180,9 +181,9 @@ func writeKeys(folder string) error {
 		if err := pem.Encode(&text, block); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(folder, name), text.Bytes(), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o600); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(folder, "tokens.csv"), []byte(adminToken+`,admin,1,"system:masters"`+"\n"), 0o600)
+	return os.WriteFile(filepath.Join(dir, "tokens.csv"), []byte(adminToken+`,admin,1,"system:masters"`+"\n"), 0o600)
 }

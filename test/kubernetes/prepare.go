@@ -16,53 +16,54 @@ import (
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 )
 
-// The reasons by which a kubelet says why a container does not begin.
+// Waiting reasons that a kubelet reports for a container that cannot start.
 const (
-	creating     = "ContainerCreating"
-	notPulled    = "ImagePullBackOff"
-	wrongOptions = "CreateContainerConfigError"
+	reasonCreating    = "ContainerCreating"
+	reasonImagePull   = "ImagePullBackOff"
+	reasonConfigError = "CreateContainerConfigError"
 )
 
-// prepare finds all that a container needs. An error goes away if somebody mends what is wrong.
+// prepare resolves a container's image, volumes, environment and command. The caller retries on error, since the cause
+// may be fixed later.
 func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, reason string, err error) {
 	image, ok := s.kubelet.images[c.Image]
 	if !ok {
-		return container{}, notPulled, fmt.Errorf("no image %q can be pulled", c.Image)
+		return container{}, reasonImagePull, fmt.Errorf("no image %q can be pulled", c.Image)
 	}
 	pod := s.pod.Spec.SecurityContext
-	user := first(image.User, pod.RunAsUser, c.SecurityContext.RunAsUser)
+	user := lastSet(image.User, pod.RunAsUser, c.SecurityContext.RunAsUser)
 	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 && (nonRoot != nil && *nonRoot || nonRoot == nil && pod.RunAsNonRoot != nil && *pod.RunAsNonRoot) {
-		return container{}, wrongOptions, errors.New("container has runAsNonRoot and image will run as root")
+		return container{}, reasonConfigError, errors.New("container has runAsNonRoot and image will run as root")
 	}
 	ready = container{
-		Root: filepath.Join(s.folder, "root"), Files: image.Files, Folders: image.Folders, Directory: cmp.Or(c.WorkingDir, "/"),
-		Hostname: cmp.Or(s.pod.Spec.Hostname, s.pod.Metadata.Name), User: user, Group: first(0, pod.RunAsGroup, c.SecurityContext.RunAsGroup),
+		Root: filepath.Join(s.dir, "root"), Files: image.Files, Folders: image.Folders, Directory: cmp.Or(c.WorkingDir, "/"),
+		Hostname: cmp.Or(s.pod.Spec.Hostname, s.pod.Metadata.Name), User: user, Group: lastSet(0, pod.RunAsGroup, c.SecurityContext.RunAsGroup),
 		ReadOnly: c.SecurityContext.ReadOnlyRootFilesystem != nil && *c.SecurityContext.ReadOnlyRootFilesystem,
 	}
 	if pod.FSGroup != nil {
 		ready.Groups = []int{*pod.FSGroup}
 	}
 	if err := os.MkdirAll(ready.Root, 0o755); err != nil {
-		return container{}, creating, err
+		return container{}, reasonCreating, err
 	}
 	for _, mount := range c.Mounts {
 		source, err := s.volume(ctx, mount.Name)
 		if err != nil {
-			return container{}, creating, err
+			return container{}, reasonCreating, err
 		}
-		ready.Volumes = append(ready.Volumes, layer{filepath.Join(source, mount.SubPath), mount.MountPath, mount.ReadOnly})
+		ready.Volumes = append(ready.Volumes, bindMount{filepath.Join(source, mount.SubPath), mount.MountPath, mount.ReadOnly})
 	}
-	if err := os.WriteFile(s.messageOf(c), nil, 0o666); err != nil {
-		return container{}, creating, err
+	if err := os.WriteFile(s.messagePath(c), nil, 0o666); err != nil {
+		return container{}, reasonCreating, err
 	}
-	_ = os.Chmod(s.messageOf(c), 0o666) // as the umask may have it
-	ready.Volumes = append(ready.Volumes, layer{s.messageOf(c), cmp.Or(c.TerminationMessagePath, "/dev/termination-log"), false}, layer{s.kubelet.hosts(), "/etc/hosts", true})
+	_ = os.Chmod(s.messagePath(c), 0o666) // override the umask
+	ready.Volumes = append(ready.Volumes, bindMount{s.messagePath(c), cmp.Or(c.TerminationMessagePath, "/dev/termination-log"), false}, bindMount{s.kubelet.hosts(), "/etc/hosts", true})
 	environment, err := s.environment(ctx, c, image)
 	if err != nil {
-		return container{}, wrongOptions, err
+		return container{}, reasonConfigError, err
 	}
 	expand := func(text string) string {
-		return reference.ReplaceAllStringFunc(text, func(found string) string {
+		return variableRef.ReplaceAllStringFunc(text, func(found string) string {
 			if value, ok := environment[found[2:len(found)-1]]; ok {
 				return value
 			}
@@ -80,25 +81,25 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 		ready.Command = append(ready.Command, expand(part))
 	}
 	if len(ready.Command) == 0 {
-		return container{}, wrongOptions, errors.New("no command specified")
+		return container{}, reasonConfigError, errors.New("no command specified")
 	}
 	return ready, "", nil
 }
 
-// reference is how commands name a variable.
-var reference = regexp.MustCompile(`\$\([A-Za-z_][A-Za-z0-9_]*\)`)
+// variableRef matches a $(NAME) reference in a command or variable.
+var variableRef = regexp.MustCompile(`\$\([A-Za-z_][A-Za-z0-9_]*\)`)
 
-// first returns the last choice that was made.
-func first(otherwise int, choices ...*int) int {
+// lastSet returns the last non-nil choice, or fallback if there is none.
+func lastSet(fallback int, choices ...*int) int {
 	for _, choice := range choices {
 		if choice != nil {
-			otherwise = *choice
+			fallback = *choice
 		}
 	}
-	return otherwise
+	return fallback
 }
 
-func (s *sandbox) messageOf(c Container) string { return filepath.Join(s.folder, c.Name+".message") }
+func (s *sandbox) messagePath(c Container) string { return filepath.Join(s.dir, c.Name+".message") }
 
 func (s *sandbox) environment(ctx context.Context, c Container, image Image) (map[string]string, error) {
 	environment := map[string]string{"KUBERNETES_SERVICE_HOST": gateway, "KUBERNETES_SERVICE_PORT": "6443", "HOSTNAME": s.pod.Metadata.Name}
@@ -107,11 +108,11 @@ func (s *sandbox) environment(ctx context.Context, c Container, image Image) (ma
 		environment[name] = value
 	}
 	for _, from := range c.EnvFrom {
-		for what, ref := range map[string]*KeyRef{"secrets": from.SecretRef, "configmaps": from.ConfigMapRef} {
+		for resource, ref := range map[string]*KeyRef{"secrets": from.SecretRef, "configmaps": from.ConfigMapRef} {
 			if ref == nil {
 				continue
 			}
-			values, err := s.values(ctx, what, ref.Name, ref.Optional)
+			values, err := s.values(ctx, resource, ref.Name, ref.Optional)
 			if err != nil {
 				return nil, err
 			}
@@ -120,17 +121,17 @@ func (s *sandbox) environment(ctx context.Context, c Container, image Image) (ma
 	}
 	for _, variable := range c.Env {
 		value := variable.Value
-		for what, ref := range map[string]*KeyRef{"secrets": variable.ValueFrom.SecretKeyRef, "configmaps": variable.ValueFrom.ConfigMapKeyRef} {
+		for resource, ref := range map[string]*KeyRef{"secrets": variable.ValueFrom.SecretKeyRef, "configmaps": variable.ValueFrom.ConfigMapKeyRef} {
 			if ref == nil {
 				continue
 			}
-			values, err := s.values(ctx, what, ref.Name, ref.Optional)
+			values, err := s.values(ctx, resource, ref.Name, ref.Optional)
 			if err != nil {
 				return nil, err
 			}
 			found, ok := values[ref.Key]
 			if !ok && !ref.Optional {
-				return nil, fmt.Errorf("couldn't find key %s in %s %s", ref.Key, what, ref.Name)
+				return nil, fmt.Errorf("couldn't find key %s in %s %s", ref.Key, resource, ref.Name)
 			}
 			value = found
 		}
@@ -142,7 +143,7 @@ func (s *sandbox) environment(ctx context.Context, c Container, image Image) (ma
 	return environment, nil
 }
 
-// field returns what the downward API says.
+// field returns the value of a downward API field.
 func (s *sandbox) field(path string) string {
 	switch path {
 	case "metadata.name":
@@ -166,15 +167,15 @@ func (s *sandbox) field(path string) string {
 	if name, ok := strings.CutPrefix(path, "metadata.annotations['"); ok {
 		return s.pod.Metadata.Annotations[strings.TrimSuffix(name, "']")]
 	}
-	return "the stand-in does not know " + path
+	return "the fake kubelet does not support " + path
 }
 
 // values reads a Secret or ConfigMap.
-func (s *sandbox) values(ctx context.Context, what, name string, optional bool) (map[string]string, error) {
-	path := "/api/v1/namespaces/" + s.pod.Metadata.Namespace + "/" + what + "/" + name
+func (s *sandbox) values(ctx context.Context, resource, name string, optional bool) (map[string]string, error) {
+	path := "/api/v1/namespaces/" + s.pod.Metadata.Namespace + "/" + resource + "/" + name
 	values := make(map[string]string)
 	var err error
-	if what == "secrets" {
+	if resource == "secrets" {
 		var object struct{ Data map[string][]byte }
 		err = s.kubelet.client.Get(ctx, path, nil, &object)
 		for name, value := range object.Data {
@@ -191,18 +192,18 @@ func (s *sandbox) values(ctx context.Context, what, name string, optional bool) 
 	return values, err
 }
 
-// volume returns the folder of a volume.
+// volume prepares a volume and returns its host directory.
 func (s *sandbox) volume(ctx context.Context, name string) (string, error) {
 	i := slices.IndexFunc(s.pod.Spec.Volumes, func(v Volume) bool { return v.Name == name })
 	if i < 0 {
 		return "", fmt.Errorf("there is no volume %s", name)
 	}
 	v := s.pod.Spec.Volumes[i]
-	folder := filepath.Join(s.folder, "volumes", name)
+	dir := filepath.Join(s.dir, "volumes", name)
 	if v.Claim != nil {
-		folder = s.kubelet.claimed(s.pod.Metadata.Namespace, v.Claim.ClaimName)
+		dir = s.kubelet.claimDir(s.pod.Metadata.Namespace, v.Claim.ClaimName)
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	write := func(values map[string]string, source *VolumeSource) error {
@@ -219,20 +220,20 @@ func (s *sandbox) volume(ctx context.Context, name string) (string, error) {
 			if path == "" {
 				continue
 			}
-			if err := os.MkdirAll(filepath.Dir(filepath.Join(folder, path)), 0o755); err != nil {
+			if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, path)), 0o755); err != nil {
 				return err
 			}
-			if err := os.WriteFile(filepath.Join(folder, path), []byte(value), 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, path), []byte(value), 0o644); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	take := func(what, name string, source *VolumeSource) error {
+	writeObject := func(resource, name string, source *VolumeSource) error {
 		if source == nil {
 			return nil
 		}
-		values, err := s.values(ctx, what, name, source.Optional)
+		values, err := s.values(ctx, resource, name, source.Optional)
 		if err != nil {
 			return err
 		}
@@ -240,28 +241,28 @@ func (s *sandbox) volume(ctx context.Context, name string) (string, error) {
 	}
 	switch {
 	case v.EmptyDir != nil:
-		return folder, os.Chmod(folder, 0o777)
+		return dir, os.Chmod(dir, 0o777)
 	case v.Claim != nil:
 		group := s.pod.Spec.SecurityContext.FSGroup
 		if group == nil {
-			return folder, nil
+			return dir, nil
 		}
-		return folder, errors.Join(os.Chown(folder, -1, *group), os.Chmod(folder, 0o775|os.ModeSetgid))
+		return dir, errors.Join(os.Chown(dir, -1, *group), os.Chmod(dir, 0o775|os.ModeSetgid))
 	case v.Secret != nil:
-		return folder, take("secrets", v.Secret.SecretName, v.Secret)
+		return dir, writeObject("secrets", v.Secret.SecretName, v.Secret)
 	case v.ConfigMap != nil:
-		return folder, take("configmaps", v.ConfigMap.Name, v.ConfigMap)
+		return dir, writeObject("configmaps", v.ConfigMap.Name, v.ConfigMap)
 	case v.Projected == nil:
-		return "", fmt.Errorf("the stand-in does not know the volume %s", name)
+		return "", fmt.Errorf("the fake kubelet does not support the type of volume %s", name)
 	}
 	for _, source := range v.Projected.Sources {
 		if source.Secret != nil {
-			if err := take("secrets", source.Secret.Name, source.Secret); err != nil {
+			if err := writeObject("secrets", source.Secret.Name, source.Secret); err != nil {
 				return "", err
 			}
 		}
 		if source.ConfigMap != nil {
-			if err := take("configmaps", source.ConfigMap.Name, source.ConfigMap); err != nil {
+			if err := writeObject("configmaps", source.ConfigMap.Name, source.ConfigMap); err != nil {
 				return "", err
 			}
 		}
@@ -273,16 +274,16 @@ func (s *sandbox) volume(ctx context.Context, name string) (string, error) {
 			}
 		}
 		if source.ServiceAccountToken != nil {
-			var answer struct{ Status struct{ Token string } }
+			var response struct{ Status struct{ Token string } }
 			path := "/api/v1/namespaces/" + s.pod.Metadata.Namespace + "/serviceaccounts/" + s.pod.Spec.ServiceAccountName + "/token"
 			request := map[string]any{"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": map[string]any{"expirationSeconds": 3600}}
-			if err := s.kubelet.client.Create(ctx, path, request, &answer); err != nil {
+			if err := s.kubelet.client.Create(ctx, path, request, &response); err != nil {
 				return "", err
 			}
-			if err := write(map[string]string{source.ServiceAccountToken.Path: answer.Status.Token}, nil); err != nil {
+			if err := write(map[string]string{source.ServiceAccountToken.Path: response.Status.Token}, nil); err != nil {
 				return "", err
 			}
 		}
 	}
-	return folder, nil
+	return dir, nil
 }
