@@ -167,7 +167,7 @@ func (s *accumulator) value(t aggregate) Value {
 		s.hashes = slices.Compact(s.hashes)
 		return number(float64(len(s.hashes)))
 	case "unique":
-		return boolean(len(s.Repeated()) == 0)
+		return boolean(len(s.duplicates()) == 0)
 	case "sum":
 		if t.typed && s.count > 0 {
 			return s.exact
@@ -189,7 +189,7 @@ func (s *accumulator) value(t aggregate) Value {
 }
 
 // duplicates returns the hashes that occur more than once, in ascending order.
-func (s *accumulator) Repeated() (repeated []uint64) {
+func (s *accumulator) duplicates() (repeated []uint64) {
 	slices.Sort(s.hashes)
 	for i := 1; i < len(s.hashes); i++ {
 		if s.hashes[i] == s.hashes[i-1] && (len(repeated) == 0 || repeated[len(repeated)-1] != s.hashes[i]) {
@@ -204,7 +204,7 @@ func (s *accumulator) Repeated() (repeated []uint64) {
 func (t *Totals) Repetitions() func(fields []Value) (hash uint64, ok bool) {
 	for i, s := range t.accumulators {
 		if of := &t.formula.aggregates[i]; of.function == "unique" {
-			if repeated := s.Repeated(); len(repeated) > 0 {
+			if repeated := s.duplicates(); len(repeated) > 0 {
 				return func(fields []Value) (uint64, bool) {
 					hash, status := of.hash(fields)
 					_, is := slices.BinarySearch(repeated, hash)

@@ -50,7 +50,7 @@ func mayBeHalfway(x float64) bool {
 }
 
 // fmaRoundToOdd returns a·b + c rounded once to float32. It rounds the sum to odd in float64: an inexact sum gets a last
-// bit of 1, and so never lies halfway between two float32 numbers.
+// bit of 1, so it is never halfway between two float32 values.
 // Source: Boldo & Melquiond 2008, "Emulation of FMA and correctly rounded sums: proved algorithms using rounding to odd".
 //
 //go:noinline
