@@ -38,8 +38,7 @@ func (f *codeDir) followLinks() {
 		}
 		target, err := cas.Follow(f.path, name, cas.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: hidden})
 		isSource := func(name string) bool { return slices.Contains(sourceExtensions, path.Ext(name)) }
-		var unreadable *fs.PathError
-		if errors.As(err, &unreadable) {
+		if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
 			err = unreadable.Err
 		} else if filepath.IsAbs(linkText) && !isSource(name) && !isSource(linkText) && !slices.ContainsFunc(target.Names, isSource) {
 			err = errors.New("the link target is an absolute path that contains no source code")

@@ -452,8 +452,7 @@ func (s *splitter) schema() model.Schema {
 	}
 	switch {
 	case s.Predict == "number":
-		target := s.feature(s.Label, len(s.features))
-		schema.Target = &target
+		schema.Target = new(s.feature(s.Label, len(s.features)))
 	case s.Classes != nil:
 		schema.Classes = s.Classes
 	default:

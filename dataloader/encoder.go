@@ -23,7 +23,6 @@ import (
 // that has the sections so far and the matching State can therefore resume where another one stopped, and produces the
 // same bytes.
 type Encoder struct {
-	name   string
 	fields []Field
 	writer formatWriter
 	// Records is the number of records added.
@@ -73,7 +72,7 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	if err := CheckFields(fields); err != nil {
 		return nil, err
 	}
-	e := &Encoder{name: name, fields: fields}
+	e := &Encoder{fields: fields}
 	format, err := FormatOf(name)
 	switch format {
 	case formatParquet:
@@ -134,9 +133,8 @@ func (e *Encoder) Restore(state []byte) error {
 
 // textWriter implements the parts of formatWriter that the text formats share.
 type textWriter struct {
-	name    string
-	text    bytes.Buffer
-	started bool // The first section has been written.
+	name string
+	text bytes.Buffer
 }
 
 func (e *textWriter) Size() int { return e.text.Len() }
@@ -144,7 +142,6 @@ func (e *textWriter) Size() int { return e.text.Len() }
 // Section compresses each section separately. Concatenated gzip or zstd streams decompress to the concatenation of
 // their contents.
 func (e *textWriter) Section() ([]byte, error) {
-	e.started = true
 	var section bytes.Buffer
 	w, err := Compressed(e.name, &section)
 	if err != nil {
@@ -163,7 +160,6 @@ func (e *textWriter) End() ([]byte, error) { return nil, nil }
 func (e *textWriter) State() ([]byte, error) { return []byte{1}, nil }
 
 func (e *textWriter) Restore([]byte) error {
-	e.started = true
 	e.text.Reset()
 	return nil
 }

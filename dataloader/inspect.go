@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -135,14 +136,6 @@ func (v *ValueCount) addSpelling(text string) {
 	case text > v.Value && v.other == "":
 		v.other = strings.Clone(text)
 	}
-}
-
-// truncate shortens a value for display.
-func truncate(text string) string {
-	if len(text) <= maxShownBytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxShownBytes], "") + "…"
 }
 
 // Values of Column.Type.
@@ -404,12 +397,12 @@ func (c *valueCounter) addMany(text string, records int) {
 	}
 	if found := c.counts[hash]; found != nil {
 		if found.Records += records; found.Value != text {
-			found.addSpelling(truncate(text))
+			found.addSpelling(humanize.Excerpt(text, maxShownBytes))
 		}
 		return
 	}
 	if len(c.counts) < c.limit {
-		c.counts[hash] = &ValueCount{Value: strings.Clone(truncate(text)), Records: records}
+		c.counts[hash] = &ValueCount{Value: strings.Clone(humanize.Excerpt(text, maxShownBytes)), Records: records}
 		return
 	}
 	if c.sample == nil {

@@ -90,11 +90,7 @@ const maxCaseCheckValues = 100
 
 // describeSpellings fills in the values that have several spellings, and those that differ only in case.
 func (c *valueCounter) describeSpellings(column *Column) {
-	var values []*ValueCount
-	for _, value := range c.counts {
-		values = append(values, value)
-	}
-	slices.SortFunc(values, func(a, b *ValueCount) int { return strings.Compare(a.Value, b.Value) })
+	values := slices.SortedFunc(maps.Values(c.counts), func(a, b *ValueCount) int { return strings.Compare(a.Value, b.Value) })
 	var names []string
 	var records []int
 	for _, value := range values {

@@ -130,6 +130,5 @@ func IsQuantity(text string) bool {
 		return true
 	}
 	_, err := datetime.Parse(text, datetime.Plain)
-	ambiguous := (*datetime.OrderError)(nil)
-	return err == nil || errors.As(err, &ambiguous)
+	return err == nil || errors.As(err, new(*datetime.OrderError))
 }

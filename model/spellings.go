@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -51,10 +52,7 @@ func (s *Spellings) add(hash uint64, text, plain string) {
 	}
 	v.several = true
 	if s.several++; s.example[0] == "" {
-		first := v.text
-		if first == "" {
-			first = plain
-		}
+		first := cmp.Or(v.text, plain)
 		s.example = [2]string{strings.Clone(first), strings.Clone(text)}
 	}
 }

@@ -18,8 +18,7 @@ const damageTimeout = 15 * time.Second
 func (s *host) reportDamage(a *weirv1.Assignment, reason error) {
 	s.cfg.Logger.Warn("checkpoint is damaged", "manifest", a.GetRestore().GetManifest(), "err", reason)
 	damage := &weirv1.CheckpointDamage{Training: a.GetTraining(), Manifest: a.GetRestore().GetManifest(), Reason: reason.Error()}
-	var chunk *checkpoint.ChunkError
-	if errors.As(reason, &chunk) {
+	if chunk, ok := errors.AsType[*checkpoint.ChunkError](reason); ok {
 		damage.Chunk = chunk.Key
 	}
 	s.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: damage}})

@@ -67,12 +67,7 @@ func completes(core *server.Partition, h *wire.Header) bool {
 		return false
 	}
 	missing := core.State().Missing(h.Version)
-	for _, replica := range missing {
-		if replica < h.Lo || replica >= h.Hi {
-			return false
-		}
-	}
-	return len(missing) > 0
+	return len(missing) > 0 && slices.Min(missing) >= h.Lo && slices.Max(missing) < h.Hi
 }
 
 // published returns the version that a call has published, if any.

@@ -207,8 +207,7 @@ func needsDecision(err error) bool {
 }
 
 func isReassigned(err error) bool {
-	var r *ReassignedError
-	return errors.As(err, &r)
+	return errors.As(err, new(*ReassignedError))
 }
 
 var (

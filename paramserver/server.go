@@ -69,8 +69,7 @@ type permanentError struct{ error }
 func (e permanentError) Unwrap() error { return e.error }
 
 func isPermanent(err error) bool {
-	var p permanentError
-	return errors.As(err, &p)
+	return errors.As(err, new(permanentError))
 }
 
 // Run serves the partitions that the coordinators assign to this task. It returns nil after a stop order, and an error
@@ -101,8 +100,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 		return context.Cause(ctx)
 	}
 	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err)}
-	var v partitionError
-	if errors.As(err, &v) {
+	if v, ok := errors.AsType[partitionError](err); ok {
 		failure.Partition, failure.Fence = &v.partition, v.fence
 	}
 	return errors.Join(err, session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{Failure: failure}}))

@@ -203,9 +203,7 @@ func (s *modelCache) allStats() []*versionStats {
 	all := make([]*versionStats, 0, len(s.entries))
 	for _, v := range s.entries {
 		v.statsMu.Lock()
-		for _, a := range v.stats {
-			all = append(all, a)
-		}
+		all = slices.AppendSeq(all, maps.Values(v.stats))
 		v.statsMu.Unlock()
 	}
 	return all

@@ -21,8 +21,6 @@ func newImported(m runtime.Model, digest string) *loadedModel {
 	}
 }
 
-func (f importedModel) bytes() int64 { return f.Bytes() }
-
 func (f importedModel) close() {
 	_ = f.Close() // No predictions are in progress.
 }

@@ -14,8 +14,6 @@ type engine interface {
 	// predict sets the result of each job, exactly as if the job ran alone. An error does not identify the failing job,
 	// so the caller then retries each separately.
 	predict(ctx context.Context, jobs []*job) error
-	// bytes returns the engine's memory use, or 0 if the estimate applies.
-	bytes() int64
 	// close releases the engine. No prediction may be in progress.
 	close()
 }
@@ -32,8 +30,7 @@ type loadedModel struct {
 	table    *reader.Table
 	training string
 	// schema is nil for an imported model.
-	schema  *model.Schema
-	numeric []model.Feature
+	schema *model.Schema
 	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
 	// isSerial is set if the model computes one batch at a time.

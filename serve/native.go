@@ -56,11 +56,9 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}
 	return &loadedModel{
 		engine: &nativeModel{predictor: p}, digest: bundle.Digest, protocol: protocol.New(signature, p),
-		schema: &bundle.Schema, numeric: p.Numeric, isRanking: m.Loss().RanksOnly(),
+		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly(),
 	}, nil
 }
-
-func (*nativeModel) bytes() int64 { return 0 }
 
 // programBytes estimates the memory of the model's external process, if it needs one. The figure assumes PyTorch.
 func programBytes(b *model.Bundle) int64 {

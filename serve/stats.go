@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"maps"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -207,9 +208,7 @@ func (a *versionStats) details(now time.Time) details {
 	case 1:
 		d.Rate = float64(a.thisMinute) / 60
 	}
-	for code, n := range a.codes {
-		d.Codes[code] = n
-	}
+	maps.Copy(d.Codes, a.codes)
 	if l == nil || l.schema == nil {
 		return d
 	}

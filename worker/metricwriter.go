@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
-	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -41,7 +40,6 @@ type metricWriter struct {
 
 	store   blob.Store
 	logger  *slog.Logger
-	config  *workflow.TrainConfig
 	goodput *goodputRecorder
 	faults  *fault.Plan
 
@@ -70,7 +68,7 @@ func newMetricWriter(t *trainer, b *goodputRecorder) *metricWriter {
 	}
 	return &metricWriter{
 		rateAt: rateAt,
-		store:  t.cfg.Store, logger: t.cfg.Logger, config: &t.config, goodput: b, faults: t.cfg.Faults, began: now, written: now, storing: make(chan struct{}, 1),
+		store:  t.cfg.Store, logger: t.cfg.Logger, goodput: b, faults: t.cfg.Faults, began: now, written: now, storing: make(chan struct{}, 1),
 	}
 }
 

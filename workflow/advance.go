@@ -421,8 +421,7 @@ func (o *planner) outputs() (map[string]string, error) {
 	outputs := make(map[string]string, len(o.run.Results))
 	for _, name := range sortedKeys(o.run.Results) {
 		value, err := expression.Expand(o.run.Results[name], decodingLookup(o.lookup))
-		var missing *missingValueError
-		if errors.As(err, &missing) {
+		if _, ok := errors.AsType[*missingValueError](err); ok {
 			continue
 		}
 		if err != nil {

@@ -93,11 +93,7 @@ func readsUnrecordedFiles(t Type, value any, files map[string]*weirv1.InputFile)
 	case []any:
 		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(*t.Items, item, files) })
 	case map[string]any:
-		for _, setting := range t.Settings {
-			if readsUnrecordedFiles(setting.Type, value[setting.Name], files) {
-				return true
-			}
-		}
+		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(s.Type, value[s.Name], files) })
 	}
 	return false
 }

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -126,9 +127,7 @@ func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	if spec.AllMemory && !spec.Exclusive {
 		return nil, errors.New("--mem=0 is not supported in a workflow step; specify a size, or add --exclusive")
 	}
-	if spec.Name == "" {
-		spec.Name = path.Base(name)
-	}
+	spec.Name = cmp.Or(spec.Name, path.Base(name))
 	spec.Kind, spec.Script = weirv1.JobKind_JOB_KIND_BATCH, script
 	spec.Directory, spec.Input, spec.Output, spec.Error, spec.Export = "", "", "", "", ""
 	return spec, nil

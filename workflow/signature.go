@@ -164,9 +164,7 @@ func (c *compiler) fetch(key string, name Name, at syntax.Span) (ok bool) {
 	}
 	for input, value := range found.Inputs {
 		file, name, _ := strings.Cut(input, "#")
-		if file == "" {
-			file = path.Base(key)
-		}
+		file = cmp.Or(file, path.Base(key))
 		c.Inputs[resolvePath(key, file)+"#"+name] = string(value)
 	}
 	for _, dir := range sortedKeys(found.Code) {

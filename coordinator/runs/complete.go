@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // sampleSize is the number of recent runs from which values are suggested.
@@ -160,7 +161,7 @@ func (p *completer) conditions() error {
 		}
 		for _, v := range values {
 			if strings.HasPrefix(strings.ToLower(v.Text), prefix) {
-				p.add(filter.Is(field, v.Text).String(), formatRunCount(v.count))
+				p.add(filter.Is(field, v.Text).String(), humanize.Amount(v.count, "run"))
 			}
 		}
 	}
@@ -187,13 +188,6 @@ type foundValue struct {
 	count int
 }
 
-func formatRunCount(count int) string {
-	if count == 1 {
-		return "1 run"
-	}
-	return fmt.Sprintf("%d runs", count)
-}
-
 func (p *completer) values() error {
 	f := p.draft.Field
 	if f.Kind == filter.Attribute && slices.Contains([]string{filter.Submitted, filter.Started, filter.Ended}, f.Name) {
@@ -214,7 +208,7 @@ func (p *completer) values() error {
 		return nil
 	}
 	for _, v := range found {
-		p.addValue(v.String(), formatRunCount(v.count))
+		p.addValue(v.String(), humanize.Amount(v.count, "run"))
 	}
 	return nil
 }

@@ -62,13 +62,7 @@ func (a *Archive) lookupError(err error) error {
 // IDsWithPrefix returns the first limit ids of archived runs that start with prefix.
 func (a *Archive) Beginning(ctx context.Context, prefix string, limit int) (ids []string, err error) {
 	// Ids consist of digits and uppercase letters, which all sort before "z".
-	err = forEachRow(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))(
-		func(scan func(...any) error) error {
-			var id string
-			err := scan(&id)
-			ids = append(ids, id)
-			return err
-		})
+	ids, err = scanStrings(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))
 	if err != nil {
 		return nil, a.readError(err)
 	}
@@ -84,13 +78,7 @@ func (a *Archive) Ended(ctx context.Context, from, until time.Time, limit int) (
 	if err != nil || last == 0 {
 		return nil, until, a.lookupError(err)
 	}
-	err = forEachRow(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND ended >= ? AND ended <= ?", from.UnixMilli(), last))(
-		func(scan func(...any) error) error {
-			var id string
-			err := scan(&id)
-			ids = append(ids, id)
-			return err
-		})
+	ids, err = scanStrings(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND ended >= ? AND ended <= ?", from.UnixMilli(), last))
 	return ids, time.UnixMilli(last + 1), a.lookupError(err)
 }
 
@@ -114,12 +102,7 @@ func (a *Archive) Within(ctx context.Context, w Window, limit int) (ids []string
 			args = append(args, user)
 		}
 	}
-	err = forEachRow(a.reader().QueryContext(ctx, query+" ORDER BY +number LIMIT ?", append(args, limit)...))(func(scan func(...any) error) error {
-		var id string
-		err := scan(&id)
-		ids = append(ids, id)
-		return err
-	})
+	ids, err = scanStrings(a.reader().QueryContext(ctx, query+" ORDER BY +number LIMIT ?", append(args, limit)...))
 	return ids, a.lookupError(err)
 }
 

@@ -133,6 +133,18 @@ func forEachRow(rows *sql.Rows, err error) func(func(scan func(...any) error) er
 	}
 }
 
+// scanStrings returns the values of a query result that has one string column, and closes it.
+func scanStrings(rows *sql.Rows, err error) ([]string, error) {
+	var values []string
+	err = forEachRow(rows, err)(func(scan func(...any) error) error {
+		var value string
+		err := scan(&value)
+		values = append(values, value)
+		return err
+	})
+	return values, err
+}
+
 // writer modifies rows in one transaction. Its statements are short and take no context, because a cancelable context
 // costs a goroutine per statement.
 type writer struct {

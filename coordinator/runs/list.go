@@ -117,13 +117,7 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 
 // Workflows returns the sorted names of all workflows that have a run.
 func (a *Archive) Workflows(ctx context.Context) (names []string, err error) {
-	err = forEachRow(a.reader().QueryContext(ctx, "SELECT DISTINCT workflow FROM run WHERE workflow IS NOT NULL ORDER BY workflow"))(
-		func(scan func(...any) error) error {
-			var name string
-			err := scan(&name)
-			names = append(names, name)
-			return err
-		})
+	names, err = scanStrings(a.reader().QueryContext(ctx, "SELECT DISTINCT workflow FROM run WHERE workflow IS NOT NULL ORDER BY workflow"))
 	if err != nil {
 		return nil, a.readError(err)
 	}

@@ -87,12 +87,9 @@ func (s *queryBuilder) build(q Query) error {
 }
 
 func hasConditionOn(f filter.Filter, attribute string) bool {
-	for _, c := range f.Conditions {
-		if c.Field == (filter.Field{Kind: filter.Attribute, Name: attribute}) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.Conditions, func(c filter.Condition) bool {
+		return c.Field == (filter.Field{Kind: filter.Attribute, Name: attribute})
+	})
 }
 
 func (s *queryBuilder) add(condition string, args ...any) {

@@ -17,12 +17,7 @@ func (a *Archive) WriteTombstones(ctx context.Context, after Head, removed []*we
 // Children returns the ids of the archived child runs of a run.
 func (a *Archive) Children(ctx context.Context, id string) (ids []string, err error) {
 	const query = "SELECT id FROM run WHERE +batch > 0 AND parent > ? AND parent < ?" // '0' follows '/'
-	err = forEachRow(a.reader().QueryContext(ctx, query, id+"/", id+"0"))(func(scan func(...any) error) error {
-		var child string
-		err := scan(&child)
-		ids = append(ids, child)
-		return err
-	})
+	ids, err = scanStrings(a.reader().QueryContext(ctx, query, id+"/", id+"0"))
 	return ids, a.lookupError(err)
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // String formats r, as in "2 CPU, 4 GiB and 1 GPU".
@@ -14,7 +15,7 @@ func (r Resources) String() string {
 	for kind, n := range r.Devices() {
 		parts = append(parts, FormatDevices(kind, n))
 	}
-	return enumerate(parts)
+	return humanize.List(parts, "and")
 }
 
 // DescribeAmount formats a quota or limit, as in "16 CPU, 8 GPUs". It returns "" if a is unbounded.
@@ -45,10 +46,7 @@ func FormatDevices(kind string, n int64) string {
 	if kind == GPU {
 		kind = "GPU"
 	}
-	if n == 1 {
-		return "1 " + kind
-	}
-	return fmt.Sprintf("%d %ss", max(n, 0), kind)
+	return humanize.Amount(int(max(n, 0)), kind)
 }
 
 func formatBytes(n int64) string {
@@ -73,14 +71,6 @@ func threeDigits(x float64) string {
 	return strconv.FormatFloat(x, 'g', 3, 64)
 }
 
-// enumerate joins parts as an English list: "a, b and c".
-func enumerate(parts []string) string {
-	if len(parts) < 2 {
-		return strings.Join(parts, "")
-	}
-	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
-}
-
 // describeNodes returns the subject and verb of a sentence about nodes. It names up to three, and otherwise counts
 // them.
 func describeNodes(names []string) string {
@@ -88,7 +78,7 @@ func describeNodes(names []string) string {
 	case len(names) == 1:
 		return "node " + names[0] + " is"
 	case len(names) <= 3:
-		return "nodes " + enumerate(names) + " are"
+		return "nodes " + humanize.List(names, "and") + " are"
 	}
 	return fmt.Sprintf("%d nodes are", len(names))
 }

@@ -192,7 +192,7 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 	if names = slices.Compact(names); len(names) > maxNamedAllocs {
 		names = append(names[:maxNamedAllocs], fmt.Sprintf("%d more", len(names)-maxNamedAllocs))
 	}
-	return enumerate(names)
+	return humanize.List(names, "and")
 }
 
 // Reason explains the preemption to the victim's team. It completes a sentence such as "run 3 train is preempted …".

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,10 +13,7 @@ import (
 // SummarizeModels returns one page of summaries of the models that match a request, sorted by name, and the total
 // number of matches.
 func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*weirv1.ModelSummary, total uint64) {
-	limit := int(request.GetLimit())
-	if limit == 0 {
-		limit = 100
-	}
+	limit := cmp.Or(int(request.GetLimit()), 100)
 	deployments := m.deploymentsByVersion()
 	for _, name := range m.ModelNames() {
 		if !strings.Contains(strings.ToLower(name), strings.ToLower(request.GetSearch())) || request.GetModel() != "" && name != request.Model {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -84,7 +85,7 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
 		case (c.preemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
-			problems = errors.Join(problems, c.preemptStep(run, step, orElse(p.Reason, step.Name+" is preempted")))
+			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, step.Name+" is preempted")))
 		}
 	}
 	return problems

@@ -72,7 +72,7 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 		o.task.Preempted = true
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, TaskId: o.task.Id, Pid: o.task.Pid,
-			Message: orElse(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describeSlot(o.id), o.task.Node)),
+			Message: cmp.Or(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describeSlot(o.id), o.task.Node)),
 		})
 		c.releasePlaced(step)
 		return c.assign(run, step)

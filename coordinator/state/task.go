@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -163,7 +164,7 @@ func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
 			if o.id.Role == weirv1.Role_ROLE_COMMAND {
 				return c.finishCommand(o, status.Outputs)
 			}
-			exit.Message = orElse(exit.Message, "ended without outputs")
+			exit.Message = cmp.Or(exit.Message, "ended without outputs")
 		}
 		return c.loseTask(o)
 	})
@@ -175,7 +176,7 @@ func mergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
 	if seen != nil {
 		exit = proto.CloneOf(seen)
 	}
-	exit.Message = orElse(reported.GetMessage(), exit.Message)
+	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
 	exit.Permanent = exit.Permanent || reported.GetPermanent()
 	exit.Rejected = exit.Rejected || reported.GetRejected()
 	return exit
@@ -250,7 +251,7 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 	}
 	o.task.Address, o.task.Certificate, o.task.Frames = hello.Address, hello.Certificate, hello.Frames && c.Has(RulePools)
 	// A nonempty CPU class also marks the task as joined.
-	o.task.CpuClass = orElse(hello.CpuClass, "unknown")
+	o.task.CpuClass = cmp.Or(hello.CpuClass, "unknown")
 	o.task.Copies = hello.Copies && c.Has(RuleCopies)
 	if o.deployment != nil {
 		return nil
@@ -322,11 +323,4 @@ func DescribeExit(exit *weirv1.Exit) string {
 		return how + ": " + exit.GetMessage()
 	}
 	return how
-}
-
-func orElse(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
 }

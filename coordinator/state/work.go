@@ -165,10 +165,7 @@ func (m *Machine) waitingWork(key string) *weirv1.WaitingWork {
 		if step.Name != second {
 			continue
 		}
-		since := step.QueuedAt
-		if since == nil {
-			since = run.SubmittedAt
-		}
+		since := cmp.Or(step.QueuedAt, run.SubmittedAt)
 		return &weirv1.WaitingWork{Name: WorkName(run, second), Run: run.Number, Step: second, Since: timestamppb.New(since.AsTime()), Team: teamName(run.Team)}
 	}
 	return nil

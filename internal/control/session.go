@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc/codes"
@@ -202,9 +204,7 @@ func (s *Session) takeUnsent() []*weirv1.TaskReport {
 			reports = append(reports, d.report)
 		}
 	}
-	for _, report := range s.newest {
-		reports = append(reports, report)
-	}
+	reports = slices.AppendSeq(reports, maps.Values(s.newest))
 	clear(s.newest)
 	return reports
 }

@@ -2,6 +2,7 @@ package explain
 
 import (
 	"bytes"
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -172,9 +173,7 @@ func parseTraceback(lines []string, begin int, prefix string) (errorLine int, lo
 			continue
 		}
 		if line != "" && !strings.HasPrefix(line, " ") {
-			if location == "" {
-				location = library
-			}
+			location = cmp.Or(location, library)
 			return i, location
 		}
 	}
@@ -228,15 +227,9 @@ var weirPackage = regexp.MustCompile(`^/proc/\d+/fd/\d+/weir/`)
 
 // isUserFile reports whether a file belongs to the user's program rather than to a runtime or library.
 func isUserFile(path string) bool {
-	if weirPackage.MatchString(path) {
-		return false
-	}
-	for _, part := range []string{"site-packages/", "dist-packages/", "/lib/python", "node_modules/", "<", "node:", "/go/pkg/mod/", "/usr/local/go/", "/usr/lib/"} {
-		if strings.Contains(path, part) {
-			return false
-		}
-	}
-	return true
+	libraries := []string{"site-packages/", "dist-packages/", "/lib/python", "node_modules/", "<", "node:", "/go/pkg/mod/", "/usr/local/go/", "/usr/lib/"}
+	return !weirPackage.MatchString(path) &&
+		!slices.ContainsFunc(libraries, func(part string) bool { return strings.Contains(path, part) })
 }
 
 // workDir matches the directory in which an agent stores a command's files, or a worker stores a training script or

@@ -45,9 +45,7 @@ func Explain(f Facts) *weirv1.ExplainRunResponse {
 	}
 	switch f.Run.GetState() {
 	case weirv1.RunState_RUN_STATE_FAILED:
-		if f.Failed == nil {
-			f.Failed = f.Run
-		}
+		f.Failed = cmp.Or(f.Failed, f.Run)
 		r.Cause = f.cause()
 		r.Step, r.Sentence = f.describeFailure(r.Cause)
 		r.Advice = f.adviseFailed(r.Cause)

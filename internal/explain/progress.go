@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -21,9 +22,7 @@ func (f Facts) waits() []*weirv1.Wait {
 		wait := &weirv1.Wait{Step: step.GetName(), Reason: step.GetReason(), Since: step.GetQueuedAt()}
 		switch step.GetState() {
 		case weirv1.StepState_STEP_STATE_QUEUED:
-			if wait.Reason == "" {
-				wait.Reason = "its tasks are about to start"
-			}
+			wait.Reason = cmp.Or(wait.Reason, "its tasks are about to start")
 		case weirv1.StepState_STEP_STATE_RUNNING:
 			if wait.Reason == "" {
 				continue

@@ -5,6 +5,7 @@ package humanize
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -70,4 +71,38 @@ func BinaryUnit(size uint64) (value float64, unit string) {
 		value, units = value/1024, units[1:]
 	}
 	return value, units[0]
+}
+
+// ThreeDigits formats x with three significant digits and no exponent.
+func ThreeDigits(x float64) string {
+	rounded, err := strconv.ParseFloat(fmt.Sprintf("%.3g", x), 64)
+	if err != nil {
+		return fmt.Sprint(x)
+	}
+	return strconv.FormatFloat(rounded, 'f', -1, 64)
+}
+
+// List joins words as in a sentence, such as "a, b and c" for the conjunction "and".
+func List(words []string, conjunction string) string {
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " " + conjunction + " " + words[len(words)-1]
+}
+
+// Excerpt returns text if it has at most limit bytes. Otherwise it returns the valid UTF-8 in the first limit bytes,
+// followed by an ellipsis.
+func Excerpt(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "") + "…"
+}
+
+// Truncate shortens text to at most limit runes, the last of which is then an ellipsis.
+func Truncate(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
+	}
+	return text
 }

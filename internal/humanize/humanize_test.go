@@ -41,3 +41,21 @@ func TestSizesPluralsAndSuggestions(t *testing.T) {
 		}
 	}
 }
+
+func TestListsAndShortenedText(t *testing.T) {
+	for _, c := range [][2]string{
+		{List(nil, "and"), ""},
+		{List([]string{"a"}, "and"), "a"},
+		{List([]string{"a", "b", "c"}, "or"), "a, b or c"},
+		{Excerpt("aéb", 4), "aéb"},
+		{Excerpt("aéb", 2), "a…"},
+		{Truncate("aéb", 3), "aéb"},
+		{Truncate("aébc", 3), "aé…"},
+		{ThreeDigits(123456), "123000"},
+		{ThreeDigits(0.00012345), "0.000123"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("got %q, want %q", c[0], c[1])
+		}
+	}
+}

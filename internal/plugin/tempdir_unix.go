@@ -3,6 +3,7 @@
 package plugin
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"time"
@@ -16,9 +17,7 @@ import (
 // holds a lock that marks the directory as in use. NewTempDir also deletes matching directories that killed processes
 // left unlocked.
 func NewFolder(parent, pattern string) (string, *os.File, error) {
-	if parent == "" {
-		parent = os.TempDir()
-	}
+	parent = cmp.Or(parent, os.TempDir())
 	for _, other := range glob.In(parent, pattern) {
 		info, err := os.Stat(other)
 		if err != nil || time.Since(info.ModTime()) < time.Minute { // A new directory may not be locked yet.

@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -14,10 +15,7 @@ const sizeUnits = "KMGTP"
 // because sacct prints them.
 func ParseSize(text string) (uint64, error) {
 	number := strings.TrimRight(text, "KMGTPBkmgtpb")
-	unit := strings.ToUpper(text[len(number):])
-	if unit == "" {
-		unit = "M"
-	}
+	unit := cmp.Or(strings.ToUpper(text[len(number):]), "M")
 	power := strings.IndexByte(sizeUnits, unit[0]) + 1
 	count, err := strconv.ParseFloat(number, 64)
 	bytes := math.Ldexp(count, 10*power)

@@ -2,6 +2,7 @@ package feedback
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,10 +139,7 @@ func parse(body []byte) ([]item, error) {
 }
 
 func fieldName(name string) string {
-	if name == "" {
-		return "the body"
-	}
-	return name
+	return cmp.Or(name, "the body")
 }
 
 var errRolloutFinished = errors.New("the rollout has finished")

@@ -6,7 +6,6 @@ import (
 	"compress/zlib"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -77,7 +76,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
 	var rejection *mux.Answer
 	if c.visitor, rejection = s.admitRequest(r); rejection != nil {
-		c.finish(codeOf(rejection), errorMessage(rejection))
+		c.finish(codeOf(rejection), mux.ErrorMessage(rejection))
 		return
 	}
 	ctx := r.Context()
@@ -122,7 +121,7 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 		if a.RetryAfter > 0 {
 			c.w.Header().Set("Retry-After", strconv.Itoa(a.RetryAfter))
 		}
-		c.finish(codeOf(a), errorMessage(a))
+		c.finish(codeOf(a), mux.ErrorMessage(a))
 		return
 	}
 	setVersionHeaders(c.w.Header().Set, r)
@@ -137,15 +136,6 @@ func codeOf(a *mux.Answer) codes.Code {
 		return codes.Internal
 	}
 	return code
-}
-
-// errorMessage extracts the message from an error response.
-func errorMessage(a *mux.Answer) string {
-	var content struct{ Error string }
-	if json.Unmarshal(a.Body, &content) != nil || content.Error == "" {
-		return http.StatusText(a.Code)
-	}
-	return content.Error
 }
 
 // handle passes a message to the server's handler.

@@ -88,7 +88,7 @@ func encodeStreamResponse(id string, a *mux.Answer) []byte {
 		return protowire.AppendBytes(b, a.Body)
 	}
 	b := protowire.AppendTag(nil, fieldError, protowire.BytesType)
-	b = protowire.AppendString(b, errorMessage(a))
+	b = protowire.AppendString(b, mux.ErrorMessage(a))
 	if id == "" {
 		return b
 	}

@@ -7,6 +7,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -60,9 +61,7 @@ type Gateway struct {
 
 // New returns a Gateway. It loads the routing table if the file exists.
 func New(cfg Config) (*Gateway, error) {
-	if cfg.DrainTimeout == 0 {
-		cfg.DrainTimeout = 30 * time.Second
-	}
+	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 30*time.Second)
 	journal, err := feedback.Open(filepath.Join(cfg.Folder, feedback.Folder), cfg.Logger)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
@@ -108,7 +107,7 @@ func (d *deploymentLoad) addComputeTime(took time.Duration) {
 func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, took time.Duration) {
 	message := ""
 	if isClientError(a) {
-		message = errorOf(a)
+		message = mux.ErrorMessage(a)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,15 +128,6 @@ func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, took t
 		}
 		v.Times[i]++
 	}
-}
-
-// errorOf returns the error message of a response.
-func errorOf(a *mux.Answer) string {
-	var body struct{ Error string }
-	if json.Unmarshal(a.Body, &body) != nil || body.Error == "" {
-		return http.StatusText(a.Code)
-	}
-	return body.Error
 }
 
 // recordDropped counts a shadow request that was dropped under load.

@@ -203,7 +203,7 @@ func (d *destination) choose(tried []*process) *process {
 	turn := int(d.roundRobin.Add(1))
 	for i := range d.holders {
 		p := d.processes[(i+turn)%d.holders] // Break ties round-robin.
-		if load := p.load(); !contains(tried, p) && (best == nil || load < minValue) {
+		if load := p.load(); !slices.Contains(tried, p) && (best == nil || load < minValue) {
 			best, minValue = p, load
 		}
 	}
@@ -211,18 +211,9 @@ func (d *destination) choose(tried []*process) *process {
 		return best
 	}
 	for _, p := range d.processes[d.holders:] {
-		if !contains(tried, p) && (best == nil || !p.isSuspect()) {
+		if !slices.Contains(tried, p) && (best == nil || !p.isSuspect()) {
 			return p
 		}
 	}
 	return best
-}
-
-func contains(list []*process, p *process) bool {
-	for _, known := range list {
-		if known == p {
-			return true
-		}
-	}
-	return false
 }

@@ -257,9 +257,7 @@ func sumGRPC(responses [][]byte) ([]byte, error) {
 		}
 	}
 	response := new(inferencev2.ModelStatisticsResponse)
-	for _, m := range sums {
-		response.ModelStats = append(response.ModelStats, m)
-	}
+	response.ModelStats = slices.Collect(maps.Values(sums))
 	slices.SortFunc(response.ModelStats, func(a, b *inferencev2.ModelStatistics) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Version, b.Version))
 	})

@@ -71,8 +71,7 @@ func (m *Measures) reportMeans(means []mean) map[string]Mean {
 func (m mean) report() Mean {
 	report := Mean{Count: m.count, Sum: m.sum}
 	if m.count > 0 {
-		value := m.sum / float64(m.count)
-		report.Mean = &value
+		report.Mean = new(m.sum / float64(m.count))
 	}
 	return report
 }

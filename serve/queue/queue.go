@@ -8,6 +8,7 @@ package queue
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -35,7 +36,6 @@ type Item[K comparable, T any] struct {
 }
 
 type flow[K comparable, T any] struct {
-	key     K
 	items   []*Item[K, T]
 	time    time.Duration // total cost of its items
 	spent   time.Duration // virtual finish time of its work; raised to the queue's virtual time when the flow becomes active
@@ -115,13 +115,9 @@ func (q *Queue[K, T]) flow(key K) *flow[K, T] {
 		return f
 	}
 	if len(q.flows) > 2*(len(q.waiting)+q.running)+64 {
-		for key, f := range q.flows {
-			if len(f.items) == 0 && f.running == 0 && f.spent <= q.now {
-				delete(q.flows, key)
-			}
-		}
+		maps.DeleteFunc(q.flows, func(_ K, f *flow[K, T]) bool { return len(f.items) == 0 && f.running == 0 && f.spent <= q.now })
 	}
-	f = &flow[K, T]{key: key}
+	f = new(flow[K, T])
 	q.flows[key] = f
 	return f
 }

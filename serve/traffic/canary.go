@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -80,9 +81,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 		if broken != "" {
 			return Decision{Action: Rollback, Why: broken}
 		}
-		if waitReason == "" {
-			waitReason = waiting
-		}
+		waitReason = cmp.Or(waitReason, waiting)
 	}
 	elapsed := now.Sub(s.Since)
 	switch {

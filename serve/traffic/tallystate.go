@@ -3,6 +3,7 @@ package traffic
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -14,10 +15,7 @@ func (t *Tally) State() *weirv1.TrialSums {
 		Purpose: t.Purpose(), Control: sideToProto(t.sums.Control), Treatment: sideToProto(t.sums.Treatment),
 		Random: t.sums.Random, Late: t.sums.Late, Every: t.every, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.metricNames,
 	}
-	for key := range t.keys {
-		s.Keys = append(s.Keys, key)
-	}
-	slices.Sort(s.Keys)
+	s.Keys = slices.Sorted(maps.Keys(t.keys))
 	for _, key := range s.Keys {
 		s.Marks = append(s.Marks, uint64(t.keys[key]))
 	}

@@ -1,6 +1,7 @@
 package optim
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 )
@@ -74,10 +75,7 @@ func (s Schedule) multiplier(version uint64) float64 {
 	n := version - warmUp - 1
 	switch s.Name {
 	case "step":
-		factor := float64(s.Factor)
-		if factor == 0 {
-			factor = defaultFactor
-		}
+		factor := cmp.Or(float64(s.Factor), defaultFactor)
 		return power(factor, n/uint64(s.Steps))
 	case "cosine":
 		if n >= uint64(s.Steps) {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math"
 	"slices"
 
@@ -68,7 +69,7 @@ func (c *checker) reset(m *model) {
 // violate records an invariant violation, which ends the simulation.
 func (w *world) violate(format string, args ...any) {
 	if w.violation == "" {
-		w.violation = sprintf(format, args...)
+		w.violation = fmt.Sprintf(format, args...)
 		w.tracef("VIOLATION: %s", w.violation)
 	}
 }

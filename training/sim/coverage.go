@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -63,12 +64,7 @@ func (c Coverage) String() string {
 	for _, name := range roleNames {
 		fmt.Fprintf(&b, "%14s", name)
 	}
-	types := make([]wire.Type, 0, len(c))
-	for t := range c {
-		types = append(types, t)
-	}
-	slices.Sort(types)
-	for _, t := range types {
+	for _, t := range slices.Sorted(maps.Keys(c)) {
 		fmt.Fprintf(&b, "\n%-20s", frameName(t))
 		for _, n := range c[t] {
 			fmt.Fprintf(&b, "%14d", n)

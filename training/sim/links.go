@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -120,12 +121,12 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 // partition. It returns what setting a task aside would violate now; empty if nothing.
 func (c *control) harmOfSettingAside(task, peer string) string {
 	if c.late[peer] {
-		return sprintf("%s, at the other end, is set aside too", peer)
+		return fmt.Sprintf("%s, at the other end, is set aside too", peer)
 	}
 	for p, copies := range c.copies {
 		standsIn := func(other string) bool { return other != task && c.member(other) != nil && !c.late[other] }
 		if slices.Contains(copies.Listed, task) && !slices.ContainsFunc(copies.Listed, standsIn) {
-			return sprintf("it holds the last copy of partition %d", p)
+			return fmt.Sprintf("it holds the last copy of partition %d", p)
 		}
 	}
 	return ""

@@ -1,6 +1,9 @@
 package sim
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // process is a simulated server or worker process, which is running, frozen or dead. All its external effects go
 // through do, so that a fault can take effect between any two of them.
@@ -152,11 +155,5 @@ func (l *link) close() {
 }
 
 func without(links []*link, l *link) []*link {
-	kept := make([]*link, 0, len(links))
-	for _, other := range links {
-		if other != l {
-			kept = append(kept, other)
-		}
-	}
-	return kept
+	return slices.DeleteFunc(slices.Clone(links), func(other *link) bool { return other == l })
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"math"
 	"math/bits"
 	"slices"
@@ -19,13 +20,11 @@ type reference struct {
 
 // version is the full state at one version, with the gradients of the training step that reads it.
 type version struct {
-	values  []float32
-	slots   [][]float32
-	rows    map[uint64]*row // nil for a model without a table
-	records int
-	loss    float64
-	leaves  []*gradient // by replica
-	sums    map[[2]int]*gradient
+	values []float32
+	slots  [][]float32
+	rows   map[uint64]*row // nil for a model without a table
+	leaves []*gradient     // by replica
+	sums   map[[2]int]*gradient
 }
 
 type row struct {
@@ -164,7 +163,7 @@ func (t *reference) next() *version {
 	step := uint64(len(t.versions) - 1)
 	before := t.versions[step]
 	g := t.sum(before, 0, t.replicas)
-	next := &version{values: slices.Clone(before.values), records: g.records, loss: g.loss}
+	next := &version{values: slices.Clone(before.values)}
 	scale := t.scale(g)
 	mean := slices.Clone(g.values)
 	kernel.Scale(scale, mean)
@@ -180,9 +179,7 @@ func (t *reference) next() *version {
 
 func (t *reference) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
 	next.rows = make(map[uint64]*row, len(before.rows))
-	for key, r := range before.rows {
-		next.rows[key] = r
-	}
+	maps.Copy(next.rows, before.rows)
 	update := t.rowOptimizer.Step(0, version)
 	for i, key := range g.keys {
 		r := &row{values: slices.Clone(before.row(t.model, key))}

@@ -88,7 +88,6 @@ func (s *simServer) handleError(p int, err error) {
 	// A stale sender may violate the protocol. Closing its connection makes it start over.
 	s.tracef("%s gives up the connection to %s, partition %d: %v", s.id, s.sender.other(s.process).id, p, err)
 	s.sender.close()
-	s.protocolErrors++
 }
 
 // dispatch sends the responses and handles the events in out.

@@ -11,7 +11,6 @@ package sim
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"regexp"
 	"runtime/debug"
@@ -32,16 +31,14 @@ type Result struct {
 	Violation string
 	// Transcript lists what happened, if Options.Trace is set.
 	Transcript []string
-	// Faults counts the injected faults, and Planned all that were scheduled.
-	Faults, Planned int
-	Rollbacks       int
+	// Faults counts the injected faults.
+	Faults    int
+	Rollbacks int
 	// Repeated is the number of training steps that were partly recomputed.
 	Repeated int
 	Events   int
-	// reached counts how often each point was reached.
-	reached [numPoints]int
-	faults  []fault
-	covered Coverage
+	faults   []fault
+	covered  Coverage
 }
 
 // world is the complete state of a simulation.
@@ -63,7 +60,6 @@ type world struct {
 	reroutes               int                     // verdicts on failed links that took effect
 	down                   map[route]time.Duration // end time of each link failure
 	covered                Coverage
-	protocolErrors         int // connections that servers closed for protocol errors
 	lastFault              time.Duration
 	violation              string
 	events                 int
@@ -104,8 +100,8 @@ func Run(seed uint64, o Options) Result {
 	w := newWorld(seed, o)
 	w.run()
 	return Result{
-		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.injected, Planned: len(w.faults), Rollbacks: w.rollbacks,
-		Repeated: len(w.repeated), Events: w.events, reached: w.reached, faults: w.faults, covered: w.covered,
+		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.injected, Rollbacks: w.rollbacks,
+		Repeated: len(w.repeated), Events: w.events, faults: w.faults, covered: w.covered,
 	}
 }
 
@@ -191,8 +187,6 @@ var frameNames = map[wire.Type]string{
 	training.FrameUpdate: "update", training.FrameHeld: "held", training.FrameUnfit: "unfit", training.FrameVouch: "vouch", training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
 	training.FrameTable: "rows of snapshot", training.FrameWhole: "end of snapshot",
 }
-
-func sprintf(format string, args ...any) string { return fmt.Sprintf(format, args...) }
 
 // jitter returns a random duration in [base, base+spread), or the midpoint with noJitter.
 func (w *world) jitter(base, spread time.Duration) time.Duration {
@@ -280,5 +274,3 @@ func (w *world) describeProgress() string {
 	}
 	return text
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

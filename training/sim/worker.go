@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"maps"
 	"math"
 	"slices"
 
@@ -204,7 +205,7 @@ func (c *client) move() {
 			c.memory.rows[p], c.memory.keys[p] = old.rows[p], old.keys[p]
 		}
 	}
-	for _, task := range sortedKeys(c.links) {
+	for _, task := range slices.Sorted(maps.Keys(c.links)) {
 		if l := c.links[task]; l.unix() {
 			delete(c.links, task)
 			l.close()

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // usualLabels are common names of label columns.
@@ -109,10 +110,10 @@ type Bar struct {
 
 func (p *Proposal) baseline(label dataloader.Column, records int) Bar {
 	if p.Deviation > 0 {
-		deviation := threeDigits(p.Deviation)
+		deviation := humanize.ThreeDigits(p.Deviation)
 		return Bar{"steps.evaluate.rmse < " + deviation, "Baseline: always predicting the mean has an RMSE of " + deviation + "."}
 	}
-	loss := threeDigits(baselineLogLoss(label, records-label.Missing))
+	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
 	return Bar{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
 }
 

@@ -173,12 +173,12 @@ func (p *Proposal) OneOutput() bool { return p.Deviation > 0 || p.Classes == 2 }
 
 // String formats the optimizer as YAML.
 func (o *Optimizer) String() string {
-	text := fmt.Sprintf("{name: %s, learning_rate: %s", o.Name, threeDigits(o.Rate))
+	text := fmt.Sprintf("{name: %s, learning_rate: %s", o.Name, humanize.ThreeDigits(o.Rate))
 	if o.WeightDecay > 0 {
-		text += ", weight_decay: " + threeDigits(o.WeightDecay)
+		text += ", weight_decay: " + humanize.ThreeDigits(o.WeightDecay)
 	}
 	if o.L2 > 0 {
-		text += ", l2: " + threeDigits(o.L2)
+		text += ", l2: " + humanize.ThreeDigits(o.L2)
 	}
 	return text + ", schedule: {name: cosine}}" // The learning rate decays to 0 by the end of training.
 }
@@ -231,15 +231,6 @@ func yamlNames(values []string) string {
 		}
 	}
 	return "[" + strings.Join(names, ", ") + "]"
-}
-
-// threeDigits formats a number with three significant digits and no exponent.
-func threeDigits(x float64) string {
-	rounded, err := strconv.ParseFloat(fmt.Sprintf("%.3g", x), 64)
-	if err != nil {
-		return fmt.Sprint(x)
-	}
-	return strconv.FormatFloat(rounded, 'f', -1, 64)
 }
 
 // HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because

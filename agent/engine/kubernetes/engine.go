@@ -6,6 +6,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,9 +69,7 @@ var _ engine.Engine = (*Engine)(nil)
 
 // New returns an engine that uses the given API server.
 func New(cfg Config, client *apiserver.Client) (*Engine, error) {
-	if cfg.Namespace == "" {
-		cfg.Namespace = client.Namespace
-	}
+	cfg.Namespace = cmp.Or(cfg.Namespace, client.Namespace)
 	if cfg.Image == "" {
 		return nil, errors.New("the kubernetes engine needs a container image with the Weir binary")
 	}

@@ -6,6 +6,7 @@
 package scratch
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -103,9 +104,7 @@ func (t *Tracker) enforce(task *tracked, stop <-chan struct{}) {
 
 func (t *Tracker) kill(task *tracked, reason string) {
 	t.mu.Lock()
-	if task.reason == "" {
-		task.reason = reason
-	}
+	task.reason = cmp.Or(task.reason, reason)
 	t.mu.Unlock()
 	task.Kill()
 }

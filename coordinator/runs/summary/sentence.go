@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -103,20 +104,10 @@ func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string
 }
 
 func differ(rows []*weirv1.ComparedSetting) bool {
-	for _, r := range rows {
-		if (row{r.Name, r.Values}).differs() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(rows, func(r *weirv1.ComparedSetting) bool { return (row{r.Name, r.Values}).differs() })
 }
 
-func orNone(value string) string {
-	if value == "" {
-		return "none"
-	}
-	return value
-}
+func orNone(value string) string { return cmp.Or(value, "none") }
 
 // NumericOutputs lists the numeric outputs of a step with their values, the main metric first; "" if it has none.
 func NumericOutputs(run *weirv1.Run, step string) string {

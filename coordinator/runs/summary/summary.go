@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -108,12 +109,8 @@ func addParams(params map[string]string, name string, value json.RawMessage, dep
 // isStepOutput reports whether an object is another step's output, such as a dataset, model or file, and thus not a
 // setting.
 func isStepOutput(fields map[string]json.RawMessage) bool {
-	for _, mark := range []string{"$object", "$file", "schema", "digest"} {
-		if fields[mark] != nil {
-			return true
-		}
-	}
-	return false
+	marks := []string{"$object", "$file", "schema", "digest"}
+	return slices.ContainsFunc(marks, func(mark string) bool { return fields[mark] != nil })
 }
 
 // Find resolves name to a key of values: name itself, or a key that ends with it, so that rate can stand for

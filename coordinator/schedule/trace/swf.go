@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -152,9 +153,7 @@ func seconds(x float64) time.Duration {
 // CPU.
 func (s *swf) end() (*Trace, error) {
 	numNodes, numProcessors := s.numNodes, s.numProcessors
-	if numProcessors == 0 {
-		numProcessors = numNodes
-	}
+	numProcessors = cmp.Or(numProcessors, numNodes)
 	if numNodes == 0 || numNodes > numProcessors {
 		numNodes = numProcessors
 	}

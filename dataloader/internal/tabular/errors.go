@@ -95,8 +95,7 @@ func (e *EmptyFileError) Error() string { return e.Text }
 
 // NeedsDateOrder reports whether err means that a date is ambiguous without the order of day and month.
 func NeedsDateOrder(err error) bool {
-	var order *datetime.OrderError
-	return errors.As(err, &order)
+	return errors.As(err, new(*datetime.OrderError))
 }
 
 // Excerpt quotes a field for an error message, truncating it if it is long.

@@ -18,8 +18,7 @@ func NoAccess(err error) bool {
 	if errors.Is(err, errNoRegion) || gcerrors.Code(err) == gcerrors.PermissionDenied {
 		return true
 	}
-	var friendly *friendlyError
-	if errors.As(err, &friendly) {
+	if friendly, ok := errors.AsType[*friendlyError](err); ok {
 		return errors.Is(friendly, fs.ErrPermission)
 	}
 	var response interface{ HTTPStatusCode() int }

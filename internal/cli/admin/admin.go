@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 )
 
@@ -168,7 +169,7 @@ func listAudit(records []*weirv1.AuditRecord) output.List {
 	for _, r := range records {
 		l.Rows = append(l.Rows, []string{
 			strconv.FormatUint(r.GetNumber(), 10), r.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), output.OrDash(r.GetPerson()), r.GetAction(),
-			output.OrDash(output.Truncate(r.GetSubject(), 60)), output.OrDash(output.Truncate(r.GetProblem(), 60)), output.OrDash(r.GetTeam()), output.OrDash(r.GetAddress()), output.OrDash(r.GetToken()),
+			output.OrDash(humanize.Truncate(r.GetSubject(), 60)), output.OrDash(humanize.Truncate(r.GetProblem(), 60)), output.OrDash(r.GetTeam()), output.OrDash(r.GetAddress()), output.OrDash(r.GetToken()),
 		})
 	}
 	return l

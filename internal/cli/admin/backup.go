@@ -204,12 +204,8 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 			return fmt.Errorf("%s: %w", from, err)
 		}
 		defer r.Backup.Close()
-		if r.ID == "" {
-			r.ID = "c1"
-		}
-		if storage == "" {
-			storage = r.Backup.About.Storage
-		}
+		r.ID = cmp.Or(r.ID, "c1")
+		storage = cmp.Or(storage, r.Backup.About.Storage)
 	} else if storage == "" && !bootstrap.FileExists(directory) {
 		return exitcode.Usagef("%s: not a coordinator data directory; pass --storage and --secret-file to restore from the store, a backup file, or the --dir of a surviving coordinator", directory)
 	} else if r.Secret, err = restoreSecret(flags.secretFile, directory); err != nil {

@@ -13,7 +13,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/cli/cmdline"
-	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/runs"
 	"github.com/weir-ml/weir/internal/cli/serving"
 	"github.com/weir-ml/weir/internal/exitcode"
@@ -72,7 +71,7 @@ func drawScreen(file *os.File, text string) {
 	var out strings.Builder
 	out.WriteString("\x1b[H")
 	for _, line := range lines {
-		fmt.Fprintf(&out, "%s\x1b[K\r\n", output.Truncate(line, width))
+		fmt.Fprintf(&out, "%s\x1b[K\r\n", humanize.Truncate(line, width))
 	}
 	out.WriteString("\x1b[J")
 	_, _ = io.WriteString(file, out.String()) // A closed terminal cannot show an error either.

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"io"
 	"log/slog"
 	"os"
@@ -86,9 +87,7 @@ func CurrentVersion() VersionInfo {
 		Numerics: kernel.Numerics, CPU: kernel.Class(),
 	}
 	if build, ok := debug.ReadBuildInfo(); ok {
-		if info.Version == "" {
-			info.Version = build.Main.Version
-		}
+		info.Version = cmp.Or(info.Version, build.Main.Version)
 		for _, setting := range build.Settings {
 			if setting.Key == "vcs.revision" {
 				info.Commit = setting.Value

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -26,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/cli/progress"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Format is the value of -o.
@@ -175,24 +175,7 @@ func OneLine(text string) string {
 const MaxExcerpt = 200
 
 // Excerpt returns OneLine(text), truncated to MaxExcerpt characters.
-func Excerpt(text string) string { return Truncate(OneLine(text), MaxExcerpt) }
-
-// Truncate shortens text to at most limit characters, including a final ellipsis.
-func Truncate(text string, limit int) string {
-	if runes := []rune(text); len(runes) > limit {
-		return string(runes[:limit-1]) + "…"
-	}
-	return text
-}
-
-// ThreeDigits formats a number with three significant digits and no exponent.
-func ThreeDigits(x float64) string {
-	rounded, err := strconv.ParseFloat(fmt.Sprintf("%.3g", x), 64)
-	if err != nil {
-		return fmt.Sprint(x)
-	}
-	return strconv.FormatFloat(rounded, 'f', -1, 64)
-}
+func Excerpt(text string) string { return humanize.Truncate(OneLine(text), MaxExcerpt) }
 
 // OrDash returns text, or "-" if it is empty.
 func OrDash(text string) string { return cmp.Or(text, "-") }
@@ -212,10 +195,7 @@ func JoinFirst(names []string) string {
 // ShortJSON unquotes and truncates a JSON value for a table column.
 func ShortJSON(value string) string {
 	const limit = 40
-	if value = strings.Trim(value, `"`); len(value) > limit {
-		return strings.ToValidUTF8(value[:limit], "") + "…"
-	}
-	return value
+	return humanize.Excerpt(strings.Trim(value, `"`), limit)
 }
 
 // MaxTitle is the number of characters of a name that tables show. Experiment names may have up to 500.

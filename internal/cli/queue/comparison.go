@@ -180,7 +180,7 @@ func (c *comparison) ownerRows(by string) [][]string {
 	rows := [][]string{c.row(policyName, strings.ToUpper(by), "JOBS", "WORK")}
 	for i, owner := range owners(c.Results[0]) {
 		wait := func(r policyResult) string { return formatWait(owners(r)[i].Waits, owners(r)[i].Waits.Mean) }
-		rows = append(rows, c.row(wait, output.Truncate(output.OneLine(owner.Name), output.MaxTitle), humanize.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
+		rows = append(rows, c.row(wait, humanize.Truncate(output.OneLine(owner.Name), output.MaxTitle), humanize.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
 	}
 	return rows
 }

@@ -263,7 +263,7 @@ func listShares(shares []*weirv1.Share) output.List {
 		}
 		describe := func(a *weirv1.Amount) string { return cmp.Or(schedule.DescribeAmount(a), "-") }
 		l.Rows = append(l.Rows, []string{
-			s.Team, cmp.Or(output.OneLine(s.Person), "(all)"), output.ThreeDigits(s.Allowance.GetWeight()), fmt.Sprintf("%.0f %%", 100*s.Now), fmt.Sprintf("%.2f %%", 100*s.Lately),
+			s.Team, cmp.Or(output.OneLine(s.Person), "(all)"), humanize.ThreeDigits(s.Allowance.GetWeight()), fmt.Sprintf("%.0f %%", 100*s.Now), fmt.Sprintf("%.2f %%", 100*s.Lately),
 			fmt.Sprintf("%.4f", s.Score), strconv.Itoa(int(s.Waiting)), describe(used), describe(s.Allowance.GetQuota()), describe(s.Allowance.GetLimit()),
 		})
 	}

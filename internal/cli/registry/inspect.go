@@ -247,7 +247,7 @@ func (i inspection) printSpellings(w io.Writer) {
 func columnRow(c dataloader.Column, records int) []string {
 	distinct := strconv.Itoa(c.Distinct)
 	if c.Estimated {
-		distinct = "≈ " + output.ThreeDigits(float64(c.Distinct))
+		distinct = "≈ " + humanize.ThreeDigits(float64(c.Distinct))
 	}
 	row := []string{output.OneLine(c.Name), c.Type, strconv.Itoa(c.Missing), distinct, "", "", "", ""}
 	switch c.Type {

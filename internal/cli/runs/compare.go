@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newRunCompareCommand() *cobra.Command {
@@ -117,7 +118,7 @@ func comparisonCell(value string) string {
 	if value == "" {
 		return "-"
 	}
-	return output.Truncate(value, maxCell)
+	return humanize.Truncate(value, maxCell)
 }
 
 // formatMetric formats the value of a metric for the run with the given index, or returns "" if the run has none.

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 )
 
@@ -204,9 +205,9 @@ func titleOf(run interface {
 },
 ) string {
 	if run.GetName() == "" {
-		return output.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle)
+		return humanize.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle)
 	}
-	return output.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle) + " / " + output.Truncate(output.OneLine(run.GetName()), output.MaxTitle)
+	return humanize.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle) + " / " + humanize.Truncate(output.OneLine(run.GetName()), output.MaxTitle)
 }
 
 func formatStepCount(run *weirv1.RunSummary) string {

@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/csv"
@@ -26,6 +27,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
@@ -164,7 +166,7 @@ func (opts *metricsOptions) printLines(out io.Writer, list []*weirv1.Point) erro
 		}
 		line := fmt.Sprintf("%s  step %d", p.GetTime().AsTime().Local().Format("15:04:05"), p.GetStep())
 		for _, name := range metricNames([]*weirv1.Point{p}) {
-			line += fmt.Sprintf("  %s %s", name, output.ThreeDigits(p.GetValues()[name]))
+			line += fmt.Sprintf("  %s %s", name, humanize.ThreeDigits(p.GetValues()[name]))
 		}
 		if _, err := fmt.Fprintln(out, line); err != nil {
 			return err
@@ -201,8 +203,8 @@ func (opts *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.P
 		steps, values := curve(all, name)
 		low, high := steps[slices.Index(values, slices.Min(values))], steps[slices.Index(values, slices.Max(values))]
 		rows = append(rows, []string{
-			name, output.ThreeDigits(values[0]), output.ThreeDigits(values[len(values)-1]), fmt.Sprintf("%s at %d", output.ThreeDigits(slices.Min(values)), low),
-			fmt.Sprintf("%s at %d", output.ThreeDigits(slices.Max(values)), high), sparkline(values, max(width-longest-50, 10)),
+			name, humanize.ThreeDigits(values[0]), humanize.ThreeDigits(values[len(values)-1]), fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Min(values)), low),
+			fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Max(values)), high), sparkline(values, max(width-longest-50, 10)),
 		})
 	}
 	return output.Table(out, rows)
@@ -305,11 +307,8 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 	if low > 0 && high/low > 100 { // A linear scale would flatten most of the curve.
 		scale, note = math.Log, " (log scale)"
 	}
-	height := scale(high) - scale(low)
-	if height == 0 {
-		height = 1
-	}
-	margin := max(len(output.ThreeDigits(low)), len(output.ThreeDigits(high)))
+	height := cmp.Or(scale(high)-scale(low), 1)
+	margin := max(len(humanize.ThreeDigits(low)), len(humanize.ThreeDigits(high)))
 	columns := 2 * max(width-margin-3, 10)
 	lineOf := func(value float64) int { return int((scale(high) - scale(value)) / height * (4*curveHeight - 0.001)) }
 	dots := make([][]rune, curveHeight)
@@ -337,14 +336,14 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		}
 		previous = line
 	}
-	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, output.ThreeDigits(raw[len(raw)-1]), output.ThreeDigits(lowest), steps[slices.Index(raw, lowest)])}
+	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, humanize.ThreeDigits(raw[len(raw)-1]), humanize.ThreeDigits(lowest), steps[slices.Index(raw, lowest)])}
 	for i, row := range dots {
 		label := ""
 		switch i {
 		case 0:
-			label = output.ThreeDigits(high)
+			label = humanize.ThreeDigits(high)
 		case curveHeight - 1:
-			label = output.ThreeDigits(low)
+			label = humanize.ThreeDigits(low)
 		}
 		var b strings.Builder
 		for _, dot := range row {

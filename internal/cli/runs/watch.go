@@ -158,7 +158,7 @@ func (w *terminalWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		fmt.Fprintf(&text, "\x1b[%dA", w.lines)
 	}
 	for _, line := range lines {
-		fmt.Fprintf(&text, "\x1b[2K%s\n", output.Truncate(line, width)) // A wrapped line would break the count of lines to redraw.
+		fmt.Fprintf(&text, "\x1b[2K%s\n", humanize.Truncate(line, width)) // A wrapped line would break the count of lines to redraw.
 	}
 	text.WriteString("\x1b[J") // Erase what is left of a taller drawing.
 	w.lines = len(lines)

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func TestWatcherPrintsWaitReasons(t *testing.T) {
@@ -90,7 +90,7 @@ func TestProgressShowsTheScoreBesideTheLoss(t *testing.T) {
 	now := time.Now()
 	p := &weirv1.Progress{Step: "train", Version: 300, TotalVersions: 4400, Loss: 0.25, ScoreName: "log_loss", Score: 0.3, ExamplesPerSecond: 70_000}
 	lines := drawRun(faultyRun(now.Add(-time.Minute)), []*weirv1.Progress{p}, make(meters), 80, now)
-	if !strings.Contains(output.Truncate(lines[1], 80), "step 300/4400  loss 0.2500  val_log_loss 0.3000") {
+	if !strings.Contains(humanize.Truncate(lines[1], 80), "step 300/4400  loss 0.2500  val_log_loss 0.3000") {
 		t.Errorf("%q", lines[1])
 	}
 	if want := []string{"      ! ps 0 was killed", "      ↻ recovered: resumed from the checkpoint at step 50"}; !slices.Equal(lines[2:], want) {

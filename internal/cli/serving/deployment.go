@@ -135,7 +135,7 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 		}
 		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), traffic, "-", "-", "-", "-", "-", "-"}
 		if v.GetRequests() > 0 {
-			row = append(row[:2], output.ThreeDigits(v.GetRequestsPerSecond()), percent(v.GetFailed()), percent(v.GetRefused()), milliseconds(v.GetMedianSeconds()), milliseconds(v.GetP99Seconds()), percent(v.GetRejected()))
+			row = append(row[:2], humanize.ThreeDigits(v.GetRequestsPerSecond()), percent(v.GetFailed()), percent(v.GetRefused()), milliseconds(v.GetMedianSeconds()), milliseconds(v.GetP99Seconds()), percent(v.GetRejected()))
 		}
 		rows = append(rows, row)
 	}
@@ -201,9 +201,9 @@ func printProcesses(w io.Writer, d *weirv1.Deployment) {
 	}
 }
 
-func percent(share float64) string { return output.ThreeDigits(share*100) + " %" }
+func percent(share float64) string { return humanize.ThreeDigits(share*100) + " %" }
 
-func milliseconds(seconds float64) string { return output.ThreeDigits(seconds*1000) + " ms" }
+func milliseconds(seconds float64) string { return humanize.ThreeDigits(seconds*1000) + " ms" }
 
 func newDeploymentChangeCommand(use, short, long string, action weirv1.DeploymentAction) *cobra.Command {
 	opts := deploymentChangeOptions{action: action}
@@ -391,7 +391,7 @@ func describeMean(m *weirv1.RecordMean) string {
 	if math.Abs(*m.Mean) >= 1000 {
 		return strconv.FormatFloat(*m.Mean, 'f', 0, 64)
 	}
-	return output.ThreeDigits(*m.Mean)
+	return humanize.ThreeDigits(*m.Mean)
 }
 
 func newDeploymentLogsCommand() *cobra.Command {

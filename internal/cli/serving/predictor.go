@@ -28,7 +28,6 @@ type predictor struct {
 	deployment string // a deployment name, or a model version such as flats@2
 	url        string // the model's URL at a working endpoint
 	inputs     []modelTensor
-	outputs    []modelTensor
 	classes    int  // width of the widest output; 1 for a regression model
 	wasReady   bool // an endpoint has been ready before, so failures are worth retrying
 }
@@ -112,13 +111,13 @@ func (p *predictor) connect(ctx context.Context) error {
 	}
 }
 
-// parseMetadata sets the model's inputs and outputs from a metadata response.
+// parseMetadata sets the model's inputs and number of classes from a metadata response.
 func (p *predictor) parseMetadata(content []byte) error {
 	var metadata struct{ Inputs, Outputs []modelTensor }
 	if err := json.Unmarshal(content, &metadata); err != nil {
 		return fmt.Errorf("%s: invalid model metadata: %w in %.200q", p.deployment, err, content)
 	}
-	p.inputs, p.outputs, p.classes = metadata.Inputs, metadata.Outputs, 1
+	p.inputs, p.classes = metadata.Inputs, 1
 	for i := range metadata.Outputs {
 		p.classes = max(p.classes, metadata.Outputs[i].width())
 	}

@@ -209,8 +209,7 @@ func (n *Node) Renew(ctx context.Context) {
 
 // isNonlocalAddress reports whether a listen error means that the address does not belong to this machine.
 func isNonlocalAddress(err error) bool {
-	var name *net.DNSError
-	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, &name)
+	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.DNSError))
 }
 
 // ErrRemoved is returned if the cluster no longer recognizes this node.

@@ -69,9 +69,7 @@ type Caller struct {
 
 // RoleIn returns the caller's effective role in a team. An empty team means DefaultTeam.
 func (c Caller) In(team string) Right {
-	if team == "" {
-		team = DefaultTeam
-	}
+	team = cmp.Or(team, DefaultTeam)
 	return max(c.Everywhere, c.Rights[team])
 }
 
@@ -174,10 +172,7 @@ func (c Caller) LacksOverCluster(role Right) error {
 }
 
 func (c Caller) name() string {
-	if c.Name == "" {
-		return "the caller"
-	}
-	return c.Name
+	return cmp.Or(c.Name, "the caller")
 }
 
 // Teams is a set of teams visible to a caller. Nil means all teams.

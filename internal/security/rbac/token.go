@@ -1,6 +1,7 @@
 package rbac
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 )
@@ -30,9 +31,7 @@ func (c Caller) Make(user string, wanted, held Token) (Token, error) {
 	if c.Governs(Admin) {
 		return wanted, nil
 	}
-	if wanted.Team == "" {
-		wanted.Team = c.Team
-	}
+	wanted.Team = cmp.Or(wanted.Team, c.Team)
 	if !c.May(Admin, wanted.Team) || wanted.Team == Cluster {
 		return Token{}, errors.New("only an admin of a user's team can create a token for that user")
 	}

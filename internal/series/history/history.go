@@ -7,6 +7,7 @@ package history
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -89,9 +90,7 @@ func (h *History) sort(c *column) {
 // Keys returns the sorted keys of all metrics.
 func (h *History) Keys() []Key {
 	keys := make([]Key, 0, len(h.columns))
-	for key := range h.columns {
-		keys = append(keys, key)
-	}
+	keys = slices.AppendSeq(keys, maps.Keys(h.columns))
 	slices.SortFunc(keys, func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.Metric, b.Metric), cmp.Compare(a.Model, b.Model), cmp.Compare(a.Data, b.Data), cmp.Compare(a.Digest, b.Digest))
 	})

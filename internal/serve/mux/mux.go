@@ -6,6 +6,8 @@ package mux
 
 import (
 	"context"
+	"encoding/json"
+	"net/http"
 
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -26,4 +28,13 @@ const (
 // Handler responds to requests. The context is canceled when the client times out or disconnects.
 type Handler interface {
 	Answer(ctx context.Context, r *Request) *Answer
+}
+
+// ErrorMessage returns the message in the body of an error response, or else the name of its status code.
+func ErrorMessage(a *Answer) string {
+	var body struct{ Error string }
+	if json.Unmarshal(a.Body, &body) != nil || body.Error == "" {
+		return http.StatusText(a.Code)
+	}
+	return body.Error
 }

@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net"
 	"os"
@@ -219,12 +220,8 @@ func (s *stream) write(p []byte, d *deadline, stall func() <-chan struct{}) (wri
 func (s *stream) end(readErr, writeErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.readErr == nil {
-		s.readErr = readErr
-	}
-	if s.writeErr == nil {
-		s.writeErr = writeErr
-	}
+	s.readErr = cmp.Or(s.readErr, readErr)
+	s.writeErr = cmp.Or(s.writeErr, writeErr)
 	s.wake()
 }
 

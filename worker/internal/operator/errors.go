@@ -17,8 +17,7 @@ func Permanent(err error) error { return permanentError{err} }
 
 // IsPermanent reports whether any error in err's chain was marked by Permanent.
 func IsPermanent(err error) bool {
-	var p permanentError
-	return errors.As(err, &p)
+	return errors.As(err, new(permanentError))
 }
 
 type permanentError struct{ error }
@@ -27,8 +26,7 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // ProgramError marks an error in the user's program as permanent, because a retry would repeat it.
 func ProgramError(err error) error {
-	var fault *program.Fault
-	if errors.As(err, &fault) {
+	if _, ok := errors.AsType[*program.Fault](err); ok {
 		return Permanent(err)
 	}
 	return err

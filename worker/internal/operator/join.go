@@ -17,7 +17,6 @@ import (
 type join struct {
 	name      string
 	left      *keyColumns // key columns of the input record
-	added     int         // number of appended columns
 	otherwise string
 	rightRows map[string][]string // by key: the key columns, then the added ones
 	empty     []string
@@ -89,7 +88,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 			return err
 		}
 	}
-	j.added, j.empty = len(added), make([]string, len(added))
+	j.empty = make([]string, len(added))
 	j.timeCheck = t.newTimeFormatCheck("join", func(string) string {
 		return "convert the key of both tables with time() in earlier transform steps"
 	}, keys)

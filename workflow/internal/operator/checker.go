@@ -174,7 +174,7 @@ func (t Type) Expectation() string {
 		return "a duration such as 90s, 30m, 12h or 7d"
 	case Text:
 		if len(t.Choices) > 0 {
-			return orList(t.Choices)
+			return humanize.List(t.Choices, "or")
 		}
 	case Dataset:
 		return "a reference to a dataset"
@@ -193,13 +193,6 @@ func WithArticle(kind Kind) string {
 		return "an " + string(kind)
 	}
 	return "a " + string(kind)
-}
-
-func orList(names []string) string {
-	if len(names) == 1 {
-		return names[0]
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }
 
 func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
@@ -253,7 +246,7 @@ func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
 		case setting.Required:
 			hint := firstSentence(setting.Doc)
 			if len(setting.Type.Choices) > 0 {
-				hint += " (" + orList(setting.Type.Choices) + ")"
+				hint += " (" + humanize.List(setting.Type.Choices, "or") + ")"
 			}
 			c.Report(p.At, "the field %q is missing: %s", setting.PreferredName(), hint)
 			ok = false

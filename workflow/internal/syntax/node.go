@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Form is the YAML type of a node.
@@ -99,10 +101,7 @@ func (n *Node) String() string {
 // Shorten truncates a long value for a message.
 func Shorten(s string) string {
 	const limit = 40
-	if utf8.RuneCountInString(s) <= limit {
-		return s
-	}
-	return string([]rune(s)[:limit-1]) + "…"
+	return humanize.Truncate(s, limit)
 }
 
 // invalidValue is the type of Invalid.
