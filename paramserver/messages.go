@@ -3,10 +3,13 @@ package paramserver
 import (
 	"errors"
 	"fmt"
+	"unsafe"
 
+	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -230,4 +233,22 @@ func (p *peer) readRefusal(h *wire.Header) error {
 		return fmt.Errorf("%w: the assignment has %d partitions, expected %d", wire.ErrCorrupt, got, want)
 	}
 	return &ReassignedError{Assignment: a}
+}
+
+// digestOf returns a checksum of the concatenated parts, each padded to a multiple of four bytes.
+func digestOf(parts ...[]byte) uint64 {
+	var f kernel.Fingerprint
+	size := uint32(0)
+	for _, part := range parts {
+		words := len(part) / 4
+		f.Add(unsafe.Slice((*uint32)(unsafe.Pointer(unsafe.SliceData(part))), words))
+		if rest := part[4*words:]; len(rest) > 0 {
+			var last [1]uint32
+			copy(wire.Bytes(last[:]), rest)
+			f.Add(last[:])
+		}
+		size = 31*size + uint32(len(part))
+	}
+	f.Add([]uint32{size})
+	return xxhash.Sum64(wire.Bytes(f[:]))
 }

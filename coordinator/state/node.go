@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
-	"google.golang.org/protobuf/proto"
 )
 
 func (m *Machine) node(name string) *weirv1.Node {
@@ -158,4 +161,23 @@ func (m *Machine) Edition() edition.Edition {
 		}
 	}
 	return e
+}
+
+// LegacyPorts returns the ports on a node at which replicas of the first release serve, or served until their agent
+// stopped, by task id. Clients of that release call these ports directly. The record of a replica lasts only until its
+// successor is placed.
+func (m *Machine) LegacyPorts(node string) map[string]uint32 {
+	ports := make(map[string]uint32)
+	for _, deployment := range m.state.Deployments {
+		for _, task := range deployment.Tasks {
+			if task.Node != node || task.Frames {
+				continue
+			}
+			text := task.Address[strings.LastIndexByte(task.Address, ':')+1:] // empty until the task has joined
+			if port, err := strconv.ParseUint(text, 10, 16); err == nil {
+				ports[task.Id] = uint32(port)
+			}
+		}
+	}
+	return ports
 }

@@ -10,6 +10,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -17,15 +18,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // MaxMessageBytes bounds one message between a client and a coordinator, in both directions.
@@ -295,3 +298,44 @@ func (c callCredentials) GetRequestMetadata(ctx context.Context, _ ...string) (m
 }
 
 func (callCredentials) RequireTransportSecurity() bool { return false }
+
+const storeAdvice = "; check that the store is up, and that the leader can reach it and has valid credentials"
+
+// StoreUnavailable returns the error of a call that failed because the blob store does not respond. The code is not
+// Unavailable, because clients would retry that until the store is back.
+func StoreUnavailable(url string, cause error) error {
+	return status.Errorf(codes.FailedPrecondition, "blob store %s: %v%s", url, cause, storeAdvice)
+}
+
+// IsStoreUnavailable reports whether a status was made by StoreUnavailable.
+func IsStoreUnavailable(s *status.Status) bool {
+	return s.Code() == codes.FailedPrecondition && strings.Contains(s.Message(), storeAdvice)
+}
+
+// FormatService returns the health service name under which a coordinator advertises support for a log format. Releases
+// that support only the first format do not serve the name, so they can be queried without a new RPC.
+func FormatService(format uint32) string { return fmt.Sprintf("weir.format.%d", format) }
+
+// SecretService returns the health service name under which a coordinator reports that it has completed a step of a
+// cluster secret rotation. authority is the digest of the new CA.
+func SecretService(authority string, step uint32) string {
+	return fmt.Sprintf("weir.secret.%s.%d", authority, step)
+}
+
+// SupportsFormat reports whether the coordinator at address, which need not be the leader, supports a log format.
+func (c *Client) KnowsFormat(ctx context.Context, address string, format uint32) (bool, error) {
+	return c.Serves(ctx, address, FormatService(format))
+}
+
+// Serves reports whether the coordinator at address reports SERVING for a health service name.
+func (c *Client) Serves(ctx context.Context, address, service string) (bool, error) {
+	conn, err := c.conn(address)
+	if err != nil {
+		return false, err
+	}
+	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: service})
+	if status.Code(err) == codes.NotFound {
+		return false, nil
+	}
+	return response.GetStatus() == healthv1.HealthCheckResponse_SERVING, err
+}

@@ -9,6 +9,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -131,4 +132,13 @@ func (c *Client) recordProbe(address string, response bool) {
 	if c.leader == address {
 		c.leader = c.after(address)
 	}
+}
+
+// Examine runs machine diagnostics on the coordinator at address, which need not be the leader.
+func (c *Client) Examine(ctx context.Context, address string, request *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
+	conn, err := c.conn(address)
+	if err != nil {
+		return nil, err
+	}
+	return weirv1.NewMachineServiceClient(conn).Examine(ctx, request)
 }

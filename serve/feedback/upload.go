@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
@@ -92,3 +93,27 @@ const prefix = "trials/"
 func rolloutPrefix(trial uint64) string { return fmt.Sprintf("%s%016x/", prefix, trial) }
 
 func segmentKey(trial uint64, name string) string { return rolloutPrefix(trial) + "news/" + name }
+
+// compress compresses an object for the blob store. It uses the fastest level, because keys are hashes and compress
+// poorly.
+func compress(content []byte) ([]byte, error) {
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return nil, fmt.Errorf("compress: %w", err)
+	}
+	defer encoder.Close()
+	return encoder.EncodeAll(content, nil), nil
+}
+
+// decompress decompresses content and unmarshals it into m.
+func decompress(content []byte, m proto.Message) error {
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxSumsBytes))
+	if err != nil {
+		return fmt.Errorf("decompress: %w", err)
+	}
+	defer decoder.Close()
+	if content, err = decoder.DecodeAll(content, nil); err != nil {
+		return fmt.Errorf("decompress: %w", err)
+	}
+	return proto.Unmarshal(content, m)
+}

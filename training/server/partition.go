@@ -72,7 +72,7 @@ type Partition struct {
 
 	// Follower state.
 	source        training.Peer // connection from the primary, or 0
-	draining      string        // former primary whose stream this copy drains before it leads; see handover.go
+	draining      string        // former primary whose stream this copy drains before it leads; see mustDrain
 	incoming      *update       // partially received
 	held          []*update     // complete but not yet applied
 	free          []*update

@@ -8,6 +8,7 @@ package proposal
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -249,4 +250,15 @@ func (p *Proposal) Settings() map[string]any {
 		}
 	}
 	return settings
+}
+
+var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
+
+// NameOf converts the name of a directory or dataset to a valid workflow name.
+func NameOf(text string) string {
+	name := strings.Trim(notInNames.ReplaceAllString(strings.ToLower(text), "-"), "-")
+	if name == "" {
+		return "workflow"
+	}
+	return strings.TrimRight(name[:min(len(name), 63)], "-")
 }

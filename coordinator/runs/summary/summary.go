@@ -4,6 +4,7 @@ package summary
 import (
 	"bytes"
 	"cmp"
+	"encoding/hex"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -11,11 +12,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // exitPrefix matches the task, node and exit code at the start of a failure message. A summary drops them to leave
@@ -193,4 +196,27 @@ func Attribute(run *weirv1.RunSummary, name string) string {
 // State returns the lowercase name of a run state.
 func State(s weirv1.RunState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "RUN_STATE_"))
+}
+
+// ParentTag is the tag by which MLflow nests a run in another one.
+const ParentTag = "mlflow.parentRunId"
+
+// MLflowID returns the id of a run in MLflow's form, 32 hexadecimal digits. Other strings are returned unchanged.
+func MLflowID(id string) string {
+	u, err := ulid.ParseStrict(id)
+	if err != nil {
+		return id
+	}
+	return hex.EncodeToString(u[:])
+}
+
+// MLflowParent returns the value of ParentTag as MLflow's client sees it, for a run with this Run.parent and these
+// tags: the id that the client set, or else the id of the parent.
+func MLflowParent(parent string, tags map[string]string) (value string, ok bool) {
+	value, ok = tags[ParentTag]
+	if parent == "" || len(value) == hex.EncodedLen(len(ulid.ULID{})) {
+		return value, ok
+	}
+	id, _, _ := strings.Cut(parent, "/")
+	return MLflowID(id), true
 }

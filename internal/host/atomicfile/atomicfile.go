@@ -2,7 +2,9 @@
 package atomicfile
 
 import (
+	"crypto/rand"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 )
@@ -30,4 +32,25 @@ func SyncFolder(path string) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// Write replaces the file at path with the output of write. If write fails, the existing file is left unchanged. The
+// new file has the permissions perm, less the umask.
+//
+// Unlike [Replace], Write may be called concurrently for one path, because each call has its own temporary file. It
+// does not sync the directory, so a power failure may leave the old content in place.
+func Write(path string, perm os.FileMode, write func(io.Writer) error) error {
+	temporary := path + "." + rand.Text()[:8] + ".new"
+	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temporary) // It no longer exists after a successful rename.
+	if err = write(file); err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temporary, path)
 }

@@ -242,3 +242,12 @@ func Encode(c *tls.Certificate) ([]byte, error) {
 	}
 	return append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), nil
 }
+
+// ParseKey parses the public key of a certificate request, a DER SubjectPublicKeyInfo, and returns it with its digest.
+func ParseKey(encoded []byte) (crypto.PublicKey, Digest, error) {
+	key, err := x509.ParsePKIXPublicKey(encoded)
+	if err != nil {
+		return nil, "", fmt.Errorf("trust: read a public key: %w", err)
+	}
+	return key, digestOf(encoded), nil
+}
