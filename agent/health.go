@@ -87,13 +87,12 @@ func (a *Agent) watchHealth() (stop func()) {
 	done := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		ticker := time.NewTicker(probeInterval)
-		defer ticker.Stop()
+		ticks := time.Tick(probeInterval)
 		for notFull := time.Now(); ; {
 			select {
 			case <-done:
 				return
-			case <-ticker.C:
+			case <-ticks:
 			}
 			fault := a.health.Check()
 			if fault != nil {

@@ -1,8 +1,6 @@
 package model
 
-import (
-	"math"
-)
+import "math"
 
 const (
 	// minDominated is the size of the smallest evaluation in which a record can dominate. Of 20 normally distributed

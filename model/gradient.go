@@ -1,8 +1,6 @@
 package model
 
-import (
-	"fmt"
-)
+import "fmt"
 
 // Workspace holds the buffers of a computation: every layer's outputs and gradients for one batch. It grows to the
 // largest batch and is then reused, so a training step does not allocate. It is not safe for concurrent use.

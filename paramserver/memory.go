@@ -26,9 +26,8 @@ func (s *host) watchMemory() error {
 		return nil
 	}
 	live := []gc.Sample{{Name: "/gc/heap/live:bytes"}}
-	ticker := time.NewTicker(memoryCheckInterval)
-	defer ticker.Stop()
-	for wait.Tick(s.ctx, ticker) {
+	ticks := time.Tick(memoryCheckInterval)
+	for wait.Tick(s.ctx, ticks) {
 		gc.Read(live)
 		if float64(live[0].Value.Uint64()) < memoryHighWater*float64(limit) {
 			continue

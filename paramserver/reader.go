@@ -432,8 +432,7 @@ func (r *reader) awaitGang(ctx context.Context) (*gang, error) {
 		return g, nil
 	}
 	r.woken.wake()
-	alive := time.NewTicker(pingInterval / 2)
-	defer alive.Stop()
+	alive := time.Tick(pingInterval / 2)
 	for {
 		s.mu.Lock()
 		g, changed := s.gang.Load(), s.changed
@@ -443,7 +442,7 @@ func (r *reader) awaitGang(ctx context.Context) (*gang, error) {
 		}
 		select {
 		case <-changed:
-		case <-alive.C:
+		case <-alive:
 			r.reply(wire.Header{Type: training.FramePong})
 			r.woken.wake()
 		case <-ctx.Done():

@@ -51,13 +51,12 @@ func (p *Process) Close() { p.cache.close() }
 
 // maintain periodically updates the metric series and evicts idle versions, until ctx is done.
 func (p *Process) maintain(ctx context.Context) {
-	ticker := time.NewTicker(maintenanceInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(maintenanceInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-ticks:
 			p.metrics.rank(p.cache.allStats)
 			p.metrics.updateDrift(p.cache.allStats())
 			p.cache.sweep(now.Add(-idleTimeout))

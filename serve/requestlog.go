@@ -96,14 +96,13 @@ func (k *requestLogger) add(j *job) {
 // run writes entries until ctx is done, and then flushes the rest.
 func (k *requestLogger) run(ctx context.Context) {
 	tables := make(map[logKey]*logTable)
-	ticker := time.NewTicker(logFlushInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(logFlushInterval)
 	for {
 		select {
 		case entry := <-k.queue:
 			k.appendEntry(ctx, tables, entry)
 			continue
-		case <-ticker.C:
+		case <-ticks:
 			k.flush(ctx, tables)
 			continue
 		case <-ctx.Done():

@@ -1,8 +1,6 @@
 package worker
 
-import (
-	"math"
-)
+import "math"
 
 // bestTracker tracks the best scored version, for model selection and early stopping. The result depends only on the
 // scores and their order: the earlier version wins a tie, and NaN is the worst score.

@@ -1,8 +1,6 @@
 package state
 
-import (
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-)
+import weirv1 "github.com/weir-ml/weir/api/weir/v1"
 
 // executeAccess applies the entries that change access control. known is false for all other entries.
 func (c change) executeAccess(entry *weirv1.Entry) (known bool, err error) {

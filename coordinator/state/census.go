@@ -1,8 +1,6 @@
 package state
 
-import (
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-)
+import weirv1 "github.com/weir-ml/weir/api/weir/v1"
 
 // Census holds counts of a cluster's runs, steps and nodes.
 type Census struct {

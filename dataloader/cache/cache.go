@@ -176,8 +176,7 @@ const lockInterval = 20 * time.Millisecond
 // awaitLock acquires the exclusive lock on an unfinished table. It returns false if the table was finished meanwhile,
 // or was removed after its builder died.
 func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, err error) {
-	ticker := time.NewTicker(lockInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(lockInterval)
 	for first := true; ; first = false {
 		locked, err := tryLock(file)
 		if err != nil {
@@ -193,7 +192,7 @@ func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, e
 		if first {
 			f.Logger.Info("waiting for another process to decode the dataset")
 		}
-		if !wait.Tick(ctx, ticker) {
+		if !wait.Tick(ctx, ticks) {
 			return false, context.Cause(ctx)
 		}
 	}

@@ -436,15 +436,14 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
+	ticks := time.Tick(20 * time.Millisecond)
 	for {
 		response, err := client.Control().ListNodes(ctx, &weirv1.ListNodesRequest{})
 		if i := slices.IndexFunc(response.GetNodes(), (*weirv1.Node).GetConnected); err == nil && i >= 0 {
 			c.gateway = response.Nodes[i].Gateway
 			return local.ConsoleURL(ctx, client.Control())
 		}
-		if !wait.Tick(ctx, tick) {
+		if !wait.Tick(ctx, ticks) {
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 				return "", fmt.Errorf("the cluster was not ready within %s; see the logs in %s", timeout, filepath.Join(c.directory, "logs"))
 			}

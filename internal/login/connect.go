@@ -132,13 +132,12 @@ func explainWaits(client weirv1.ControlClient, w io.Writer) explainingClient {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ticker := time.NewTicker(explainAfter)
-		defer ticker.Stop()
+		ticks := time.Tick(explainAfter)
 		for printed := ""; ; {
 			select {
 			case <-stop:
 				return
-			case <-ticker.C:
+			case <-ticks:
 			}
 			reason := LeaderlessReason(client)
 			if reason != "" && reason != printed {

@@ -35,11 +35,10 @@ const (
 // Record periodically writes a task's metrics to a file, and once more when ctx is done. Each write replaces the file
 // atomically. Only the first failure is logged as a warning, and none fails the task.
 func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logger *slog.Logger) {
-	ticker := time.NewTicker(recordInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(recordInterval)
 	level := slog.LevelWarn
 	for ended := false; !ended; {
-		ended = !wait.Tick(ctx, ticker)
+		ended = !wait.Tick(ctx, ticks)
 		if err := prometheus.WriteToTextfile(path, gatherer); err != nil {
 			logger.Log(ctx, level, "metrics not recorded", "error", err)
 			level = slog.LevelDebug

@@ -25,11 +25,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // Tick waits for the next tick. It returns false if ctx is canceled first.
-func Tick(ctx context.Context, ticker *time.Ticker) bool {
+func Tick(ctx context.Context, ticks <-chan time.Time) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-ticker.C:
+	case <-ticks:
 		return true
 	}
 }

@@ -25,14 +25,12 @@ func TestTickReturnsFalseWhenCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
 		defer cancel()
-		ticker := time.NewTicker(time.Second)
-		defer ticker.Stop()
-		ticks := 0
-		for Tick(ctx, ticker) {
-			ticks++
+		ticks, count := time.Tick(time.Second), 0
+		for Tick(ctx, ticks) {
+			count++
 		}
-		if ticks != 2 {
-			t.Errorf("got %d ticks, want 2", ticks)
+		if count != 2 {
+			t.Errorf("got %d ticks, want 2", count)
 		}
 	})
 }

@@ -43,8 +43,7 @@ func (c *connTracker) setState(conn net.Conn, state http.ConnState) {
 
 // drain closes connections as they become idle, until none is left or ctx is done.
 func (c *connTracker) drain(ctx context.Context) {
-	ticker := time.NewTicker(drainInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(drainInterval)
 	for {
 		c.mu.Lock()
 		left := len(c.open)
@@ -54,7 +53,7 @@ func (c *connTracker) drain(ctx context.Context) {
 			}
 		}
 		c.mu.Unlock()
-		if left == 0 || !wait.Tick(ctx, ticker) {
+		if left == 0 || !wait.Tick(ctx, ticks) {
 			return
 		}
 	}

@@ -158,8 +158,7 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 		}
 	case "Watch":
 		c.startStream()
-		ticker := time.NewTicker(healthInterval)
-		defer ticker.Stop()
+		ticks := time.Tick(healthInterval)
 		for last := healthv1.HealthCheckResponse_ServingStatus(-1); ; {
 			if now := status(); now != last {
 				if last = now; sendStatus(now) != nil {
@@ -167,7 +166,7 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 				}
 				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected
 			}
-			if !wait.Tick(ctx, ticker) {
+			if !wait.Tick(ctx, ticks) {
 				return
 			}
 		}

@@ -52,9 +52,8 @@ func (w *watchdog) updateDate() { w.date.Store(time.Now().UTC().Format(http.Time
 
 // run polls all connections until ctx is done.
 func (w *watchdog) run(ctx context.Context, s *Server) {
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
-	for wait.Tick(ctx, ticker) {
+	ticks := time.Tick(watchInterval)
+	for wait.Tick(ctx, ticks) {
 		w.updateDate()
 		w.mu.Lock()
 		for t, seen := range w.conns {

@@ -51,9 +51,8 @@ func (f *routeWatcher) change() <-chan struct{} {
 
 // run polls the file until ctx is done.
 func (f *routeWatcher) run(ctx context.Context) {
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
-	for wait.Tick(ctx, ticker) {
+	ticks := time.Tick(pollInterval)
+	for wait.Tick(ctx, ticks) {
 		f.poll()
 	}
 }

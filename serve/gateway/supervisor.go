@@ -295,13 +295,12 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 func awaitSuccessor(ctx context.Context, dir string, pid int) {
 	ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
 	defer cancel()
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
+	ticks := time.Tick(50 * time.Millisecond)
 	for {
 		if info, err := discovery.Find(dir); err == nil && info.PID != pid {
 			return
 		}
-		if !wait.Tick(ctx, ticker) {
+		if !wait.Tick(ctx, ticks) {
 			return
 		}
 	}

@@ -188,14 +188,13 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 			wait.Notify(e.changed)
 		})
 	})
-	ticker := time.NewTicker(reconcileInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(reconcileInterval)
 	for first := true; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-e.changed:
-		case <-ticker.C:
+		case <-ticks:
 		}
 		e.mu.Lock()
 		known := e.pods != nil

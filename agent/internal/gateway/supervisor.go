@@ -152,8 +152,7 @@ func (g *Supervisor) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 // Run supervises the gateway until ctx is canceled, and passes each load report to onLoad.
 func (g *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) {
 	log := g.launch().Output
-	ticker := time.NewTicker(loadInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(loadInterval)
 	defer g.client.CloseIdleConnections()
 	for {
 		g.updateCertificate()
@@ -175,7 +174,7 @@ func (g *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) 
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-ticks:
 		case <-g.exitChan():
 			wait.Sleep(ctx, time.Until(g.nextStart))
 		}

@@ -98,8 +98,7 @@ const memoryInterval = 500 * time.Millisecond
 
 // watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
 func (p *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
-	ticker := time.NewTicker(memoryInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(memoryInterval)
 	var kills uint64 // machine-wide count, used only without a cgroup
 	if p.group == nil {
 		kills = oomKills()
@@ -119,7 +118,7 @@ func (p *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 			use.exceeded, limited = p.group.OutOfMemory()
 			use.certain, use.machine = true, !limited
 			return use
-		case <-ticker.C:
+		case <-ticks:
 			kills = oomKills()
 		}
 		used := treeMemory(p.PID()) + programs.sample(p.forkServer.PID(), p.PID())

@@ -89,14 +89,13 @@ func browserLogin(cmd *cobra.Command, address string, authority pki.Digest) (tok
 		browser.Stdout, browser.Stderr = io.Discard, io.Discard
 		_ = browser.OpenURL(pending.Page) // On failure, the user opens the printed URL.
 	}
-	ticker := time.NewTicker(loginPollInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(loginPollInterval)
 	for {
 		var result struct{ Token string }
 		if err := post(ctx, console.TakePath, map[string]string{"Key": pending.Key}, &result); err != nil || result.Token != "" {
 			return result.Token, err
 		}
-		if !wait.Tick(ctx, ticker) {
+		if !wait.Tick(ctx, ticks) {
 			return "", context.Cause(ctx)
 		}
 	}

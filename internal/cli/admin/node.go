@@ -168,8 +168,7 @@ const drainPollInterval = 500 * time.Millisecond
 
 // awaitDrained blocks until the node is empty, and prints its remaining work whenever that changes.
 func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Writer, name string) error {
-	ticker := time.NewTicker(drainPollInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(drainPollInterval)
 	for printed := ""; ; {
 		cluster, err := client.ShowCluster(ctx, &weirv1.ShowClusterRequest{})
 		if err != nil {
@@ -192,7 +191,7 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 				return err
 			}
 		}
-		if !wait.Tick(ctx, ticker) {
+		if !wait.Tick(ctx, ticks) {
 			return context.Cause(ctx)
 		}
 	}

@@ -43,8 +43,7 @@ func NewTopCommand() *cobra.Command {
 func refreshTop(ctx context.Context, client weirv1.ControlClient, file *os.File) error {
 	fmt.Fprint(file, "\x1b[?1049h\x1b[?25l")
 	defer fmt.Fprint(file, "\x1b[?25h\x1b[?1049l")
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	ticks := time.Tick(time.Second)
 	for {
 		var screen strings.Builder
 		if err := printTop(ctx, client, &screen); err != nil {
@@ -54,7 +53,7 @@ func refreshTop(ctx context.Context, client weirv1.ControlClient, file *os.File)
 			fmt.Fprintf(&screen, "%v\n", exitcode.FromRPC(err))
 		}
 		drawScreen(file, screen.String())
-		if !wait.Tick(ctx, tick) {
+		if !wait.Tick(ctx, ticks) {
 			return nil
 		}
 	}

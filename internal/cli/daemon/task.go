@@ -244,10 +244,9 @@ func reportStoreErrors(ctx context.Context, store *blob.Watched, session *contro
 		pollInterval = 500 * time.Millisecond
 		repeat       = 2 * time.Second
 	)
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(pollInterval)
 	reported, at := "", time.Time{}
-	for wait.Tick(ctx, ticker) {
+	for wait.Tick(ctx, ticks) {
 		reason := store.Obstacle()
 		if reason == reported && (reason == "" || time.Since(at) < repeat) {
 			continue

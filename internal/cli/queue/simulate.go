@@ -316,11 +316,10 @@ func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, cos
 	if !output.IsTerminal(status) || os.Getenv("TERM") == "dumb" {
 		return figures, <-done
 	}
-	ticker := time.NewTicker(250 * time.Millisecond)
-	defer ticker.Stop()
+	ticks := time.Tick(250 * time.Millisecond)
 	for {
 		select {
-		case <-ticker.C:
+		case <-ticks:
 			fmt.Fprintf(status, "\r\x1b[Kreplaying: %d %%", 100*started.Load()/int64(len(policies)*len(t.Jobs)))
 		case err := <-done:
 			fmt.Fprint(status, "\r\x1b[K")

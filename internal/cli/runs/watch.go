@@ -65,15 +65,14 @@ func Follow(ctx context.Context, client weirv1.ControlClient, run string, view W
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
 	go func() { done <- runview.Watch(watchCtx, client, run, updates) }()
-	ticker := time.NewTicker(redrawInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(redrawInterval)
 	var last *weirv1.WatchRunResponse
 	for {
 		select {
 		case last = <-updates:
 		case err := <-done:
 			return last.GetRun(), err
-		case <-ticker.C:
+		case <-ticks:
 		}
 		if last != nil {
 			view.Show(last.GetRun(), last.GetProgress(), login.LeaderlessReason(client))

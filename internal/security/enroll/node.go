@@ -188,14 +188,13 @@ const renewCheckInterval = time.Hour
 
 // Renew renews the node's certificate whenever it is due, until ctx is done.
 func (n *Node) Renew(ctx context.Context) {
-	ticker := time.NewTicker(renewCheckInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(renewCheckInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.Keys.Outdated():
-		case <-ticker.C:
+		case <-ticks:
 			if time.Now().Before(renewAt(n.Keys.Own())) {
 				continue
 			}

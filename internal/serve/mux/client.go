@@ -303,15 +303,14 @@ func (c *clientConn) read(r *bufio.Reader) error {
 // keepalive pings a silent process, and closes the connection if it hangs. It counts ticks rather than elapsed time,
 // because the gateway itself may have been paused.
 func (c *clientConn) keepalive(ended <-chan struct{}) {
-	ticker := time.NewTicker(keepaliveInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(keepaliveInterval)
 	var framesRead uint64
 	silent := 0
 	for {
 		select {
 		case <-ended:
 			return
-		case <-ticker.C:
+		case <-ticks:
 		}
 		c.mu.Lock()
 		waiting := len(c.calls) > 0
