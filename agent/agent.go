@@ -73,10 +73,10 @@ type Config struct {
 	Certificate func() *tls.Certificate
 	// ExternalGateway means that another supervisor starts the gateway, with the Serving directory and on the first of
 	// ServePorts.
-	GatewayApart bool
+	ExternalGateway bool
 	// StopServingOnExit stops the gateway and the serving processes when Run returns. They still survive a crash of the
 	// agent.
-	EndsAll bool
+	StopServingOnExit bool
 	// WhileLocked is passed to those processes as WEIR_WHILE_LOCKED. They exit when no process holds the lock on this
 	// file.
 	WhileLocked string
@@ -86,7 +86,7 @@ type Config struct {
 	// blob store credentials. Commands get only PATH, HOME, LANG and TZ.
 	Environment []string
 	// PassVariables names further variables of Environment that commands inherit.
-	Given []string
+	PassVariables []string
 	// Directory holds the files of running tasks. Run empties it and kills any processes that a crashed agent's
 	// commands left behind. Default: a temporary directory that Run deletes.
 	Directory string
@@ -259,7 +259,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	defer remove()
 	a.cfg.Directory = directory
-	a.cfg.Faults.At(fault.AgentStarted, fault.Whenever)
+	a.cfg.Faults.At(fault.AgentStarted, fault.LatestVersion)
 	a.openWorkdirs(cmp.Or(a.cfg.Cache, directory))
 
 	if err := a.awaitDisk(ctx, func() (err error) {
@@ -287,7 +287,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	connection.Go(func() { a.maintainStream(connected) })
 
 	<-ctx.Done()
-	if a.cfg.EndsAll { // drain the gateway while the serving processes are still running
+	if a.cfg.StopServingOnExit { // drain the gateway while the serving processes are still running
 		stopServing()
 	}
 	a.stopTasks()

@@ -93,7 +93,7 @@ func TestNoProcessEscapesItsCgroup(t *testing.T) {
 func TestServingProcessIsResizedWithoutRestart(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t, false)
-	l, _, stop := startAgentWith(t, process.Local{Groups: groups}, func(c *Config) { c.Serving, c.GatewayApart, c.EndsAll = t.TempDir(), true, true })
+	l, _, stop := startAgentWith(t, process.Local{Groups: groups}, func(c *Config) { c.Serving, c.ExternalGateway, c.StopServingOnExit = t.TempDir(), true, true })
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	spec.Resources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 64 << 20}

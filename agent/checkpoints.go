@@ -37,7 +37,7 @@ const (
 // concurrent use.
 type checkpointUploader struct {
 	store        blob.Store
-	place        command.Place // identifies the next checkpoint
+	place        command.Location // identifies the next checkpoint
 	dir          string
 	user         *uid.User // files are read with this user's permissions
 	log          io.Writer

@@ -49,7 +49,7 @@ func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
 		r.logger.Warn("$WEIR_METRICS is unavailable for this command", "task", launch.Spec.GetTaskId(), "error", err)
 		return func() {}
 	}
-	if err := launch.User.Own(dir); err != nil {
+	if err := launch.User.Chown(dir); err != nil {
 		r.logger.Warn("command cannot write to $WEIR_METRICS", "task", launch.Spec.GetTaskId(), "error", err)
 	}
 	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
@@ -117,7 +117,7 @@ func (c *collector) finish(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, finalUploadTimeout+time.Duration(c.numPoints)*timePerPoint)
 	defer cancel()
-	if err := cmp.Or(c.write(ctx), series.Join(ctx, c.store, c.runID, c.step)); err != nil {
+	if err := cmp.Or(c.write(ctx), series.Compact(ctx, c.store, c.runID, c.step)); err != nil {
 		c.warnf("some metrics written to $WEIR_METRICS were not stored: %v", err)
 	}
 	if c.numWarnings > maxWarnings {

@@ -99,7 +99,7 @@ func (a *Agent) runStream(ctx context.Context) (registered bool, err error) {
 	if err := stream.Send(a.hello()); err != nil && !errors.Is(err, io.EOF) { // Recv returns the cause of an EOF
 		return false, fmt.Errorf("register the node: %w", err)
 	}
-	a.cfg.Faults.At(fault.AgentJoined, fault.Whenever)
+	a.cfg.Faults.At(fault.AgentJoined, fault.LatestVersion)
 	group.Go(func() error {
 		for {
 			order, err := stream.Recv()
@@ -129,10 +129,10 @@ func (a *Agent) runStream(ctx context.Context) (registered bool, err error) {
 				continue
 			}
 			if len(order.GetTasks()) > 0 {
-				a.cfg.Faults.At(fault.OrderReceived, fault.Whenever)
+				a.cfg.Faults.At(fault.OrderReceived, fault.LatestVersion)
 			}
 			if len(order.GetConfirmed()) > 0 {
-				a.cfg.Faults.At(fault.StatusKept, fault.Whenever)
+				a.cfg.Faults.At(fault.StatusKept, fault.LatestVersion)
 			}
 			a.reconcile(order)
 		}
@@ -172,7 +172,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 				return fmt.Errorf("report to the leader: %w", err)
 			}
 			if r.GetStatus() != nil {
-				a.cfg.Faults.At(fault.StatusReported, fault.Whenever)
+				a.cfg.Faults.At(fault.StatusReported, fault.LatestVersion)
 			}
 		}
 		if leaving {

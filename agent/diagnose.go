@@ -25,17 +25,17 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
-		response.Knocks = enroll.KnockAll(ctx, dial, request.Knock)
+		response.Knocks = enroll.ProbeAll(ctx, dial, request.Knock)
 	} else {
-		machine := enroll.Machine{Store: a.store, Folders: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
-		response.Findings = append(machine.Look(ctx, request.GetClock().AsTime(), time.Now()), a.checkIsolation())
+		machine := enroll.Machine{Store: a.store, Dirs: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
+		response.Findings = append(machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now()), a.checkIsolation())
 		response.Findings = append(append(response.Findings, a.checkRuns()...), a.diagnoseHealth())
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
 			response.Findings = append(response.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
-			door := enroll.OpenDoor(listener)
+			door := enroll.StartProbeServer(listener)
 			time.AfterFunc(probeListenTime, door.Close)
-			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Number
+			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Nonce
 		}
 	}
 	a.mu.Lock()

@@ -21,7 +21,7 @@ import (
 // fakeEngine is an engine that runs tasks in the test process.
 type fakeEngine struct {
 	store blob.Store
-	place Place
+	place Allocation
 	// rejections has the error that Submit returns for each gang name.
 	rejections map[string]error
 
@@ -44,7 +44,7 @@ func newMemStore(t *testing.T) blob.Store {
 
 func newFakeEngine(t *testing.T, store blob.Store) *fakeEngine {
 	l := &fakeEngine{
-		store: store, place: Place{Host: "127.0.0.1", Cache: t.TempDir(), Environment: []string{"PATH=" + os.Getenv("PATH")}, Logger: slog.New(slog.DiscardHandler)},
+		store: store, place: Allocation{Host: "127.0.0.1", Cache: t.TempDir(), Environment: []string{"PATH=" + os.Getenv("PATH")}, Logger: slog.New(slog.DiscardHandler)},
 		rejections: make(map[string]error), tasks: make(map[string]engine.TaskInfo), cancels: make(map[string]context.CancelFunc), changed: make(chan struct{}, 1),
 	}
 	t.Cleanup(func() {
@@ -82,7 +82,7 @@ func (l *fakeEngine) Submit(_ context.Context, gang engine.Gang) error {
 			values, err := ReadOrders(strings.NewReader(string(task.Order)))
 			if err == nil {
 				if _, err = RunOrders(ctx, values[0], l.store, l.place); err != nil {
-					RefuseOrders(values[0], l.store, err, l.place.Logger)
+					RejectOrders(values[0], l.store, err, l.place.Logger)
 				}
 			}
 			l.setTask(engine.TaskInfo{TaskID: id, State: engine.Gone, Exit: &weirv1.Exit{Message: fmt.Sprint("was taken: ", err), WithNode: true}})

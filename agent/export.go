@@ -20,9 +20,9 @@ type (
 	// Process is a started task.
 	Process = process.Process
 	// ProcessLauncher is the Launcher that starts real processes on this machine.
-	Processes = process.Local
+	ProcessLauncher = process.Local
 	// Cgroups creates a cgroup for each task.
-	Groups = cgroup.Manager
+	Cgroups = cgroup.Manager
 	// Device is a GPU or other device that is allocated to one task at a time.
 	Device = device.Device
 )
@@ -35,13 +35,13 @@ const (
 )
 
 // OpenCgroups sets up cgroups for an agent's tasks. With quota, a task's CPU request is a hard limit.
-func OpenGroups(quota bool) (*Groups, error) { return cgroup.Open(quota) }
+func OpenCgroups(quota bool) (*Cgroups, error) { return cgroup.Open(quota) }
 
 // KillAbandoned kills the tasks that crashed agents left on this machine.
-func EndAbandoned() { cgroup.KillAbandoned() }
+func KillAbandoned() { cgroup.KillAbandoned() }
 
 // DetectResources returns the CPUs and the free memory that this machine can offer to tasks.
-func Detect() (*weirv1.Resources, error) { return cgroup.Available() }
+func DetectResources() (*weirv1.Resources, error) { return cgroup.Available() }
 
 // FindGPUs discovers the machine's GPUs; see device.FindGPUs.
 func FindGPUs(root fs.FS, list func() (string, error), visible string, limited bool) ([]Device, []string) {
@@ -52,7 +52,7 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, limited b
 func ListNVIDIA() (string, error) { return device.ListNVIDIA() }
 
 // NumberedDevices returns count devices of a kind, whose ids are their indexes.
-func StatedDevices(kind string, count int) []Device { return device.Numbered(kind, count) }
+func NumberedDevices(kind string, count int) []Device { return device.Numbered(kind, count) }
 
 // ParseDevices parses a declaration of devices other than GPUs, such as "fpga=2".
 func ParseDevices(text string) ([]Device, error) { return device.Parse(text) }

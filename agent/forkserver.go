@@ -24,8 +24,8 @@ func (r *runner) startForkServer() (stop func()) {
 			return func() {}
 		}
 	}
-	parent, err := plugin.OpenParent(plugin.ParentConfig{
-		Folder: r.cfg.Directory, Command: []string{plugin.Interpreter(), "-m", "weir.training.parent"},
+	parent, err := plugin.OpenForkServer(plugin.ForkServerConfig{
+		Dir: r.cfg.Directory, Command: []string{plugin.Interpreter(), "-m", "weir.training.parent"},
 		Environment: plugin.Environment(r.cfg.Environment, packagePath, plugin.Capability()), Logger: r.logger,
 	})
 	if err != nil {

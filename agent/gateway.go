@@ -32,7 +32,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 		Dir: a.serving.path, Host: a.cfg.Host, Port: a.cfg.ServePorts.First, IsFree: a.ports.isFree, Version: a.cfg.Version,
 		Environment: a.gatewayEnvironment(), Certificate: a.cfg.Certificate, Logger: a.logger,
 	}
-	if !a.cfg.GatewayApart {
+	if !a.cfg.ExternalGateway {
 		cfg.Launcher = detacher
 	}
 	if a.gateway, err = gateway.Open(cfg); err != nil {
@@ -51,7 +51,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 	return sync.OnceFunc(func() {
 		cancel()
 		background.Wait()
-		if a.cfg.EndsAll || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
+		if a.cfg.StopServingOnExit || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
 			a.gateway.Stop()
 		} else {
 			a.gateway.Detach()
@@ -63,10 +63,10 @@ func (a *Agent) startServing() (stop func(), err error) {
 // canceled.
 func (a *Agent) uploadFeedback(ctx context.Context) {
 	const finalTimeout = 3 * time.Second
-	dir, level := filepath.Join(a.serving.path, feedback.Folder), slog.LevelWarn
+	dir, level := filepath.Join(a.serving.path, feedback.DirName), slog.LevelWarn
 	for ended := false; !ended; {
 		pass, cancel := ctx, context.CancelFunc(func() {})
-		if !wait.Sleep(ctx, feedback.Every) {
+		if !wait.Sleep(ctx, feedback.UploadInterval) {
 			ended = true
 			pass, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
 		}

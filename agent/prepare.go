@@ -119,7 +119,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		threads := max((millis+999)/1000, 2)
 		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
 	}
-	return append(append(CalmRuntime(environment),
+	return append(append(ThrottleSysmon(environment),
 		"WEIR_COORDINATORS="+strings.Join(r.addresses(), ","),
 		"WEIR_AUTHORITY="+r.authority(),
 		"WEIR_STORAGE="+r.cfg.Storage,
@@ -156,7 +156,7 @@ func (r *runner) gatewayEnvironment() []string {
 		name, _, _ := strings.Cut(variable, "=")
 		return !slices.Contains([]string{"PATH", "HOME", "LANG", "TZ", "TMPDIR", "GODEBUG"}, name)
 	})
-	return append(append(CalmRuntime(environment),
+	return append(append(ThrottleSysmon(environment),
 		"WEIR_LOG_LEVEL="+r.cfg.TaskLogLevel,
 		"WEIR_LOG_FORMAT="+r.cfg.TaskLogFormat,
 	), r.watchdogEnvironment(true)...)
@@ -168,7 +168,7 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []str
 	environment := []string{"PYTHONUNBUFFERED=1"} // otherwise output is delayed, and lost if the command is killed
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name) || slices.Contains(r.cfg.Given, name) {
+		if slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name) || slices.Contains(r.cfg.PassVariables, name) {
 			environment = append(environment, variable)
 		}
 	}

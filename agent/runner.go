@@ -45,8 +45,8 @@ type runner struct {
 	workdirs   *workdir.Manager // creates the work directories of commands
 	python     pythonPackage
 	jobs       job.Manager
-	users      *userPool      // nil if runs use the agent's user
-	forkServer *plugin.Parent // forks the workers' programs; may be nil
+	users      *userPool          // nil if runs use the agent's user
+	forkServer *plugin.ForkServer // forks the workers' programs; may be nil
 	// serving is the state directory of detached processes, or nil if there are none.
 	serving *servingDir
 	health  *nodehealth.Monitor // nil on a machine that an engine provides
@@ -58,7 +58,7 @@ type runner struct {
 func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*weirv1.TaskStatus), onCheckpoint func(*weirv1.Checkpoint)) {
 	id := spec.GetTaskId()
 	logger := r.logger.With("task", id)
-	shipper := tasklog.Open(r.store, "logs/"+id, logger, r.cfg.LogLimitBytes, 0, func(int, int64) { r.cfg.Faults.At(fault.LogStored, fault.Whenever) })
+	shipper := tasklog.Open(r.store, "logs/"+id, logger, r.cfg.LogLimitBytes, 0, func(int, int64) { r.cfg.Faults.At(fault.LogStored, fault.LatestVersion) })
 	w := new(workdir.Dir)
 	taskSecrets, problem := taskenv.SecretsOf(spec)
 	fail := func(err error) {
@@ -95,7 +95,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		fail(err)
 		return
 	}
-	r.cfg.Faults.At(fault.FolderMade, fault.Whenever)
+	r.cfg.Faults.At(fault.FolderMade, fault.LatestVersion)
 	launcher := r.launcher
 	if batchJob != nil {
 		launcher, onStatus, taskSecrets = batchJob, batchJob.WrapStatus(onStatus), taskSecrets.With(spec, batchJob.Secrets())
@@ -135,7 +135,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
 	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
-		err = w.User.Own(w.Path)
+		err = w.User.Chown(w.Path)
 	}
 	var proc process.Process
 	var software *weirv1.Software
@@ -159,7 +159,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	logger.Info("task started", "pid", proc.PID())
-	r.cfg.Faults.At(fault.TaskStarted, fault.Whenever)
+	r.cfg.Faults.At(fault.TaskStarted, fault.LatestVersion)
 	onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(proc.PID()), Software: software})
 
 	isRankZero := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's checkpoints and outputs
@@ -170,7 +170,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	checkDisk := r.trackScratch(disk, proc)
 	exit := process.Await(ctx, proc, taskspec.Grace(spec))
 	checkDisk(exit)
-	r.cfg.Faults.At(fault.TaskEnded, fault.Whenever)
+	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
 	flushMetrics()
 	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() && context.Cause(ctx) == nil)
 	stdout.Flush()
@@ -238,6 +238,6 @@ func (r *runner) rendezvous() rendezvous.Node {
 
 // openWorkdirs sets r.workdirs. The cache of files from the blob store is below cacheDir.
 func (r *runner) openWorkdirs(cacheDir string) {
-	cache := &workdir.Cache{Dir: filepath.Join(cacheDir, "files"), MaxBytes: int64(r.cfg.CacheBytes), Objects: cas.In(r.store)}
+	cache := &workdir.Cache{Dir: filepath.Join(cacheDir, "files"), MaxBytes: int64(r.cfg.CacheBytes), Objects: cas.New(r.store)}
 	r.workdirs = &workdir.Manager{Root: r.cfg.Directory, Store: r.store, Cache: cache, Private: r.cfg.private}
 }

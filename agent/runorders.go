@@ -24,7 +24,7 @@ import (
 )
 
 // Allocation describes the part of a machine that an engine has allocated to tasks.
-type Place struct {
+type Allocation struct {
 	// Host is the address at which other machines reach this one.
 	Host string
 	// Directory holds the files of these tasks only. Default: a temporary directory.
@@ -35,8 +35,8 @@ type Place struct {
 	Environment []string
 	Version     string
 	// Messages carries the agent's messages to the running tasks. If it is nil, a slot is released when its task exits.
-	Letters *engine.Messages
-	Logger  *slog.Logger
+	Messages *engine.Messages
+	Logger   *slog.Logger
 }
 
 // engineVariables are passed on to commands. Engines use them to assign devices and scratch space, and users to locate
@@ -69,7 +69,7 @@ var errReplaced = errors.New("a replacement task is taking its slot")
 
 // RunOrders supervises tasks on an engine's machine as an agent would, and writes their statuses to the blob store
 // (EN2). It returns the exit of a task that failed and was not replaced, or nil. Canceling ctx stops the tasks.
-func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation Place) (*weirv1.Exit, error) {
+func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation Allocation) (*weirv1.Exit, error) {
 	if len(orders) == 0 {
 		return nil, errors.New("no task spec was provided")
 	}
@@ -83,7 +83,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 		cfg: Config{
 			Node: settings.Node, Host: allocation.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts, Directory: directory, Cache: allocation.Cache, Version: allocation.Version,
 			Environment: append(slices.Clone(allocation.Environment), settings.Environment...), TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
-			Given: engineVariables, LogLimitBytes: settings.LogLimitBytes,
+			PassVariables: engineVariables, LogLimitBytes: settings.LogLimitBytes,
 		},
 		addresses: func() []string { return settings.Coordinators },
 		authority: func() string { return settings.Authority },
@@ -104,7 +104,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 	for i, order := range orders {
 		tasks.Go(func() {
 			for next := &order; next != nil && failures[i] == nil; {
-				exits[i], next, failures[i] = r.runSlot(ending, *next, allocation.Letters)
+				exits[i], next, failures[i] = r.runSlot(ending, *next, allocation.Messages)
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 }
 
 // RejectOrders stores a failed status for each task, with the reason why it cannot run on this machine.
-func RefuseOrders(orders []Order, store blob.Store, reason error, logger *slog.Logger) {
+func RejectOrders(orders []Order, store blob.Store, reason error, logger *slog.Logger) {
 	r := &runner{logger: logger}
 	for _, order := range orders {
 		spec := new(weirv1.TaskSpec)

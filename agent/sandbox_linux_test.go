@@ -228,7 +228,7 @@ func TestRunsCannotReadTheDataOfTheNode(t *testing.T) {
 	slices.Sort(scripts)
 	s, _ := startSandboxed(t, process.Local{}, func(cfg *Config) {
 		cfg.NoSandbox, cfg.Cache, cfg.Storage = true, root+"/cache", "file://"+root+"/store"
-		cfg.Serving, cfg.GatewayApart, cfg.EndsAll = root+"/serving", true, true
+		cfg.Serving, cfg.ExternalGateway, cfg.StopServingOnExit = root+"/serving", true, true
 	})
 	if !succeeds(t, s, "r", "ls "+root) {
 		t.Fatal("the parent directory is not readable")

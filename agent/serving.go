@@ -175,7 +175,7 @@ func (a *Agent) reportServingExit(ctx context.Context, t *task, pid int, exit *w
 
 // survivors returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
 func (a *Agent) survivors() (ids []string) {
-	if a.cfg.EndsAll {
+	if a.cfg.StopServingOnExit {
 		return nil
 	}
 	for id, t := range a.tasks {

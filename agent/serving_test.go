@@ -33,7 +33,7 @@ func runFakeGateway(dir, address string) error {
 	if err != nil {
 		return err
 	}
-	if err := discovery.Tell(dir, discovery.Place{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
+	if err := discovery.Publish(dir, discovery.GatewayInfo{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
 		return err
 	}
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -54,7 +54,7 @@ func serveTask(index int) *weirv1.TaskSpec {
 func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart = dir, true }
+	served := func(c *Config) { c.Serving, c.ExternalGateway = dir, true }
 	l, store, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
@@ -102,7 +102,7 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 func TestNextAgentReportsExitOfServingProcess(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart = dir, true }
+	served := func(c *Config) { c.Serving, c.ExternalGateway = dir, true }
 	l, store, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
@@ -133,7 +133,7 @@ func TestNextAgentReportsExitOfServingProcess(t *testing.T) {
 func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart, c.Version = dir, true, "v1" }
+	served := func(c *Config) { c.Serving, c.ExternalGateway, c.Version = dir, true, "v1" }
 	l, _, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
@@ -141,7 +141,7 @@ func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 	s.awaitRunning(t, spec.TaskId)
 	stop()
 
-	l, _, _ = startAgent(t, func(c *Config) { served(c); c.Version, c.EndsAll = "v2", true })
+	l, _, _ = startAgent(t, func(c *Config) { served(c); c.Version, c.StopServingOnExit = "v2", true })
 	s, _ = l.accept(t)
 	s.order(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {
@@ -166,7 +166,7 @@ func TestReusedPIDIsNotAdopted(t *testing.T) {
 	if err := state.write(spec, process.Identity{PID: other, StartTime: "before"}, ""); err != nil {
 		t.Fatal(err)
 	}
-	l, _, _ := startAgent(t, func(c *Config) { c.Serving, c.GatewayApart = dir, true })
+	l, _, _ := startAgent(t, func(c *Config) { c.Serving, c.ExternalGateway = dir, true })
 	s, _ := l.accept(t)
 	s.order(t, nil)
 	s.exit(t, spec.TaskId)
@@ -211,7 +211,7 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 		t.Fatal("the gateway exited with the agent")
 	}
 
-	l, _, stop = startAgent(t, func(c *Config) { served(c); c.EndsAll = true })
+	l, _, stop = startAgent(t, func(c *Config) { served(c); c.StopServingOnExit = true })
 	s, hello = l.accept(t)
 	if again := s.load(t).GetDeployments()[0].GetWaiting(); again != first || hello.GetGateway() != address {
 		t.Errorf("after the agent restart, process %d serves at %s; want %d at %s", again, hello.GetGateway(), first, address)
@@ -245,7 +245,7 @@ func TestGatewayMovesToConfiguredAddress(t *testing.T) {
 	port := listener.Addr().(*net.TCPAddr).Port
 	listener.Close()
 	l, _, stop = startAgent(t, func(c *Config) {
-		c.Serving, c.Version, c.EndsAll, c.ServePorts = dir, "v1", true, PortRange{First: port, Last: port + 1}
+		c.Serving, c.Version, c.StopServingOnExit, c.ServePorts = dir, "v1", true, PortRange{First: port, Last: port + 1}
 	})
 	defer stop()
 	s, hello = l.accept(t)

@@ -54,7 +54,7 @@ func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *wo
 	content := record.Encode()
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if _, err := cas.In(scope.ForTask(r.store, launch.Spec)).Put(ctx, content); err != nil { // The cache needs only the digest.
+	if _, err := cas.New(scope.ForTask(r.store, launch.Spec)).Put(ctx, content); err != nil { // The cache needs only the digest.
 		r.logger.Warn("cannot store the package list", "task", launch.Spec.GetTaskId(), "error", err)
 	}
 	found = &weirv1.Software{

@@ -10,7 +10,7 @@ const sysmonSetting = "schedtrace=2147483647"
 
 // ThrottleSysmon adds a GODEBUG setting to environment that reduces the Go runtime's idle polling in a training or
 // serving process.
-func CalmRuntime(environment []string) []string {
+func ThrottleSysmon(environment []string) []string {
 	value := "GODEBUG=" + sysmonSetting
 	for _, variable := range environment {
 		if given, ok := strings.CutPrefix(variable, "GODEBUG="); ok && given != "" {

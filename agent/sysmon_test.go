@@ -12,11 +12,11 @@ func TestThrottleSysmonKeepsOtherSettings(t *testing.T) {
 		"GODEBUG=cpu.fma=off":  "GODEBUG=" + sysmonSetting + ",cpu.fma=off",
 		"GODEBUG=schedtrace=9": "GODEBUG=" + sysmonSetting + ",schedtrace=9",
 	} {
-		if got := CalmRuntime([]string{given, "HOME=/root"}); len(got) != 3 || got[2] != want {
+		if got := ThrottleSysmon([]string{given, "HOME=/root"}); len(got) != 3 || got[2] != want {
 			t.Errorf("with %q the last variable is %q, want %q", given, got[len(got)-1], want)
 		}
 	}
-	if got := CalmRuntime(nil); !slices.Equal(got, []string{"GODEBUG=" + sysmonSetting}) {
+	if got := ThrottleSysmon(nil); !slices.Equal(got, []string{"GODEBUG=" + sysmonSetting}) {
 		t.Errorf("without variables: %q", got)
 	}
 }

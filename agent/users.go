@@ -54,7 +54,7 @@ func openUserPool(ids uid.Range, dir string) (*userPool, error) {
 	if ids == uid.None {
 		return nil, nil
 	}
-	if !uid.Possible() {
+	if !uid.CanSwitch() {
 		return nil, errors.New("per-run user ids require an agent that runs as root; run it as root, or set --user-ids none")
 	}
 	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), locks: uid.LockDir, byRun: make(map[string]*userLease)}
@@ -146,8 +146,8 @@ func (u *userPool) lease(run, homes string) (*userLease, error) {
 // setUpUser removes the processes and files that a crashed agent left under a user id, and creates an empty home
 // directory.
 func setUpUser(user *uid.User) error {
-	user.End()
-	user.Sweep()
+	user.KillAll()
+	user.RemoveTempFiles()
 	err := os.RemoveAll(user.Home)
 	if err == nil {
 		err = os.Mkdir(user.Home, 0o700) // fails if another user has created it meanwhile
@@ -156,7 +156,7 @@ func setUpUser(user *uid.User) error {
 		err = os.Mkdir(filepath.Join(user.Home, "tmp"), 0o700)
 	}
 	if err == nil {
-		err = user.Own(user.Home)
+		err = user.Chown(user.Home)
 	}
 	return err
 }
@@ -196,7 +196,7 @@ func (u *userPool) acquireServing(state processDir) (environment []string, err e
 		return nil, fmt.Errorf("allocate a user id for running model code: %w", err)
 	}
 	source := filepath.Join(t.user.Home, "python")
-	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Own(source), os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
+	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source), os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
 	environment = []string{uid.Variable + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }
@@ -243,8 +243,8 @@ func (u *userPool) release(run string, t *userLease) {
 	}
 	// This needs no mutex, because the file lock keeps the id from being reused.
 	t.sandbox.close()
-	t.user.End()
-	t.user.Sweep()
+	t.user.KillAll()
+	t.user.RemoveTempFiles()
 	workdir.MakeDeletable(t.user.Home)
 	_ = errors.Join(os.RemoveAll(t.user.Home), t.lock.Close()) // leftovers are removed when the id is reused
 }

@@ -24,7 +24,7 @@ var testIDs = uid.Range{First: 1_800_000_000, Last: 1_800_000_999}
 // the agent down and waits; the test's cleanup does so too.
 func startWithUsers(t *testing.T) (l *fakeLeader, dir string, stop func()) {
 	t.Helper()
-	if !uid.Possible() {
+	if !uid.CanSwitch() {
 		t.Skip("only root can start processes as other users")
 	}
 	dir, err := os.MkdirTemp("", "weir-apart-")

@@ -28,7 +28,7 @@ const chunksInFlight = 16
 type Writer struct {
 	store   blob.Store
 	encoder *zstd.Encoder
-	cpu     blob.Turns        // CPU semaphore, held to copy, hash, compress or write a chunk
+	cpu     blob.CPULimiter   // CPU semaphore, held to copy, hash, compress or write a chunk
 	buffers chan *chunkBuffer // pool of buffers for chunks in flight
 
 	// Failed is called with each store error and the backoff before the retry. If it is nil, there are no retries.
@@ -66,7 +66,7 @@ func NewWriter(store blob.Store) (*Writer, error) {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
 	w := &Writer{
-		store: store, encoder: encoder, cpu: make(blob.Turns, cpus), buffers: make(chan *chunkBuffer, chunksInFlight),
+		store: store, encoder: encoder, cpu: make(blob.CPULimiter, cpus), buffers: make(chan *chunkBuffer, chunksInFlight),
 		compression: make(map[string]*compressionStats),
 	}
 	for range chunksInFlight {
@@ -96,7 +96,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
 		return Part{}, err
 	}
-	p.group, p.ctx = errgroup.WithContext(blob.InTurns(ctx, w.cpu))
+	p.group, p.ctx = errgroup.WithContext(blob.WithCPULimiter(ctx, w.cpu))
 	err = p.writeSlots(&s, part.Values, part.Slots)
 	var tables [][]*Chunk
 	for i := 0; i < len(part.Tables) && err == nil; i++ {
@@ -182,7 +182,7 @@ func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err 
 				continue
 			}
 		}
-		release := p.cpu.Take()
+		release := p.cpu.Acquire()
 		rows, err := t.Read(i)
 		release()
 		if err == nil && len(rows.Keys) > 0 {
@@ -208,7 +208,7 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 	case <-p.ctx.Done():
 		return context.Cause(p.ctx)
 	}
-	release := p.cpu.Take()
+	release := p.cpu.Acquire()
 	r.raw, err = fill(r.raw[:0])
 	release()
 	if err != nil {
@@ -230,7 +230,7 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 // prepare does the CPU-bound work: hashing and, if needed, compression. It returns the base's chunk with the same
 // content, or nil.
 func (p *partWriter) prepare(kind string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
-	defer p.cpu.Take()()
+	defer p.cpu.Acquire()()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
 	if known = p.baseChunk(chunk.SHA256); known != nil && !p.shouldScrub(*known) {
 		return known

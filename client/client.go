@@ -235,7 +235,7 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 		return value, nil, nil // The cluster resolves registry names.
 	}
 	full, files, listing, err := listFiles(ctx, dir, name)
-	if bucket.NoAccess(err) {
+	if bucket.IsAccessError(err) {
 		found.unread = true
 		found.warnings = append(found.warnings, name+": not readable with your own credentials, so the steps read it with the team's or "+
 			"the cluster's; its files and columns are not checked at submission, the run records no content digests for it, "+

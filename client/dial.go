@@ -84,9 +84,9 @@ type teamConn struct {
 }
 
 func (c teamConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	return c.conn.Invoke(control.For(control.Whole(ctx), c.team), method, request, response, options...)
+	return c.conn.Invoke(control.WithTeam(control.WithFullValues(ctx), c.team), method, request, response, options...)
 }
 
 func (c teamConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return c.conn.NewStream(control.For(control.Whole(ctx), c.team), desc, method, options...)
+	return c.conn.NewStream(control.WithTeam(control.WithFullValues(ctx), c.team), desc, method, options...)
 }

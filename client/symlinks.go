@@ -33,7 +33,7 @@ func (f *codeDir) followLinks() {
 	for _, name := range slices.Sorted(slices.Values(f.files)) {
 		link := filepath.Join(f.path, name)
 		linkText, err := os.Readlink(link)
-		if err != nil || !cas.Leaves(f.path, name) {
+		if err != nil || !cas.IsExternalLink(f.path, name) {
 			continue
 		}
 		target, err := cas.Follow(f.path, name, cas.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: hidden})

@@ -34,7 +34,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fakeCluster{objects: cas.In(store)}
+	return &fakeCluster{objects: cas.New(store)}
 }
 
 func (c *fakeCluster) LocateFiles(_ context.Context, request *weirv1.LocateFilesRequest, _ ...grpc.CallOption) (*weirv1.LocateFilesResponse, error) {

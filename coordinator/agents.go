@@ -184,7 +184,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 	var withSecrets []state.Task
 	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
-		ids := m.Orders(o.node)
+		ids := m.DesiredTaskIDs(o.node)
 		if o.resizes {
 			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}

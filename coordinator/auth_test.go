@@ -70,8 +70,8 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			t.Errorf("%s without metadata: %v", method, err)
 		}
 		slices.Sort(machines)
-		minRole := func(caller func(rbac.Right) rbac.Caller) string {
-			for _, right := range []rbac.Right{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
+		minRole := func(caller func(rbac.Role) rbac.Caller) string {
+			for _, right := range []rbac.Role{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
 				if r.AllowsUser(caller(right)) {
 					return strings.ReplaceAll(right.String(), "none", "anybody")
 				}
@@ -79,13 +79,13 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			return "-"
 		}
 		fmt.Fprintf(&table, "%-64s %-24s %-10s %-10s %s\n", method, strings.Join(machines, " "),
-			minRole(func(r rbac.Right) rbac.Caller {
-				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"vision": r}}
+			minRole(func(r rbac.Role) rbac.Caller {
+				return rbac.Caller{Name: "anna", Team: "vision", Roles: map[string]rbac.Role{"vision": r}}
 			}),
-			minRole(func(r rbac.Right) rbac.Caller {
-				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"speech": r}}
+			minRole(func(r rbac.Role) rbac.Caller {
+				return rbac.Caller{Name: "anna", Team: "vision", Roles: map[string]rbac.Role{"speech": r}}
 			}),
-			minRole(func(r rbac.Right) rbac.Caller { return rbac.Caller{Name: "anna", Team: "vision", Everywhere: r} }))
+			minRole(func(r rbac.Role) rbac.Caller { return rbac.Caller{Name: "anna", Team: "vision", ClusterRole: r} }))
 	}
 	if flag.Lookup("rewrite").Value.String() == "true" { // The flag is defined in mlflow_test.go.
 		if err := os.WriteFile(path, []byte(table.String()), 0o644); err != nil {

@@ -181,8 +181,8 @@ type Coordinator struct {
 	health       *health.Server
 	metrics      *metrics.Metrics
 	memory       retention.RunMemory
-	seriesCache  *series.Shelf  // metrics of steps
-	historyCache *history.Shelf // metrics that programs log
+	seriesCache  *series.Cache  // metrics of steps
+	historyCache *history.Store // metrics that programs log
 	runs         *runs.Archive  // opened by Run
 	opened       atomic.Bool    // set once node and runs are open
 
@@ -241,8 +241,8 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	nodeCfg := consensus.Config{Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
 	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
-	c.seriesCache = series.NewShelf(c.blobs, seriesCacheBytes)
-	c.historyCache = history.NewShelf(c.blobs, historyCacheBytes)
+	c.seriesCache = series.NewCache(c.blobs, seriesCacheBytes)
+	c.historyCache = history.NewStore(c.blobs, historyCacheBytes)
 	if cfg.Registry != nil {
 		if err := cfg.Registry.Register(stateCollector{c}); err != nil {
 			return nil, fmt.Errorf("coordinator: %w", err)
@@ -288,7 +288,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 		return errors.Join(err, c.network.Listener.Close(), closeRaft())
 	}
 	c.opened.Store(true)
-	c.cfg.Faults.At(fault.CoordinatorStarted, fault.Whenever)
+	c.cfg.Faults.At(fault.CoordinatorStarted, fault.LatestVersion)
 	server := c.newServer()
 	mux := portmux.New(c.network.Listener, c.certs)
 	group, ctx := errgroup.WithContext(ctx)
@@ -453,7 +453,7 @@ func (c *Coordinator) Guard() *telemetry.Guard {
 		if !ok || identity.Role != auth.RoleUser {
 			return errors.New("the token is not valid in this cluster")
 		}
-		return identity.Caller.LacksOverCluster(rbac.Viewer)
+		return identity.Caller.RequireClusterRole(rbac.Viewer)
 	}}
 }
 

@@ -55,7 +55,7 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		probeServer := joining.OpenDoor(listener)
+		probeServer := joining.StartProbeServer(listener)
 		defer probeServer.Close()
 		key, err := pki.NewKey()
 		if err != nil {
@@ -67,7 +67,7 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 		}
 		enter := func(cfg control.Config, change func(*weirv1.EnterRequest)) (response *weirv1.EnterResponse, err error) {
 			request := &weirv1.EnterRequest{
-				Role: "node", Name: "h1", PublicKey: public, Hosts: []string{"h1"}, Doors: []uint32{9}, Number: probeServer.Number, Ports: "9-99", Clock: timestamppb.Now(),
+				Role: "node", Name: "h1", PublicKey: public, Hosts: []string{"h1"}, Doors: []uint32{9}, Number: probeServer.Nonce, Ports: "9-99", Clock: timestamppb.Now(),
 			}
 			if change != nil {
 				change(request)

@@ -55,7 +55,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 		}
 	}
 	client, err := control.New(control.Config{
-		Addresses: append(addresses, c.cfg.Join...), Keys: c.certs.AnonymousKeys, Older: c.node.MayHaveOlderPeers, Dial: c.network.Dial,
+		Addresses: append(addresses, c.cfg.Join...), Keys: c.certs.AnonymousKeys, AllowPlaintext: c.node.MayHaveOlderPeers, Dial: c.network.Dial,
 	})
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 				Secure: func(r *http.Request) bool { return portmux.FromContext(r.Context()).Secure },
 				Bearer: func(token string, until time.Time) string { return keyring.BrowserToken(secret, token, until) },
 			},
-			routeAPIs(httpapi.New(leader, hosts), httpapi.Guard(hosts, mlflow.Door(leader))),
+			routeAPIs(httpapi.New(leader, hosts), httpapi.Guard(hosts, mlflow.NewProxy(leader))),
 		))
 		handler.Store(&next)
 		return changed
@@ -116,7 +116,7 @@ func (c *Coordinator) requireTLS(next http.Handler) http.Handler {
 		case r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
 			http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
 		default:
-			httpapi.Refuse(w, http.StatusUpgradeRequired, "encryption_required",
+			httpapi.WriteError(w, http.StatusUpgradeRequired, "encryption_required",
 				"this cluster requires TLS; use https://"+r.Host+" with the certificate from 'weir api --certificate'")
 		}
 	})

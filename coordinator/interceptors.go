@@ -185,7 +185,7 @@ func withDeadlineMargin(ctx context.Context) (context.Context, context.CancelFun
 
 // timeoutError returns a retryable error that explains why a call timed out. The usual cause is the blob store.
 func (c *Coordinator) timeoutError() error {
-	if reason := c.blobs.Obstacle(); reason != "" {
+	if reason := c.blobs.BlockedReason(); reason != "" {
 		return consensus.Redirect(reason, c.self.Address)
 	}
 	return consensus.Redirect(fmt.Sprintf("coordinator %s is waiting for the blob store or for other coordinators", c.cfg.ID), c.self.Address)

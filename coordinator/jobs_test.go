@@ -118,7 +118,7 @@ func TestJobsOfTeams(t *testing.T) {
 			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
 		}
 		task, job := order.Tasks[0].TaskId, order.Tasks[0].Job
-		wrapped := must(t)(cas.In(c.store).Get(c.ctx, job.Spec.EnvironmentDigest, 1<<20)).([]byte)
+		wrapped := must(t)(cas.New(c.store).Get(c.ctx, job.Spec.EnvironmentDigest, 1<<20)).([]byte)
 		if got := must(t)(vault.Unwrap(job.EnvironmentKey, wrapped)).([]byte); string(got) != "KEY="+value {
 			t.Errorf("the job's environment is %q", got)
 		}

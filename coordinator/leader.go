@@ -47,7 +47,7 @@ type leaderState struct {
 	leadership  *consensus.Leadership
 	auditor     *auth.Auditor
 	progress    *progress.Tracker
-	obstacles   *progress.Obstacles
+	obstacles   *progress.BlockedReasons
 	finder      *lookup.Finder
 	owners      *ownership.Registry
 	liveness    *liveness.Monitor
@@ -96,7 +96,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	c.setLeading(l)
 	defer c.setLeading(nil)
 	c.logger.Info("leading", "term", l.Number())
-	c.cfg.Faults.At(fault.LeadershipBegun, fault.Whenever)
+	c.cfg.Faults.At(fault.LeadershipBegun, fault.LatestVersion)
 	wait.All(ctx, loops...)
 	marker.Wait()
 }
@@ -105,7 +105,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	t := l.Term
 	l.files, l.diagnostics, l.faults = relay.NewFileLocator(), relay.NewDiagnostics(), relay.NewFaultInjector()
-	l.obstacles = progress.NewObstacles(l.progress, c.feed)
+	l.obstacles = progress.NewBlockedReasons(l.progress, c.feed)
 	l.liveness = liveness.New(t, l.progress, l.obstacles, c.feed, c.metrics)
 	l.checkpoints = checkpointer.New(t, c.metrics)
 	l.routing = routing.New(t, c.store)
@@ -261,7 +261,7 @@ func (l *leaderState) deleteOldMarkers(ctx context.Context, prefix, mark string)
 // RunSummaries returns the summaries of changed runs for the change feed, at most changefeed.MaxRuns.
 func (l *leaderState) RunSummaries(ids map[string]bool) []*weirv1.RunSummary {
 	var top []*weirv1.Run
-	l.View(func(m *state.Machine) { top = m.Foremost(ids, changefeed.MaxRuns) })
+	l.View(func(m *state.Machine) { top = m.TopRuns(ids, changefeed.MaxRuns) })
 	if err := l.runs().AddLatestMetrics(l.Context(), top...); err != nil {
 		l.Logger().Debug("change feed update is missing logged metrics", "error", err)
 	}

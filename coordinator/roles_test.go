@@ -34,7 +34,7 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 			"outsider":               {outsider, "visoin", codes.PermissionDenied, `olga is not a member of team "visoin"`},
 			"outsider, right name":   {outsider, "vision", codes.PermissionDenied, `olga is not a member of team "vision"`},
 		} {
-			ctx := control.For(f.ctx, c.team)
+			ctx := control.WithTeam(f.ctx, c.team)
 			_, submitted := c.client.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: specWith(commandSteps)})
 			_, listed := c.client.ListRuns(ctx, &weirv1.ListRunsRequest{})
 			_, stored := c.client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "KEY", Value: []byte("long enough")})
@@ -47,7 +47,7 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 		}
 
 		// The remedies that the error names work while WEIR_TEAM is still set.
-		ctx := control.For(f.ctx, "speech")
+		ctx := control.WithTeam(f.ctx, "speech")
 		f.check(admin.ListTeams(ctx, &weirv1.ListTeamsRequest{}))
 		f.check(admin.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "speech"}))
 		f.check(admin.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: specWith(commandSteps)}))

@@ -65,7 +65,7 @@ func (f *rolesFixture) dial(token, login string) weirv1.ControlClient {
 }
 
 // user adds a user with a role in a team.
-func (f *rolesFixture) user(name, team string, role rbac.Right) weirv1.ControlClient {
+func (f *rolesFixture) user(name, team string, role rbac.Role) weirv1.ControlClient {
 	f.t.Helper()
 	response, err := f.root.CreateToken(f.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: weirv1.Right(role)})
 	f.check(nil, err)
@@ -81,7 +81,7 @@ const (
 func (f *rolesFixture) addSchedule(client weirv1.ControlClient, name, steps string) {
 	f.t.Helper()
 	spec := fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: %s, start: [{cron: "* * * * *"}, {model: m@champion}], steps: %s}`, name, steps)
-	f.check(client.PutSchedule(control.For(f.ctx, "vision"), &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: spec}}))
+	f.check(client.PutSchedule(control.WithTeam(f.ctx, "vision"), &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: spec}}))
 }
 
 func (f *rolesFixture) schedule(name string) *weirv1.Schedule {

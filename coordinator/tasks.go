@@ -52,7 +52,7 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	if hello.GetTaskId() != caller.TaskID {
 		return status.Errorf(codes.PermissionDenied, "the token is for task %s, not for task %q", caller.TaskID, hello.GetTaskId())
 	}
-	s.cfg.Faults.At(fault.TaskJoined, fault.Whenever)
+	s.cfg.Faults.At(fault.TaskJoined, fault.LatestVersion)
 	l.liveness.Sessions().Open(caller.TaskID)
 	defer l.liveness.Sessions().Close(caller.TaskID)
 	defer l.obstacles.SetTask(caller.TaskID, "")
@@ -180,7 +180,7 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 			return nil, err
 		}
 		if order.GetAssignment() != nil {
-			c.Config().Faults.At(fault.AssignmentSent, fault.Whenever)
+			c.Config().Faults.At(fault.AssignmentSent, fault.LatestVersion)
 		}
 	}
 	return changed, nil
@@ -243,7 +243,7 @@ func sameModel(a, b *weirv1.Deployment) bool {
 // handleReport passes a report to the component that owns it. Outputs, yields, failures and serving states are
 // committed to the log.
 func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskReport) error {
-	c.Config().Faults.At(fault.ReportReceived, fault.Whenever)
+	c.Config().Faults.At(fault.ReportReceived, fault.LatestVersion)
 	if report.Number != 0 {
 		c.last = report.Number
 	}

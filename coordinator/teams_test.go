@@ -267,7 +267,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 		}
 		defer client.Close()
 		of := func(team string) teamClient {
-			return teamClient{t, control.For(control.Whole(t.Context()), team), reflect.ValueOf(client.Control())}
+			return teamClient{t, control.WithTeam(control.WithFullValues(t.Context()), team), reflect.ValueOf(client.Control())}
 		}
 		vision, speech := of("vision"), of("speech")
 		for _, team := range []string{"vision", "speech"} {

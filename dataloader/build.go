@@ -177,7 +177,7 @@ func (b *builder) addKeys(keys []uint64) error {
 	}
 	b.keyIndex.FindAll(indexes, keys)
 	for i, index := range indexes {
-		if index != sparse.NoPlace {
+		if index != sparse.NoSlot {
 			continue
 		}
 		index, isNew := b.keyIndex.Insert(keys[i])

@@ -25,7 +25,7 @@ func (s *host) assignActivations(old, next *gang, woken *wakeList) {
 		next.activations = &activations{core: server.NewActivations()}
 		return
 	}
-	if next.activations = old.activations; !next.Followed || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
+	if next.activations = old.activations; !next.Replicated || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
 		s.refuseActivations(old, next, woken)
 	}
 }
@@ -64,7 +64,7 @@ func (r *reader) handleActivation(g *gang) error {
 	if err != nil {
 		return permanentError{err}
 	}
-	if h.Type == training.FrameTake {
+	if h.Type == training.FrameFetch {
 		r.host.cfg.Faults.At(fault.ActivationTaken, h.Version)
 	}
 	return nil

@@ -157,7 +157,7 @@ func (p *partition) recordSaved(f *server.Frozen, tables []checkpoint.LiveTable)
 	if p.core.Frozen() != f {
 		return
 	}
-	f.Saved()
+	f.MarkSaved()
 	p.chunks = nil
 	for _, table := range tables {
 		p.chunks = append(p.chunks, table.Chunks)

@@ -127,7 +127,7 @@ func Connect(ctx context.Context, cfg ClientConfig, a *weirv1.Assignment) (*Clie
 		worker: worker.New(worker.Config{Task: cfg.TaskID, Async: cfg.Async, Staleness: cfg.Staleness, Shards: cfg.owners(len(g.Partitions))}),
 	}
 	for p := range g.Partitions {
-		if !g.Followed && g.Partitions[p].Primary() == "" {
+		if !g.Replicated && g.Partitions[p].Primary() == "" {
 			return nil, fmt.Errorf("assignment %v has no server for partition %d of %d", training.FenceOf(a.GetFence()), p, len(g.Partitions))
 		}
 		c.parts = append(c.parts, cfg.partitionView(p, len(g.Partitions)))
@@ -222,9 +222,9 @@ func (c *Client) Newest() (uint64, error) {
 	if err := c.exchange(exchange{request: training.FrameNewest}); err != nil {
 		return 0, err
 	}
-	newest := c.worker.Answer(0).Version
+	newest := c.worker.Response(0).Version
 	for p := range c.parts {
-		newest = min(newest, c.worker.Answer(p).Version)
+		newest = min(newest, c.worker.Response(p).Version)
 	}
 	return newest, nil
 }
@@ -234,7 +234,7 @@ func (c *Client) Skipped() (int, error) {
 	if err := c.exchange(exchange{request: training.FrameNewest}); err != nil {
 		return 0, err
 	}
-	return int(c.worker.Answer(0).Records), nil
+	return int(c.worker.Response(0).Records), nil
 }
 
 // Pull waits until a version is published and reads it into parameters. It also reads the requested rows into tables,
@@ -262,10 +262,10 @@ func (c *Client) pull(x exchange) (Summary, error) {
 // summary describes the version pulled last. The same contributions went into every partition, so partition 0 is
 // representative.
 func (c *Client) summary() Summary {
-	h := c.worker.Answer(0)
+	h := c.worker.Response(0)
 	s := Summary{Records: int(h.Records), Loss: h.Loss, Frozen: true}
 	for p := range c.parts {
-		s.Frozen = s.Frozen && c.worker.Answer(p).Flags&training.FlagFreeze != 0
+		s.Frozen = s.Frozen && c.worker.Response(p).Flags&training.FlagFreeze != 0
 	}
 	return s
 }

@@ -38,7 +38,7 @@ type conn struct {
 
 // response is a queued response, with the partition that owns its values.
 type response struct {
-	server.Answer
+	server.Response
 	partition *partition // nil if nothing is borrowed
 }
 
@@ -49,7 +49,7 @@ func (a *response) release() {
 	}
 	a.partition.mu.Lock()
 	defer a.partition.mu.Unlock()
-	a.partition.core.Done(&a.Answer)
+	a.partition.core.Done(&a.Response)
 }
 
 // connRegistry maps peer IDs to incoming connections.
@@ -225,7 +225,7 @@ func (a *response) parts(dst [][]byte) [][]byte {
 func (c *conn) frame(a *response) error {
 	c.parts = a.parts(c.parts[:0])
 	if a.Room != 0 {
-		return c.out.Answer(a.Room, &a.Header, c.parts...)
+		return c.out.Respond(a.Room, &a.Header, c.parts...)
 	}
 	c.out.Frame(&a.Header, c.parts...)
 	return nil

@@ -43,7 +43,7 @@ func (p *peer) connect() error {
 	if err := p.open(); err != nil {
 		return err
 	}
-	p.cfg.Faults.At(fault.ServersConnected, fault.Whenever)
+	p.cfg.Faults.At(fault.ServersConnected, fault.LatestVersion)
 	secret := p.assignment.GetSecret()
 	if p.client != nil {
 		secret = p.client.secret // An assignment returned by a server has no secret.

@@ -54,7 +54,7 @@ func applyDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSp
 	} else if err != nil {
 		return err
 	}
-	d.Take(config)
+	d.ApplyTo(config)
 	return nil
 }
 

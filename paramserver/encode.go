@@ -36,7 +36,7 @@ func (e *encoder) append(parts [][]byte, c codec.Codec, values []float32, first 
 
 // appendParts appends the buffers of e in wire order.
 func appendParts(parts [][]byte, e *codec.Encoded) [][]byte {
-	return append(parts, wire.Bytes(e.Halves), wire.Bytes(e.Scales), e.Steps, wire.Bytes(e.Places))
+	return append(parts, wire.Bytes(e.Halves), wire.Bytes(e.Scales), e.Steps, wire.Bytes(e.Indices))
 }
 
 // decoder decodes gradients with the job's codec.

@@ -52,9 +52,9 @@ func (x *exchange) isLarge() bool {
 }
 
 // query returns the query for the current exchange, with the range of partitions that it needs.
-func (c *Client) query() worker.Question {
+func (c *Client) query() worker.Query {
 	x := &c.x
-	q := worker.Question{Type: x.request, Version: x.version, Records: x.lost}
+	q := worker.Query{Type: x.request, Version: x.version, Records: x.lost}
 	switch x.request {
 	case training.FrameCounts, training.FramePoints:
 		q.End = 1
@@ -81,7 +81,7 @@ const fastPathTimeout = 100 * time.Millisecond
 // exchange runs x and returns when all partitions have responded.
 func (c *Client) exchange(x exchange) error {
 	c.x = x
-	return c.run(worker.Asked)
+	return c.run(worker.Queried)
 }
 
 // run starts a round in the state machine, and performs I/O until it is done.
@@ -94,7 +94,7 @@ func (c *Client) run(kind worker.Kind) error {
 		each := &c.x.contributions[i]
 		c.contributions = append(c.contributions, worker.Contribution{Subtree: each.Subtree, Shard: each.Shard, Records: each.Records, Loss: each.Loss})
 	}
-	err := c.dispatch(&worker.Event{Kind: kind, Question: c.query(), Contributions: c.contributions, Freeze: c.x.freeze})
+	err := c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.x.freeze})
 	for err == nil && !c.out.Done {
 		if err = c.transfer(); err == nil {
 			err = c.handleResults()
@@ -125,7 +125,7 @@ func (c *Client) applyActions() error {
 	if len(c.out.Requests) == 0 {
 		return nil
 	}
-	if q := c.worker.Question(); q.Type != c.x.request { // Join proceeds from one query to the next without returning.
+	if q := c.worker.Query(); q.Type != c.x.request { // Join proceeds from one query to the next without returning.
 		c.x.request, c.x.version = q.Type, q.Version
 		if q.Type == training.FramePull && c.x.prepare != nil {
 			c.x.tables = c.x.prepare(q.Version)
@@ -225,7 +225,7 @@ func (c *Client) transfer() error {
 		p.clearInterrupt()
 	}
 	for i := range c.parts {
-		if part := &c.parts[i]; c.worker.Open(i) && part.peer != nil {
+		if part := &c.parts[i]; c.worker.Pending(i) && part.peer != nil {
 			part.peer.pending++
 			open++
 		}
@@ -317,9 +317,9 @@ func (c *Client) handleResults() error {
 			if err := c.applyAssignment(); err != nil {
 				return err
 			}
-			e = worker.Event{Kind: worker.Answered, Header: p.received}
+			e = worker.Event{Kind: worker.Responded, Header: p.received}
 		case errors.Is(err, ErrGone):
-			e = worker.Event{Kind: worker.Answered, Header: p.received}
+			e = worker.Event{Kind: worker.Responded, Header: p.received}
 		default:
 			p.disconnect()
 			e = worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}

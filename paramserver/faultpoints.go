@@ -50,14 +50,14 @@ func (s *host) reachApplied(p *partition, version uint64) {
 
 // reachPulled passes the fault points after a pull's response is sent. The pull may have arrived in an earlier call.
 func (s *host) reachPulled(p *partition, out *server.Out, woken *wakeList) {
-	i := slices.IndexFunc(out.Answers, func(a server.Answer) bool { return a.Header.Type == training.FrameValues })
+	i := slices.IndexFunc(out.Responses, func(a server.Response) bool { return a.Header.Type == training.FrameValues })
 	if i < 0 {
 		return
 	}
 	woken.wake()
-	s.cfg.Faults.At(fault.Pulled, out.Answers[i].Header.Version)
+	s.cfg.Faults.At(fault.Pulled, out.Responses[i].Header.Version)
 	if p.hasTables {
-		s.cfg.Faults.At(fault.RowsRead, out.Answers[i].Header.Version)
+		s.cfg.Faults.At(fault.RowsRead, out.Responses[i].Header.Version)
 	}
 }
 

@@ -163,14 +163,14 @@ func FuzzRequestFrame(f *testing.F) {
 	one, dense := wire.Bytes([]uint64{1}), wire.Bytes([]float32{0.5})
 	count := []byte{2, 0, 0, 0}
 	f.Add(uint8(0), uint8(training.FramePull), uint16(0), uint64(0), uint32(0), uint32(0), uint32(0), uint32(0), 0.0, slices.Concat(one, one))
-	f.Add(uint8(0), uint8(training.FramePush), uint16(training.FlagNamed), uint64(0), uint32(0), uint32(0), uint32(2), uint32(2), 0.5, slices.Concat(dense, one, count, dense))
+	f.Add(uint8(0), uint8(training.FramePush), uint16(training.FlagReuseKeys), uint64(0), uint32(0), uint32(0), uint32(2), uint32(2), 0.5, slices.Concat(dense, one, count, dense))
 	f.Add(uint8(0), uint8(training.FramePush), uint16(0), uint64(0), uint32(1), uint32(0), uint32(1), uint32(2), 0.5, slices.Concat(dense, one, wire.Bytes([]uint64{1 << 63}), count, dense))
 	f.Add(uint8(0), uint8(training.FrameNorm), uint16(0), uint64(1), uint32(1), uint32(0), uint32(0), uint32(0), 2.0, []byte{})
 	f.Add(uint8(1), uint8(training.FramePost), uint16(0), uint64(1), uint32(1), uint32(0), uint32(1), uint32(0), 0.0, make([]byte, 24))
-	f.Add(uint8(1), uint8(training.FrameTake), uint16(0), uint64(0), uint32(1), uint32(0), uint32(1), uint32(0), 0.0, []byte{})
+	f.Add(uint8(1), uint8(training.FrameFetch), uint16(0), uint64(0), uint32(1), uint32(0), uint32(1), uint32(0), 0.0, []byte{})
 	f.Add(uint8(1), uint8(training.FrameRead), uint16(0), uint64(0), uint32(0), uint32(1), uint32(3), uint32(0), 0.0, []byte{})
-	f.Add(uint8(3), uint8(training.FramePush), uint16(training.FlagNamed), uint64(0), uint32(0), uint32(0), uint32(1), uint32(2), 0.5, make([]byte, 5+8+4+5))
-	f.Add(uint8(2), uint8(training.FramePush), uint16(training.FlagNamed|training.FlagFreeze), uint64(0), uint32(0), uint32(0), uint32(2), uint32(2), 0.5, slices.Concat(dense, one, count, dense))
+	f.Add(uint8(3), uint8(training.FramePush), uint16(training.FlagReuseKeys), uint64(0), uint32(0), uint32(0), uint32(1), uint32(2), 0.5, make([]byte, 5+8+4+5))
+	f.Add(uint8(2), uint8(training.FramePush), uint16(training.FlagReuseKeys|training.FlagFreeze), uint64(0), uint32(0), uint32(0), uint32(2), uint32(2), 0.5, slices.Concat(dense, one, count, dense))
 	for _, kind := range []wire.Type{training.FrameMarks, training.FrameCounts, training.FramePoints, training.FrameNewest, training.FrameDigest, training.FrameMissing, training.FrameFrozen, training.FramePing} {
 		f.Add(uint8(2), uint8(kind), uint16(0), uint64(0), uint32(1), uint32(0), uint32(0), uint32(7), 0.0, []byte{})
 	}

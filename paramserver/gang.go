@@ -39,7 +39,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	if old != nil && !training.Newer(a, old.Assignment) {
 		return nil
 	}
-	s.cfg.Faults.At(fault.AssignmentReceived, fault.Whenever)
+	s.cfg.Faults.At(fault.AssignmentReceived, fault.LatestVersion)
 	s.latest.Store(a)
 	if s.spec == nil {
 		return fmt.Errorf("assignment %v arrived before the task spec", training.FenceOf(a.GetFence()))
@@ -76,7 +76,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	s.changed = make(chan struct{})
 	s.mu.Unlock()
 	s.cfg.Logger.Info("assignment applied", "fence", next.fence, "lineage", a.GetLineage(), "partitions", len(next.partitions))
-	s.cfg.Faults.At(fault.AssignmentInForce, fault.Whenever)
+	s.cfg.Faults.At(fault.AssignmentInForce, fault.LatestVersion)
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (s *host) carryOver(old, next *gang) error {
 		switch has := next.Partitions[i].Has(s.cfg.TaskID); {
 		case has && old.partitions[index] != nil:
 			next.partitions[index] = old.partitions[index]
-		case has && !next.Followed:
+		case has && !next.Replicated:
 			return fmt.Errorf("cannot apply assignment %v: this server has no state for partition %d (training lineage %d)", next.fence, index, next.GetLineage())
 		case has:
 			next.partitions[index] = s.newPartition(next, index, nil)

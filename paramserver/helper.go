@@ -99,8 +99,8 @@ func (h *helper) run(c *conn) {
 			if h.err = h.host.handle(e.partition, &e.frame, &woken); h.err != nil {
 				_ = c.Close() // stops the reader
 			}
-		case e.frame.Payload.GiveBack != nil:
-			e.frame.Payload.GiveBack()
+		case e.frame.Payload.Release != nil:
+			e.frame.Payload.Release()
 		}
 		if len(h.work) == 0 {
 			woken.wake()

@@ -104,7 +104,7 @@ func (s *host) originOf(g *gang) (from origin, err error) {
 	initial := make([]float32, s.spec.Model.NumParameters())
 	from.initialize(initial, 0, s.spec.Seed)
 	from.start, err = s.warmStart.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
-	if errors.Is(err, warmstart.ErrUnfit) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
+	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
 		return from, permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
 	}
 	return from, err

@@ -42,7 +42,7 @@ func (s *host) watchMemory() error {
 // dropBackup frees one backup copy, if there is one.
 func (s *host) dropBackup() error {
 	g := s.gang.Load()
-	if g == nil || !g.Followed {
+	if g == nil || !g.Replicated {
 		return nil
 	}
 	var woken wakeList
@@ -50,7 +50,7 @@ func (s *host) dropBackup() error {
 	for _, p := range g.partitions {
 		gone := false
 		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
-			gone = core.GiveUp(out)
+			gone = core.DropBackup(out)
 			return nil
 		}); err != nil {
 			return err

@@ -31,11 +31,11 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
 		h.Digest = digestOf(parts...)
 		if reuseKeys {
-			h.Flags |= training.FlagNamed
+			h.Flags |= training.FlagReuseKeys
 			p.payload.omitKeys()
 		}
 		if p.canShareRows() && p.payload.shareGradients(p.w) {
-			h.Flags |= training.FlagPlaced
+			h.Flags |= training.FlagSharedRows
 		}
 		p.w.Frame(&h, p.payload.parts...)
 		return
@@ -49,9 +49,9 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 			payload = p.payload.parts
 		}
 		if s.sharedRows {
-			h.Flags |= training.FlagPlaced
+			h.Flags |= training.FlagSharedRows
 		}
-		h.Room = p.w.RoomFor(wire.Bytes(s.parametersOf(x)), p.pullSize(s))
+		h.ResponseOffset = p.w.ResponseOffset(wire.Bytes(s.parametersOf(x)), p.pullSize(s))
 		if !s.held {
 			h.Flags |= training.FlagEmpty
 		}
@@ -61,7 +61,7 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 	case training.FramePost:
 		h.Lo, h.Hi, h.Records, h.Digest = x.part.shard, x.part.phase, x.part.round, x.digest
 		payload = append(p.payload.parts[:0], wire.Bytes(x.parameters))
-	case training.FrameTake:
+	case training.FrameFetch:
 		h.Lo, h.Hi, h.Records = x.part.shard, x.part.phase, x.part.round
 	}
 	p.w.Frame(&h, payload...)
@@ -105,12 +105,12 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err := p.readFrozen(x, s, h); err != nil {
 			return err
 		}
-	case h.Type == training.FrameLacking && x.request == training.FrameMissing && h.PayloadBytes <= 4*p.assignment.GetReplicas() && h.PayloadBytes%4 == 0:
+	case h.Type == training.FrameMissingReply && x.request == training.FrameMissing && h.PayloadBytes <= 4*p.assignment.GetReplicas() && h.PayloadBytes%4 == 0:
 		s.missing = make([]uint32, h.PayloadBytes/4)
 		if err := p.r.Payload(wire.Bytes(s.missing)); err != nil {
 			return err
 		}
-	case h.Type == training.FrameMarked && x.request == training.FrameMarks:
+	case h.Type == training.FrameMarksReply && x.request == training.FrameMarks:
 		if err := p.readMarks(s, h); err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err := p.readDigests(x, s, int(h.PayloadBytes)); err != nil {
 			return err
 		}
-	case h.Type == training.FrameTaken && x.request == training.FrameTake && int(h.PayloadBytes) == 4*len(x.parameters):
+	case h.Type == training.FrameFetched && x.request == training.FrameFetch && int(h.PayloadBytes) == 4*len(x.parameters):
 		if err := p.r.Payload(wire.Bytes(x.parameters)); err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err := p.r.Discard(); err != nil {
 			return err
 		}
-	case h.Type == training.FrameCounted && x.request == training.FrameCounts && h.PayloadBytes <= maxCountsBytes:
+	case h.Type == training.FrameCountsReply && x.request == training.FrameCounts && h.PayloadBytes <= maxCountsBytes:
 		b := make([]byte, h.PayloadBytes)
 		if err := p.r.Payload(b); err != nil {
 			return err
@@ -138,7 +138,7 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err := decodeCounts(b, x.counts); err != nil {
 			return err
 		}
-	case h.Type == training.FramePointed && x.request == training.FramePoints && h.PayloadBytes <= server.MaxPointsBytes:
+	case h.Type == training.FramePointsReply && x.request == training.FramePoints && h.PayloadBytes <= server.MaxPointsBytes:
 		b := make([]byte, h.PayloadBytes)
 		err := p.r.Payload(b)
 		if err == nil {

@@ -59,7 +59,7 @@ func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part float64,
 // handleNorm handles another server's partial norm, which is also its request for the total.
 func (r *reader) handleNorm(g *gang) error {
 	h := &r.frame.Header
-	if g.Followed && g.Partitions[0].Primary() != r.host.cfg.TaskID {
+	if g.Replicated && g.Partitions[0].Primary() != r.host.cfg.TaskID {
 		return r.frames.Discard() // Partition 0 has moved. The sender will resend when it gets the assignment.
 	}
 	if g.norms == nil || g.Partitions[0].Primary() != r.host.cfg.TaskID || h.Lineage != g.GetLineage() || h.Partition >= g.GetPartitions() {

@@ -19,7 +19,7 @@ func TestNormIsNotSettledUnderAnOlderAssignment(t *testing.T) {
 	old := s.gang.Load()
 	p, out := old.partitions[1], s.getOut()
 	push := wire.Header{Type: training.FramePush, Fence: old.fence, Partition: 1, Hi: 2, Records: 2}
-	if err := p.core.Handle(&server.Frame{Task: workerTask, Header: push, Payload: p.core.Place(true)}, out); err != nil {
+	if err := p.core.Handle(&server.Frame{Task: workerTask, Header: push, Payload: p.core.PushBuffer(true)}, out); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.assign(withCopies(4, []uint32{1}, []uint32{0})); err != nil {

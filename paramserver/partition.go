@@ -71,15 +71,15 @@ func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behi
 // handleAck handles a follower's response.
 func (s *host) handleAck(p *partition, task string, h *wire.Header, woken *wakeList) error {
 	return s.call(p, woken, func(core *server.Partition, out *server.Out) error {
-		core.Heard(task, h, out)
+		core.HandleAck(task, h, out)
 		return nil
 	})
 }
 
 // catchUp applies a follower's queued updates.
 func (s *host) catchUp(p *partition, woken *wakeList) error {
-	s.cfg.Faults.At(fault.UpdateConfirmed, fault.Whenever)
-	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.Whenever)
+	s.cfg.Faults.At(fault.UpdateConfirmed, fault.LatestVersion)
+	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.LatestVersion)
 	return s.call(p, woken, (*server.Partition).CatchUp)
 }
 
@@ -138,7 +138,7 @@ func (s *host) classifyError(err error, p *partition, g *gang) error {
 		return err
 	}
 	err = permanentError{err}
-	if g.Followed {
+	if g.Replicated {
 		return partitionError{err, p.index, g.GetCopies()[p.index].GetFence()}
 	}
 	return err
@@ -147,8 +147,8 @@ func (s *host) classifyError(err error, p *partition, g *gang) error {
 // deliver queues responses on their connections.
 func (s *host) deliver(p *partition, g *gang, out *server.Out, woken *wakeList) {
 	s.links.wake(woken)
-	for i := range out.Answers {
-		a := response{Answer: out.Answers[i], partition: p}
+	for i := range out.Responses {
+		a := response{Response: out.Responses[i], partition: p}
 		if a.Refused {
 			s.metrics.refused.Inc()
 			a.Header.Fence, a.Bytes = g.fence, g.refusal
@@ -175,9 +175,9 @@ func (s *host) handleEvent(p *partition, g *gang, event *server.Event, woken *wa
 	case server.Froze:
 		s.cfg.Faults.At(fault.CheckpointFrozen, event.Version)
 		s.startWriting(g, p)
-	case server.Measured:
+	case server.NormReady:
 		return s.addLocalNorm(g, p.index, event.Version, event.Norm, woken)
-	case server.Sends:
+	case server.SnapshotNeeded:
 		task := event.Task // The event's memory is reused.
 		s.group.Go(func() error { return s.sendSnapshot(p, task) })
 	case server.Joined:
@@ -192,7 +192,7 @@ func (s *host) handleEvent(p *partition, g *gang, event *server.Event, woken *wa
 // reportCopy reports to the coordinators that a copy has joined or is lost.
 func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	a := g.Assignment
-	if !g.Followed {
+	if !g.Replicated {
 		return
 	}
 	report := &weirv1.CopyReport{
@@ -203,7 +203,7 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	if lost {
 		s.cfg.Logger.Info("partition copy lost", "partition", p.index, "task", event.Task, "reason", event.Reason)
 	}
-	mayBeDead := lost && !event.Said && event.Task != s.cfg.TaskID
+	mayBeDead := lost && !event.SelfReported && event.Task != s.cfg.TaskID
 	s.group.Go(func() error {
 		if mayBeDead && !s.staysLost(report) {
 			return nil
@@ -211,9 +211,9 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 		// Deliver waits for a quorum, and fails only when the server stops.
 		_ = s.session.Deliver(s.ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Copy{Copy: report}})
 		if lost {
-			s.cfg.Faults.At(fault.CopyGivenUp, fault.Whenever)
+			s.cfg.Faults.At(fault.CopyGivenUp, fault.LatestVersion)
 		} else {
-			s.cfg.Faults.At(fault.CopyReported, fault.Whenever)
+			s.cfg.Faults.At(fault.CopyReported, fault.LatestVersion)
 		}
 		return nil
 	})
@@ -234,7 +234,7 @@ func (s *host) staysLost(report *weirv1.CopyReport) bool {
 
 // sendSnapshot sends a snapshot to a joining copy, frame by frame while training continues.
 func (s *host) sendSnapshot(p *partition, task string) error {
-	s.cfg.Faults.At(fault.SnapshotAsked, fault.Whenever)
+	s.cfg.Faults.At(fault.SnapshotAsked, fault.LatestVersion)
 	var woken wakeList
 	defer woken.wake()
 	var snapshot *server.Snapshot
@@ -256,13 +256,13 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 		}); err != nil {
 			s.cfg.Logger.Warn("snapshot transfer to a copy failed", "partition", p.index, "task", task, "err", err)
 			return s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
-				core.Lose(task, "snapshot transfer failed: "+err.Error(), out)
+				core.FailFollower(task, "snapshot transfer failed: "+err.Error(), out)
 				return nil
 			})
 		}
-		s.cfg.Faults.At(fault.SnapshotHalfSent, fault.Whenever)
+		s.cfg.Faults.At(fault.SnapshotHalfSent, fault.LatestVersion)
 	}
-	s.cfg.Faults.At(fault.SnapshotSent, fault.Whenever)
+	s.cfg.Faults.At(fault.SnapshotSent, fault.LatestVersion)
 	return nil
 }
 
@@ -274,7 +274,7 @@ func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 			copies = len(p.gang.Partitions[p.index].Listed)
 		}
 		p.gang = g
-		err := core.Assign(g.Partitions[p.index], !g.Followed, out)
+		err := core.Assign(g.Partitions[p.index], !g.Replicated, out)
 		if core.Frozen() == nil && p.cancel != nil {
 			p.cancel()
 			p.writing = nil
@@ -284,11 +284,11 @@ func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 	})
 	switch {
 	case leads && !led:
-		s.cfg.Faults.At(fault.Promoted, fault.Whenever)
+		s.cfg.Faults.At(fault.Promoted, fault.LatestVersion)
 	case led && !leads:
-		s.cfg.Faults.At(fault.MovedAway, fault.Whenever)
+		s.cfg.Faults.At(fault.MovedAway, fault.LatestVersion)
 	case leads && len(g.Partitions[p.index].Listed) > copies:
-		s.cfg.Faults.At(fault.CopyListed, fault.Whenever)
+		s.cfg.Faults.At(fault.CopyListed, fault.LatestVersion)
 	}
 	return err
 }

@@ -95,7 +95,7 @@ func (b *payload) appendOffsets(w *transport.Writer, tables int, rows func(table
 	nonempty := false
 	for table := range tables {
 		memory := rows(table)
-		offset := w.PlaceOf(memory)
+		offset := w.OffsetOf(memory)
 		if offset == 0 && len(memory) > 0 {
 			return false
 		}

@@ -28,7 +28,7 @@ const (
 	// server that is merely waiting for a version responds to pings.
 	pingInterval = time.Second
 	// silenceTimeout is the base of the timeouts after which a connection is abandoned.
-	silenceTimeout = transport.Silence
+	silenceTimeout = transport.IdleTimeout
 	// suspectAfter is how long a server may be unreachable before it is reported to the coordinators.
 	suspectAfter = time.Second
 	// minBytesPerSecond is the minimum transfer rate of a payload.
@@ -56,9 +56,9 @@ type peer struct {
 	err     error         // result of the last transfer
 	running bool          // see Client.transferConcurrently
 
-	conn         *transport.Opened // nil while disconnected
-	memory       *shm.Memory       // message buffer shared with a local server, or nil
-	vectors      *vectors          // the client's vectors, which a local server shares too
+	conn         *transport.ClientConn // nil while disconnected
+	memory       *shm.Memory           // message buffer shared with a local server, or nil
+	vectors      *vectors              // the client's vectors, which a local server shares too
 	r            *transport.Reader
 	w            *transport.Writer
 	received     wire.Header

@@ -89,7 +89,7 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 				t.Fatal("the client failed")
 			}
 		}
-		if err := c.dispatch(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FrameNewest}}); err != nil {
+		if err := c.dispatch(&worker.Event{Kind: worker.Queried, Query: worker.Query{Type: training.FrameNewest}}); err != nil {
 			t.Fatal(err)
 		}
 		p := c.parts[1].peer

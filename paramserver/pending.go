@@ -64,5 +64,5 @@ func (p *peer) completeRequest(s *partitionView, h *wire.Header) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.worker.Next(&worker.Event{Kind: worker.Answered, Header: *h, Marks: s.marks}, &c.out)
+	c.worker.Next(&worker.Event{Kind: worker.Responded, Header: *h, Marks: s.marks}, &c.out)
 }

@@ -88,7 +88,7 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 		if r.mapping != nil {
 			defer r.mapping.unref() // after the reader and the writer have stopped
 			r.frames.Share(r.mapping.shared)
-			c.out.ShareRooms(r.mapping.shared)
+			c.out.ShareForResponses(r.mapping.shared)
 		}
 	}
 
@@ -120,16 +120,16 @@ func (s *host) dropRequests(c *conn) (err error) {
 	var woken wakeList
 	defer woken.wake()
 	for _, p := range g.partitions {
-		err = errors.Join(err, s.call(p, &woken, func(core *server.Partition, out *server.Out) error { return core.Forget(c.peer, out) }))
+		err = errors.Join(err, s.call(p, &woken, func(core *server.Partition, out *server.Out) error { return core.Disconnect(c.peer, out) }))
 	}
 	if g.norms != nil {
 		g.norms.mu.Lock()
-		g.norms.core.Forget(c.peer)
+		g.norms.core.Disconnect(c.peer)
 		g.norms.mu.Unlock()
 	}
 	if g.activations != nil {
 		g.activations.mu.Lock()
-		g.activations.core.Forget(c.peer)
+		g.activations.core.Disconnect(c.peer)
 		g.activations.mu.Unlock()
 	}
 	return err
@@ -244,11 +244,11 @@ func (r *reader) handle(ctx context.Context) error {
 	switch h.Type {
 	case training.FrameNorm:
 		return r.handleNorm(g)
-	case training.FramePost, training.FrameTake:
+	case training.FramePost, training.FrameFetch:
 		return r.handleActivation(g)
 	}
 	p, ok := g.partitions[h.Partition]
-	if !ok && g.Followed && h.Partition < g.GetPartitions() {
+	if !ok && g.Replicated && h.Partition < g.GetPartitions() {
 		return r.refuse(g)
 	}
 	if !ok || h.Lineage != g.GetLineage() {
@@ -260,7 +260,7 @@ func (r *reader) handle(ctx context.Context) error {
 		return r.push(p, control)
 	case h.Type == training.FramePull && p.hasTables:
 		err = r.readLookup(p)
-	case h.Type >= training.FrameFollow && h.Type <= training.FrameWhole, h.Type == training.FrameUpdateControl:
+	case h.Type >= training.FrameFollow && h.Type <= training.FrameSnapshotEnd, h.Type == training.FrameUpdateControl:
 		return r.follow(p)
 	default:
 		err = r.frames.Discard()
@@ -279,7 +279,7 @@ func (r *reader) handle(ctx context.Context) error {
 func (r *reader) refuse(g *gang) error {
 	r.host.metrics.refused.Inc()
 	h := &r.frame.Header
-	r.conn.send(response{Answer: server.Answer{
+	r.conn.send(response{Response: server.Response{
 		Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Fence: g.fence, Partition: h.Partition}, Bytes: g.refusal,
 	}}, &r.woken)
 	return r.frames.Discard()
@@ -288,7 +288,7 @@ func (r *reader) refuse(g *gang) error {
 // reply responds to the current frame without a payload.
 func (r *reader) reply(h wire.Header) {
 	h.Request, h.Partition = r.frame.Header.Request, r.frame.Header.Partition
-	r.conn.send(response{Answer: server.Answer{Header: h}}, &r.woken)
+	r.conn.send(response{Response: server.Response{Header: h}}, &r.woken)
 }
 
 // readLookup reads the row keys of a pull.
@@ -327,11 +327,11 @@ func (r *reader) push(p *partition, control []byte) error {
 	gradient, kept := r.decoder.view(r.frames, r.decoder.codec, p.length)
 	borrowed := gradient != nil
 	p.mu.Lock()
-	payload := p.core.Place(!borrowed)
+	payload := p.core.PushBuffer(!borrowed)
 	p.mu.Unlock()
 	r.host.cfg.Faults.At(fault.PushPlaced, h.Version)
 	var err error
-	if payload.Lent = borrowed; borrowed {
+	if payload.Borrowed = borrowed; borrowed {
 		payload.Dense = gradient
 	} else {
 		err = r.decoder.read(r.frames, r.decoder.codec, payload.Dense)
@@ -346,7 +346,7 @@ func (r *reader) push(p *partition, control []byte) error {
 		return err // The connection closes, and the buffers are garbage collected.
 	}
 	if kept {
-		payload.GiveBack = r.mapping.ref()
+		payload.Release = r.mapping.ref()
 	}
 	r.frame.Payload = payload
 	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
@@ -374,7 +374,7 @@ func (r *reader) follow(p *partition) (err error) {
 			return fmt.Errorf("%w: invalid parameter data size: %d bytes for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
 		}
 		p.mu.Lock()
-		*payload, err = p.core.PlaceUpdate(h, int(h.PayloadBytes/4))
+		*payload, err = p.core.UpdateBuffer(h, int(h.PayloadBytes/4))
 		p.mu.Unlock()
 		if err == nil && h.Type == training.FrameRowSums {
 			r.rows.decoder, r.rows.tables, r.rows.pulled = new(decoder), r.host.spec.Tables, nil
@@ -398,7 +398,7 @@ func (r *reader) follow(p *partition) (err error) {
 	switch h.Type {
 	case training.FrameUpdate:
 		r.host.cfg.Faults.At(fault.UpdateReceived, h.Version)
-	case training.FrameWhole:
+	case training.FrameSnapshotEnd:
 		r.host.cfg.Faults.At(fault.SnapshotReceived, h.Version)
 	}
 	behind, err := r.host.followFrame(p, &r.frame, &r.woken)
@@ -414,12 +414,12 @@ func (r *reader) follow(p *partition) (err error) {
 // readRows reads the row gradients of a push.
 func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Payload) error {
 	r.rows.decoder, r.rows.tables, r.rows.pulled = &r.decoder, tables, nil
-	if r.frame.Header.Flags&training.FlagNamed != 0 {
+	if r.frame.Header.Flags&training.FlagReuseKeys != 0 {
 		last := r.lastPull[r.frame.Header.Partition]
 		if last == nil {
 			return fmt.Errorf("%w: received row gradients without a preceding pull", wire.ErrCorrupt)
 		}
-		r.rows.pulled, dst.Named = last.Names, &last.Lookup
+		r.rows.pulled, dst.Pulled = last.Names, &last.Lookup
 	}
 	return r.rows.read(r.frames, &r.frame.Header, payloadBytes, dst.Rows)
 }

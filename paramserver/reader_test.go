@@ -83,7 +83,7 @@ func TestGangStaysCurrentUntilPartitionsClose(t *testing.T) {
 	p := old.partitions[0]
 	push := server.Frame{
 		Task: workerTask, Header: wire.Header{Type: training.FramePush, Fence: old.fence, Hi: 1},
-		Payload: server.Payload{Dense: make([]float32, p.length), Lent: true, GiveBack: func() { whileClosing = s.gang.Load() }},
+		Payload: server.Payload{Dense: make([]float32, p.length), Borrowed: true, Release: func() { whileClosing = s.gang.Load() }},
 	}
 	next := testAssignment()
 	next.Fence.Index, next.Lineage = 4, 2
@@ -122,7 +122,7 @@ func TestMalformedReplicationFramesCloseConnection(t *testing.T) {
 }
 
 func TestOldFramesAreRefused(t *testing.T) {
-	for _, kind := range []wire.Type{training.FramePull, training.FrameTake} {
+	for _, kind := range []wire.Type{training.FramePull, training.FrameFetch} {
 		for name, h := range map[string]wire.Header{
 			"lineage": {Type: kind, Fence: wire.Fence{Index: 3}},
 			"fence":   {Type: kind, Fence: wire.Fence{Index: 3}, Lineage: 1}, // in a gang without replication

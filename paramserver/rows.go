@@ -78,7 +78,7 @@ func readLengths(r *transport.Reader, lengths []uint64, left int, size func(tabl
 
 // offsetBytes returns the size of the shared memory locations at the end of a payload.
 func offsetBytes(h *wire.Header, tables int) int {
-	if h.Flags&training.FlagPlaced == 0 {
+	if h.Flags&training.FlagSharedRows == 0 {
 		return 0
 	}
 	return 8 * tables
@@ -118,13 +118,13 @@ func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, table
 			return err
 		}
 	}
-	if l.Placed = h.Flags&training.FlagPlaced != 0; l.Placed {
+	if l.Shared = h.Flags&training.FlagSharedRows != 0; l.Shared {
 		return l.readOffsets(r, tables)
 	}
 	var buffer []byte
-	if h.Room != 0 {
+	if h.ResponseOffset != 0 {
 		var err error
-		if buffer, err = r.At(h.Room, denseBytes+responseBytes); err != nil {
+		if buffer, err = r.At(h.ResponseOffset, denseBytes+responseBytes); err != nil {
 			return err
 		}
 		buffer = buffer[denseBytes:]
@@ -159,7 +159,7 @@ type rowDecoder struct {
 
 // read reads the payloadBytes that follow the dense gradient. Gradients in shared memory are not copied.
 func (g *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
-	shared := h.Flags&training.FlagPlaced != 0
+	shared := h.Flags&training.FlagSharedRows != 0
 	keyBytes := 8
 	if g.pulled != nil {
 		keyBytes = 0

@@ -132,7 +132,7 @@ func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 	r.Share(shared)
 	var b payload
 	send := func() *wire.Header {
-		h := &wire.Header{Flags: training.FlagPlaced}
+		h := &wire.Header{Flags: training.FlagSharedRows}
 		w.Frame(h, b.parts...)
 		if err := errors.Join(w.Flush(), r.Next(h)); err != nil {
 			t.Fatal(err)
@@ -183,7 +183,7 @@ func FuzzPlacedRows(f *testing.F) {
 		r, size := frame(t, wire.Bytes([]uint64{uint64(rows), 0}), make([]byte, 8*int(rows)), wire.Bytes([]uint64{offset, 0}))
 		r.Share(transport.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
 		var l lookup
-		err := l.read(r, &wire.Header{Flags: training.FlagPlaced, PayloadBytes: uint32(size)}, 0, twoTables())
+		err := l.read(r, &wire.Header{Flags: training.FlagSharedRows, PayloadBytes: uint32(size)}, 0, twoTables())
 		if fits := rows == 0 || offset%4 == 1 && offset/4+uint64(rows) <= sharedValues; fits != (err == nil) {
 			t.Errorf("%d rows at location %d: %v", rows, offset, err)
 		}

@@ -73,7 +73,7 @@ func (s *Seat) Settle(wanted bool) (settled bool, err error) {
 // Take waits for the values that a shard posts in a phase, and writes them to dst. It returns ErrGone if the group has
 // advanced to a later step.
 func (s *Seat) Take(shard, phase int, dst []float32) error {
-	return s.exchange(exchange{request: training.FrameTake, parameters: dst}, shard, phase)
+	return s.exchange(exchange{request: training.FrameFetch, parameters: dst}, shard, phase)
 }
 
 func (s *Seat) exchange(x exchange, shard, phase int) error {

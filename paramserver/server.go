@@ -158,7 +158,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 		return nil, nil, err
 	}
 	before, err := warmstart.Open(ctx, store, &config)
-	if errors.Is(err, warmstart.ErrUnfit) || errors.Is(err, blob.ErrNotFound) {
+	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) {
 		return nil, nil, permanentError{err}
 	} else if err != nil {
 		return nil, nil, err
@@ -166,7 +166,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	if err := applyDescription(ctx, store, spec, &config); err != nil {
 		return nil, nil, err
 	}
-	t, err := training.Describe(config, spec.GetSeed(), before.Updates())
+	t, err := training.NewSpec(config, spec.GetSeed(), before.Updates())
 	if err != nil {
 		return nil, nil, permanentError{err}
 	}
@@ -221,7 +221,7 @@ func (s *host) handleOrder(order *weirv1.TaskOrder) error {
 			store = scope.ForTask(s.cfg.Store, order.Spec)
 			s.cfg.Store = store
 		}
-		if err := store.CompleteTask(s.ctx, order.Spec); err != nil {
+		if err := store.ResolveTask(s.ctx, order.Spec); err != nil {
 			return err
 		}
 		return s.setSpec(order.Spec)

@@ -318,7 +318,7 @@ func (s *host) failFollower(task string, reason error) error {
 	for _, p := range s.links.currentGang().partitions {
 		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
 			if core.Leads() {
-				core.Lose(task, fmt.Sprintf("the connection to it failed: %v", reason), out)
+				core.FailFollower(task, fmt.Sprintf("the connection to it failed: %v", reason), out)
 			}
 			return nil
 		}); err != nil {
@@ -385,7 +385,7 @@ func (b *serverLink) writeLoop(ctx context.Context) error {
 	if err := b.open(); err != nil {
 		return err
 	}
-	b.host.cfg.Faults.At(fault.PeerConnected, fault.Whenever)
+	b.host.cfg.Faults.At(fault.PeerConnected, fault.LatestVersion)
 	for {
 		if err := b.flush(); err != nil {
 			return err
@@ -439,7 +439,7 @@ func (b *serverLink) readLoop() error {
 		}
 		g := b.host.links.currentGang()
 		switch h.Type {
-		case training.FrameHeld, training.FrameUnfit:
+		case training.FrameAck, training.FrameNeedSnapshot:
 			p := g.partitions[h.Partition]
 			if p == nil {
 				continue
@@ -456,7 +456,7 @@ func (b *serverLink) readLoop() error {
 		case training.FrameRefused: // The refusal leaves a gap in the stream of this partition only.
 			if p := g.partitions[h.Partition]; p != nil {
 				if err := b.host.call(p, &woken, func(core *server.Partition, out *server.Out) error {
-					core.Lose(task, "it has a newer assignment of copies", out)
+					core.FailFollower(task, "it has a newer assignment of copies", out)
 					return nil
 				}); err != nil {
 					return err

@@ -90,7 +90,7 @@ func (f *frozenPeer) handleWorkerFrame(t *testing.T, from training.Peer, h wire.
 	p, frame := f.gang.Load().partitions[0], server.Frame{From: from, Task: workerTask, Header: h}
 	if h.Type == training.FramePush {
 		p.mu.Lock()
-		frame.Payload = p.core.Place(true)
+		frame.Payload = p.core.PushBuffer(true)
 		p.mu.Unlock()
 	}
 	var woken wakeList
@@ -103,7 +103,7 @@ func (f *frozenPeer) handleWorkerFrame(t *testing.T, from training.Peer, h wire.
 
 // ack acknowledges version 0 of a partition in session 4.
 func ack(partition uint32) wire.Header {
-	return wire.Header{Type: training.FrameHeld, Request: 4, Partition: partition}
+	return wire.Header{Type: training.FrameAck, Request: 4, Partition: partition}
 }
 
 // Copy lists for withCopies.

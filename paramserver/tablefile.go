@@ -45,10 +45,10 @@ func (f tableFile) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func (f tableFile) WriteAt(b []byte, at int64) (int, error) {
-	n, err := 0, f.faults.Err(fault.RowsSpilled, fault.Whenever)
+	n, err := 0, f.faults.Err(fault.RowsSpilled, fault.LatestVersion)
 	if err == nil {
 		n, err = f.File.WriteAt(b, at)
-		f.faults.At(fault.RowsSpilled, fault.Whenever)
+		f.faults.At(fault.RowsSpilled, fault.LatestVersion)
 	}
 	if err != nil {
 		f.fail(err)

@@ -26,11 +26,11 @@ type request struct {
 	Seed      uint64          `json:"seed"` // also for gradient
 
 	// For gradient and outputs:
-	Parameters     plugin.Place    `json:"parameters"`
-	Result         plugin.Place    `json:"result"`
-	Inputs         []plugin.Tensor `json:"inputs"`
-	Target         plugin.Tensor   `json:"target"`
-	InputGradients []*plugin.Place `json:"input_gradients"`
+	Parameters     plugin.Region    `json:"parameters"`
+	Result         plugin.Region    `json:"result"`
+	Inputs         []plugin.Tensor  `json:"inputs"`
+	Target         plugin.Tensor    `json:"target"`
+	InputGradients []*plugin.Region `json:"input_gradients"`
 
 	// For share:
 	Path string `json:"path"`
@@ -142,14 +142,14 @@ func (s *session) share(path string) error {
 }
 
 // bytesAt returns the memory region that p refers to.
-func (s *session) bytesAt(p plugin.Place) ([]byte, error) {
+func (s *session) bytesAt(p plugin.Region) ([]byte, error) {
 	if p.Shared {
 		return s.shared.slice(int(p.Offset), int(p.Bytes))
 	}
 	return s.own.slice(int(p.Offset), int(p.Bytes))
 }
 
-func (s *session) floats(p plugin.Place) ([]float32, error) {
+func (s *session) floats(p plugin.Region) ([]float32, error) {
 	content, err := s.bytesAt(p)
 	return raw.Floats(content), err
 }
@@ -158,7 +158,7 @@ func (s *session) floats(p plugin.Place) ([]float32, error) {
 func (s *session) readBatch(r *request) (b *batch, err error) {
 	lists, gradients := make([][]float32, len(r.Inputs)), make([][]float32, len(r.Inputs))
 	for i, t := range r.Inputs {
-		if lists[i], err = s.floats(t.Place); err != nil {
+		if lists[i], err = s.floats(t.Region); err != nil {
 			return nil, err
 		}
 		if i > 0 && i <= len(r.InputGradients) && r.InputGradients[i-1] != nil { // Input 0, the features, has no gradient.
@@ -185,7 +185,7 @@ func (s *session) gradient(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	target, err := s.bytesAt(r.Target.Place)
+	target, err := s.bytesAt(r.Target.Region)
 	if err != nil {
 		return nil, err
 	}

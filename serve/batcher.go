@@ -55,7 +55,7 @@ type job struct {
 	memory int64
 	// isSlow is set for large requests and for those expected to take longer than fastThreshold.
 	isSlow bool
-	query  protocol.Question
+	query  protocol.Query
 	result protocol.Result
 	values []float32 // backs result.Values if the job was batched with others
 	batch  batchBuffer
@@ -80,7 +80,7 @@ func (j *job) release() {
 	}
 	j.ctx, j.model, j.request, j.response, j.Flow = nil, servable{}, nil, nil, flow{}
 	j.result.Tensors = nil
-	j.query.Forget()
+	j.query.Reset()
 	jobPool.Put(j)
 }
 
@@ -181,7 +181,7 @@ func uncompressedSize(r *mux.Request, limit int) int64 {
 // assumedCompressionRatio is used for encodings other than gzip.
 const assumedCompressionRatio = 10
 
-var errBusy = protocol.Refuse(http.StatusTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
+var errBusy = protocol.Errorf(http.StatusTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
 
 // runIfLeader computes the batch, if j was handed one, and returns j's error.
 func (d *batcher) runIfLeader(j *job, batch []*item) error {

@@ -302,4 +302,4 @@ func (s *modelCache) close() {
 	s.tasks.Wait()
 }
 
-var errShuttingDown = protocol.Refuse(http.StatusServiceUnavailable, "this serving process is shutting down; try another replica")
+var errShuttingDown = protocol.Errorf(http.StatusServiceUnavailable, "this serving process is shutting down; try another replica")

@@ -119,7 +119,7 @@ func TestBatchingDoesNotChangeResponses(t *testing.T) {
 				if a.err != nil || b.err != nil {
 					t.Fatalf("%s: alone %v, together %v", name, a.err, b.err)
 				}
-				if string(a.response.Body) != string(b.response.Body) || a.result.Unknown.All != b.result.Unknown.All || a.result.Unknown.Count() != b.result.Unknown.Count() {
+				if string(a.response.Body) != string(b.response.Body) || a.result.Unknown.Total != b.result.Unknown.Total || a.result.Unknown.Count() != b.result.Unknown.Count() {
 					t.Fatalf("%s: alone %s, together %s; unknown %v, %v", name, a.response.Body, b.response.Body, a.result.Unknown, b.result.Unknown)
 				}
 				a.release()

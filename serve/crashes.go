@@ -21,7 +21,7 @@ type crashTracker struct {
 type suspect struct {
 	at time.Time
 	// blockErr is nil until the request has caused a second crash.
-	blockErr *protocol.Refusal
+	blockErr *protocol.StatusError
 }
 
 // maxSuspects bounds the tracker. So many crashes have some other cause, so the tracker is then reset.
@@ -54,7 +54,7 @@ func (s *crashTracker) add(body []byte, isAlone bool, cause error, now time.Time
 	_, again := s.byBody[key]
 	found := suspect{at: now}
 	if again && isAlone {
-		found.blockErr = protocol.Refuse(http.StatusInternalServerError,
+		found.blockErr = protocol.Errorf(http.StatusInternalServerError,
 			"this request repeatedly crashes the model's process and is blocked for %.0f minutes: %v", blockDuration.Minutes(), cause)
 	}
 	s.byBody[key] = found
@@ -101,7 +101,7 @@ func (s *panicCounter) add(now time.Time) bool {
 	return true
 }
 
-var errModelBlocked = protocol.Refuse(http.StatusServiceUnavailable, "the model panicked %d times within a minute; see the log of this serving process", maxPanics)
+var errModelBlocked = protocol.Errorf(http.StatusServiceUnavailable, "the model panicked %d times within a minute; see the log of this serving process", maxPanics)
 
 // check returns an error while the model is blocked.
 func (s *panicCounter) check(now time.Time) error {

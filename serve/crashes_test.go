@@ -28,7 +28,7 @@ type crashingEngine struct {
 func (m *crashingEngine) predict(ctx context.Context, jobs []*job) error {
 	if m.isRestarting {
 		m.isRestarting = false
-		return protocol.Refuse(http.StatusServiceUnavailable, "the process begins anew in 4s")
+		return protocol.Errorf(http.StatusServiceUnavailable, "the process begins anew in 4s")
 	}
 	for _, j := range jobs {
 		for _, width := range m.fatalWidths {

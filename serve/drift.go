@@ -142,7 +142,7 @@ func (in *monitoredInput) bin(r *measure.Record) int {
 	if in.keys == nil {
 		return in.NumberBin(r.Numbers[in.index])
 	}
-	text := r.Texts[in.index][r.Place]
+	text := r.Strings[in.index][r.Index]
 	key, err := in.key(text)
 	if err != nil || key == in.missing {
 		return in.MissingBin()

@@ -72,7 +72,7 @@ func monitorOrders(l *loadedModel, change func(i int, o *order) float32) driftRe
 		o := randomOrder(r)
 		prediction := change(i, &o)
 		d.add(l, now, &measure.Record{
-			Numbers: []float32{o.items, o.amount}, Texts: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{prediction},
+			Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{prediction},
 		})
 	}
 	return d.report(l, now)

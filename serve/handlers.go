@@ -40,9 +40,9 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 		}
 		return p.handleStatistics(r, map[string][]*weirv1.ServedVersion{r.Deployment: versions})
 	case protocol.PathReady:
-		return protocol.JSONAnswer(modelReady{r.Deployment, true}), nil
+		return protocol.JSONResponse(modelReady{r.Deployment, true}), nil
 	case "ModelReady":
-		return protocol.MessageAnswer(&inferencev2.ModelReadyResponse{Ready: true}), nil // The model is loaded on demand.
+		return protocol.ProtoResponse(&inferencev2.ModelReadyResponse{Ready: true}), nil // The model is loaded on demand.
 	}
 	s, err := p.open(ctx, r)
 	if err != nil {
@@ -59,7 +59,7 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 	if response := s.protocol.Describe(r, names); response != nil {
 		return response, nil
 	}
-	return nil, protocol.RefusePlace(r.Place())
+	return nil, protocol.NoEndpoint(r.Place())
 }
 
 type modelReady struct {
@@ -73,7 +73,7 @@ func (p *Process) handleNotFound(r *mux.Request, err error) (*mux.Answer, error)
 		p.metrics.notFound.count(codeOf(err))
 	}
 	if r.Path == "ModelReady" {
-		return protocol.MessageAnswer(&inferencev2.ModelReadyResponse{}), nil
+		return protocol.ProtoResponse(&inferencev2.ModelReadyResponse{}), nil
 	}
 	return nil, err
 }
@@ -84,7 +84,7 @@ func (p *Process) handleServer(r *mux.Request) (*mux.Answer, error) {
 		return p.handleStatistics(r, p.index.all())
 	}
 	server := protocol.Server{Version: p.cfg.Version, Ready: p.ready, Models: p.models}
-	return server.Answer(r)
+	return server.Handle(r)
 }
 
 // models lists the versions that direct clients can request.

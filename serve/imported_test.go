@@ -22,7 +22,7 @@ func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := cas.In(store).PutFile(t.Context(), found.Paths[foreign.ONNXFile])
+	file, err := cas.New(store).PutFile(t.Context(), found.Paths[foreign.ONNXFile])
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -108,8 +108,8 @@ func (s *modelCache) tableOf(training string) *reader.Table {
 
 // asNotFound converts the error for a missing checkpoint to status 404. It returns other errors unchanged.
 func asNotFound(err error) error {
-	if absent, ok := errors.AsType[*reader.Absent](err); ok {
-		return protocol.Refuse(http.StatusNotFound, "%s", absent.Message)
+	if absent, ok := errors.AsType[*reader.NotFoundError](err); ok {
+		return protocol.Errorf(http.StatusNotFound, "%s", absent.Message)
 	}
 	return err
 }

@@ -240,7 +240,7 @@ func codeOf(err error) int {
 	if err == nil {
 		return http.StatusOK
 	}
-	var rejection *protocol.Refusal
+	var rejection *protocol.StatusError
 	switch {
 	case errors.As(err, &rejection):
 		return rejection.Code

@@ -32,7 +32,7 @@ func (s *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bu
 	if bundle.Spec.Program == nil || bundle.Network != nil {
 		return newNative(bundle, m)
 	}
-	network, err := program.Answer(ctx, bundle, nil)
+	network, err := program.NewRunner(ctx, bundle, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -80,11 +80,11 @@ func (o *nativeModel) predict(ctx context.Context, jobs []*job) error {
 	outputs, count := o.predictor.Model.NumOutputs(), 0
 	for _, j := range jobs {
 		count += j.query.Records.Count
-		j.result.Unknown.All = 0
-		clear(j.result.Unknown.Of)
+		j.result.Unknown.Total = 0
+		clear(j.result.Unknown.ByCategory)
 	}
 	if count > maxOutputValues/outputs {
-		return protocol.Refuse(http.StatusRequestEntityTooLarge, "too many records (%d); send at most %d per request", count, maxOutputValues/outputs)
+		return protocol.Errorf(http.StatusRequestEntityTooLarge, "too many records (%d); send at most %d per request", count, maxOutputValues/outputs)
 	}
 	all, memory := &jobs[0].query.Records, &jobs[0].batch
 	if len(jobs) > 1 {
@@ -93,7 +93,7 @@ func (o *nativeModel) predict(ctx context.Context, jobs []*job) error {
 	memory.values = sparse.Resize(memory.values, count*outputs)
 	s := unknownCounter{jobs: jobs, categories: len(o.predictor.Categories)}
 	if err := o.predictor.Predict(ctx, *all, memory.values, s.add); err != nil {
-		return jobs[0].query.Explain(err)
+		return jobs[0].query.WrapError(err)
 	}
 	if len(jobs) == 1 {
 		jobs[0].result.Values = memory.values
@@ -146,13 +146,13 @@ func (s *unknownCounter) add(counts []uint32, unknown []int) {
 			s.jobs, s.counted = s.jobs[1:], 0
 		}
 		u := &s.jobs[0].result.Unknown
-		u.All += int(count)
+		u.Total += int(count)
 		for end += int(count); next < len(unknown) && unknown[next] < end; next++ {
-			if len(u.Of) != s.categories {
-				u.Of = slices.Grow(u.Of[:0], s.categories)[:s.categories]
-				clear(u.Of)
+			if len(u.ByCategory) != s.categories {
+				u.ByCategory = slices.Grow(u.ByCategory[:0], s.categories)[:s.categories]
+				clear(u.ByCategory)
 			}
-			u.Of[category]++
+			u.ByCategory[category]++
 		}
 		if category == s.categories-1 {
 			s.counted++

@@ -94,7 +94,7 @@ func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 	if r.Version.GetPoint() != "" {
 		if r.Version.GetModel() == "" && v.workflow != r.Deployment {
 			p.cache.release(v)
-			return servable{}, protocol.Refuse(http.StatusNotFound, "no deployment or model is named %q; checkpoint %s belongs to workflow %s, so request it from %[3]s",
+			return servable{}, protocol.Errorf(http.StatusNotFound, "no deployment or model is named %q; checkpoint %s belongs to workflow %s, so request it from %[3]s",
 				r.Deployment, r.Version.Point, v.workflow)
 		}
 		if r.Version.GetDigest() == "" {
@@ -165,18 +165,18 @@ func (p *Process) notifyBlocked(v *cacheEntry) {
 
 // errorResponse converts an error to a response. Internal errors are logged and hidden from the client.
 func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
-	var rejection *protocol.Refusal
+	var rejection *protocol.StatusError
 	switch {
 	case errors.As(err, &rejection):
 	case errors.Is(err, context.DeadlineExceeded):
-		rejection = protocol.Refuse(http.StatusServiceUnavailable, "the prediction timed out; send fewer records per request")
+		rejection = protocol.Errorf(http.StatusServiceUnavailable, "the prediction timed out; send fewer records per request")
 	case errors.Is(err, context.Canceled):
-		rejection = protocol.Refuse(protocol.CodeClientGone, "the client disconnected")
+		rejection = protocol.Errorf(protocol.CodeClientGone, "the client disconnected")
 	default:
 		p.cfg.Logger.Error("request failed", "deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
-		rejection = protocol.Refuse(http.StatusInternalServerError, "internal error; see the log of this serving process")
+		rejection = protocol.Errorf(http.StatusInternalServerError, "internal error; see the log of this serving process")
 	}
-	response := rejection.Answer()
+	response := rejection.Response()
 	if rejection.Code == http.StatusTooManyRequests || rejection.Code == http.StatusServiceUnavailable {
 		response.Untouched, response.RetryAfter = true, 1
 	}
@@ -185,11 +185,11 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 
 // wrapLoading adds the version to a load error and gives it status 503. Context errors and 404s are returned unchanged.
 func wrapLoading(version *weirv1.ServedVersion, err error) error {
-	var rejection *protocol.Refusal
+	var rejection *protocol.StatusError
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &rejection) && rejection.Code == http.StatusNotFound {
 		return err
 	}
-	return protocol.Refuse(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)
+	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)
 }
 
 // digestOf returns the digest of a version's parameters. It prefers the loaded model's, because coordinators of the

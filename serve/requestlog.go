@@ -153,7 +153,7 @@ func (k *requestLogger) flush(ctx context.Context, tables map[logKey]*logTable) 
 }
 
 func (k *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
-	name := path.Join(route.KeptRequests(key.deployment), fmt.Sprintf("%s-%d-%s.parquet", t.began.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
+	name := path.Join(route.RequestLogDir(key.deployment), fmt.Sprintf("%s-%d-%s.parquet", t.began.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
 	content, err := t.content()
 	if err == nil {
 		err = k.store.Put(ctx, name, content)
@@ -232,7 +232,7 @@ func (k *logEntry) appendOrigin(fields []string) []string {
 func recordOf(records *model.Records, values []float32, i int) measure.Record {
 	numbers, outputs := len(records.Features)/records.Count, len(values)/records.Count
 	return measure.Record{
-		Numbers: records.Features[i*numbers : (i+1)*numbers], Texts: records.Columns, Place: i, Outputs: values[i*outputs : (i+1)*outputs],
+		Numbers: records.Features[i*numbers : (i+1)*numbers], Strings: records.Columns, Index: i, Outputs: values[i*outputs : (i+1)*outputs],
 	}
 }
 

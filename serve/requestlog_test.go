@@ -39,7 +39,7 @@ func TestRequestLogIsReadableAsTable(t *testing.T) {
 	if err := r.stop(); err != nil { // Stopping flushes the log.
 		t.Fatal(err)
 	}
-	objects, err := r.store.List(t.Context(), route.KeptRequests("flights")+"/")
+	objects, err := r.store.List(t.Context(), route.RequestLogDir("flights")+"/")
 	if err != nil || len(objects) != 1 || !strings.HasSuffix(objects[0].Key, ".parquet") {
 		t.Fatalf("files: %v, %v", objects, err)
 	}

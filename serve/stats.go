@@ -120,14 +120,14 @@ func (a *versionStats) recordValues(j *job, series *series) {
 			series.missing.Add(float64(missing))
 		}
 	}
-	if u := &j.result.Unknown; u.All > 0 {
-		a.categories += uint64(u.All)
-		series.categories.Add(float64(u.All))
+	if u := &j.result.Unknown; u.Total > 0 {
+		a.categories += uint64(u.Total)
+		series.categories.Add(float64(u.Total))
 		if n := u.Count(); n > 0 {
-			if len(a.unknown) != len(u.Of) {
-				a.unknown = make([]uint64, len(u.Of))
+			if len(a.unknown) != len(u.ByCategory) {
+				a.unknown = make([]uint64, len(u.ByCategory))
 			}
-			for i, n := range u.Of {
+			for i, n := range u.ByCategory {
 				a.unknown[i] += uint64(n)
 			}
 			series.unknown.Add(float64(n))
@@ -190,7 +190,7 @@ type details struct {
 	driftReport
 	MemoryBytes int64 `json:"memory_bytes,omitempty"`
 	// Report has the deployment's custom metrics and slices.
-	measure.Told
+	measure.Report
 }
 
 type scoreCount struct {
@@ -227,7 +227,7 @@ func (a *versionStats) details(now time.Time) details {
 	}
 	d.driftReport = a.drift.report(l, now)
 	if a.custom.measures != nil {
-		d.Told = a.custom.measures.Tell()
+		d.Report = a.custom.measures.Report()
 	}
 	signature := l.protocol.Signature()
 	d.MissingValues = shares(a.missing, a.numbers, func(i int) string { return signature.Inputs[i].Name })

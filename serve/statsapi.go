@@ -65,7 +65,7 @@ func (p *Process) handleStatistics(r *mux.Request, versions map[string][]*weirv1
 		if rejection := r.CheckMethod("GET"); rejection != nil {
 			return rejection, nil
 		}
-		return protocol.JSONAnswer(map[string][]statistics{"model_stats": all}), nil
+		return protocol.JSONResponse(map[string][]statistics{"model_stats": all}), nil
 	}
 	response := &inferencev2.ModelStatisticsResponse{}
 	for _, m := range all {
@@ -81,5 +81,5 @@ func (p *Process) handleStatistics(r *mux.Request, versions map[string][]*weirv1
 			},
 		})
 	}
-	return protocol.MessageAnswer(response), nil
+	return protocol.ProtoResponse(response), nil
 }

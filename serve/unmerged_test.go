@@ -41,7 +41,7 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	check(err)
 	store, err := blob.Open(t.Context(), "mem://")
 	check(err)
-	file, err := cas.In(store).PutFile(t.Context(), path)
+	file, err := cas.New(store).PutFile(t.Context(), path)
 	check(err)
 	found.Description.Files = map[string]cas.File{foreign.ONNXFile: file}
 	exported, err := foreign.Register(t.Context(), store, "m", &found.Description)

@@ -73,7 +73,7 @@ func (n *versionIndex) ready() error {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	if len(n.deployments) == 0 {
-		return protocol.Refuse(http.StatusServiceUnavailable, "not ready: %s", n.notReadyReason)
+		return protocol.Errorf(http.StatusServiceUnavailable, "not ready: %s", n.notReadyReason)
 	}
 	return nil
 }
@@ -107,9 +107,9 @@ func (n *versionIndex) find(deployment, version string) (*weirv1.ServedVersion, 
 	n.mu.RUnlock()
 	if a == nil {
 		if known := n.names(); len(known) == 1 {
-			return nil, nil, protocol.Refuse(http.StatusNotFound, "model %q not found; this process serves only %q", deployment, known[0])
+			return nil, nil, protocol.Errorf(http.StatusNotFound, "model %q not found; this process serves only %q", deployment, known[0])
 		}
-		return nil, nil, protocol.Refuse(http.StatusNotFound, "model %q not found in this process", deployment)
+		return nil, nil, protocol.Errorf(http.StatusNotFound, "model %q not found in this process", deployment)
 	}
 	all := a.all()
 	if version == "" {
@@ -120,5 +120,5 @@ func (n *versionIndex) find(deployment, version string) (*weirv1.ServedVersion, 
 			return v, all, nil
 		}
 	}
-	return nil, nil, protocol.Refuse(http.StatusNotFound, "version %s of %s is not served by this process, which serves version %d", version, deployment, all[0].GetVersion())
+	return nil, nil, protocol.Errorf(http.StatusNotFound, "version %s of %s is not served by this process, which serves version %d", version, deployment, all[0].GetVersion())
 }

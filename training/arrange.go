@@ -16,7 +16,7 @@ type Server struct {
 
 // DesiredCopies returns the replication factor for the given servers. setting is the configured value; 0 selects two
 // copies if the servers span several nodes, so that a node failure loses no state.
-func CopiesWanted(setting int, servers []Server) int {
+func DesiredCopies(setting int, servers []Server) int {
 	if setting > 0 {
 		return min(setting, max(len(servers), 1))
 	}

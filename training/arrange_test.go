@@ -237,7 +237,7 @@ func TestDefaultIsTwoCopiesAcrossNodes(t *testing.T) {
 		servers []Server
 		want    int
 	}{{0, one, 1}, {0, two, 2}, {0, nil, 1}, {1, two, 1}, {2, one, 2}, {3, one, 2}, {3, two, 3}} {
-		if got := CopiesWanted(c.setting, c.servers); got != c.want {
+		if got := DesiredCopies(c.setting, c.servers); got != c.want {
 			t.Errorf("copies: %d on %d servers means %d, want %d", c.setting, len(c.servers), got, c.want)
 		}
 	}

@@ -15,45 +15,45 @@ const (
 	FrameCounts                            // worker: requests the number of applied replica gradients per worker
 	FramePing                              // worker: liveness probe
 
-	FrameValues  // server: the values of Version, then the requested rows; Records and Loss describe the step that produced it
-	FrameVersion // server: Version is the latest version, Records the number of skipped training steps
-	FrameDigests // server: payload has a sparse.Digest for each table
-	FrameCounted // server: payload has pairs of worker index (uint32) and leaves (uint64)
-	FramePong    // server: response to FramePing
-	FrameGone    // server: Version is no longer retained (P3)
-	FrameRefused // server: the frame's fence is stale; payload is the newer assignment without its secret
+	FrameValues      // server: the values of Version, then the requested rows; Records and Loss describe the step that produced it
+	FrameVersion     // server: Version is the latest version, Records the number of skipped training steps
+	FrameDigests     // server: payload has a sparse.Digest for each table
+	FrameCountsReply // server: payload has pairs of worker index (uint32) and leaves (uint64)
+	FramePong        // server: response to FramePing
+	FrameGone        // server: Version is no longer retained (P3)
+	FrameRefused     // server: the frame's fence is stale; payload is the newer assignment without its secret
 
-	FrameMissing // worker: asks which replicas have not contributed to training step Version
-	FrameLacking // server: payload lists those replicas as uint32
+	FrameMissing      // worker: asks which replicas have not contributed to training step Version
+	FrameMissingReply // server: payload lists those replicas as uint32
 
 	FrameNorm      // server to server: requests the gradient norm for Version; Loss is the squared norm of Partition
 	FrameNormTotal // response: Loss is the squared norm over all partitions
 
 	// The following frames are for ssp and async (M1). There a push is applied on arrival, and the response to a pull
 	// may lag behind Version by the staleness bound.
-	FrameMarks  // worker: requests the number of applied steps per replica; Records counts the updates that it saw rolled back
-	FrameMarked // server: payload has the mark of each replica, then the total of rolled-back updates, as uint64
-	FrameFrozen // worker: waits for the checkpoint snapshot of Version; the response is FrameValues with the table digests
+	FrameMarks      // worker: requests the number of applied steps per replica; Records counts the updates that it saw rolled back
+	FrameMarksReply // server: payload has the mark of each replica, then the total of rolled-back updates, as uint64
+	FrameFrozen     // worker: waits for the checkpoint snapshot of Version; the response is FrameValues with the table digests
 )
 
 // Frames for model parallelism. The shards of a model group can run on any workers, which have no connections to each
 // other. They exchange activations through a server selected by their replica index. Each part is identified by the
 // training step (Version), the replica (Partition), the posting shard (Lo), a phase (Hi) and a round (Records).
 const (
-	FramePost   wire.Type = 0x40 + iota // worker: payload has a part's values; Digest is their checksum, or 0 if a duplicate may differ
-	FramePosted                         // server: acknowledges FramePost
-	FrameTake                           // worker: waits for a part
-	FrameTaken                          // server: payload has the part's values
-	FrameRead                           // worker: requests the values [Lo, Hi) of a partition at Version
-	FrameRange                          // server: payload has those values
+	FramePost    wire.Type = 0x40 + iota // worker: payload has a part's values; Digest is their checksum, or 0 if a duplicate may differ
+	FramePosted                          // server: acknowledges FramePost
+	FrameFetch                           // worker: waits for a part
+	FrameFetched                         // server: payload has the part's values
+	FrameRead                            // worker: requests the values [Lo, Hi) of a partition at Version
+	FrameRange                           // server: payload has those values
 )
 
 // The server with partition 0 keeps the loss curve of the current lineage, and the worker with replica 0 persists it
 // periodically. A replacement worker therefore misses no point, and a new lineage starts at a version up to which the
 // curve is persisted.
 const (
-	FramePoints  wire.Type = 0x60 + iota // worker: requests the points after Version from partition 0
-	FramePointed                         // server: payload has those points
+	FramePoints      wire.Type = 0x60 + iota // worker: requests the points after Version from partition 0
+	FramePointsReply                         // server: payload has those points
 )
 
 // Frames with an optim.Control, which only training jobs with the rule edition.TensorControl send.
@@ -65,19 +65,19 @@ const (
 // Replication frames, from server to server. Version is a position in the partition's update stream: the version that
 // an update produces or, in ssp and async, the number of updates so far.
 const (
-	FrameFollow   wire.Type = 0x20 + iota // primary: starts the stream after Version; Request is the fence index of the update at Version
-	FrameSum                              // primary: payload has values of the summed gradient, from offset Lo
-	FrameRowSums                          // primary: payload has the summed row gradients, as in a push without a codec
-	FrameUpdate                           // primary: ends an update; payload has its norms and per-worker counts
-	FrameHeld                             // follower: holds all updates up to Version, and can serve versions from Digest onward
-	FrameUnfit                            // follower: cannot continue from Version and needs a snapshot
-	FrameVouch                            // primary: the receiver, a joining copy, is in sync under the frame's fence (B9)
-	FrameHandOver                         // former primary: end of its stream
+	FrameFollow       wire.Type = 0x20 + iota // primary: starts the stream after Version; Request is the fence index of the update at Version
+	FrameSum                                  // primary: payload has values of the summed gradient, from offset Lo
+	FrameRowSums                              // primary: payload has the summed row gradients, as in a push without a codec
+	FrameUpdate                               // primary: ends an update; payload has its norms and per-worker counts
+	FrameAck                                  // follower: holds all updates up to Version, and can serve versions from Digest onward
+	FrameNeedSnapshot                         // follower: cannot continue from Version and needs a snapshot
+	FrameInSync                               // primary: the receiver, a joining copy, is in sync under the frame's fence (B9)
+	FrameHandOver                             // former primary: end of its stream
 
-	FrameSnapshot // primary: starts a snapshot of Version; payload has its metadata
-	FrameSlot     // primary: payload has values of slot Hi, from offset Lo
-	FrameTable    // primary: payload has rows of table Lo
-	FrameWhole    // primary: the snapshot is complete
+	FrameSnapshot    // primary: starts a snapshot of Version; payload has its metadata
+	FrameSlot        // primary: payload has values of slot Hi, from offset Lo
+	FrameTable       // primary: payload has rows of table Lo
+	FrameSnapshotEnd // primary: the snapshot is complete
 )
 
 const (
@@ -86,7 +86,7 @@ const (
 	FlagFreeze = 1
 	// FlagReuseKeys marks a push with gradients for exactly the rows that the sender last pulled from the partition.
 	// The keys are omitted (W4).
-	FlagNamed = 4
+	FlagReuseKeys = 4
 	// FlagLast marks a pull of the final version. It allows no staleness and requests a checkpoint.
 	FlagLast = 2
 	// FlagEmpty marks a pull that only waits for the version to be published (C3) and needs no values.
@@ -95,5 +95,5 @@ const (
 	FlagFull = 16
 	// FlagSharedRows marks a push or pull whose rows are in shared memory. The frame carries their addresses instead of
 	// their values (W2).
-	FlagPlaced = 32
+	FlagSharedRows = 32
 )

@@ -59,13 +59,13 @@ type Gang struct {
 	// Replicated reports that partitions have independent copy lists, so a change to one affects no other. In gangs of
 	// releases without replication, every change of servers starts a new lineage, and all partitions share the fence of
 	// the assignment.
-	Followed bool
+	Replicated bool
 }
 
 // GangOf decodes an assignment.
 func GangOf(a *weirv1.Assignment) *Gang {
-	g := &Gang{Assignment: a, Partitions: make([]Copies, a.GetPartitions()), Followed: len(a.GetCopies()) > 0}
-	if !g.Followed {
+	g := &Gang{Assignment: a, Partitions: make([]Copies, a.GetPartitions()), Replicated: len(a.GetCopies()) > 0}
+	if !g.Replicated {
 		for _, server := range a.GetServers() {
 			for _, p := range server.GetIndices() {
 				if int(p) < len(g.Partitions) {

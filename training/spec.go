@@ -51,7 +51,7 @@ type Spec struct {
 
 // NewSpec decodes the settings of a training job. After a warm start, updates is the number of optimizer updates that
 // preceded version 0.
-func Describe(config Config, seed, updates uint64) (*Spec, error) {
+func NewSpec(config Config, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
 		Guard: shard.Guard{ClipNorm: config.ClipNorm, SkipNonFinite: config.NonFinite == "skip"},
@@ -98,7 +98,7 @@ func Describe(config Config, seed, updates uint64) (*Spec, error) {
 
 // Deterministic reports whether recomputing a gradient yields the same bits. A user program may declare that it does
 // not.
-func (s *Spec) Repeatable() bool {
+func (s *Spec) Deterministic() bool {
 	p := s.Config.Model.Program
 	return p == nil || p.Layout.Repeatable
 }
@@ -111,13 +111,13 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 		Partition: p, Partitions: partitions, First: first, End: end, Replicas: int(a.GetReplicas()),
 		Averages:  min(max(end-s.Model.NumParameters()+s.Averages, 0), end-first),
 		Ends:      s.Model.TrainedEnds(),
-		Optimizer: s.Optimizer, Tables: s.Tables, Guard: s.Guard, Async: s.Mode == Async, Unrepeatable: !s.Repeatable(),
+		Optimizer: s.Optimizer, Tables: s.Tables, Guard: s.Guard, Async: s.Mode == Async, Nondeterministic: !s.Deterministic(),
 		VerifyVersions: s.Config.VerifyVersions,
 	}
 }
 
 // Validate returns an error for settings that cannot be combined.
-func (s *Spec) Check() error {
+func (s *Spec) Validate() error {
 	switch {
 	case s.Division.NumShards() > 1 && (s.Mode != Sync || s.Config.DoubleAfter > 0):
 		return errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after")

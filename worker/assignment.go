@@ -56,7 +56,7 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 	t.progress.resetWindow()
 	assigned := t.assignedIndices(a)
 	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", assigned)
-	t.cfg.Faults.At(fault.ReplicasReceived, fault.Whenever)
+	t.cfg.Faults.At(fault.ReplicasReceived, fault.LatestVersion)
 	t.scripts.retain(assigned)
 	s := &membership{trainer: t, assignment: a, speculator: t.startSpeculator(ctx, &running, a, assigned), cancel: cancel}
 	t.membership = s

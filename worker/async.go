@@ -77,7 +77,7 @@ func (t *trainer) countLost(marks []uint64) int {
 // topKState holds the gradient values that the top-k codec has not sent yet. It is not checkpointed, so it is lost
 // whenever the worker rejoins the job.
 type topKState struct {
-	thinner  codec.Thinner
+	thinner  codec.Sparsifier
 	residual []float32
 }
 
@@ -89,7 +89,7 @@ func (o *objective) sparsify(r *replica) {
 	}
 	for p := range o.partitions {
 		first, end := shard.Range(len(r.gradient), o.partitions, p)
-		r.topK.thinner.Thin(r.gradient[first:end], r.topK.residual[first:end])
+		r.topK.thinner.Sparsify(r.gradient[first:end], r.topK.residual[first:end])
 	}
 }
 

@@ -104,7 +104,7 @@ func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {
 			Data: data, Model: model.Spec{Program: &model.Program{Class: "net:Net"}}, Optimizer: optim.Spec{Name: "sgd", Rate: 0.5},
 			Replicas: 2, Partitions: 6, Batch: 30, Epochs: 20, CheckpointEvery: 7,
 		})
-		ref, err := cas.In(g.store).Put(t.Context(), code.Bytes())
+		ref, err := cas.New(g.store).Put(t.Context(), code.Bytes())
 		if err != nil {
 			t.Fatal(err)
 		}

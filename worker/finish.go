@@ -113,7 +113,7 @@ func (t *trainer) reportCount(client *paramserver.Client) error {
 
 // history returns the training history of a version, including that of the warm start.
 func (t *trainer) history(version uint64) model.History {
-	if !t.config.Data.Schema.Edition.Has(edition.Earlier) {
+	if !t.config.Data.Schema.Edition.Has(edition.WarmStart) {
 		return model.History{} // Readers of this edition's outputs may not support the field.
 	}
 	steps := t.stepOf(version)

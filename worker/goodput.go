@@ -52,7 +52,7 @@ func (g *goodputRecorder) observeAssignment(a *weirv1.Assignment, now time.Time)
 		g.firstAssigned = now
 		g.ledger.Begin(now)
 	}
-	g.ledger.Follow(a)
+	g.ledger.Assign(a)
 	g.isWriter = g.isWriter && leadWorker(a) == g.task
 }
 
@@ -88,7 +88,7 @@ func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error 
 			} else if stored.At.Before(g.attemptStart) {
 				stored.Begin(g.firstAssigned)
 			}
-			stored.Follow(a)
+			stored.Assign(a)
 			g.ledger = stored
 		}
 	}
@@ -102,10 +102,10 @@ func (g *goodputRecorder) recordVersion(version uint64, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if saving {
-		g.ledger.Save()
+		g.ledger.NoteCheckpoint()
 	}
 	if g.ledger.Publish(version, now); saving {
-		g.ledger.Save()
+		g.ledger.NoteCheckpoint()
 	}
 }
 

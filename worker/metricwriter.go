@@ -58,7 +58,7 @@ type metricWriter struct {
 }
 
 func newMetricWriter(t *trainer, b *goodputRecorder) *metricWriter {
-	if !t.config.Data.Schema.Edition.Has(edition.Points) {
+	if !t.config.Data.Schema.Edition.Has(edition.LossHistory) {
 		return nil // The servers may run a release that keeps no loss history.
 	}
 	now := time.Now()
@@ -110,7 +110,7 @@ func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignm
 		return nil, err
 	}
 	w.lineage, w.after = a.GetLineage(), o.stepOf(a.GetRestore().GetVersion())
-	curve.Begin(w.lineage, w.after)
+	curve.StartLineage(w.lineage, w.after)
 	w.collected, w.lastTimed, w.pending = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion()), series.Point{}, nil
 	return curve, nil
 }
@@ -203,7 +203,7 @@ func (w *metricWriter) writeWithRetry(ctx context.Context) error {
 
 // compact merges all stored chunks into one.
 func (w *metricWriter) compact(ctx context.Context) error {
-	return series.Join(ctx, w.store, w.run, w.step)
+	return series.Compact(ctx, w.store, w.run, w.step)
 }
 
 // isDue reports whether a periodic write is due, and if so restarts the interval. None is due while a write is in

@@ -97,7 +97,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if why := d.Layout.WhyNoNetwork(); why != "" {
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), why)
 	}
-	d.Take(config)
+	d.ApplyTo(config)
 	config.Model.Program.Code = step.Spec.GetFolder().GetCode().GetDigest()
 	return pool, nil
 }
@@ -124,7 +124,7 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 		return "", nil, err
 	}
 	if code := step.Spec.GetFolder().GetCode(); code != nil {
-		files, err := cas.In(cfg.Store).Open(ctx, code.GetDigest())
+		files, err := cas.New(cfg.Store).Open(ctx, code.GetDigest())
 		if err == nil {
 			err = cas.Unpack(files, dir)
 		}
@@ -164,7 +164,7 @@ func storeDescription(ctx context.Context, store blob.Store, key string, p *prog
 		return d, operator.ProgramError(err)
 	}
 	if d.Layout.NoNetwork = reason; reason == "" {
-		ref, err := cas.In(store).Put(ctx, graph)
+		ref, err := cas.New(store).Put(ctx, graph)
 		if err != nil {
 			return d, fmt.Errorf("store the model's graph: %w", err)
 		}

@@ -38,8 +38,8 @@ type scriptRequest struct {
 	Tensors   []model.TensorShape `json:"tensors"`
 	Optimizer optim.Spec          `json:"optimizer"`
 	Steps     int                 `json:"steps"`
-	Values    plugin.Place        `json:"values"`
-	Gradient  plugin.Place        `json:"gradient"`
+	Values    plugin.Region       `json:"values"`
+	Gradient  plugin.Region       `json:"gradient"`
 	// Averages and Reserved are as in model.Layout.
 	Averages int `json:"averages"`
 	Reserved int `json:"reserved"`
@@ -68,7 +68,7 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	}
 	p := &script{replica: replica, memory: memory}
 	if p.process, err = plugin.Start(plugin.Config{
-		Command: command, Folder: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),
+		Command: command, Dir: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),
 	}); err != nil {
 		return nil, errors.Join(Permanent(fmt.Errorf("start %s: %w", strings.Join(s.config.Command, " "), err)), memory.Close())
 	}
@@ -108,28 +108,28 @@ func (s *scriptPool) scriptError(p *script, err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}
-	if broken := (*plugin.BrokenError)(nil); errors.As(err, &broken) && broken.Lives { // The script is blocked on a response, so it would never exit.
+	if broken := (*plugin.BrokenError)(nil); errors.As(err, &broken) && broken.Running { // The script is blocked on a response, so it would never exit.
 		return Permanent(fmt.Errorf("%s %w", p.title(), err))
 	}
 	select {
-	case <-p.process.Ended():
+	case <-p.process.Exited():
 	case <-s.ctx.Done():
 		return context.Cause(s.ctx)
 	}
-	switch how := p.process.How(); {
+	switch how := p.process.ExitStatus(); {
 	case how == exitSuccess && !p.joined:
 		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)", p.title()))
 	case how == exitSuccess:
 		return Permanent(fmt.Errorf("%s exited before its last step (%d); all replicas must run the same number of steps", p.title(), p.request.Steps))
 	case strings.HasPrefix(how, "exit status"):
-		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), how, p.process.Said()))
+		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), how, p.process.LastOutput()))
 	}
 	return fmt.Errorf("%s: %w", p.title(), err)
 }
 
 func (p *script) title() string { return fmt.Sprintf("the script of replica %d", p.replica) }
 
-func (p *script) region(index plugin.Place) []float32 {
+func (p *script) region(index plugin.Region) []float32 {
 	if index.Offset < 0 || index.Bytes < 0 || index.Offset > scriptMemory-index.Bytes || index.Offset%4 != 0 {
 		return nil // The caller reports the wrong length.
 	}
@@ -173,5 +173,5 @@ func (s *scriptPool) takeControl(p *script) error {
 }
 
 func (p *script) stop() {
-	_ = errors.Join(p.process.End(), p.memory.Close()) // The script's state is no longer needed.
+	_ = errors.Join(p.process.Stop(), p.memory.Close()) // The script's state is no longer needed.
 }

@@ -101,7 +101,7 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	}
 	s.user = uid.Current().In(sandbox.Current())
 	outputDir := filepath.Dir(s.outputsFile())
-	if err := errors.Join(os.Mkdir(outputDir, 0o700), s.user.Own(outputDir)); err != nil {
+	if err := errors.Join(os.Mkdir(outputDir, 0o700), s.user.Chown(outputDir)); err != nil {
 		s.cleanup()
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func (s *scriptPool) check(p *script) error {
 		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; create the same schedulers and call opt.keep with the same objects in every replica",
 			p.title(), own.Reserved, s.layout.Reserved))
 	}
-	for _, index := range []plugin.Place{p.request.Values, p.request.Gradient} {
+	for _, index := range []plugin.Region{p.request.Values, p.request.Gradient} {
 		if size := int64(4 * (sizeOf(s.layout) + own.Reserved)); index.Bytes != size || index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
 			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters", p.title(), index.Bytes, index.Offset, size))
 		}
@@ -337,11 +337,11 @@ func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []fl
 				"end the loop at the 'stop' field of the responses (see docs/guides/plugins.md)", p.title(), s.stop))
 		}
 		select {
-		case <-p.process.Ended():
+		case <-p.process.Exited():
 		case <-s.ctx.Done():
 			return nil, context.Cause(s.ctx)
 		}
-		if p.process.How() != exitSuccess {
+		if p.process.ExitStatus() != exitSuccess {
 			return nil, s.scriptError(p, errors.New("the script failed"))
 		}
 	}
@@ -388,7 +388,7 @@ func (s *scriptPool) storeFiles(outputs map[string]any) error {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(s.dir, path)
 		}
-		file, err := cas.In(s.store).ReadingAs(s.user.Do).PutFile(s.ctx, path)
+		file, err := cas.New(s.store).ReadingAs(s.user.Do).PutFile(s.ctx, path)
 		if errors.Is(err, os.ErrNotExist) {
 			return Permanent(fmt.Errorf("the script of replica 0 exited successfully, but did not create %s for the output %s", s.config.Files[name], name))
 		} else if err != nil {

@@ -62,7 +62,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
-	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrUnfit) {
+	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrIncompatible) {
 		return nil, Permanent(err)
 	} else if err != nil {
 		return nil, operator.CheckpointError(err)
@@ -86,7 +86,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	}
 	defer t.release()
 	t.warmStartSteps = t.warmStart.History.Steps
-	t.cfg.Faults.At(fault.RecordsOpened, fault.Whenever)
+	t.cfg.Faults.At(fault.RecordsOpened, fault.LatestVersion)
 	if t.pool != nil {
 		t.pool.objective, t.pool.updates, t.external = &t.objective, t.warmStart.History.Updates, t.pool
 	}

@@ -121,7 +121,7 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 		encoded[name] = string(content)
 	}
 	if err == nil {
-		err = cas.In(cfg.Store).PackOutputs(ctx, o.knownSpec(), encoded)
+		err = cas.New(cfg.Store).PackOutputs(ctx, o.knownSpec(), encoded)
 	}
 	if err != nil {
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
@@ -140,7 +140,7 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	if e := edition.Edition(spec.GetEdition()); !e.Known() {
 		return nil, Permanent(fmt.Errorf("the run requires Weir edition %d, but this release supports editions up to %d; upgrade Weir on this node", e, edition.Newest))
 	}
-	if err := store.CompleteTask(ctx, spec); err != nil {
+	if err := store.ResolveTask(ctx, spec); err != nil {
 		return nil, err
 	}
 	if spec.Config, err = cas.Localize(spec.GetConfig(), func(f cas.File) (string, error) { return source.PathOf(f), nil }); err != nil {

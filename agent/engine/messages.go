@@ -46,7 +46,7 @@ func NewMessageKey() []byte {
 }
 
 // OpenMessages returns the messages of a job, whose name must be valid in a blob key.
-func OpenLetters(store blob.Store, job string, key []byte) (*Messages, error) {
+func OpenMessages(store blob.Store, job string, key []byte) (*Messages, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, fmt.Errorf("engine: invalid encryption key for the job's messages: %w", err)

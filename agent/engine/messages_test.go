@@ -14,7 +14,7 @@ func TestSlotGoesToAtMostOneReplacement(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	messages, err := engine.OpenLetters(store, "hpc-7", engine.NewMessageKey())
+	messages, err := engine.OpenMessages(store, "hpc-7", engine.NewMessageKey())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ func newTestConsole(code string) http.Handler {
 	}
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get(httpapi.Authorization) != "Bearer secret" {
-			httpapi.Refuse(w, http.StatusUnauthorized, "unauthenticated", "a token is required")
+			httpapi.WriteError(w, http.StatusUnauthorized, "unauthenticated", "a token is required")
 			return
 		}
 		_, _ = io.WriteString(w, "api for "+r.Header.Get(httpapi.UserHeader))

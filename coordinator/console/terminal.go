@@ -23,7 +23,7 @@ const (
 )
 
 // DeviceLogin is the response to a CLI that starts a login.
-type Waiting struct {
+type DeviceLogin struct {
 	// Code is shown to the user, and Page is the URL at which a browser confirms it.
 	Code, Page string
 	// Key is the secret with which the CLI fetches its token.
@@ -34,11 +34,11 @@ type Waiting struct {
 func (s *server) openTerminal(w http.ResponseWriter, r *http.Request) {
 	var request struct{ Host string }
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxFormBytes)).Decode(&request); err != nil {
-		httpapi.Refuse(w, http.StatusBadRequest, "invalid_argument", err.Error())
+		httpapi.WriteError(w, http.StatusBadRequest, "invalid_argument", err.Error())
 		return
 	}
 	opened, err := weirv1.NewControlClient(s.Leader).OpenTerminal(s.asCoordinator(r.Context()), &weirv1.OpenTerminalRequest{Host: request.Host})
-	writeTerminalResponse(w, err, Waiting{
+	writeTerminalResponse(w, err, DeviceLogin{
 		Code: opened.GetCode(), Key: opened.GetKey(), Expires: opened.GetExpiresAt().AsTime(),
 		Page: s.externalURL(r, terminalPath) + "?code=" + url.QueryEscape(opened.GetCode()),
 	})
@@ -47,7 +47,7 @@ func (s *server) openTerminal(w http.ResponseWriter, r *http.Request) {
 func (s *server) takeTerminal(w http.ResponseWriter, r *http.Request) {
 	var request struct{ Key string }
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxFormBytes)).Decode(&request); err != nil {
-		httpapi.Refuse(w, http.StatusBadRequest, "invalid_argument", err.Error())
+		httpapi.WriteError(w, http.StatusBadRequest, "invalid_argument", err.Error())
 		return
 	}
 	taken, err := weirv1.NewControlClient(s.Leader).TakeTerminal(s.asCoordinator(r.Context()), &weirv1.TakeTerminalRequest{Key: request.Key})
@@ -56,7 +56,7 @@ func (s *server) takeTerminal(w http.ResponseWriter, r *http.Request) {
 
 func writeTerminalResponse(w http.ResponseWriter, err error, response any) {
 	if err != nil {
-		httpapi.Refuse(w, http.StatusServiceUnavailable, "refused", status.Convert(err).Message())
+		httpapi.WriteError(w, http.StatusServiceUnavailable, "refused", status.Convert(err).Message())
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -16,12 +16,12 @@ func Guard(hosts []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
 		if _, err := netip.ParseAddr(host); err != nil && host != "localhost" && !slices.Contains(hosts, host) {
-			Refuse(w, http.StatusMisdirectedRequest, "misdirected", fmt.Sprintf("unknown host name %q; use the coordinator's IP address, or add the name to its --hostnames", host))
+			WriteError(w, http.StatusMisdirectedRequest, "misdirected", fmt.Sprintf("unknown host name %q; use the coordinator's IP address, or add the name to its --hostnames", host))
 			return
 		}
 		if origin := r.Header.Get("Origin"); origin != "" {
 			if page, err := url.Parse(origin); err != nil || !strings.EqualFold(page.Host, r.Host) {
-				Refuse(w, http.StatusForbidden, "permission_denied", fmt.Sprintf("cross-origin request from %s is not allowed", origin))
+				WriteError(w, http.StatusForbidden, "permission_denied", fmt.Sprintf("cross-origin request from %s is not allowed", origin))
 				return
 			}
 		}

@@ -61,7 +61,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	})
 	mux.HandleFunc("GET "+Prefix+"/workflow.schema.json", func(w http.ResponseWriter, _ *http.Request) { sendSchema(w) })
 	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {
-		Refuse(w, http.StatusNotFound, "not_found", fmt.Sprintf("unknown endpoint %s %s; GET %s/openapi.json lists all endpoints", request.Method, request.URL.Path, Prefix))
+		WriteError(w, http.StatusNotFound, "not_found", fmt.Sprintf("unknown endpoint %s %s; GET %s/openapi.json lists all endpoints", request.Method, request.URL.Path, Prefix))
 	})
 	return Guard(hosts, mux)
 }
@@ -71,10 +71,10 @@ func (c call) serve(conn grpc.ClientConnInterface, w http.ResponseWriter, r *htt
 	request, err := c.read(w, r)
 	if err != nil {
 		if tooLong := new(http.MaxBytesError); errors.As(err, &tooLong) {
-			Refuse(w, http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("request body exceeds the limit of %d bytes", tooLong.Limit))
+			WriteError(w, http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("request body exceeds the limit of %d bytes", tooLong.Limit))
 			return
 		}
-		Refuse(w, http.StatusBadRequest, "invalid_argument", err.Error())
+		WriteError(w, http.StatusBadRequest, "invalid_argument", err.Error())
 		return
 	}
 	ctx := asCaller(r)
@@ -190,7 +190,7 @@ type errorBody struct {
 }
 
 // WriteError writes an error response with an HTTP status, a machine-readable code and a message.
-func Refuse(w http.ResponseWriter, code int, name, message string) {
+func WriteError(w http.ResponseWriter, code int, name, message string) {
 	writeErrorBody(w, code, errorBody{Error: message, Code: name})
 }
 

@@ -13,7 +13,7 @@ var schema = sync.OnceValues(workflow.Schema)
 func sendSchema(w http.ResponseWriter) {
 	text, err := schema()
 	if err != nil {
-		Refuse(w, http.StatusInternalServerError, "internal", err.Error())
+		WriteError(w, http.StatusInternalServerError, "internal", err.Error())
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -26,8 +26,8 @@ import (
 
 const (
 	// ArtifactsPrefix is the prefix of these keys.
-	FilesFolder = "artifacts/"
-	leafPrefix  = "=="
+	ArtifactsPrefix = "artifacts/"
+	leafPrefix      = "=="
 	// filesRoot is the URI scheme that clients resolve against this server.
 	filesRoot = "mlflow-artifacts:/"
 )
@@ -56,12 +56,12 @@ func ownerOf(address string) (owner, path string, err error) {
 	if len(parts) < 3 || parts[2] != "artifacts" {
 		return "", "", failf(codeInvalidValue, "invalid artifact location %q: artifacts must belong to a run or a logged model", address)
 	}
-	return ReadID(parts[1]), strings.Join(parts[3:], "/"), nil
+	return ParseID(parts[1]), strings.Join(parts[3:], "/"), nil
 }
 
 // keyOf returns the key prefix of an artifact path, with a trailing slash.
 func keyOf(owner, path string) (string, error) {
-	key := FilesFolder + owner + "/"
+	key := ArtifactsPrefix + owner + "/"
 	if path != "" {
 		for segment := range strings.SplitSeq(path, "/") {
 			if segment == "" || segment == "." || segment == ".." {
@@ -248,9 +248,9 @@ func (s *Service) deleteFiles(ctx context.Context, address string) error {
 }
 
 type wireFile struct {
-	Path   string `json:"path"`
-	Folder bool   `json:"is_dir"`
-	Bytes  *int64 `json:"file_size,omitempty"`
+	Path  string `json:"path"`
+	IsDir bool   `json:"is_dir"`
+	Bytes *int64 `json:"file_size,omitempty"`
 }
 
 // listDir returns the entries of an artifact directory, with prefix prepended to their paths.
@@ -262,15 +262,15 @@ func listDir(ctx context.Context, store blob.Store, owner, path, prefix string) 
 		switch {
 		case f.Path == "": // path is a file.
 		case nested:
-			if len(list) == 0 || list[len(list)-1].Path != prefix+name || !list[len(list)-1].Folder {
-				list = append(list, wireFile{Path: prefix + name, Folder: true})
+			if len(list) == 0 || list[len(list)-1].Path != prefix+name || !list[len(list)-1].IsDir {
+				list = append(list, wireFile{Path: prefix + name, IsDir: true})
 			}
 		default:
 			list = append(list, wireFile{Path: prefix + name, Bytes: &f.Bytes})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b wireFile) int { return strings.Compare(a.Path, b.Path) })
-	return slices.CompactFunc(list, func(a, b wireFile) bool { return a.Path == b.Path && a.Folder && b.Folder }), err
+	return slices.CompactFunc(list, func(a, b wireFile) bool { return a.Path == b.Path && a.IsDir && b.IsDir }), err
 }
 
 type listFiles struct {

@@ -273,7 +273,7 @@ type searchModels struct {
 	Experiments []string      `json:"experiment_ids"`
 	Filter      string        `json:"filter"`
 	Datasets    []datasetName `json:"datasets"`
-	Most        *integer      `json:"max_results"`
+	MaxResults  *integer      `json:"max_results"`
 	Token       string        `json:"page_token"`
 	Order       []struct {
 		datasetName
@@ -337,7 +337,7 @@ func (s *Service) searchModels(ctx context.Context, q *searchModels) (any, error
 		}
 		order = append(order, o.Field)
 	}
-	page, next, err := paginate(found, search{Filter: q.Filter, Most: q.Most, Order: order, Token: q.Token}, modelSearch)
+	page, next, err := paginate(found, search{Filter: q.Filter, MaxResults: q.MaxResults, Order: order, Token: q.Token}, modelSearch)
 	return struct {
 		Models []wireModel `json:"models"`
 		Next   string      `json:"next_page_token,omitempty"`

@@ -33,8 +33,8 @@ type wireMetric struct {
 	Run    string  `json:"run_id,omitempty"`
 }
 
-func (m wireMetric) toSample() history.Told {
-	return history.Told{
+func (m wireMetric) toSample() history.Sample {
+	return history.Sample{
 		Key:   history.Key{Metric: m.Key, Model: m.Model, Data: m.Data, Digest: m.Digest},
 		Value: history.Value{Step: int64(m.Step), Time: int64(m.Time), Value: float64(m.Value)},
 	}
@@ -63,7 +63,7 @@ func checkMetrics(metrics []wireMetric) error {
 
 // logMetrics adds metric values to a run, and to the logged models that they refer to.
 func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wireMetric) error {
-	samples := make([]history.Told, len(metrics))
+	samples := make([]history.Sample, len(metrics))
 	ofModels := make(map[string][]wireMetric)
 	for i, m := range metrics {
 		if samples[i] = m.toSample(); m.Model != "" {
@@ -74,7 +74,7 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 	if len(samples) == 0 {
 		return nil
 	}
-	if err := s.cluster.Tell(ctx, run, samples); err != nil {
+	if err := s.cluster.LogMetrics(ctx, run, samples); err != nil {
 		return err
 	}
 	for id, measured := range ofModels {
@@ -149,9 +149,9 @@ func (s *Service) logBatch(ctx context.Context, q *logBatch) (any, error) {
 
 type getHistory struct {
 	runRef
-	Key   string  `json:"metric_key"`
-	Token string  `json:"page_token"`
-	Most  integer `json:"max_results"`
+	Key        string  `json:"metric_key"`
+	Token      string  `json:"page_token"`
+	MaxResults integer `json:"max_results"`
 }
 
 // maxHistory is the maximum page size of a metric history.
@@ -167,8 +167,8 @@ func (s *Service) getHistory(ctx context.Context, q *getHistory) (any, error) {
 		return nil, err
 	}
 	limit := maxHistory
-	if q.Most > 0 {
-		limit = min(int(q.Most), limit)
+	if q.MaxResults > 0 {
+		limit = min(int(q.MaxResults), limit)
 	}
 	found, more, err := s.history(ctx, run, q.Key, skip, limit)
 	next := ""
@@ -208,16 +208,16 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 	return found, more, s.cluster.ReadHistory(ctx, run.Id, func(h *history.History) error {
 		keys := slices.DeleteFunc(h.Keys(), func(key history.Key) bool { return key.Metric != metric })
 		if len(keys) == 1 { // the common case
-			values := h.Of(keys[0])
+			values := h.Values(keys[0])
 			first, end := page(len(values))
 			for _, v := range values[first:end] {
-				found = append(found, sampleToWire(history.Told{Key: keys[0], Value: v}))
+				found = append(found, sampleToWire(history.Sample{Key: keys[0], Value: v}))
 			}
 			return nil
 		}
 		for _, key := range keys {
-			for _, v := range h.Of(key) {
-				found = append(found, sampleToWire(history.Told{Key: key, Value: v}))
+			for _, v := range h.Values(key) {
+				found = append(found, sampleToWire(history.Sample{Key: key, Value: v}))
 			}
 		}
 		slices.SortStableFunc(found, func(a, b wireMetric) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Step, b.Step)) })
@@ -227,25 +227,25 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 	})
 }
 
-func sampleToWire(t history.Told) wireMetric {
+func sampleToWire(t history.Sample) wireMetric {
 	return wireMetric{Key: t.Metric, Model: t.Model, Data: t.Data, Digest: t.Digest, Value: number(t.Value.Value), Time: integer(t.Time), Step: integer(t.Step)}
 }
 
 type getHistories struct {
 	Runs []string `json:"run_ids"`
 	// RunID is the alternative field name that some clients use.
-	One   []string `json:"run_id"`
-	Key   string   `json:"metric_key"`
-	Start *integer `json:"start_step"`
-	End   *integer `json:"end_step"`
-	Most  integer  `json:"max_results"`
+	RunID      []string `json:"run_id"`
+	Key        string   `json:"metric_key"`
+	Start      *integer `json:"start_step"`
+	End        *integer `json:"end_step"`
+	MaxResults integer  `json:"max_results"`
 }
 
 // getHistories returns the values of a metric for several runs, evenly downsampled.
 func (s *Service) getHistories(ctx context.Context, q *getHistories) (any, error) {
 	all := []wireMetric{}
-	runs := slices.Concat(q.Runs, q.One)
-	limit := cmp.Or(int(q.Most), 2500)
+	runs := slices.Concat(q.Runs, q.RunID)
+	limit := cmp.Or(int(q.MaxResults), 2500)
 	for _, id := range runs {
 		run, err := s.run(ctx, runRef{ID: id})
 		if err != nil {

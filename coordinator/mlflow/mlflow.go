@@ -40,17 +40,17 @@ type Cluster interface {
 	// Run returns a run by its id, with the last value of each metric.
 	Run(ctx context.Context, id string) (*weirv1.Run, error)
 	// RunForLogging is a faster Run that omits the metric values.
-	Known(ctx context.Context, id string) (*weirv1.Run, error)
+	RunForLogging(ctx context.Context, id string) (*weirv1.Run, error)
 	// Runs returns the runs that match a query, without their specs, and the total number of matches.
 	Runs(ctx context.Context, q Query) (found []*weirv1.Run, total int, err error)
 	// Workflows returns the workflow names of all runs.
 	Workflows(ctx context.Context) ([]string, error)
 	// CreateRun creates a run without a workflow. A retry with the same request key returns the same run.
-	Begin(ctx context.Context, run *weirv1.Run, request string) (*weirv1.Run, error)
+	CreateRun(ctx context.Context, run *weirv1.Run, request string) (*weirv1.Run, error)
 	// Log updates a run.
 	Log(ctx context.Context, log *weirv1.RunLog) error
 	// LogMetrics adds metric values to a run.
-	Tell(ctx context.Context, run *weirv1.Run, values []history.Told) error
+	LogMetrics(ctx context.Context, run *weirv1.Run, values []history.Sample) error
 	// ReadHistory calls f with all logged values of a run.
 	ReadHistory(ctx context.Context, run string, f func(*history.History) error) error
 	// ReadSteps calls f with the metrics of each workflow step of a run.

@@ -54,10 +54,10 @@ type searchSpec struct {
 
 // search has the fields that all search requests share.
 type search struct {
-	Filter string   `json:"filter"`
-	Most   *integer `json:"max_results"`
-	Order  []string `json:"order_by"`
-	Token  string   `json:"page_token"`
+	Filter     string   `json:"filter"`
+	MaxResults *integer `json:"max_results"`
+	Order      []string `json:"order_by"`
+	Token      string   `json:"page_token"`
 }
 
 // optional returns value, or nil if it is empty.
@@ -72,8 +72,8 @@ func optional(value string) any {
 func paginate[T any](items []item[T], q search, l searchSpec) (page []T, next string, err error) {
 	page = []T{}
 	limit := l.defaultLimit
-	if q.Most != nil && *q.Most > 0 {
-		limit = int(*q.Most)
+	if q.MaxResults != nil && *q.MaxResults > 0 {
+		limit = int(*q.MaxResults)
 	}
 	wanted, err := filter.ParseFor(q.Filter, l.attributes...)
 	if err != nil {
@@ -88,7 +88,7 @@ func paginate[T any](items []item[T], q search, l searchSpec) (page []T, next st
 		orders = append(orders, more...)
 	}
 	items = slices.DeleteFunc(items, func(i item[T]) bool {
-		return slices.ContainsFunc(wanted.Conditions, func(c filter.Condition) bool { return !c.Holds(i.value(c.Field)) })
+		return slices.ContainsFunc(wanted.Conditions, func(c filter.Condition) bool { return !c.Matches(i.value(c.Field)) })
 	})
 	slices.SortFunc(items, func(a, b item[T]) int {
 		for _, o := range orders {

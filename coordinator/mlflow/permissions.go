@@ -8,21 +8,21 @@ import (
 )
 
 // Permission is what an endpoint requires of the caller.
-type Need struct {
-	Right rbac.Right
+type Permission struct {
+	Right rbac.Role
 	// Creates is set if the endpoint creates a resource, which requires the role in the caller's current team.
-	Makes bool
+	Creates bool
 }
 
 var (
-	permRead   = Need{Right: rbac.Viewer}
-	permCreate = Need{Right: rbac.Submitter, Makes: true}
-	permWrite  = Need{Right: rbac.Submitter}
-	permManage = Need{Right: rbac.Operator} // affects what other users see or use
+	permRead   = Permission{Right: rbac.Viewer}
+	permCreate = Permission{Right: rbac.Submitter, Creates: true}
+	permWrite  = Permission{Right: rbac.Submitter}
+	permManage = Permission{Right: rbac.Operator} // affects what other users see or use
 )
 
 // permissions lists every endpoint. Any other is denied.
-var permissions = map[string]Need{
+var permissions = map[string]Permission{
 	"POST 2.0/mlflow/experiments/create":                permCreate,
 	"GET 2.0/mlflow/experiments/get":                    permRead,
 	"GET 2.0/mlflow/experiments/get-by-name":            permRead,
@@ -101,10 +101,10 @@ var permissions = map[string]Need{
 
 // PermissionFor returns the endpoint of a request and what it requires. path is the part after "/api/". The role is
 // None for an unknown endpoint.
-func (s *Service) Needs(method, path string) (endpoint string, need Need) {
+func (s *Service) PermissionFor(method, path string) (endpoint string, need Permission) {
 	request, err := http.NewRequest(method, "/api/"+path, nil)
 	if err != nil {
-		return "", Need{}
+		return "", Permission{}
 	}
 	_, pattern := s.mux.Handler(request)
 	endpoint = strings.Replace(pattern, " /api/", " ", 1)

@@ -21,7 +21,7 @@ func TestEveryEndpointHasPermission(t *testing.T) {
 			t.Errorf("%s is read-only but requires %+v", pattern, need)
 		}
 		path = strings.NewReplacer("{path...}", "a/b", "{model_id}", "m", "{tag_key}", "k", "{trace_id}", "t").Replace(path)
-		if endpoint, found := s.Needs(method, path); endpoint != pattern || found != need {
+		if endpoint, found := s.PermissionFor(method, path); endpoint != pattern || found != need {
 			t.Errorf("%s %s requires %+v via %q, want %+v", method, path, found, endpoint, need)
 		}
 	}
@@ -31,7 +31,7 @@ func TestEveryEndpointHasPermission(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"2.0/mlflow/users/create", "", "%zz"} {
-		if _, need := s.Needs(http.MethodPost, path); need.Right != rbac.None {
+		if _, need := s.PermissionFor(http.MethodPost, path); need.Right != rbac.None {
 			t.Errorf("%q requires %+v, want none", path, need)
 		}
 	}

@@ -44,7 +44,7 @@ var Paths = []string{"/version", "/health"}
 
 // NewProxy returns the HTTP handler that forwards MLflow requests to the leader. conn must not add credentials of its
 // own.
-func Door(conn grpc.ClientConnInterface) http.Handler {
+func NewProxy(conn grpc.ClientConnInterface) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, version) }) // fails only if the client disconnected
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "OK") })
@@ -158,7 +158,7 @@ func (p proxy) download(w http.ResponseWriter, r *http.Request) {
 }
 
 // Handle serves a request that the proxy forwarded.
-func (s *Service) Answer(ctx context.Context, q *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
+func (s *Service) Handle(ctx context.Context, q *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	address, err := url.Parse("/api/" + q.GetPath())
 	if err != nil {
 		return nil, err

@@ -164,7 +164,7 @@ func (s *Service) createRun(ctx context.Context, q *createRun) (any, error) {
 	if run.Parent, err = s.resolveParent(ctx, run.Tags[parentTag], math.MaxUint64); err != nil {
 		return nil, err
 	}
-	created, err := s.cluster.Begin(ctx, run, callerOf(ctx).request)
+	created, err := s.cluster.CreateRun(ctx, run, callerOf(ctx).request)
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (s *Service) resolveParent(ctx context.Context, tag string, number uint64) 
 	if tag == "" {
 		return "", nil
 	}
-	parent, err := s.cluster.Known(ctx, ReadID(tag))
+	parent, err := s.cluster.RunForLogging(ctx, ParseID(tag))
 	switch {
 	case err == nil && parent.Number < number:
 		return parent.Id + "/" + NestedStep + "/0", nil
@@ -199,14 +199,14 @@ type runRef struct {
 	UUID string `json:"run_uuid"`
 }
 
-func (q runRef) id() string { return ReadID(cmp.Or(q.ID, q.UUID)) }
+func (q runRef) id() string { return ParseID(cmp.Or(q.ID, q.UUID)) }
 
 // run returns the run that q refers to.
 func (s *Service) run(ctx context.Context, q runRef) (*weirv1.Run, error) {
 	if q.id() == "" {
 		return nil, failf(codeInvalidValue, "run_id: must not be empty")
 	}
-	run, err := s.cluster.Known(ctx, q.id())
+	run, err := s.cluster.RunForLogging(ctx, q.id())
 	if err != nil && toAPIError(err).Code == codeNotFound {
 		err = failf(codeNotFound, "run %q not found", cmp.Or(q.ID, q.UUID))
 	}

@@ -23,8 +23,8 @@ func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
 		return nil, err
 	}
 	query := Query{Limit: 1000, All: q.View == "ALL", Deleted: q.View == "DELETED_ONLY"}
-	if q.Most != nil {
-		if query.Limit = int(*q.Most); query.Limit < 1 || query.Limit > maxFoundRuns {
+	if q.MaxResults != nil {
+		if query.Limit = int(*q.MaxResults); query.Limit < 1 || query.Limit > maxFoundRuns {
 			return nil, failf(codeInvalidValue, "max_results must be between 1 and %d, got %d", maxFoundRuns, query.Limit)
 		}
 	}
@@ -102,7 +102,7 @@ func parseRunFilter(text string, order []string) (filter.Filter, error) {
 				return f, failf(codeInvalidValue, "filter %q: run_id cannot be matched with %s; use = or IN", text, strings.ToUpper(string(c.Operator)))
 			}
 			for j, v := range c.Values {
-				c.Values[j] = filter.Value{Text: ReadID(v.Text), Quoted: true}
+				c.Values[j] = filter.Value{Text: ParseID(v.Text), Quoted: true}
 			}
 		case filter.MLflowParent:
 			for j, v := range c.Values {
@@ -121,7 +121,7 @@ func parseRunFilter(text string, order []string) (filter.Filter, error) {
 func statesLike(pattern filter.Condition) filter.Condition {
 	matching := []string{""} // The list must not be empty.
 	for state, name := range statuses {
-		if own := summary.State(state); pattern.Holds(strings.ToLower(name)) || pattern.Values[0].Text == own {
+		if own := summary.State(state); pattern.Matches(strings.ToLower(name)) || pattern.Values[0].Text == own {
 			matching = append(matching, own)
 		}
 	}

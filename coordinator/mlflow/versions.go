@@ -113,7 +113,7 @@ func ownerAt(location, model string) (owner, path string, err error) {
 		return ownerOf(strings.TrimPrefix(location, filesRoot))
 	case strings.HasPrefix(location, "runs:/"):
 		owner, path, _ = strings.Cut(strings.TrimPrefix(location, "runs:/"), "/")
-		return ReadID(owner), path, nil
+		return ParseID(owner), path, nil
 	case model != "":
 		return model, "", nil
 	}

@@ -88,7 +88,7 @@ func checkKey(key string) error {
 func formatID(id string) string { return summary.MLflowID(id) }
 
 // ParseID converts an MLflow run id to a Weir run id. Any other string, such as a run number, is returned unchanged.
-func ReadID(id string) string {
+func ParseID(id string) string {
 	raw, err := hex.DecodeString(id)
 	if err != nil || len(raw) != len(ulid.ULID{}) {
 		return id

@@ -247,7 +247,7 @@ func (l *log) size() int {
 // scan returns the timestamps of a chunk's lines, and the index of the first line that looks like an error.
 func scan(content []byte) (times []int64, firstError uint32) {
 	times, firstError = make([]int64, 0, bytes.Count(content, newline)+1), noError
-	suspicious := explain.MayAlarm(content)
+	suspicious := explain.MayContainError(content)
 	var c timeParser
 	for raw := range bytes.Lines(content) {
 		at, ok := c.parse(raw)
@@ -255,7 +255,7 @@ func scan(content []byte) (times []int64, firstError uint32) {
 			at = decodeLine(raw, time.Unix(0, c.last)).Time.UnixNano()
 		}
 		c.last = at
-		if suspicious && firstError == noError && explain.MayAlarm(raw) && explain.Alarms(decodeLine(raw, time.Time{}).Text) {
+		if suspicious && firstError == noError && explain.MayContainError(raw) && explain.IsErrorLine(decodeLine(raw, time.Time{}).Text) {
 			firstError = uint32(len(times))
 		}
 		times = append(times, at)

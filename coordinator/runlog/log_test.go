@@ -33,7 +33,7 @@ func TestIndexingResumesAfterTimeout(t *testing.T) {
 	logs := New(store, 1<<20)
 	for attempt := range 4 {
 		store.left.Store(6)
-		view, err := logs.Look(t.Context(), endedSource("R"))
+		view, err := logs.View(t.Context(), endedSource("R"))
 		if (err == nil) != (attempt == 3) {
 			t.Fatalf("attempt %d: %v", attempt, err)
 		}

@@ -35,7 +35,7 @@ func New(store blob.Store, maxBytes int) *Logs {
 }
 
 // View returns a current view of a run's log.
-func (l *Logs) Look(ctx context.Context, from Source) (*View, error) {
+func (l *Logs) View(ctx context.Context, from Source) (*View, error) {
 	l.mu.Lock()
 	index := l.logs[from.Run]
 	if index == nil {

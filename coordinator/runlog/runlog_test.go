@@ -81,7 +81,7 @@ func TestLinesAreMergedByTime(t *testing.T) {
 	w.write("R/train/1/ps/0/1", lineAt(2, "b"), lineAt(5, "Error: e"))
 	w.write("R/train/1/worker/0/1", lineAt(1, "a"), lineAt(3, "c"))
 	w.write("R/train/1/worker/0/1", lineAt(4, "d"), lineAt(6, "f"))
-	view, err := New(w.store, 1<<20).Look(t.Context(), endedSource("R"))
+	view, err := New(w.store, 1<<20).View(t.Context(), endedSource("R"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,8 +101,8 @@ func TestLinesAreMergedByTime(t *testing.T) {
 			t.Errorf("number %d has position %d, want %d", number, got, want)
 		}
 	}
-	if all.FirstAlarm() != 5 || ps.FirstAlarm() != 2 || all.PositionIn("R/train/1/worker/0/1", 3) != 6 {
-		t.Errorf("errors at %d and %d, the last line at %d", all.FirstAlarm(), ps.FirstAlarm(), all.PositionIn("R/train/1/worker/0/1", 3))
+	if all.FirstError() != 5 || ps.FirstError() != 2 || all.PositionIn("R/train/1/worker/0/1", 3) != 6 {
+		t.Errorf("errors at %d and %d, the last line at %d", all.FirstError(), ps.FirstError(), all.PositionIn("R/train/1/worker/0/1", 3))
 	}
 	for limit, want := range []string{"", "f", "df", "cdf", "acdf", "acdf"} {
 		lines, first, err := view.Last(t.Context(), "R/train/1/worker/0/1", limit)
@@ -126,7 +126,7 @@ func TestSettledNumbersAreStable(t *testing.T) {
 		source := Source{Run: "R", Prefixes: []string{"logs/R/"}}
 		current := func() *Selection {
 			time.Sleep(minPollInterval)
-			view, err := logs.Look(t.Context(), source)
+			view, err := logs.View(t.Context(), source)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -188,7 +188,7 @@ func TestIndexMatchesSortedList(t *testing.T) {
 				w.write(id, chunk...)
 			}
 		}
-		view, err := New(w.store, 1<<20).Look(t.Context(), endedSource("R"))
+		view, err := New(w.store, 1<<20).View(t.Context(), endedSource("R"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +247,7 @@ func TestLogsEvictLeastRecentlyUsed(t *testing.T) {
 	for i := range 20 {
 		run := fmt.Sprintf("R%d", i)
 		w.write(run+"/a/1/command/0/1", lineAt(1, "x"))
-		if _, err := logs.Look(t.Context(), endedSource(run)); err != nil {
+		if _, err := logs.View(t.Context(), endedSource(run)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -294,12 +294,12 @@ func BenchmarkMillionLines(b *testing.B) {
 	}
 	b.Run("index", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := New(store, 1<<30).Look(b.Context(), endedSource("R")); err != nil {
+			if _, err := New(store, 1<<30).View(b.Context(), endedSource("R")); err != nil {
 				b.Fatal(err)
 			}
 		}
 	})
-	view, err := New(store, 1<<30).Look(b.Context(), endedSource("R"))
+	view, err := New(store, 1<<30).View(b.Context(), endedSource("R"))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -145,7 +145,7 @@ func (s *Selection) PositionIn(taskID string, line uint64) (position uint64) {
 }
 
 // FirstError returns the position of the first line that looks like an error, or 0 if there is none.
-func (s *Selection) FirstAlarm() (position uint64) {
+func (s *Selection) FirstError() (position uint64) {
 	s.each(1, func(p piece) bool {
 		if firstError := s.tasks[p.task].firstError; p.first <= firstError && uint64(firstError) < uint64(p.first)+uint64(p.lines) {
 			position = p.position + uint64(firstError-p.first)
@@ -156,7 +156,7 @@ func (s *Selection) FirstAlarm() (position uint64) {
 }
 
 // NumberedLine is a line with its number and its task.
-type Placed struct {
+type NumberedLine struct {
 	Line
 	Number  uint64 // in the whole log, from 1
 	Process int    // index into Processes
@@ -164,7 +164,7 @@ type Placed struct {
 }
 
 // Read returns up to limit lines, starting at position from.
-func (s *Selection) Read(ctx context.Context, from uint64, limit int) ([]Placed, error) {
+func (s *Selection) Read(ctx context.Context, from uint64, limit int) ([]NumberedLine, error) {
 	from = max(from, 1)
 	if from > s.Total || limit <= 0 {
 		return nil, nil
@@ -177,18 +177,18 @@ func (s *Selection) Read(ctx context.Context, from uint64, limit int) ([]Placed,
 }
 
 // ReadAt returns the lines at the given positions, which must be ascending and within the selection.
-func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]Placed, error) {
+func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]NumberedLine, error) {
 	if len(positions) == 0 {
 		return nil, nil
 	}
-	result := make([]Placed, 0, len(positions))
+	result := make([]NumberedLine, 0, len(positions))
 	wanted := make(map[chunkID][]lineRequest)
 	s.each(positions[0], func(p piece) bool {
 		for len(result) < len(positions) && positions[len(result)] < p.position+uint64(p.lines) {
 			n := uint32(positions[len(result)] - p.position)
 			where, line := s.find(p.task, p.first+n)
 			wanted[where] = append(wanted[where], lineRequest{line, len(result)})
-			result = append(result, Placed{Number: uint64(p.number+n) + 1, Process: int(p.task), TaskID: s.tasks[p.task].id})
+			result = append(result, NumberedLine{Number: uint64(p.number+n) + 1, Process: int(p.task), TaskID: s.tasks[p.task].id})
 		}
 		return len(result) < len(positions)
 	})

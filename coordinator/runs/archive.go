@@ -162,14 +162,14 @@ func acquire(ctx context.Context, lock chan struct{}) (unlock func(), err error)
 }
 
 // ErrCorrupt is returned when the index is corrupt. The next Follow rebuilds it.
-var ErrDamaged = errors.New("the index of finished runs was damaged and is being rebuilt; try again in a minute")
+var ErrCorrupt = errors.New("the index of finished runs was damaged and is being rebuilt; try again in a minute")
 
 // readError wraps an error from a query. If it indicates corruption, readError schedules a rebuild and returns
 // ErrCorrupt.
 func (a *Archive) readError(err error) error {
 	if isCorrupt(err) {
 		a.corrupt.Store(true)
-		return ErrDamaged
+		return ErrCorrupt
 	}
 	return fmt.Errorf("runs: read index: %w", err)
 }

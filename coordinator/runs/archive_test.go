@@ -284,7 +284,7 @@ func TestCorruptIndexIsRebuilt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.List(t.Context(), Query{Filter: f, Limit: 1000, Bytes: 1 << 30}); !errors.Is(err, ErrDamaged) {
+	if _, err := a.List(t.Context(), Query{Filter: f, Limit: 1000, Bytes: 1 << 30}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("List on corrupt pages: got %v, want the corruption error", err)
 	}
 	follow(t, a, last)
@@ -314,13 +314,13 @@ func TestLookUpArchivedRun(t *testing.T) {
 		t.Errorf("the record is %v, %v", record, err)
 	}
 	for what, find := range map[string]func() (string, error){
-		"by request": func() (string, error) { return a.Requested("request 13") },
+		"by request": func() (string, error) { return a.IDByRequest("request 13") },
 		"last of ann": func() (string, error) {
 			id, _, err := a.Last(ctx, "ann")
 			return map[string]string{testRecord(18).Run.Id: testRecord(13).Run.Id}[id], err
 		},
 		"by its beginning": func() (string, error) {
-			ids, err := a.Beginning(ctx, id[:len(id)-1], 20)
+			ids, err := a.IDsWithPrefix(ctx, id[:len(id)-1], 20)
 			if len(ids) != 10 {
 				t.Errorf("got %d ids with the prefix, want 10", len(ids))
 			}
@@ -345,7 +345,7 @@ func TestLiveRunsAreListed(t *testing.T) {
 	live.EndedAt, live.State = nil, weirv1.RunState_RUN_STATE_RUNNING
 	reflect := func(l Live) {
 		t.Helper()
-		if err := a.Reflect(t.Context(), func(map[string]uint64) Live { return l }); err != nil {
+		if err := a.SyncLive(t.Context(), func(map[string]uint64) Live { return l }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -370,7 +370,7 @@ func TestRunsStayListedDuringArchiving(t *testing.T) {
 		{Changed: []*weirv1.Run{testRecord(6).Run, testRecord(7).Run}, Revisions: []uint64{8, 9}, Head: head},
 		{Gone: []string{testRecord(6).Run.Id, testRecord(7).Run.Id}, Head: next},
 	} {
-		if err := a.Reflect(t.Context(), func(map[string]uint64) Live { return live }); err != nil {
+		if err := a.SyncLive(t.Context(), func(map[string]uint64) Live { return live }); err != nil {
 			t.Fatal(err)
 		}
 		if got := numbers(t, a, ""); !slices.Equal(got, []int{7, 6, 5, 4, 3, 2, 1}) {
@@ -442,7 +442,7 @@ func BenchmarkIndex(b *testing.B) {
 		})
 	}
 	measure("request", func(b *testing.B) {
-		if _, err := a.Requested("none"); err != ErrNotFound {
+		if _, err := a.IDByRequest("none"); err != ErrNotFound {
 			b.Fatal(err)
 		}
 	})
@@ -467,12 +467,12 @@ func BenchmarkIndex(b *testing.B) {
 	}
 	for _, text := range []string{"", "cl", "metrics.auc > ", "params.rate = "} {
 		measure("propose after "+text, func(b *testing.B) {
-			if _, err := a.Propose(b.Context(), filter.ReadDraft(text), time.Now(), 8); err != nil {
+			if _, err := a.Complete(b.Context(), filter.ParseDraft(text), time.Now(), 8); err != nil {
 				b.Fatal(err)
 			}
 		})
 		measure("for a team propose after "+text, func(b *testing.B) {
-			if _, err := a.For(rbac.Teams{rbac.DefaultTeam}).Propose(b.Context(), filter.ReadDraft(text), time.Now(), 8); err != nil {
+			if _, err := a.For(rbac.Teams{rbac.DefaultTeam}).Complete(b.Context(), filter.ParseDraft(text), time.Now(), 8); err != nil {
 				b.Fatal(err)
 			}
 		})

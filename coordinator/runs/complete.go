@@ -21,7 +21,7 @@ import (
 const sampleSize = 5000
 
 // Completion is one suggested continuation of a filter.
-type Proposal struct {
+type Completion struct {
 	// Text is the suggestion, such as "params.rate" or "state = 'failed'". Filter is the resulting filter up to the
 	// cursor.
 	Text, Filter string
@@ -33,7 +33,7 @@ type Proposal struct {
 
 // Complete returns up to limit completions of a draft, most likely first. They use the fields and values of existing
 // runs.
-func (a *Archive) Propose(ctx context.Context, d filter.Draft, now time.Time, limit int) ([]Proposal, error) {
+func (a *Archive) Complete(ctx context.Context, d filter.Draft, now time.Time, limit int) ([]Completion, error) {
 	tx, err := a.database().BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 	if err != nil {
 		return nil, a.readError(err)
@@ -51,7 +51,7 @@ type completer struct {
 	draft filter.Draft
 	now   time.Time
 	limit int
-	found []Proposal
+	found []Completion
 }
 
 func (p *completer) complete() error {
@@ -80,13 +80,13 @@ func (p *completer) add(text, detail string) {
 	if before != "" && !strings.HasSuffix(before, " ") && !strings.HasSuffix(before, "(") {
 		before += " "
 	}
-	p.found = append(p.found, Proposal{Text: text, Filter: before + text, Detail: detail})
+	p.found = append(p.found, Completion{Text: text, Filter: before + text, Detail: detail})
 }
 
 // addKeywords adds the keywords that start with the typed prefix. list alternates between keywords and their details.
 func (p *completer) addKeywords(list ...string) {
 	for pair := range slices.Chunk(list, 2) {
-		if strings.HasPrefix(pair[0], strings.ToLower(p.draft.Begun)) {
+		if strings.HasPrefix(pair[0], strings.ToLower(p.draft.Prefix)) {
 			p.add(pair[0], pair[1])
 		}
 	}
@@ -98,7 +98,7 @@ func (p *completer) fields() error {
 		filter.Field
 		rank int
 	}
-	prefix := strings.ToLower(p.draft.Begun)
+	prefix := strings.ToLower(p.draft.Prefix)
 	kind, part, dotted := strings.Cut(prefix, ".")
 	if !dotted || !slices.Contains([]string{"metrics", "params", "tags", "attributes"}, kind) {
 		kind, part = "", prefix
@@ -144,7 +144,7 @@ func (p *completer) fields() error {
 
 // conditions suggests whole conditions for a value that is typed without a field: "dig" may become workflow = 'digits'.
 func (p *completer) conditions() error {
-	prefix := strings.ToLower(p.draft.Begun)
+	prefix := strings.ToLower(p.draft.Prefix)
 	if prefix == "" || strings.Contains(prefix, ".") {
 		return nil
 	}
@@ -215,7 +215,7 @@ func (p *completer) values() error {
 
 // addValue adds a value if it starts with the typed prefix, ignoring quotes and case.
 func (p *completer) addValue(text, detail string) {
-	if strings.HasPrefix(strings.ToLower(strings.Trim(text, "'")), strings.ToLower(p.draft.Begun)) {
+	if strings.HasPrefix(strings.ToLower(strings.Trim(text, "'")), strings.ToLower(p.draft.Prefix)) {
 		p.add(text, detail)
 	}
 }
@@ -234,7 +234,7 @@ func (p *completer) addPercentiles(found []foundValue) {
 		at := int(math.Ceil(part.share * float64(total)))
 		for _, v := range found {
 			if at -= v.count; at <= 0 {
-				p.addValue(summary.Digits(v.Number), part.detail)
+				p.addValue(summary.FormatMetric(v.Number), part.detail)
 				break
 			}
 		}

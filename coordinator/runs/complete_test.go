@@ -31,7 +31,7 @@ func TestCompletionsUseExistingValues(t *testing.T) {
 		"no such thing = and something": "",
 		"run.`no such thing` = ":        "",
 	} {
-		proposals, err := a.Propose(t.Context(), filter.ReadDraft(text), now, 5)
+		proposals, err := a.Complete(t.Context(), filter.ParseDraft(text), now, 5)
 		if err != nil {
 			t.Fatal(err)
 		}

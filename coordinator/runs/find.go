@@ -35,7 +35,7 @@ func (a *Archive) Last(ctx context.Context, user string) (id string, number uint
 }
 
 // IDByRequest returns the id of the archived run that a request created. It takes a few microseconds.
-func (a *Archive) Requested(request string) (id string, err error) {
+func (a *Archive) IDByRequest(request string) (id string, err error) {
 	a.mu.RLock()
 	statement := a.byRequest
 	a.mu.RUnlock()
@@ -60,7 +60,7 @@ func (a *Archive) lookupError(err error) error {
 }
 
 // IDsWithPrefix returns the first limit ids of archived runs that start with prefix.
-func (a *Archive) Beginning(ctx context.Context, prefix string, limit int) (ids []string, err error) {
+func (a *Archive) IDsWithPrefix(ctx context.Context, prefix string, limit int) (ids []string, err error) {
 	// Ids consist of digits and uppercase letters, which all sort before "z".
 	ids, err = scanStrings(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))
 	if err != nil {

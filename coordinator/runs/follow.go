@@ -97,7 +97,7 @@ func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
 	}
 	defer unlock()
 	if a.corrupt.Swap(false) {
-		if err := a.resetLocked(ErrDamaged); err != nil {
+		if err := a.resetLocked(ErrCorrupt); err != nil {
 			return Head{}, fmt.Errorf("runs: index: %w", err)
 		}
 	}
@@ -217,7 +217,7 @@ type Live struct {
 
 // SyncLive updates the rows of the runs in the replicated state. It calls diff with the indexed revision of each such
 // run.
-func (a *Archive) Reflect(ctx context.Context, diff func(seen map[string]uint64) Live) error {
+func (a *Archive) SyncLive(ctx context.Context, diff func(seen map[string]uint64) Live) error {
 	unlock, err := acquire(ctx, a.writeLock)
 	if err != nil {
 		return err

@@ -108,7 +108,7 @@ func (a *accounts) configure(s *settings) {
 func totalQuota(s *weirv1.QueueSettings) (sum amount) {
 	for name, allowance := range s.GetTeams() {
 		for m, n := range boundOf(allowance.GetQuota()) {
-			if n != unbounded && measure(m) != steps && name != Everybody {
+			if n != unbounded && measure(m) != steps && name != Wildcard {
 				sum[m] = min(sum[m]+n, 1<<60)
 			}
 		}
@@ -146,16 +146,16 @@ func (m *member) accounts() [2]*account { return [2]*account{m.user, &m.team.acc
 func (m *member) count(h *alloc, sign int) {
 	times := int64(sign)
 	m.allocs += sign
-	if h.Tenure == UntilPreempted {
+	if h.Preemptibility == UntilPreempted {
 		m.team.preemptible[h.priority] += sign
 	}
-	reclaimable := h.Tenure == UntilNeeded || h.Tenure == Leaving
+	reclaimable := h.Preemptibility == UntilNeeded || h.Preemptibility == Leaving
 	for _, a := range m.accounts() {
 		a.used.add(h.total, times)
 		if reclaimable {
 			a.reclaimable.add(h.total, times)
 		}
-		if h.Tenure == UntilNeeded && sign > 0 {
+		if h.Preemptibility == UntilNeeded && sign > 0 {
 			a.spares[h] = true
 		} else {
 			delete(a.spares, h)
@@ -164,7 +164,7 @@ func (m *member) count(h *alloc, sign int) {
 	if !reclaimable {
 		m.used.add(h.total, times)
 	}
-	if !reclaimable && (h.Tenure == UntilEnd || h.Guaranteed) {
+	if !reclaimable && (h.Preemptibility == UntilEnd || h.Guaranteed) {
 		m.team.protected.add(h.total, times)
 	}
 	if !reclaimable && h.Guaranteed {

@@ -16,11 +16,11 @@ func DefaultSettings() *weirv1.QueueSettings {
 
 // hasHighestPriority reports whether highest_priority is set for a team or user, by name or through Wildcard.
 func hasHighestPriority(all map[string]*weirv1.Allowance, name string) bool {
-	return all[name].GetHighestPriority() != 0 || all[Everybody].GetHighestPriority() != 0
+	return all[name].GetHighestPriority() != 0 || all[Wildcard].GetHighestPriority() != 0
 }
 
 // isConfined reports whether a gang may preempt only its own team's work. A gang within its quota is never confined.
-func (p *pass) isConfined(e *entry, tier Standing) bool {
+func (p *pass) isConfined(e *entry, tier Tier) bool {
 	return p.settings.CrossTeamPreemption == weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED &&
 		e.member != nil && tier != Guaranteed && !e.member.team.preemptsOthers && !e.member.user.preemptsOthers
 }
@@ -31,7 +31,7 @@ func (t *team) hasBelow(priority level) bool {
 }
 
 // isDeniedVictims reports whether other teams have allocations that the gang might preempt if it were not confined.
-func (p *pass) isDeniedVictims(e *entry, tier Standing) bool {
+func (p *pass) isDeniedVictims(e *entry, tier Tier) bool {
 	return e.Kind == Start && p.isConfined(e, tier) &&
 		!slices.Equal(p.evictable.byPriority[:e.priority], e.member.team.preemptible[:e.priority])
 }
@@ -39,7 +39,7 @@ func (p *pass) isDeniedVictims(e *entry, tier Standing) bool {
 // reach identifies the set of allocations that a claim can preempt. If preemption fails for one gang, it also fails for
 // later gangs of the same shape and reach in that pass.
 type reach struct {
-	tier     Standing
+	tier     Tier
 	priority level
 	confined bool
 	// team is the team of a confined gang. It is nil if the team has nothing to preempt, so all such teams share one

@@ -9,7 +9,7 @@ import (
 
 // runCommands runs commands in the language of TestTranscripts and returns the queue's output.
 func runCommands(t *testing.T, commands ...string) string {
-	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Holder)}
+	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Allocation)}
 	for _, command := range commands {
 		s.exec(strings.Fields(command))
 	}

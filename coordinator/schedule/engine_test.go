@@ -17,10 +17,10 @@ func engineNode(name string) schedule.Node {
 
 func TestProcessFitsOneMachineOfAnEngine(t *testing.T) {
 	machines := []schedule.Node{engineNode("slurm")}
-	if plan := schedule.Make(machines, []schedule.Gang{gang("small", weirv1.Role_ROLE_WORKER, 10, 8*gib)}); len(plan.Placements) != 10 {
+	if plan := schedule.PlaceOnFree(machines, []schedule.Gang{gang("small", weirv1.Role_ROLE_WORKER, 10, 8*gib)}); len(plan.Placements) != 10 {
 		t.Errorf("a gang that fills the engine is not placed: %v", reasons(plan))
 	}
-	plan := schedule.Make(machines, []schedule.Gang{gang("large", weirv1.Role_ROLE_WORKER, 1, 16*gib)})
+	plan := schedule.PlaceOnFree(machines, []schedule.Gang{gang("large", weirv1.Role_ROLE_WORKER, 1, 16*gib)})
 	if reason := reasons(plan)["large"]; !strings.Contains(reason, "needs 16 GiB of memory, but no eligible node has more than 8 GiB free") {
 		t.Errorf("process larger than any machine: got reason %q, placements %v", reason, plan.Placements)
 	}
@@ -28,12 +28,12 @@ func TestProcessFitsOneMachineOfAnEngine(t *testing.T) {
 
 func TestReplicasAvoidEngines(t *testing.T) {
 	machines := []schedule.Node{node("a", 4000, 8*gib), engineNode("slurm")}
-	taken := schedule.Seat{Role: weirv1.Role_ROLE_SERVE, Node: "a"}
-	plan := schedule.Make(machines, []schedule.Gang{replica("r", taken, taken)})
+	taken := schedule.Location{Role: weirv1.Role_ROLE_SERVE, Node: "a"}
+	plan := schedule.PlaceOnFree(machines, []schedule.Gang{replica("r", taken, taken)})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "a" {
 		t.Errorf("got placements %v, want the replica on node a", plan.Placements)
 	}
-	if plan = schedule.Make(machines[1:], []schedule.Gang{replica("r")}); len(plan.Placements) != 1 {
+	if plan = schedule.PlaceOnFree(machines[1:], []schedule.Gang{replica("r")}); len(plan.Placements) != 1 {
 		t.Errorf("replica was not placed on the engine as the only node: %v", reasons(plan))
 	}
 }

@@ -11,7 +11,7 @@ import (
 //
 // The estimate assumes that gangs start in queue order and run until their time limits. A gang may start sooner,
 // through backfill or because work finishes early, or later, if new work is queued ahead of it.
-func (p *Plan) Expect(count int, ends func(*Holder) time.Time) []time.Time {
+func (p *Plan) EstimateStarts(count int, ends func(*Allocation) time.Time) []time.Time {
 	expected := make([]time.Time, min(count, len(p.Waiting)))
 	forecasts := make(map[*class]*forecast)
 	for i := range expected {
@@ -55,17 +55,17 @@ type departure struct {
 	resources Resources
 }
 
-func (p *Plan) newForecast(nodes []int32, ends func(*Holder) time.Time) *forecast {
+func (p *Plan) newForecast(nodes []int32, ends func(*Allocation) time.Time) *forecast {
 	f := &forecast{simulation: newSimulation(p.reader()), now: p.now}
 	f.reset(nodes)
 	var leaving []departure
 	for _, n := range nodes {
 		for _, t := range f.held[n] {
 			at := t.Ends
-			if estimate := ends(t.Holder); !estimate.IsZero() && (at.IsZero() || estimate.Before(at)) {
+			if estimate := ends(t.Allocation); !estimate.IsZero() && (at.IsZero() || estimate.Before(at)) {
 				at = estimate
 			}
-			if t.Tenure == Leaving || t.Tenure == UntilNeeded {
+			if t.Preemptibility == Leaving || t.Preemptibility == UntilNeeded {
 				at = p.now
 			}
 			if !at.IsZero() {
@@ -96,8 +96,8 @@ func (f *forecast) start(w *Waiting) time.Time {
 	}
 	for _, b := range bindings {
 		f.avail[b.node] = f.avail[b.node].Minus(b.total)
-		if w.Takes > 0 {
-			f.leaving.push(departure{f.now.Add(w.Takes), b.node, b.total})
+		if w.TimeLimit > 0 {
+			f.leaving.push(departure{f.now.Add(w.TimeLimit), b.node, b.total})
 		}
 	}
 	return f.now

@@ -57,12 +57,12 @@ func (f *cluster) fitCount(s *shape, g *group, n int32, avail Resources) int64 {
 		return 0
 	}
 	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node represents many machines.
-		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Hold(g.each) {
+		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Covers(g.each) {
 			return 0
 		}
 		return count
 	}
-	if s.wholeNodes && !avail.Hold(f.emptyOn(n)) {
+	if s.wholeNodes && !avail.Covers(f.emptyOn(n)) {
 		return 0
 	}
 	if s.perNode > 0 {
@@ -82,7 +82,7 @@ type binding struct {
 // preference ranks the nodes on which a gang fits. The zero value expresses no preference.
 type preference struct {
 	// peers counts the processes of the gang's spread group, by role and node.
-	peers map[Seat]int
+	peers map[Location]int
 	near  []string
 	avoid []string
 	// cost returns the cost of freeing resources for a process on node n. It outranks all other criteria.
@@ -142,7 +142,7 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 		last, lastAvail, inRow := int32(-2), Resources{}, int64(0)
 		for _, n := range nodes {
 			left := avail(n)
-			if !left.Hold(g.each) {
+			if !left.Covers(g.each) {
 				continue
 			}
 			if inRow++; !plain || n != last+1 || !f.sameAsPrev[n] || left != lastAvail {
@@ -202,7 +202,7 @@ func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *
 		c.rank[byAvoidance] = int64(len(prefer.avoid) - i)
 	}
 	if spreads(g.role) && len(prefer.peers) > 0 {
-		c.rank[byPeers] = int64(prefer.peers[Seat{g.role, node.Name}])
+		c.rank[byPeers] = int64(prefer.peers[Location{g.role, node.Name}])
 	}
 	switch {
 	case g.each.GPUs > 0:

@@ -87,7 +87,7 @@ func label(node *weirv1.Node, name string) string {
 }
 
 // Matches reports whether a node satisfies a selector.
-func Meets(node *weirv1.Node, where []*weirv1.Where) bool {
+func Matches(node *weirv1.Node, where []*weirv1.Where) bool {
 	for _, requirement := range where {
 		has := label(node, requirement.Label)
 		if slices.ContainsFunc(requirement.Values, func(value string) bool { return has != "" && matchValue(has, value) }) == requirement.Not {

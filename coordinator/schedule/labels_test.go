@@ -13,11 +13,11 @@ func TestServingOnlyNodeRejectsSteps(t *testing.T) {
 	kept := node("kept", 4000, 8*gib)
 	kept.Record = &weirv1.Node{Name: "kept", Labels: map[string]string{"only": "serving"}}
 	training := gang("training", weirv1.Role_ROLE_WORKER, 1, gib)
-	plan := schedule.Make([]schedule.Node{kept}, []schedule.Gang{training, replica("model")})
+	plan := schedule.PlaceOnFree([]schedule.Node{kept}, []schedule.Gang{training, replica("model")})
 	if len(plan.Placements) != 1 || !strings.HasPrefix(plan.Placements[0].TaskId, "model") || !strings.Contains(reasons(plan)["training"], "only=serving") {
 		t.Errorf("got placements %v and wait reason %q, want only the replica placed", plan.Placements, reasons(plan)["training"])
 	}
-	plan = schedule.Make([]schedule.Node{kept, node("free", 4000, 8*gib)}, []schedule.Gang{training})
+	plan = schedule.PlaceOnFree([]schedule.Node{kept, node("free", 4000, 8*gib)}, []schedule.Gang{training})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "free" {
 		t.Errorf("got placements %v, want the training job on the other node", plan.Placements)
 	}
@@ -30,7 +30,7 @@ func TestJobReasonMentionsOldAgents(t *testing.T) {
 	for zone, want := range map[string]string{"a": "too old for batch jobs", "c": "no connected node has the labels zone=c;"} {
 		job := gang("job", weirv1.Role_ROLE_COMMAND, 1, gib)
 		job.Where = schedule.WhereOf(&weirv1.Step{Job: new(weirv1.JobSpec), Where: []*weirv1.Where{{Label: "zone", Values: []string{zone}}}})
-		if got := reasons(schedule.Make([]schedule.Node{newer, older}, []schedule.Gang{job}))["job"]; !strings.Contains(got, want) {
+		if got := reasons(schedule.PlaceOnFree([]schedule.Node{newer, older}, []schedule.Gang{job}))["job"]; !strings.Contains(got, want) {
 			t.Errorf("zone %s: got reason %q, want %q", zone, got, want)
 		}
 	}

@@ -152,7 +152,7 @@ func (p *pass) mayBeGuaranteed(e *entry) bool {
 }
 
 // charge counts a gang that starts or gets a reservation against its limits and quota for the rest of the pass.
-func (p *pass) charge(e *entry, tier Standing, needs amount) {
+func (p *pass) charge(e *entry, tier Tier, needs amount) {
 	if e.member == nil || e.Moves {
 		return
 	}

@@ -7,12 +7,12 @@ import (
 )
 
 // Tier is a section of the queue. A pass considers the tiers in ascending order.
-type Standing int
+type Tier int
 
 // The tiers, in scheduling order.
 const (
 	// Urgent gangs are serving replicas and the missing processes of running steps.
-	Urgent Standing = iota
+	Urgent Tier = iota
 	// Guaranteed gangs are within their team's quota. They are ordered by priority, then by fair share.
 	Guaranteed
 	// Overdue gangs have been at the front of their line for longer than max_wait. They are ordered by age.
@@ -125,7 +125,7 @@ func earlierTeam(a, b *teamTurn) bool {
 // round considers the gangs of one tier and priority. Pinned gangs come first. After that, it repeatedly picks the team
 // with the lowest fair-share score, and the user with the lowest score in that team. Each gang raises both scores as if
 // it were running, so owners alternate.
-func (p *pass) round(tier Standing, priority level) {
+func (p *pass) round(tier Tier, priority level) {
 	belongs := func(e *entry) bool { return tier != Guaranteed || p.isGuaranteed(e) }
 	for _, e := range p.pinned {
 		if e.seen != p.passes && e.priority == priority && belongs(e) {
@@ -161,7 +161,7 @@ func (p *pass) round(tier Standing, priority level) {
 	}
 }
 
-func (p *pass) turns(tier Standing, priority level) heap[teamTurn] {
+func (p *pass) turns(tier Tier, priority level) heap[teamTurn] {
 	byTeam := make(map[*team][]turn)
 	for _, m := range p.queued {
 		if rest := m.lines[priority].entries; len(rest) > 0 && (tier != Guaranteed || m.team.allowance.Quota != nil) {

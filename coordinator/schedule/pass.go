@@ -47,9 +47,9 @@ type Plan struct {
 	Changed []string
 	// Partial is set if the pass stopped before the end of the queue. Inconclusive is set in that case, and also if the
 	// pass skipped a search. Another pass may then find more to do.
-	Partial, Unsure bool
+	Partial, Inconclusive bool
 	// WakeAt is the next time at which the plan may change without any event, or zero if there is none.
-	Later time.Time
+	WakeAt time.Time
 
 	now        time.Time
 	cluster    *cluster
@@ -61,12 +61,12 @@ type Plan struct {
 // Waiting describes a gang that does not start.
 type Waiting struct {
 	*Gang
-	Cause    weirv1.WaitCause
-	Standing Standing
+	Cause weirv1.WaitCause
+	Tier  Tier
 	// Priority is the effective priority, which may be lower than the requested one.
 	Priority weirv1.Priority
 	// Pinned is set if capacity has been held for the gang. Fair share then moves no other gang ahead of it.
-	Firm bool
+	Pinned bool
 	// Reservation is the gang's own reservation or, with WAIT_CAUSE_TURN, the one that blocks it.
 	Reservation *Reservation
 
@@ -92,7 +92,7 @@ type pass struct {
 	// existing holds the allocations that predate the pass, and added holds those that the pass has created.
 	existing allocSet
 	added    []sortKey
-	peers    map[string]map[Seat]int // keyed by spread group
+	peers    map[string]map[Location]int // keyed by spread group
 	// borrowed is the protected usage of all teams beyond their quotas. quotaBlocked marks the resources of which a
 	// gang is waiting to borrow more.
 	borrowed     amount
@@ -110,7 +110,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	if len(q.shapes) == 0 {
 		return &Plan{now: now}
 	}
-	p := &pass{Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Seat]int)}
+	p := &pass{Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Location]int)}
 	p.plan, p.existing.keys = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}, q.keys
 	if depth == Full {
 		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
@@ -137,8 +137,8 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 }
 
 func (p *pass) wake(at time.Time) {
-	if p.plan.Later.IsZero() || at.Before(p.plan.Later) {
-		p.plan.Later = at
+	if p.plan.WakeAt.IsZero() || at.Before(p.plan.WakeAt) {
+		p.plan.WakeAt = at
 	}
 }
 
@@ -146,7 +146,7 @@ func (p *pass) wake(at time.Time) {
 func (p *pass) visit() bool {
 	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
 	if p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
-		p.plan.Partial, p.plan.Unsure = true, true
+		p.plan.Partial, p.plan.Inconclusive = true, true
 		return false
 	}
 	p.visitsLeft--
@@ -154,12 +154,12 @@ func (p *pass) visit() bool {
 }
 
 // consider starts a gang or records why it waits.
-func (p *pass) consider(e *entry, tier Standing) {
+func (p *pass) consider(e *entry, tier Tier) {
 	if !p.visit() {
 		return
 	}
 	e.seen = p.passes
-	w := Waiting{Gang: e.Gang, Standing: tier, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
+	w := Waiting{Gang: e.Gang, Tier: tier, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
 	eligible := false // whether it can eventually start with the current nodes and limits
 	switch {
 	case e.NotBefore.After(p.now):
@@ -204,7 +204,7 @@ func (p *pass) addWaiting(e *entry, w Waiting, eligible bool) {
 	if e.cause != w.Cause {
 		e.cause, p.plan.Changed = w.Cause, append(p.plan.Changed, e.Key)
 	}
-	w.Firm, w.deniedVictims = e.pinned, p.isDeniedVictims(e, w.Standing)
+	w.Pinned, w.deniedVictims = e.pinned, p.isDeniedVictims(e, w.Tier)
 	p.plan.Waiting = append(p.plan.Waiting, w)
 }
 
@@ -282,7 +282,7 @@ func (p *pass) openNodes(c *class) []int32 {
 	if c.open == nil {
 		c.open = []int32{}
 		for _, n := range c.nodes {
-			if slices.ContainsFunc(c.least, p.free[n].Hold) {
+			if slices.ContainsFunc(c.least, p.free[n].Covers) {
 				c.open = append(c.open, n)
 			}
 		}

@@ -40,7 +40,7 @@ func (q *Queue) Heads() *weirv1.Heads {
 
 // Restore loads the usage and heads that another queue recorded. It must be called after the gangs have been added. No
 // usage is charged for the time since the recording. Either argument may be nil.
-func (q *Queue) Recall(usage *weirv1.Usage, heads *weirv1.Heads) {
+func (q *Queue) Restore(usage *weirv1.Usage, heads *weirv1.Heads) {
 	for _, u := range usage.GetPeople() {
 		if u.GetPart() > 0 && u.GetPart() <= 1 {
 			q.memberOf(u.Team, u.Person, &q.settings).recent, q.accrued = u.Part, usage.Time.AsTime()

@@ -26,10 +26,10 @@ func TestQuotaIsReclaimedOnlyFromOtherTeams(t *testing.T) {
 		queue := schedule.New()
 		queue.SetNodes([]schedule.Node{{Name: "a", Capacity: gpu}})
 		queue.Configure(&weirv1.QueueSettings{Teams: map[string]*weirv1.Allowance{"red": {Quota: &weirv1.Amount{Gpus: new(uint64(1))}}}})
-		queue.Put("running", nil, []schedule.Holder{{
-			Key: "running", Team: team, Tenure: schedule.UntilPreempted, Started: startTime, Saved: startTime, Held: []schedule.Holding{{Node: "a", Resources: cpu}},
+		queue.Put("running", nil, []schedule.Allocation{{
+			Key: "running", Team: team, Preemptibility: schedule.UntilPreempted, Started: startTime, Saved: startTime, Held: []schedule.NodeUsage{{Node: "a", Resources: cpu}},
 		}})
-		queue.Put("waiting", []schedule.Gang{{Key: "waiting", Team: "red", Since: startTime, Places: []schedule.Place{{Role: weirv1.Role_ROLE_WORKER, Resources: gpu}}}}, nil)
+		queue.Put("waiting", []schedule.Gang{{Key: "waiting", Team: "red", Since: startTime, Tasks: []schedule.Task{{Role: weirv1.Role_ROLE_WORKER, Resources: gpu}}}}, nil)
 		if plan := queue.Pass(startTime, schedule.Full); len(plan.Preemptions) != want {
 			t.Errorf("running work of team %s: %d preemptions, want %d", team, len(plan.Preemptions), want)
 		}
@@ -42,7 +42,7 @@ func TestLowerOfTwoHighestPrioritiesApplies(t *testing.T) {
 		settings := &weirv1.QueueSettings{
 			Teams: map[string]*weirv1.Allowance{"red": {HighestPriority: c.team}}, People: map[string]*weirv1.Allowance{"ann": {HighestPriority: c.user}},
 		}
-		if got := schedule.Granted(settings, "red", "ann", high); got != low {
+		if got := schedule.EffectivePriority(settings, "red", "ann", high); got != low {
 			t.Errorf("team %v, user %v: got %v", c.team, c.user, got)
 		}
 	}
@@ -50,7 +50,7 @@ func TestLowerOfTwoHighestPrioritiesApplies(t *testing.T) {
 
 func TestNamedLimitInheritsUnsetFields(t *testing.T) {
 	common := &weirv1.Amount{CpuMillis: new(uint64(1)), MemoryBytes: new(uint64(2)), Gpus: new(uint64(3)), Steps: new(uint64(4))}
-	all := map[string]*weirv1.Allowance{schedule.Everybody: {Limit: common}, "ann": {Limit: &weirv1.Amount{Steps: new(uint64(9))}}}
+	all := map[string]*weirv1.Allowance{schedule.Wildcard: {Limit: common}, "ann": {Limit: &weirv1.Amount{Steps: new(uint64(9))}}}
 	if got := schedule.AllowanceOf(all, "ann").Limit; got.GetCpuMillis() != 1 || got.GetMemoryBytes() != 2 || got.GetGpus() != 3 || got.GetSteps() != 9 {
 		t.Errorf("limit %v", got)
 	}

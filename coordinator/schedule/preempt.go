@@ -9,7 +9,7 @@ import (
 
 // Preemption orders an allocation to release its resources for a gang.
 type Preemption struct {
-	Holder *Holder
+	Victim *Allocation
 	For    *Gang
 	Why    Why
 }
@@ -35,7 +35,7 @@ const (
 // claim is a gang that needs capacity, with the properties that determine what it may preempt.
 type claim struct {
 	*entry
-	tier Standing
+	tier Tier
 	// head is set if no earlier gang of its class is waiting.
 	head bool
 	// mark is the gang's Mark. It is set only for a head.
@@ -65,9 +65,9 @@ func (p *pass) mayPreempt(c claim) bool {
 // why returns the reason for which the claim may preempt h, or whyNot. It ignores the quota of h's team.
 func (c claim) why(h *alloc) Why {
 	switch {
-	case h.Tenure == UntilNeeded || h.Tenure == Leaving:
+	case h.Preemptibility == UntilNeeded || h.Preemptibility == Leaving:
 		return WhyNeeded
-	case h.Tenure != UntilPreempted:
+	case h.Preemptibility != UntilPreempted:
 		return whyNot
 	case len(h.BackfilledFor) > 0 && (c.priority >= h.priority || c.tier < Ordinary) && slices.Contains(h.BackfilledFor, c.mark):
 		return WhyBackfilled
@@ -170,7 +170,7 @@ func (p *pass) evict(c claim, nodes []int32, victims *lazySort, prefer preferenc
 
 func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
 	for i, n := range h.nodes {
-		if needs, used := w.needs[n]; used && !v.avail[n].Minus(h.Held[i].Resources).Hold(needs) {
+		if needs, used := w.needs[n]; used && !v.avail[n].Minus(h.Held[i].Resources).Covers(needs) {
 			return true
 		}
 	}
@@ -184,7 +184,7 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 	if p.evictable.immediate == 0 || borrows >= s.displaceFailsFrom || e.WholeNodes {
 		return false
 	}
-	isReclaimable := func(t nodeAlloc) bool { return t.Tenure == UntilNeeded || t.Tenure == Leaving }
+	isReclaimable := func(t nodeAlloc) bool { return t.Preemptibility == UntilNeeded || t.Preemptibility == Leaving }
 	bindings, _ := p.fit(s, s.class.nodes, func(n int32) Resources {
 		avail := p.availableOn(n, borrows)
 		if p.reservations[n] != nil && p.reservations[n].lends(p.now, borrows) {
@@ -201,16 +201,16 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 		return false
 	}
 	w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION, &Reservation{For: e.Gang, Imminent: true}
-	p.charge(e, w.Standing, e.needs)
+	p.charge(e, w.Tier, e.needs)
 	for _, b := range bindings {
 		p.allocate(b, borrows)
 	}
 	for _, n := range slices.Sorted(maps.Keys(needsOf(bindings))) {
 		w.Reservation.Nodes = append(w.Reservation.Nodes, p.nodes[n].Name)
 		left := p.free[n] // negative by the amount that must be freed
-		for _, preemptibility := range [...]Tenure{Leaving, UntilNeeded} {
+		for _, preemptibility := range [...]Preemptibility{Leaving, UntilNeeded} {
 			for _, t := range p.held[n] {
-				if t.Tenure == preemptibility && left.isOverdrawn() {
+				if t.Preemptibility == preemptibility && left.isOverdrawn() {
 					left = left.Plus(t.resources)
 					p.preempt(t.alloc, e, WhyNeeded)
 				}
@@ -222,12 +222,12 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 
 // preempt adds a preemption to the plan, unless the allocation is already leaving.
 func (p *pass) preempt(h *alloc, e *entry, why Why) {
-	if h.Tenure == Leaving || p.preempted[h] {
+	if h.Preemptibility == Leaving || p.preempted[h] {
 		return
 	}
 	if p.preempted == nil {
 		p.preempted = make(map[*alloc]bool)
 	}
 	p.preempted[h] = true
-	p.plan.Preemptions = append(p.plan.Preemptions, Preemption{h.Holder, e.Gang, why})
+	p.plan.Preemptions = append(p.plan.Preemptions, Preemption{h.Allocation, e.Gang, why})
 }

@@ -34,7 +34,7 @@ func (p *Plan) quarantineOf(gang *Gang) (text string) {
 	for i := range p.quarantined {
 		node := &p.quarantined[i]
 		switch {
-		case !node.accepts(gang) || !Meets(node.Record, gang.Where):
+		case !node.accepts(gang) || !Matches(node.Record, gang.Where):
 		case text == "":
 			text = fmt.Sprintf("node %s is quarantined: %s", node.Name, node.Record.GetFault().GetReason())
 		default:

@@ -69,7 +69,7 @@ type entry struct {
 
 // alloc is an Allocation with the fields that the queue derives from it.
 type alloc struct {
-	*Holder
+	*Allocation
 	nodes      []int32 // node indexes, parallel to Held; -1 for an unschedulable node
 	total      amount
 	member     *member // nil for Permanent allocations
@@ -88,7 +88,7 @@ func New() *Queue {
 }
 
 // HasWaiting reports whether any gang is waiting.
-func (q *Queue) Wants() bool { return q.waiting > 0 }
+func (q *Queue) HasWaiting() bool { return q.waiting > 0 }
 
 // InUse reports whether any team held resources in the last pass.
 func (q *Queue) InUse() bool {
@@ -120,7 +120,7 @@ func (q *Queue) SetNodes(nodes []Node) {
 
 // SetUnresponsive sets the nodes that have missed recent heartbeats. Nothing starts on them, but reservations still
 // include them, because most recover quickly.
-func (q *Queue) SetSilent(names []string) { q.unresponsive = names }
+func (q *Queue) SetUnresponsive(names []string) { q.unresponsive = names }
 
 // Configure applies settings; nil selects the defaults. The caller must not modify s afterwards.
 func (q *Queue) Configure(s *weirv1.QueueSettings) {
@@ -128,12 +128,12 @@ func (q *Queue) Configure(s *weirv1.QueueSettings) {
 	q.accounts.configure(&q.settings)
 	for _, name := range slices.Sorted(maps.Keys(q.sources)) { // Add everything again, because priority caps may have changed.
 		var gangs []Gang
-		var allocs []Holder
+		var allocs []Allocation
 		for _, e := range q.sources[name].entries {
 			gangs = append(gangs, *e.Gang)
 		}
 		for _, h := range q.sources[name].allocs {
-			allocs = append(allocs, *h.Holder)
+			allocs = append(allocs, *h.Allocation)
 		}
 		q.Put(name, gangs, allocs)
 	}
@@ -141,7 +141,7 @@ func (q *Queue) Configure(s *weirv1.QueueSettings) {
 
 // Put replaces the waiting gangs and the allocations of the named run or deployment. The queue and its plans retain
 // both slices, so the caller must not modify them. A gang with the same key as an earlier one inherits its reservation.
-func (q *Queue) Put(name string, gangs []Gang, allocs []Holder) {
+func (q *Queue) Put(name string, gangs []Gang, allocs []Allocation) {
 	var next source
 	known := make(map[string]*entry)
 	if before := q.sources[name]; before != nil {
@@ -154,7 +154,7 @@ func (q *Queue) Put(name string, gangs []Gang, allocs []Holder) {
 		}
 	}
 	for i := range gangs {
-		if len(gangs[i].Places) == 0 {
+		if len(gangs[i].Tasks) == 0 {
 			continue
 		}
 		e := known[gangs[i].Key]
@@ -193,7 +193,7 @@ func (q *Queue) enqueue(e *entry) {
 
 	e.needs, e.member, e.priority, e.line = amountOf(e.Needs()), nil, normal, &q.urgent
 	if !e.serves() {
-		e.member = q.memberOf(e.Team, e.Person, &q.settings)
+		e.member = q.memberOf(e.Team, e.User, &q.settings)
 		e.member.gangs++
 		e.priority = e.member.capPriority(e.Priority)
 		switch e.Kind {
@@ -218,17 +218,17 @@ func (q *Queue) dequeue(e *entry) {
 	q.waiting--
 }
 
-func (q *Queue) addAlloc(spec *Holder) *alloc {
+func (q *Queue) addAlloc(spec *Allocation) *alloc {
 	q.serial++
-	h := &alloc{Holder: spec, serial: q.serial}
+	h := &alloc{Allocation: spec, serial: q.serial}
 	for _, usage := range h.Held {
 		h.total.add(amountOf(usage.Resources), 1)
 	}
-	if h.Tenure == UntilEnd || h.Tenure == UntilPreempted {
+	if h.Preemptibility == UntilEnd || h.Preemptibility == UntilPreempted {
 		h.total[steps] = 1
 	}
-	if h.Tenure != Lasting {
-		h.member = q.memberOf(h.Team, h.Person, &q.settings)
+	if h.Preemptibility != Permanent {
+		h.member = q.memberOf(h.Team, h.User, &q.settings)
 		h.priority = h.member.capPriority(h.Priority)
 		h.slot, q.keys = len(q.keys), append(q.keys, sortKeyOf(h))
 	}
@@ -239,7 +239,7 @@ func (q *Queue) addAlloc(spec *Holder) *alloc {
 
 func (q *Queue) removeAlloc(h *alloc) {
 	q.count(h, -1)
-	if last := len(q.keys) - 1; h.Tenure != Lasting {
+	if last := len(q.keys) - 1; h.Preemptibility != Permanent {
 		q.keys[last].slot = h.slot
 		q.keys[h.slot], q.keys[last] = q.keys[last], sortKey{}
 		q.keys = q.keys[:last]
@@ -269,7 +269,7 @@ func (q *Queue) attach(h *alloc) {
 
 func (q *Queue) adjustFree(h *alloc, n int32, r Resources, sign int64) {
 	q.cluster.free[n] = q.cluster.free[n].plusTimes(r, -sign)
-	if h.Tenure == Lasting {
+	if h.Preemptibility == Permanent {
 		q.cluster.permanent[n] = q.cluster.permanent[n].plusTimes(r, sign)
 		q.serving.add(amountOf(r), sign)
 		q.layout++
@@ -278,8 +278,8 @@ func (q *Queue) adjustFree(h *alloc, n int32, r Resources, sign int64) {
 
 // count adds an allocation to the totals if sign is 1, and removes it if sign is -1.
 func (q *Queue) count(h *alloc, sign int) {
-	switch h.Tenure {
-	case Lasting:
+	switch h.Preemptibility {
+	case Permanent:
 		return
 	case UntilNeeded, Leaving:
 		q.evictable.immediate += sign

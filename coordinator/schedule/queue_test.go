@@ -44,7 +44,7 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Holder)}
+			s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Allocation)}
 			for line := range strings.Lines(string(want)) {
 				if !strings.HasPrefix(line, "\t") {
 					s.out.WriteString(line)
@@ -72,7 +72,7 @@ type harness struct {
 	nodes    []schedule.Node
 	settings *weirv1.QueueSettings
 	gangs    map[string]schedule.Gang
-	allocs   map[string]schedule.Holder
+	allocs   map[string]schedule.Allocation
 	out      strings.Builder
 }
 
@@ -125,14 +125,14 @@ func (s *harness) exec(words []string) {
 	case "end":
 		for _, name := range rest {
 			s.queue.Put(name, nil, nil)
-			if g := s.gangs[name]; s.allocs[name].Tenure == schedule.Leaving {
+			if g := s.gangs[name]; s.allocs[name].Preemptibility == schedule.Leaving {
 				g.Since = s.now
 				s.queue.Put(name, []schedule.Gang{g}, nil)
 			}
 			delete(s.allocs, name)
 		}
 	case "silent":
-		s.queue.SetSilent(rest)
+		s.queue.SetUnresponsive(rest)
 	case "leader":
 		next := schedule.New()
 		next.SetNodes(s.nodes)
@@ -141,9 +141,9 @@ func (s *harness) exec(words []string) {
 			next.Put(w.Key, []schedule.Gang{*w.Gang}, nil)
 		}
 		for _, name := range slices.Sorted(maps.Keys(s.allocs)) {
-			next.Put(name, nil, []schedule.Holder{s.allocs[name]})
+			next.Put(name, nil, []schedule.Allocation{s.allocs[name]})
 		}
-		next.Recall(s.queue.Usage(), s.queue.Heads())
+		next.Restore(s.queue.Usage(), s.queue.Heads())
 		s.queue = next
 	case "after":
 		s.now = s.now.Add(s.duration(rest[0]))
@@ -151,10 +151,10 @@ func (s *harness) exec(words []string) {
 		s.pass()
 	case "why":
 		i := slices.IndexFunc(s.plan.Waiting, func(w schedule.Waiting) bool { return w.Key == rest[0] })
-		for _, line := range append(s.plan.Grounds(i, s.queue.Shares()), s.plan.Advice(&s.plan.Waiting[i])...) {
+		for _, line := range append(s.plan.ExplainPosition(i, s.queue.Shares()), s.plan.Advice(&s.plan.Waiting[i])...) {
 			s.printf("%s", line)
 		}
-		if at := s.plan.Expect(i+1, func(*schedule.Holder) time.Time { return time.Time{} })[i]; !at.IsZero() {
+		if at := s.plan.EstimateStarts(i+1, func(*schedule.Allocation) time.Time { return time.Time{} })[i]; !at.IsZero() {
 			s.printf("expected in %v", at.Sub(s.now))
 		}
 	default:
@@ -164,17 +164,17 @@ func (s *harness) exec(words []string) {
 
 func (s *harness) submit(name, owner, size string, words []string) {
 	g := schedule.Gang{Key: name, Name: name, Since: s.now, Arrival: schedule.Arrival{Run: uint64(len(s.gangs))}}
-	g.Team, g.Person, _ = strings.Cut(owner, "/")
+	g.Team, g.User, _ = strings.Cut(owner, "/")
 	count, cores, _ := strings.Cut(size, "x")
 	for range s.cpu(count).CPUMillis / 1000 {
-		g.Places = append(g.Places, schedule.Place{Role: weirv1.Role_ROLE_WORKER, Resources: s.cpu(cores)})
+		g.Tasks = append(g.Tasks, schedule.Task{Role: weirv1.Role_ROLE_WORKER, Resources: s.cpu(cores)})
 	}
 	kinds := map[string]schedule.Kind{"spare": schedule.Spare, "repair": schedule.Repair, "stalled": schedule.Stalled, "training": schedule.Start}
 	for _, word := range words {
 		if kind, known := kinds[word]; known {
 			g.Kind, g.Preemptible = kind, true
 		} else if timeout, has := strings.CutPrefix(word, "timeout="); has {
-			g.Takes = s.duration(timeout)
+			g.TimeLimit = s.duration(timeout)
 		} else if grace, has := strings.CutPrefix(word, "grace="); has {
 			g.Grace = s.duration(grace)
 		} else {
@@ -190,13 +190,13 @@ func (s *harness) pass() {
 		s.plan = s.queue.Pass(s.now, schedule.Quick)
 		placements := s.plan.Placements
 		for _, g := range s.plan.Started {
-			s.start(g, placements[:len(g.Places)])
-			placements = placements[len(g.Places):]
+			s.start(g, placements[:len(g.Tasks)])
+			placements = placements[len(g.Tasks):]
 		}
 		for _, p := range s.plan.Preemptions {
-			s.printf("%s is preempted %s", p.Holder.Name, p.Reason())
-			h := *p.Holder
-			h.Tenure = schedule.Leaving
+			s.printf("%s is preempted %s", p.Victim.Name, p.Reason())
+			h := *p.Victim
+			h.Preemptibility = schedule.Leaving
 			s.hold(h)
 		}
 	}
@@ -206,24 +206,24 @@ func (s *harness) pass() {
 }
 
 func (s *harness) start(g *schedule.Gang, placements []*weirv1.Placement) {
-	h := schedule.Holder{Key: g.Key, Name: g.Name, Team: g.Team, Person: g.Person, Priority: g.Priority, Started: s.now, Saved: s.now}
+	h := schedule.Allocation{Key: g.Key, Name: g.Name, Team: g.Team, User: g.User, Priority: g.Priority, Started: s.now, Saved: s.now}
 	switch {
 	case g.Kind == schedule.Spare:
-		h.Tenure = schedule.UntilNeeded
+		h.Preemptibility = schedule.UntilNeeded
 	case g.Preemptible:
-		h.Tenure = schedule.UntilPreempted
+		h.Preemptibility = schedule.UntilPreempted
 	}
-	if g.Takes > 0 {
-		h.Ends = s.now.Add(g.Takes)
+	if g.TimeLimit > 0 {
+		h.Ends = s.now.Add(g.TimeLimit)
 	}
 	held := make(map[string]schedule.Resources)
 	for _, p := range placements {
-		held[p.Node] = held[p.Node].Plus(g.Places[0].Resources)
-		h.Note(p.BackfilledFor, p.Overdue, p.Guaranteed)
+		held[p.Node] = held[p.Node].Plus(g.Tasks[0].Resources)
+		h.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
 	}
 	nodes, how := slices.Sorted(maps.Keys(held)), ""
 	for _, node := range nodes {
-		h.Held = append(h.Held, schedule.Holding{Node: node, Resources: held[node]})
+		h.Held = append(h.Held, schedule.NodeUsage{Node: node, Resources: held[node]})
 	}
 	if h.BackfilledFor != nil {
 		how = ", backfilled before"
@@ -237,19 +237,19 @@ func (s *harness) start(g *schedule.Gang, placements []*weirv1.Placement) {
 	s.hold(h)
 }
 
-func (s *harness) hold(h schedule.Holder) {
+func (s *harness) hold(h schedule.Allocation) {
 	s.allocs[h.Key] = h
-	s.queue.Put(h.Key, nil, []schedule.Holder{h})
+	s.queue.Put(h.Key, nil, []schedule.Allocation{h})
 }
 
 func TestPastUsageIsRestored(t *testing.T) {
-	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Holder)}
+	s := &harness{T: t, queue: schedule.New(), now: startTime, gangs: make(map[string]schedule.Gang), allocs: make(map[string]schedule.Allocation)}
 	for _, line := range []string{"nodes a=4", "settings half_life {seconds: 3600}", "submit half red/ann 1x2", "pass", "after 1h", "pass"} {
 		s.exec(strings.Fields(line))
 	}
 	next := schedule.New()
 	next.Configure(nil)
-	next.Recall(s.queue.Usage(), nil)
+	next.Restore(s.queue.Usage(), nil)
 	next.Pass(s.now.Add(schedule.DefaultHalfLife), schedule.Quick)
 	// Half of the cluster for one half-life averages to 1/4, which decays to 1/8 over an idle half-life.
 	if shares := next.Shares(); len(shares) != 2 || shares[1].Person != "ann" || fmt.Sprintf("%.6f", shares[1].Lately) != "0.125000" {
@@ -260,14 +260,14 @@ func TestPastUsageIsRestored(t *testing.T) {
 func TestQuickPassReportsPartialPlan(t *testing.T) {
 	q := schedule.New()
 	q.SetNodes([]schedule.Node{node("a", 3000, 8*gib)})
-	busy := schedule.Holder{Held: []schedule.Holding{{Node: "a", Resources: schedule.Resources{CPUMillis: 2000}}}}
+	busy := schedule.Allocation{Held: []schedule.NodeUsage{{Node: "a", Resources: schedule.Resources{CPUMillis: 2000}}}}
 	var gangs []schedule.Gang
 	for i := range schedule.QuickGangs + 1 {
 		gangs = append(gangs, with(gang(fmt.Sprint(i), weirv1.Role_ROLE_WORKER, 2, gib), func(g *schedule.Gang) { g.Arrival.Step, g.Preemptible = i, true }))
 	}
-	gangs[schedule.QuickGangs].Places = gangs[schedule.QuickGangs].Places[:1]
-	q.Put("", gangs, []schedule.Holder{busy})
-	if plan := q.Pass(startTime, schedule.Quick); !plan.Partial || !plan.Unsure || len(plan.Started) > 0 {
+	gangs[schedule.QuickGangs].Tasks = gangs[schedule.QuickGangs].Tasks[:1]
+	q.Put("", gangs, []schedule.Allocation{busy})
+	if plan := q.Pass(startTime, schedule.Quick); !plan.Partial || !plan.Inconclusive || len(plan.Started) > 0 {
 		t.Errorf("a quick pass: partial %t, %d started", plan.Partial, len(plan.Started))
 	}
 	if plan := q.Pass(startTime, schedule.Full); plan.Partial || len(plan.Started) != 1 || len(plan.Waiting) != schedule.QuickGangs {

@@ -15,7 +15,7 @@ import (
 // they name only work of the gang's own team.
 
 // Unredacted returns a copy of the plan whose reasons name the work of all teams.
-func (p *Plan) Unveiled() *Plan {
+func (p *Plan) Unredacted() *Plan {
 	open := *p
 	open.unredacted = true
 	return &open
@@ -24,7 +24,7 @@ func (p *Plan) Unveiled() *Plan {
 // viewer returns the team whose work may be named in explanations about w.
 func (p *Plan) viewer(w *Waiting) string {
 	if p.unredacted {
-		return Everybody
+		return Wildcard
 	}
 	return w.Team
 }
@@ -45,7 +45,7 @@ func (p *Plan) cause(w *Waiting) string {
 		first := w.Reservation.For
 		return fmt.Sprintf("the resources that it could use are reserved for %s, which is ahead of it in the queue", nameFor(p.viewer(w), first.Name, first.Team))
 	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT:
-		return w.limitReason(cmp.Or(w.Person, "its owner"))
+		return w.limitReason(cmp.Or(w.User, "its owner"))
 	case weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
 		return w.limitReason("team " + w.Team)
 	case weirv1.WaitCause_WAIT_CAUSE_QUOTA:
@@ -67,10 +67,10 @@ func (w *Waiting) limitReason(who string) string {
 }
 
 // ExplainPosition explains the queue position of p.Waiting[index]. shares is the result of Queue.Shares.
-func (p *Plan) Grounds(index int, shares []*weirv1.Share) (lines []string) {
+func (p *Plan) ExplainPosition(index int, shares []*weirv1.Share) (lines []string) {
 	w := &p.Waiting[index]
 	addf := func(format string, values ...any) { lines = append(lines, fmt.Sprintf(format, values...)) }
-	switch w.Standing {
+	switch w.Tier {
 	case Urgent:
 		addf("It serves a model or replaces a task of a running step, so it is scheduled ahead of all new work.")
 		return lines
@@ -85,7 +85,7 @@ func (p *Plan) Grounds(index int, shares []*weirv1.Share) (lines []string) {
 	if w.deniedVictims {
 		addf("It is not allowed to preempt other teams' work. An admin can allow this by setting highest_priority for its team or user.")
 	}
-	if w.Firm {
+	if w.Pinned {
 		addf("It holds a reservation, so fair share cannot move other work ahead of it.")
 	}
 	var counts [numPrecedences]int
@@ -104,7 +104,7 @@ func (p *Plan) Grounds(index int, shares []*weirv1.Share) (lines []string) {
 		addf("It has priority %s. Ahead of it: %s.", priorityName(w.Priority), strings.Join(before, "; "))
 	}
 	for _, s := range shares {
-		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.Person, Unknown)) {
+		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.User, Unknown)) {
 			addf("%s uses %.0f%% of the cluster now and used %.1f%% recently. With weight %g, the "+
 				"fair-share score is %.4f; the lowest score goes first.",
 				cmp.Or(s.Person, "Team "+s.Team), 100*s.Now, 100*s.Lately, s.Allowance.GetWeight(), s.Score)
@@ -137,13 +137,13 @@ var precedences = [numPrecedences]string{
 
 func precedence(first, second *Waiting) int {
 	switch {
-	case first.Standing < second.Standing || first.Standing == Overdue:
-		return [...]int{Urgent: forUrgency, Guaranteed: forQuota, Overdue: forAge}[first.Standing]
+	case first.Tier < second.Tier || first.Tier == Overdue:
+		return [...]int{Urgent: forUrgency, Guaranteed: forQuota, Overdue: forAge}[first.Tier]
 	case first.Priority > second.Priority:
 		return forPriority
-	case first.Team == second.Team && first.Person == second.Person:
+	case first.Team == second.Team && first.User == second.User:
 		return forOwnOrder
-	case first.Firm:
+	case first.Pinned:
 		return forReservation
 	}
 	return forShare
@@ -183,7 +183,7 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 			continue
 		}
 		for _, t := range p.cluster.held[n] {
-			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
+			if t.Ends.IsZero() && (t.Preemptibility == UntilEnd || t.Preemptibility == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
 				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
 			}
 		}
@@ -197,7 +197,7 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 
 // Reason explains the preemption to the victim's team. It completes a sentence such as "run 3 train is preempted …".
 func (p Preemption) Reason() string {
-	name := nameFor(p.Holder.Team, p.For.Name, p.For.Team)
+	name := nameFor(p.Victim.Team, p.For.Name, p.For.Team)
 	switch p.Why {
 	case WhyBackfilled:
 		return fmt.Sprintf("for %s, which was ahead of it in the queue", name)

@@ -45,8 +45,8 @@ func borrowTime(e *entry) time.Duration {
 	switch {
 	case e.Kind == Spare || e.Kind == Start && e.Preemptible && e.Grace <= maxBackfillGrace:
 		return 0
-	case e.Takes > 0:
-		return e.Takes
+	case e.TimeLimit > 0:
+		return e.TimeLimit
 	}
 	return indefinitely
 }
@@ -124,7 +124,7 @@ func (w *option) beats(last *option) bool {
 // class. It returns bindings only in the rare case that it finds a free placement that the greedy search missed.
 func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 	s := e.shape
-	c := claim{entry: e, tier: w.Standing, head: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Standing)}
+	c := claim{entry: e, tier: w.Tier, head: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Tier)}
 	if c.head {
 		c.mark = e.Mark()
 	}
@@ -141,7 +141,7 @@ func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 			best = other
 		}
 	default:
-		p.plan.Unsure = true
+		p.plan.Inconclusive = true
 	}
 	if best == nil {
 		if e.reserved = nil; !slices.Contains(s.stuck, c.reach()) {
@@ -156,7 +156,7 @@ func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 		return best.bindings
 	}
 	if needs, allowed := p.checkBindings(e, w, best.bindings); allowed {
-		p.charge(e, w.Standing, needs)
+		p.charge(e, w.Tier, needs)
 		p.reserve(e, w, best)
 	}
 	return nil
@@ -200,7 +200,7 @@ func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
 	for _, n := range slices.Sorted(maps.Keys(opt.needs)) {
 		atStart := p.free[n]
 		for _, t := range p.held[n] {
-			if t.Tenure == Leaving || opt.waits && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
+			if t.Preemptibility == Leaving || opt.waits && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
 				atStart = atStart.Plus(t.resources)
 			}
 		}

@@ -76,14 +76,14 @@ func (r Resources) atMost(o Resources) Resources {
 }
 
 // Covers reports whether o fits into r.
-func (r Resources) Hold(o Resources) bool {
+func (r Resources) Covers(o Resources) bool {
 	return r.CPUMillis >= o.CPUMillis && r.MemoryBytes >= o.MemoryBytes && (o.GPUs <= 0 || r.GPUs >= o.GPUs) &&
 		(o.others == "" || r.others.times(o.others, 1) == 1)
 }
 
 // times returns how many times o fits into r, up to most.
 func (r Resources) times(o Resources, most int64) int64 {
-	if !r.Hold(o) {
+	if !r.Covers(o) {
 		return 0
 	}
 	if most == 1 {

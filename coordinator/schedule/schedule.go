@@ -39,7 +39,7 @@ type Node struct {
 }
 
 // Task is a process that needs a node.
-type Place struct {
+type Task struct {
 	TaskID    string
 	Role      weirv1.Role
 	Resources Resources
@@ -67,17 +67,17 @@ type Gang struct {
 	// "deployment/<name>/<index>".
 	Key string
 	// Name is the display name, such as "run 7 train" or "deployment digits".
-	Name   string
-	Kind   Kind
-	Places []Place
+	Name  string
+	Kind  Kind
+	Tasks []Task
 	// Moves is set if the tasks replace processes on nodes that are disconnected, drained or shared with their peers.
 	// Such a gang does not count against limits and quotas.
 	Moves bool
 	// SpreadGroup names the gangs that share this gang's work, such as the replicas of a deployment. Parameter servers
 	// and replicas of one group are spread across nodes. It defaults to Work().
-	Kin string
+	SpreadGroup string
 	// Peers lists the processes of the spread group that are already placed.
-	Seated []Seat
+	Peers []Location
 	// Near lists nodes that probably have the gang's data. Workers prefer them.
 	Near []string
 	// Avoid lists nodes to use only as a last resort, worst first.
@@ -96,14 +96,14 @@ type Gang struct {
 	WholeNodes bool
 
 	// Team and User own the gang. Its wait reasons do not name other teams' work.
-	Team, Person string
-	Priority     weirv1.Priority
+	Team, User string
+	Priority   weirv1.Priority
 	// Arrival orders the gangs of one user and priority.
 	Arrival Arrival
 	// Since is when the gang began to wait. It does not start before NotBefore.
 	Since, NotBefore time.Time
 	// TimeLimit is the longest time that the gang can hold its resources, or 0 if there is no limit.
-	Takes time.Duration
+	TimeLimit time.Duration
 	// Preemptible is set if the gang may be stopped and requeued.
 	Preemptible bool
 	// Grace is the time that the gang may take to stop when preempted, if its step specifies one.
@@ -137,36 +137,36 @@ func (g *Gang) Mark() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (g *Gang) spreadGroup() string { return cmp.Or(g.Kin, g.Work()) }
+func (g *Gang) spreadGroup() string { return cmp.Or(g.SpreadGroup, g.Work()) }
 
-func (g *Gang) serves() bool { return len(g.Places) > 0 && g.Places[0].Role == weirv1.Role_ROLE_SERVE }
+func (g *Gang) serves() bool { return len(g.Tasks) > 0 && g.Tasks[0].Role == weirv1.Role_ROLE_SERVE }
 
 // Needs returns the total resources of the gang's tasks.
 func (g *Gang) Needs() (sum Resources) {
-	for _, task := range g.Places {
+	for _, task := range g.Tasks {
 		sum = sum.Plus(task.Resources)
 	}
 	return sum
 }
 
 // Location is the role and node of a placed process.
-type Seat struct {
+type Location struct {
 	Role weirv1.Role
 	Node string
 }
 
 // Allocation is a set of running processes that release their resources together.
-type Holder struct {
+type Allocation struct {
 	// Key is "<run>/<step>" for the main gang of a step, and any unique string otherwise.
 	Key string
 	// Name is the display name, as in Gang. TaskID identifies one of the processes.
 	Name, TaskID string
 	// Team is empty for processes that all teams share.
-	Team, Person string
-	Priority     weirv1.Priority
-	Tenure       Tenure
+	Team, User     string
+	Priority       weirv1.Priority
+	Preemptibility Preemptibility
 	// Held has one element per node.
-	Held []Holding
+	Held []NodeUsage
 	// Started is when the allocation was placed. A preemption would lose the work since Saved.
 	Started, Saved time.Time
 	// Worked is the run time before the last preemption.
@@ -179,7 +179,7 @@ type Holder struct {
 }
 
 // AddMarks merges in the marks from the placement of one of the allocation's processes.
-func (h *Holder) Note(backfilledFor []string, overdue, guaranteed bool) {
+func (h *Allocation) AddMarks(backfilledFor []string, overdue, guaranteed bool) {
 	for _, work := range backfilledFor {
 		if !slices.Contains(h.BackfilledFor, work) {
 			h.BackfilledFor = append(h.BackfilledFor, work)
@@ -189,18 +189,18 @@ func (h *Holder) Note(backfilledFor []string, overdue, guaranteed bool) {
 }
 
 // NodeUsage is the resources that an allocation holds on one node.
-type Holding struct {
+type NodeUsage struct {
 	Node      string
 	Resources Resources
 }
 
 // Preemptibility specifies when an allocation releases its resources.
-type Tenure int
+type Preemptibility int
 
 // The levels of preemptibility.
 const (
 	// UntilEnd allocations are never preempted.
-	UntilEnd Tenure = iota
+	UntilEnd Preemptibility = iota
 	// UntilPreempted allocations yield to gangs with a stronger claim.
 	UntilPreempted
 	// UntilNeeded allocations are spare workers, which yield to any gang that can use their resources.
@@ -208,28 +208,28 @@ const (
 	// Leaving allocations have been ordered to stop.
 	Leaving
 	// Permanent allocations serve models. They are not charged to any team or user.
-	Lasting
+	Permanent
 )
 
 // PlaceOnFree places gangs on the nodes' free resources, treating all running processes as permanent. It never
 // preempts.
-func Make(nodes []Node, gangs []Gang) *Plan {
+func PlaceOnFree(nodes []Node, gangs []Gang) *Plan {
 	q := New()
 	q.SetNodes(nodes)
-	rest := Holder{Name: "other work", Tenure: Lasting}
+	rest := Allocation{Name: "other work", Preemptibility: Permanent}
 	for _, node := range nodes {
-		rest.Held = append(rest.Held, Holding{node.Name, node.Capacity.Minus(node.Free)})
+		rest.Held = append(rest.Held, NodeUsage{node.Name, node.Capacity.Minus(node.Free)})
 	}
 	gangs = slices.Clone(gangs)
 	for i := range gangs {
 		gangs[i].Arrival, gangs[i].NotBefore = Arrival{Step: i}, time.Time{}
 	}
-	q.Put("", gangs, []Holder{rest})
+	q.Put("", gangs, []Allocation{rest})
 	return q.Pass(time.Time{}, Full)
 }
 
 // CheckFeasible returns an error that explains why the gang would not fit even on idle nodes, or nil if it would.
-func Possible(nodes []Node, gang Gang) error {
+func CheckFeasible(nodes []Node, gang Gang) error {
 	f := newCluster(nodes)
 	s := newShape(&gang, newClass(&gang, f))
 	if bindings, _ := f.fit(s, s.class.nodes, f.freeOn, preference{}); bindings == nil {

@@ -19,9 +19,9 @@ func node(name string, cpu, memory int64) schedule.Node {
 }
 
 // cores returns one allocation of one CPU on node for each name.
-func cores(node string, names ...string) (allocs []schedule.Holder) {
+func cores(node string, names ...string) (allocs []schedule.Allocation) {
 	for _, name := range names {
-		allocs = append(allocs, schedule.Holder{Name: name, Tenure: schedule.Lasting, Held: []schedule.Holding{{Node: node, Resources: schedule.Resources{CPUMillis: 1000}}}})
+		allocs = append(allocs, schedule.Allocation{Name: name, Preemptibility: schedule.Permanent, Held: []schedule.NodeUsage{{Node: node, Resources: schedule.Resources{CPUMillis: 1000}}}})
 	}
 	return allocs
 }
@@ -50,7 +50,7 @@ func TestReasonNamesBlockingAllocations(t *testing.T) {
 func gang(key string, role weirv1.Role, count int, memory int64) schedule.Gang {
 	g := schedule.Gang{Key: key, Name: key}
 	for i := range count {
-		g.Places = append(g.Places, schedule.Place{
+		g.Tasks = append(g.Tasks, schedule.Task{
 			TaskID: fmt.Sprintf("%s/%d", key, i), Role: role, Resources: schedule.Resources{CPUMillis: 1000, MemoryBytes: memory},
 		})
 	}
@@ -69,16 +69,16 @@ func withGPUs(n schedule.Node, gpus uint32) schedule.Node {
 }
 
 func onGPUs(g schedule.Gang, gpus uint32) schedule.Gang {
-	for i := range g.Places {
-		g.Places[i].Resources = g.Places[i].Resources.Plus(schedule.FromProto(&weirv1.Resources{Gpus: gpus}))
+	for i := range g.Tasks {
+		g.Tasks[i].Resources = g.Tasks[i].Resources.Plus(schedule.FromProto(&weirv1.Resources{Gpus: gpus}))
 	}
 	return g
 }
 
 // replica returns the gang of one serving replica whose peers are at the given locations.
-func replica(key string, others ...schedule.Seat) schedule.Gang {
+func replica(key string, others ...schedule.Location) schedule.Gang {
 	g := gang(key, weirv1.Role_ROLE_SERVE, 1, gib)
-	g.Kin, g.Seated = "deployment", others
+	g.SpreadGroup, g.Peers = "deployment", others
 	return g
 }
 
@@ -118,7 +118,7 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"no node with these labels",
 			[]schedule.Node{node("a", 8000, 8*gib)},
-			[]schedule.Gang{{Key: "w", Places: gang("w", worker, 1, gib).Places, Where: []*weirv1.Where{{Label: "gpu", Values: []string{"h*"}}, {Label: "zone", Values: []string{"a", "b"}, Not: true}}}},
+			[]schedule.Gang{{Key: "w", Tasks: gang("w", worker, 1, gib).Tasks, Where: []*weirv1.Where{{Label: "gpu", Values: []string{"h*"}}, {Label: "zone", Values: []string{"a", "b"}, Not: true}}}},
 			[]string{"w: no connected node has the labels gpu=h*, zone not a or b; 'weir node ls' shows the labels of each node"},
 		},
 		{
@@ -130,7 +130,7 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"the largest process is placed first",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 2*gib)},
-			[]schedule.Gang{{Key: "s", Places: append(gang("s", server, 2, gib).Places, gang("large", server, 1, 8*gib).Places...)}},
+			[]schedule.Gang{{Key: "s", Tasks: append(gang("s", server, 2, gib).Tasks, gang("large", server, 1, 8*gib).Tasks...)}},
 			[]string{"large/0 on a", "s/0 on b", "s/1 on b"},
 		},
 		{
@@ -142,7 +142,7 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"a replacement replica avoids its peers",
 			[]schedule.Node{node("a", 2000, 8*gib), node("b", 8000, 8*gib)},
-			[]schedule.Gang{replica("r1", schedule.Seat{Role: weirv1.Role_ROLE_SERVE, Node: "a"})},
+			[]schedule.Gang{replica("r1", schedule.Location{Role: weirv1.Role_ROLE_SERVE, Node: "a"})},
 			[]string{"r1/0 on b"},
 		},
 		{
@@ -181,7 +181,7 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"one process on each node, with different sizes",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
-			[]schedule.Gang{{Key: "g", PerNode: 1, Places: append(gang("large", command, 1, 2*gib).Places, gang("small", command, 1, gib).Places...)}},
+			[]schedule.Gang{{Key: "g", PerNode: 1, Tasks: append(gang("large", command, 1, 2*gib).Tasks, gang("small", command, 1, gib).Tasks...)}},
 			[]string{"large/0 on a", "small/0 on b"},
 		},
 		{
@@ -198,7 +198,7 @@ func TestPlaceOnFree(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			plan := schedule.Make(test.nodes, test.gangs)
+			plan := schedule.PlaceOnFree(test.nodes, test.gangs)
 			var got []string
 			for _, p := range plan.Placements {
 				got = append(got, p.TaskId+" on "+p.Node)
@@ -220,12 +220,12 @@ func TestNumericsClassBindsAGangToItsNodes(t *testing.T) {
 	other.Numerics = "f64"
 	g := gang("g", weirv1.Role_ROLE_WORKER, 1, gib)
 	g.Numerics = "f32"
-	if err := schedule.Possible([]schedule.Node{other}, g); err == nil || !strings.Contains(err.Error(), "numerics class f32") {
+	if err := schedule.CheckFeasible([]schedule.Node{other}, g); err == nil || !strings.Contains(err.Error(), "numerics class f32") {
 		t.Errorf("got %v", err)
 	}
 	fitting := node("b", 8000, 8*gib)
 	fitting.Numerics = "f32"
-	if err := schedule.Possible([]schedule.Node{other, fitting}, g); err != nil {
+	if err := schedule.CheckFeasible([]schedule.Node{other, fitting}, g); err != nil {
 		t.Error(err)
 	}
 }
@@ -235,14 +235,14 @@ func TestGangWaitsForNodeWithItsEdition(t *testing.T) {
 	upgraded.Edition = 2
 	g := gang("run/step", weirv1.Role_ROLE_WORKER, 1, gib/2)
 	g.Edition = 2
-	if plan := schedule.Make([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) > 0 || !strings.Contains(reasons(plan)[g.Key], "supports edition 2") {
+	if plan := schedule.PlaceOnFree([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) > 0 || !strings.Contains(reasons(plan)[g.Key], "supports edition 2") {
 		t.Errorf("got %v", plan)
 	}
-	if plan := schedule.Make([]schedule.Node{released, upgraded}, []schedule.Gang{g}); len(plan.Placements) != 1 || plan.Placements[0].Node != "upgraded" {
+	if plan := schedule.PlaceOnFree([]schedule.Node{released, upgraded}, []schedule.Gang{g}); len(plan.Placements) != 1 || plan.Placements[0].Node != "upgraded" {
 		t.Errorf("got %v", plan)
 	}
 	g.Edition = 0
-	if plan := schedule.Make([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) != 1 {
+	if plan := schedule.PlaceOnFree([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) != 1 {
 		t.Errorf("gang without an edition was not placed: %v", plan)
 	}
 }
@@ -264,11 +264,11 @@ func TestPlanInvariants(t *testing.T) {
 			role := rapid.SampledFrom([]weirv1.Role{weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS}).Draw(t, "role")
 			g := gang(fmt.Sprintf("g%d", i), role, rapid.IntRange(1, 4).Draw(t, "size"), amount.Draw(t, "need")*gib)
 			gangs = append(gangs, g)
-			for _, p := range g.Places {
+			for _, p := range g.Tasks {
 				resources[p.TaskID] = p.Resources
 			}
 		}
-		plan := schedule.Make(nodes, gangs)
+		plan := schedule.PlaceOnFree(nodes, gangs)
 		placed := make(map[string]int)
 		for _, p := range plan.Placements {
 			free[p.Node] = free[p.Node].Minus(resources[p.TaskId])
@@ -276,14 +276,14 @@ func TestPlanInvariants(t *testing.T) {
 			placed[key]++
 		}
 		for name, left := range free {
-			if !left.Hold(schedule.Resources{}) {
+			if !left.Covers(schedule.Resources{}) {
 				t.Errorf("node %s is overcommitted: %v", name, left)
 			}
 		}
 		for _, g := range gangs {
 			waits := reasons(plan)[g.Key] != ""
-			if n := placed[g.Key]; waits && n != 0 || !waits && n != len(g.Places) {
-				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Places), reasons(plan)[g.Key])
+			if n := placed[g.Key]; waits && n != 0 || !waits && n != len(g.Tasks) {
+				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Tasks), reasons(plan)[g.Key])
 			}
 		}
 	})

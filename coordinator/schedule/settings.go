@@ -15,11 +15,11 @@ import (
 // Defaults of weirv1.QueueSettings.
 const (
 	DefaultHalfLife = 7 * 24 * time.Hour
-	DefaultPatience = 24 * time.Hour
+	DefaultMaxWait  = 24 * time.Hour
 )
 
 // Wildcard is the name whose settings are the defaults for all teams or all users.
-const Everybody = "*"
+const Wildcard = "*"
 
 // settings is a cluster's queue settings with the defaults filled in.
 type settings struct {
@@ -31,13 +31,13 @@ func settingsOf(s *weirv1.QueueSettings) settings {
 	if s == nil {
 		s = new(weirv1.QueueSettings)
 	}
-	return settings{s, cmp.Or(max(s.HalfLife.AsDuration(), 0), DefaultHalfLife), cmp.Or(max(s.Patience.AsDuration(), 0), DefaultPatience)}
+	return settings{s, cmp.Or(max(s.HalfLife.AsDuration(), 0), DefaultHalfLife), cmp.Or(max(s.Patience.AsDuration(), 0), DefaultMaxWait)}
 }
 
 // AllowanceOf returns the effective allowance of a team or user. Unset fields other than the quota are inherited from
 // Wildcard.
 func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowance {
-	own, common := all[name], all[Everybody]
+	own, common := all[name], all[Wildcard]
 	a := &weirv1.Allowance{
 		Weight: cmp.Or(own.GetWeight(), common.GetWeight(), 1), Quota: own.GetQuota(), Limit: cmp.Or(own.GetLimit(), common.GetLimit()),
 		HighestPriority: cmp.Or(own.GetHighestPriority(), common.GetHighestPriority(), weirv1.Priority_PRIORITY_HIGH),
@@ -152,10 +152,10 @@ func CheckSettings(s *weirv1.QueueSettings) error {
 	for i, all := range []map[string]*weirv1.Allowance{s.GetTeams(), s.GetPeople()} {
 		section := [...]string{"teams", "people"}[i]
 		if len(all) > maxAllowances {
-			return fmt.Errorf("%s has %d entries, but the limit is %d; put shared settings under %q", section, len(all), maxAllowances, Everybody)
+			return fmt.Errorf("%s has %d entries, but the limit is %d; put shared settings under %q", section, len(all), maxAllowances, Wildcard)
 		}
 		for _, name := range slices.Sorted(maps.Keys(all)) {
-			if problem := checkAllowance(all[name], AllowanceOf(all, name).Limit, i == 0 && name != Everybody); problem != "" {
+			if problem := checkAllowance(all[name], AllowanceOf(all, name).Limit, i == 0 && name != Wildcard); problem != "" {
 				return fmt.Errorf("%s.%s.%s", section, name, problem)
 			}
 		}
@@ -201,7 +201,7 @@ func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
 }
 
 // EffectivePriority returns the requested priority, lowered to the highest that the team and the user may use.
-func Granted(s *weirv1.QueueSettings, team, user string, requested weirv1.Priority) weirv1.Priority {
+func EffectivePriority(s *weirv1.QueueSettings, team, user string, requested weirv1.Priority) weirv1.Priority {
 	return effectiveLevel(requested, AllowanceOf(s.GetTeams(), team), AllowanceOf(s.GetPeople(), user)).priority()
 }
 
@@ -210,14 +210,14 @@ func effectiveLevel(requested weirv1.Priority, team, user *weirv1.Allowance) lev
 }
 
 // ExceededLimit describes a limit that the gang exceeds on its own, or returns "".
-func BeyondLimit(s *weirv1.QueueSettings, gang *Gang) string {
+func ExceededLimit(s *weirv1.QueueSettings, gang *Gang) string {
 	needs := amountOf(gang.Needs())
 	needs[steps] = 1
-	for i, allowance := range []*weirv1.Allowance{AllowanceOf(s.GetPeople(), gang.Person), AllowanceOf(s.GetTeams(), gang.Team)} {
+	for i, allowance := range []*weirv1.Allowance{AllowanceOf(s.GetPeople(), gang.User), AllowanceOf(s.GetTeams(), gang.Team)} {
 		for m, limit := range boundOf(allowance.Limit) {
 			if needs[m] > limit {
 				w := Waiting{violation: violation{measure: measure(m), bound: limit, permanent: true}}
-				return w.limitReason([...]string{cmp.Or(gang.Person, "its owner"), "team " + gang.Team}[i])
+				return w.limitReason([...]string{cmp.Or(gang.User, "its owner"), "team " + gang.Team}[i])
 			}
 		}
 	}

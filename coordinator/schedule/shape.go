@@ -51,7 +51,7 @@ func (c *class) selectNodes(f *cluster) {
 	g, nodes := c.sample, []int32(nil)
 	for n := range f.nodes {
 		node := &f.nodes[n]
-		if node.accepts(g) && Meets(node.Record, g.Where) && node.Edition.Has(g.Edition) &&
+		if node.accepts(g) && Matches(node.Record, g.Where) && node.Edition.Has(g.Edition) &&
 			(g.Numerics == "" || node.Numerics == "" || node.Numerics == g.Numerics) {
 			nodes = append(nodes, int32(n))
 		}
@@ -100,8 +100,8 @@ type group struct {
 }
 
 // largestFirst returns tasks in placement order. It does not modify its argument.
-func largestFirst(tasks []Place) []Place {
-	order := func(a, b Place) int {
+func largestFirst(tasks []Task) []Task {
+	order := func(a, b Task) int {
 		x, y := &a.Resources, &b.Resources
 		return cmp.Or(cmp.Compare(y.GPUs, x.GPUs), cmp.Compare(len(y.others), len(x.others)),
 			cmp.Compare(y.MemoryBytes, x.MemoryBytes), cmp.Compare(y.CPUMillis, x.CPUMillis))
@@ -115,7 +115,7 @@ func largestFirst(tasks []Place) []Place {
 
 func newShape(g *Gang, c *class) *shape {
 	s := &shape{class: c, perNode: int64(g.PerNode), wholeNodes: g.WholeNodes}
-	for _, task := range largestFirst(g.Places) {
+	for _, task := range largestFirst(g.Tasks) {
 		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != task.Role || s.groups[last].each != task.Resources {
 			s.groups = append(s.groups, group{role: task.Role, each: task.Resources})
 		}

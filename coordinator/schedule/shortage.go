@@ -21,8 +21,8 @@ func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) st
 		return ""
 	}
 	// Place the processes that do fit, so that the message shows what is left for the next one.
-	tasks, before := largestFirst(gang.Places), *gang
-	before.Places = tasks[:placed]
+	tasks, before := largestFirst(gang.Tasks), *gang
+	before.Tasks = tasks[:placed]
 	bindings, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
 	taken := needsOf(bindings)
 	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, tasks[placed].Resources, gang, viewer)
@@ -35,7 +35,7 @@ func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) st
 func (f *cluster) explainNoNode(gang *Gang) string {
 	where := withoutImplicit(gang.Where)
 	anyMeets := func(where []*weirv1.Where) bool {
-		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) && Meets(n.Record, where) })
+		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) && Matches(n.Record, where) })
 	}
 	switch {
 	case len(f.nodes) == 0:
@@ -107,7 +107,7 @@ const (
 
 // nameFor returns the name of owner's work as team may see it.
 func nameFor(team, name, owner string) string {
-	if owner != team && owner != "" && team != Everybody {
+	if owner != team && owner != "" && team != Wildcard {
 		return OthersWork
 	}
 	return name

@@ -32,13 +32,13 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 	if !allowed {
 		return false
 	}
-	p.charge(e, w.Standing, needs)
+	p.charge(e, w.Tier, needs)
 	p.addStarted(e, bindings)
-	tasks := largestFirst(e.Places)
+	tasks := largestFirst(e.Tasks)
 	for _, b := range bindings {
 		rest := b.total.plusTimes(tasks[0].Resources, -b.count)
 		for i, task := range tasks[:b.count] {
-			placement := &weirv1.Placement{TaskId: task.TaskID, Node: p.nodes[b.node].Name, Overdue: w.Standing == Overdue, Guaranteed: w.Standing == Guaranteed}
+			placement := &weirv1.Placement{TaskId: task.TaskID, Node: p.nodes[b.node].Name, Overdue: w.Tier == Overdue, Guaranteed: w.Tier == Guaranteed}
 			if backfilled && e.Kind == Start && p.reservations[b.node] != nil {
 				placement.BackfilledFor = []string{p.reservations[b.node].For.Mark()}
 			}
@@ -47,7 +47,7 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 			}
 			p.plan.Placements = append(p.plan.Placements, placement)
 			if spreads(task.Role) && e.line == &p.urgent { // More gangs of its spread group may follow.
-				p.peersOf(e)[Seat{task.Role, placement.Node}]++
+				p.peersOf(e)[Location{task.Role, placement.Node}]++
 			}
 		}
 		tasks = tasks[b.count:]
@@ -59,12 +59,12 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 // addStarted records a started gang as an allocation for the rest of the pass, so that reservations account for its
 // end.
 func (p *pass) addStarted(e *entry, bindings []binding) {
-	h := &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
-	if e.Takes > 0 {
-		h.Ends = p.now.Add(e.Takes)
+	h := &Allocation{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
+	if e.TimeLimit > 0 {
+		h.Ends = p.now.Add(e.TimeLimit)
 	}
 	if e.serves() {
-		h.Tenure = Lasting
+		h.Preemptibility = Permanent
 	}
 	p.occupy(h, bindings, borrowTime(e))
 }
@@ -78,30 +78,30 @@ func (p *pass) blockUnresponsive() {
 		}
 	}
 	if len(bindings) > 0 {
-		p.occupy(&Holder{Name: "an unresponsive node", Started: p.now}, bindings, indefinitely)
+		p.occupy(&Allocation{Name: "an unresponsive node", Started: p.now}, bindings, indefinitely)
 	}
 }
 
 // occupy adds an allocation to the pass's snapshot of the cluster.
-func (p *pass) occupy(spec *Holder, bindings []binding, borrows time.Duration) {
+func (p *pass) occupy(spec *Allocation, bindings []binding, borrows time.Duration) {
 	p.serial++
-	h := &alloc{Holder: spec, serial: p.serial}
+	h := &alloc{Allocation: spec, serial: p.serial}
 	for _, b := range bindings {
 		p.allocate(b, borrows)
-		h.nodes, h.Held = append(h.nodes, b.node), append(h.Held, Holding{p.nodes[b.node].Name, b.total})
+		h.nodes, h.Held = append(h.nodes, b.node), append(h.Held, NodeUsage{p.nodes[b.node].Name, b.total})
 		p.held[b.node] = append(slices.Clip(p.held[b.node]), nodeAlloc{h, b.total})
 	}
-	if h.Tenure != Lasting {
+	if h.Preemptibility != Permanent {
 		p.added = append(p.added, sortKeyOf(h))
 	}
 }
 
 // peersOf returns the process counts of a gang's spread group. Changes to the map last for the rest of the pass.
-func (p *pass) peersOf(e *entry) map[Seat]int {
+func (p *pass) peersOf(e *entry) map[Location]int {
 	peers := p.peers[e.spreadGroup()]
 	if peers == nil {
-		peers = make(map[Seat]int)
-		for _, b := range e.Seated {
+		peers = make(map[Location]int)
+		for _, b := range e.Peers {
 			peers[b]++
 		}
 		p.peers[e.spreadGroup()] = peers

@@ -19,18 +19,18 @@ type sortKey struct {
 	// minPreemptor is the lowest priority that may preempt the allocation, judging by its preemptibility alone. It is
 	// numLevels if no priority may.
 	minPreemptor   level
-	preemptibility Tenure
+	preemptibility Preemptibility
 }
 
 func sortKeyOf(h *alloc) sortKey {
-	c := sortKey{alloc: h, serial: h.serial, total: h.total, saved: h.Saved.UnixNano(), preemptibility: h.Tenure, minPreemptor: spare}
+	c := sortKey{alloc: h, serial: h.serial, total: h.total, saved: h.Saved.UnixNano(), preemptibility: h.Preemptibility, minPreemptor: spare}
 	if !h.Ends.IsZero() {
 		c.ends = h.Ends.UnixNano()
 	}
 	switch {
-	case h.Tenure == UntilEnd:
+	case h.Preemptibility == UntilEnd:
 		c.minPreemptor = numLevels
-	case h.Tenure == UntilPreempted && len(h.BackfilledFor) == 0:
+	case h.Preemptibility == UntilPreempted && len(h.BackfilledFor) == 0:
 		c.minPreemptor = h.priority + 1
 	}
 	return c
@@ -78,7 +78,7 @@ func (p *pass) allocsOn(nodes []int32) *allocSet {
 	r := new(allocSet)
 	for _, n := range nodes {
 		for _, t := range p.held[n] {
-			if t.lastSearch != p.searches && t.Tenure != Lasting {
+			if t.lastSearch != p.searches && t.Preemptibility != Permanent {
 				t.lastSearch, r.keys = p.searches, append(r.keys, sortKeyOf(t.alloc))
 			}
 		}

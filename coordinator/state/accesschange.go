@@ -50,7 +50,7 @@ func (c change) grant(grant *weirv1.TokenGrant) error {
 	if token.Team != "" && !c.HasTeam(token.Team) {
 		return c.unknownTeam(token.Team)
 	}
-	if user == nil && !c.KnowsPerson(token.Person) || user != nil && user.Name != token.Person {
+	if user == nil && !c.HasUser(token.Person) || user != nil && user.Name != token.Person {
 		return fmt.Errorf("%w: user %q", ErrNotFound, token.Person)
 	}
 	if own := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.now) }; countFunc(c.state.GetAccess().GetTokens(), own) >= maxTokens {

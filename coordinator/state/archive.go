@@ -29,7 +29,7 @@ const (
 )
 
 // ArchivableRuns returns the records for the next archive batch, oldest first, or nil if there are too few.
-func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
+func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 	stay, stayBytes := 0, 0
 	var leaving []*weirv1.Run
 	for _, run := range slices.Backward(m.state.Runs) {
@@ -63,7 +63,7 @@ func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 
 // canArchive reports whether nothing in the state still depends on run.
 func (m *Machine) canArchive(run *weirv1.Run) bool {
-	if !IsOver(run) {
+	if !IsDone(run) {
 		return false
 	}
 	if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
@@ -103,7 +103,7 @@ func (m *Machine) Archive() (batches uint64, digest string) {
 // MatchRuns returns the ids of at most two runs in the state that match name: an id, an id prefix, a number or "last".
 // number is set if the match is definitive. "last" is the newest top-level run of user; a run without a user matches
 // every user.
-func (m *Machine) Named(name, user string) (ids []string, number uint64) {
+func (m *Machine) MatchRuns(name, user string) (ids []string, number uint64) {
 	if run := m.run(name); run != nil {
 		return []string{run.Id}, run.Number
 	}

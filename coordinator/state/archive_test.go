@@ -43,14 +43,14 @@ func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 	l := newLog()
 	l.must(t, submit("R0000", commandStep("first"))) // stays active
 	l.submitAndCancel(t, numbered(1, 199)...)
-	if records := l.Leaving(l.now.Add(time.Minute)); records != nil {
+	if records := l.ArchivableRuns(l.now.Add(time.Minute)); records != nil {
 		t.Fatalf("%d runs are archivable, want none below the batch size", len(records))
 	}
 	l.submitAndCancel(t, "R0200")
-	if records := l.Leaving(l.run(t, "R0001").EndedAt.AsTime().Add(time.Second)); records != nil {
+	if records := l.ArchivableRuns(l.run(t, "R0001").EndedAt.AsTime().Add(time.Second)); records != nil {
 		t.Fatal("runs that have just finished are archivable")
 	}
-	records := l.Leaving(l.now.Add(time.Minute))
+	records := l.ArchivableRuns(l.now.Add(time.Minute))
 	if len(records) != 100 || records[0].Run.Id != "R0001" || records[99].Run.Id != "R0100" {
 		t.Fatalf("%d runs are archivable, want the 100 oldest finished ones", len(records))
 	}
@@ -68,7 +68,7 @@ func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 	l := newLog()
 	l.submitAndCancel(t, numbered(1, 200)...)
-	records := l.Leaving(l.now.Add(time.Minute))
+	records := l.ArchivableRuns(l.now.Add(time.Minute))
 	records[2].Checkpoints = []*weirv1.Checkpoint{{Training: "R0003/train", Version: 7}}
 	l.must(t, archiveBatch(1, records))
 	back := func(batch uint64, team string) *weirv1.Entry {

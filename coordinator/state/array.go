@@ -51,7 +51,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	if task == nil || c.peek(task.Job).GetJob().GetArray() == nil {
 		return nil
 	}
-	done := IsOver(run)
+	done := IsDone(run)
 	queued := !workflow.RunEnded(run.State) && !hasStartedStep(run)
 	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
 	dropped, succeeded := done && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED

@@ -32,16 +32,16 @@ func TestEventsAreEmittedOnce(t *testing.T) {
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "A")
 	const replica = "deployment/d/1/serve/0/1"
-	end := l.apply(serving(replica, 1, "")).News
+	end := l.apply(serving(replica, 1, "")).Events
 	if last := end[len(end)-1]; last.Run != 1 || last.Ended != weirv1.RunState_RUN_STATE_SUCCEEDED || last.Event.Message != "run succeeded" {
 		t.Errorf("events for the end of the run: %v", end)
 	}
 	lost := taskStatus(replica, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
-	events := l.apply(lost).News
+	events := l.apply(lost).Events
 	if len(events) != 1 || events[0].Run != 0 || events[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
 		t.Errorf("events for the loss of a replica: %v", events)
 	}
-	if again := l.apply(lost).News; len(again) != 0 {
+	if again := l.apply(lost).Events; len(again) != 0 {
 		t.Errorf("a repeated status emitted %v", again)
 	}
 }

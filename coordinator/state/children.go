@@ -26,9 +26,9 @@ type OpenStep struct {
 	Parent, Origin *weirv1.Run
 	Step           string
 	// Slots are the indexes of the open slots that may start now.
-	Places []int
+	Slots []int
 	// Previous holds, by slot, the existing runs that must be resumed instead of created.
-	Earlier map[int]*weirv1.Run
+	Previous map[int]*weirv1.Run
 }
 
 // OpenSteps returns the steps that are waiting for child runs, with at most limit slots in total.
@@ -42,10 +42,10 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 				continue
 			}
 			limit -= len(slots)
-			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.origin(run)), Step: step.Name, Places: slots, Earlier: make(map[int]*weirv1.Run)}
+			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.origin(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
 			for _, i := range slots {
 				if earlier := m.run(step.Children.List[i].RunId); earlier != nil {
-					o.Earlier[i] = withoutEvents(earlier)
+					o.Previous[i] = withoutEvents(earlier)
 				}
 			}
 			open = append(open, o)
@@ -263,7 +263,7 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 }
 
 // NextDeadline returns the run with the earliest deadline, and that deadline. runID is empty if no run has one.
-func (m *Machine) Alarm() (runID string, at time.Time) {
+func (m *Machine) NextDeadline() (runID string, at time.Time) {
 	for id, other := range m.deadlines {
 		if runID == "" || other.Before(at) || other.Equal(at) && id < runID {
 			runID, at = id, other

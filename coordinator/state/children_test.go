@@ -29,9 +29,9 @@ func (l *log) startChildren(t testing.TB) (ids []string) {
 	t.Helper()
 	for _, open := range l.OpenSteps(100) {
 		begin := new(weirv1.ChildRuns)
-		for _, index := range open.Places {
+		for _, index := range open.Slots {
 			parent := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
-			if earlier := open.Earlier[index]; earlier != nil {
+			if earlier := open.Previous[index]; earlier != nil {
 				steps := []*weirv1.Step{commandStep("x")}
 				steps[0].State, steps[0].MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
 				retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: steps}
@@ -171,11 +171,11 @@ func TestTimeoutFailsAttempt(t *testing.T) {
 	slow := commandStep("slow")
 	slow.TimeoutMs = 5000
 	l.must(t, submit("A", slow))
-	if id, _ := l.Alarm(); id != "" {
+	if id, _ := l.NextDeadline(); id != "" {
 		t.Errorf("a queued step already has a deadline")
 	}
 	l.start(t)
-	id, at := l.Alarm()
+	id, at := l.NextDeadline()
 	if began := l.run(t, "A").Steps[0].StartedAt.AsTime(); id != "A" || at.Sub(began).Seconds() != 5 {
 		t.Fatalf("run %q has a deadline after %v, want A after 5s", id, at.Sub(began))
 	}
@@ -184,7 +184,7 @@ func TestTimeoutFailsAttempt(t *testing.T) {
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "5s") || len(l.Desired()) != 0 {
 		t.Errorf("after the timeout: %v", run)
 	}
-	if id, _ := l.Alarm(); id != "" {
+	if id, _ := l.NextDeadline(); id != "" {
 		t.Errorf("finished run %s still has a deadline", id)
 	}
 }
@@ -194,7 +194,7 @@ func TestParentShowsWaitReasonOfChildRuns(t *testing.T) {
 	l.must(t, submit("A", sweepStep(2, 0)))
 	l.startChildren(t)
 	run := l.run(t, "A")
-	l.Explain(run, state.Obstacles{Room: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
+	l.Explain(run, state.WaitReasons{Capacity: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
 	if got := run.Steps[0].Reason; got != "run 3: no node is connected" {
 		t.Errorf("the reason is %q", got)
 	}
@@ -254,7 +254,7 @@ func TestRetryResetsRunTimeout(t *testing.T) {
 	entry.GetSubmit().TimeoutMs = 5000
 	l.must(t, entry)
 	l.start(t)
-	_, l.now = l.Alarm()
+	_, l.now = l.NextDeadline()
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED {
 		t.Fatalf("after the timeout: %v", run)

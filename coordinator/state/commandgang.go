@@ -26,7 +26,7 @@ func roundOf(step *weirv1.Step) uint32 {
 
 // waitingGangSlots returns all slots of a command gang, or none while the current round is placed or a process of an
 // earlier round or attempt is alive.
-func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Place) {
+func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Task) {
 	for _, task := range step.Tasks {
 		if id, err := ParseTaskID(task.Id); err == nil && (live(task) || isCurrentSlot(step, id)) {
 			return nil
@@ -35,7 +35,7 @@ func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Plac
 	for _, group := range step.Groups {
 		for index := range group.Count {
 			id := TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: roundOf(step)}
-			slots = append(slots, schedule.Place{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
+			slots = append(slots, schedule.Task{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
 		}
 	}
 	return slots

@@ -193,8 +193,8 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 				apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
 			}
 			gangs, _ := l.Waiting(l.now)
-			evacuations, _ := l.Deserted(l.now, func(string) bool { return random.IntN(2) == 0 })
-			if plan := schedule.Make(l.Room(), append(evacuations, gangs...)); len(plan.Placements) > 0 {
+			evacuations, _ := l.Evacuations(l.now, func(string) bool { return random.IntN(2) == 0 })
+			if plan := schedule.PlaceOnFree(l.SchedulableNodes(), append(evacuations, gangs...)); len(plan.Placements) > 0 {
 				apply(placements(plan.Placements...))
 			}
 			for _, id := range desiredIDs(l) {

@@ -15,12 +15,12 @@ import (
 // demand is a set of slots that are filled together or not at all.
 type demand struct {
 	kind  schedule.Kind
-	slots []schedule.Place
+	slots []schedule.Task
 }
 
 // demandsOf classifies the empty slots of a step. A stalled training job requests only the minimum that would unblock
 // it, because it would hold any further resources idle while it waits (QU5).
-func demandsOf(step *weirv1.Step, slots []schedule.Place) []demand {
+func demandsOf(step *weirv1.Step, slots []schedule.Task) []demand {
 	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
@@ -45,14 +45,14 @@ func demandsOf(step *weirv1.Step, slots []schedule.Place) []demand {
 
 // singleDemands returns one demand per slot for a training job that is progressing. stays reports which processes it
 // can rely on. Spares are requested only once no repair is needed.
-func singleDemands(step *weirv1.Step, slots []schedule.Place, stays func(*weirv1.Task) bool) (demands []demand) {
+func singleDemands(step *weirv1.Step, slots []schedule.Task, stays func(*weirv1.Task) bool) (demands []demand) {
 	repairs, rest := splitSlots(slots, shortfall(step, stays))
 	for _, slot := range repairs {
-		demands = append(demands, demand{schedule.Repair, []schedule.Place{slot}})
+		demands = append(demands, demand{schedule.Repair, []schedule.Task{slot}})
 	}
 	for _, slot := range rest {
 		if len(repairs) == 0 && isAssigned(step) {
-			demands = append(demands, demand{schedule.Spare, []schedule.Place{slot}})
+			demands = append(demands, demand{schedule.Spare, []schedule.Task{slot}})
 		}
 	}
 	return demands
@@ -76,7 +76,7 @@ func canStartShort(step *weirv1.Step) bool {
 }
 
 // splitSlots returns the first wanted[role] slots of each role, and the rest.
-func splitSlots(slots []schedule.Place, wanted map[weirv1.Role]int) (taken, rest []schedule.Place) {
+func splitSlots(slots []schedule.Task, wanted map[weirv1.Role]int) (taken, rest []schedule.Task) {
 	counted := make(map[weirv1.Role]int)
 	for _, slot := range slots {
 		if counted[slot.Role]++; counted[slot.Role] <= wanted[slot.Role] {
@@ -145,10 +145,10 @@ func gangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []demand) 
 	}
 	gang := gangOf(run, step, nil)
 	if trains(step) {
-		gang.Kin = run.Id + "/" + step.Name
+		gang.SpreadGroup = run.Id + "/" + step.Name
 	}
 	for i, d := range demands {
-		gang.Key, gang.Kind, gang.Places = key, d.kind, d.slots
+		gang.Key, gang.Kind, gang.Tasks = key, d.kind, d.slots
 		if i > 0 || d.kind == schedule.Spare {
 			id, _ := ParseTaskID(d.slots[0].TaskID) // The id was formatted from a TaskID.
 			gang.Key = fmt.Sprintf("%s/%s-%d", key, RoleName(id.Role), id.Index)

@@ -82,7 +82,7 @@ func (x *jobIndex) indexDependencies(run *weirv1.Run) {
 // indexName keeps a job listed under its name until it is done. If the update makes another job the first of that name,
 // it returns that job's number, and otherwise 0.
 func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
-	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsOver(run)
+	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsDone(run)
 	before, counted := x.names[run.Number]
 	if counted && (!counts || before != name) {
 		at, _ := slices.BinarySearch(x.byName[before], run.Number)
@@ -178,7 +178,7 @@ func (m *Machine) counterpart(d *weirv1.JobDependency, index uint32) *weirv1.Job
 }
 
 // EvaluateDependency marks d as met or failed if the state of target decides it.
-func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
+func EvaluateDependency(d *weirv1.JobDependency, target *weirv1.Run) {
 	if target == nil || d.Met || d.Failed {
 		return
 	}
@@ -190,7 +190,7 @@ func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
 
 // dependencyResult evaluates d against target. Both results are false while it is undecided.
 func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
-	done, succeeded := IsOver(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	done, succeeded := IsDone(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	started := hasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		has := func(set batch.Indices) bool { return set.Has(*d.Index) }
@@ -224,7 +224,7 @@ func (c change) wakeDependents(run *weirv1.Run) {
 			c.markDirty(dependent)
 		}
 	}
-	if IsOver(run) {
+	if IsDone(run) {
 		delete(c.jobs.dependents, run.Number)
 	}
 }
@@ -242,7 +242,7 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 		if d.Kind == batch.Singleton {
 			d.Met = c.isSingletonMet(run)
 		} else {
-			Judge(d, c.peek(d.Job))
+			EvaluateDependency(d, c.peek(d.Job))
 		}
 		if d.Met && d.Minutes > 0 {
 			job.Begin = laterOf(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))

@@ -21,12 +21,12 @@ import (
 // leader. A deploy request without a run gets the same check synchronously.
 
 // DeployCheck asks the leader to validate a version before it is deployed.
-type Question struct {
+type DeployCheck struct {
 	RunID, Step string
 	Attempt     uint32
 	Config      workflow.DeployConfig
 	// Current is the version that would be replaced, or nil if there is nothing to compare with.
-	Before *weirv1.ServedVersion
+	Current *weirv1.ServedVersion
 	// Alias is set, instead of a run, for a deployment that follows an alias.
 	Alias string
 }
@@ -39,18 +39,18 @@ func isQueuedDeploy(step *weirv1.Step) bool {
 // metrics, or generate the secret of a rollout.
 func (m *Machine) needsCheck(run *weirv1.Run, step *weirv1.Step) bool {
 	config, err := m.stepSettings(run, step)
-	return err == nil && (config.Tried() || config.Measures() != nil || !config.ChangeInputs && m.Replaces(&config) != nil)
+	return err == nil && (config.Tried() || config.Measures() != nil || !config.ChangeInputs && m.ReplacedVersion(&config) != nil)
 }
 
 // ReplacedVersion returns the current version of the deployment that config targets. It returns nil if there is none,
 // or if config deploys the same version without an A/B test.
-func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion {
+func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedVersion {
 	req := deployRequest{config: *config}
 	o := m.deploymentRecord(req.name())
 	if o == nil {
 		return nil
 	}
-	before := InPlace(o.deployment)
+	before := CurrentVersion(o.deployment)
 	if before.GetDigest() == config.Model.Digest && before.GetModel() == config.Model.Name && config.Test == nil {
 		return nil
 	}
@@ -59,14 +59,14 @@ func (m *Machine) Replaces(config *workflow.DeployConfig) *weirv1.ServedVersion 
 
 // DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
 // start immediately.
-func (m *Machine) Questions() (checks []Question) {
+func (m *Machine) DeployChecks() (checks []DeployCheck) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
 			if !isQueuedDeploy(step) {
 				continue
 			}
 			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
-			checks = append(checks, Question{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Before: m.Replaces(&config)})
+			checks = append(checks, DeployCheck{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Current: m.ReplacedVersion(&config)})
 		}
 	}
 	return checks
@@ -74,7 +74,7 @@ func (m *Machine) Questions() (checks []Question) {
 
 // FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
 // has a new checkpoint. Deployments in an A/B test are skipped until it ends; later reports whether any were.
-func (m *Machine) Followers() (checks []Question, later bool) {
+func (m *Machine) FollowerUpdates() (checks []DeployCheck, later bool) {
 	for _, d := range m.visibleDeployments() {
 		if d.Settings.GetTraining() != "" {
 			if q := m.checkpointUpdate(d); q != nil {
@@ -86,7 +86,7 @@ func (m *Machine) Followers() (checks []Question, later bool) {
 		if d.Settings.GetFollow() == "" {
 			continue
 		}
-		q := Question{Alias: d.Settings.Follow}
+		q := DeployCheck{Alias: d.Settings.Follow}
 		if json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
 			continue
 		}
@@ -99,7 +99,7 @@ func (m *Machine) Followers() (checks []Question, later bool) {
 			continue
 		}
 		m.followerSettings(&q.Config)
-		q.Before = m.Replaces(&q.Config)
+		q.Current = m.ReplacedVersion(&q.Config)
 		checks = append(checks, q)
 	}
 	return checks, later
@@ -156,7 +156,7 @@ func (c change) skipVersion(req deployRequest, problem string) {
 
 // checkCompared returns ErrStale if the current version is no longer the one that the leader compared with.
 func (c change) checkCompared(config *workflow.DeployConfig, d *weirv1.Deploying) error {
-	if before := c.Replaces(config); before != nil && d.GetCompared() != before.Digest {
+	if before := c.ReplacedVersion(config); before != nil && d.GetCompared() != before.Digest {
 		return fmt.Errorf("%w: version %d was deployed concurrently", ErrStale, before.Version)
 	}
 	return nil
@@ -261,7 +261,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	switch request.Action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
 		share := traffic.Share(request.Share)
-		if share == 0 || share > traffic.Whole || share == traffic.Whole && !trial.Shadow {
+		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !trial.Shadow {
 			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", ErrInvalid, request.Share)
 		}
 		trial.Share, trial.ShareAt = share, c.timestamp()

@@ -47,7 +47,7 @@ func TestTrainingLeavesADrainedNode(t *testing.T) {
 		t.Errorf("the move counted against the job: %v", step)
 	}
 	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
-	if nodes := l.Room(); len(nodes) != 2 {
+	if nodes := l.SchedulableNodes(); len(nodes) != 2 {
 		t.Errorf("%d nodes are schedulable after the undrain, want 2", len(nodes))
 	}
 }
@@ -63,13 +63,13 @@ func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 	l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	l.must(t, nodeJoined("n2"))
 	l.must(t, drained("n1", time.Time{}))
-	if _, later := l.Deserted(l.now, func(string) bool { return true }); !later.IsZero() {
+	if _, later := l.Evacuations(l.now, func(string) bool { return true }); !later.IsZero() {
 		t.Errorf("got a recheck at %v for a drain without a deadline", later)
 	}
 	wantIDs(t, l.replace(t))
 	until := l.now.Add(time.Hour)
 	l.must(t, drained("n1", until))
-	if _, later := l.Deserted(l.now, func(string) bool { return true }); !later.Equal(until) {
+	if _, later := l.Evacuations(l.now, func(string) bool { return true }); !later.Equal(until) {
 		t.Errorf("the recheck is at %v, want the deadline %v", later, until)
 	}
 	l.now = until

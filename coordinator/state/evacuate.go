@@ -75,13 +75,13 @@ func (c change) releaseDisconnected(step *weirv1.Step) {
 
 // expireNodes removes the nodes that ExpiredNodes returns.
 func (c change) expireNodes() {
-	old := c.Forgettable(c.now)
+	old := c.ExpiredNodes(c.now)
 	c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(node *weirv1.Node) bool { return slices.Contains(old, node.Name) })
 }
 
 // ExpiredNodes returns the nodes that the next NodeLost entry will remove: those without tasks that have been
 // disconnected for nodeExpiry.
-func (m *Machine) Forgettable(now time.Time) (names []string) {
+func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
 	x := m.fresh()
 	for _, node := range m.state.Nodes {
 		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(disconnectedAt(node)) >= nodeExpiry {
@@ -97,7 +97,7 @@ func (m *Machine) Forgettable(now time.Time) (names []string) {
 //
 // hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
 // agent was stopped. later is when to call again, or zero if time alone changes nothing.
-func (m *Machine) Deserted(now time.Time, hasSession func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
+func (m *Machine) Evacuations(now time.Time, hasSession func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
 	recheckAt := func(at time.Time) {
 		if later.IsZero() || at.Before(later) {
 			later = at
@@ -129,7 +129,7 @@ func (m *Machine) evacuating() []*owner {
 // evacuationsOf is Evacuations for one run or deployment. It calls recheckAt with each time at which the result may
 // change.
 func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID string) bool, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
-	replacement := func(task *weirv1.Task) []schedule.Place {
+	replacement := func(task *weirv1.Task) []schedule.Task {
 		node := m.node(task.Node)
 		id, err := ParseTaskID(task.Id)
 		if node == nil || !isEvacuating(node) || !live(task) || err != nil {
@@ -160,7 +160,7 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 			}
 		}
 		id.Incarnation++
-		return []schedule.Place{{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)}}
+		return []schedule.Task{{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)}}
 	}
 	if o.deployment != nil {
 		taken := seats(o.deployment.Tasks)
@@ -181,7 +181,7 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		if step.Gang != nil {
 			continue // A command gang restarts as a whole; see Stranded.
 		}
-		var slots []schedule.Place
+		var slots []schedule.Task
 		gone := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
 			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holdsSlot(step, task, id) {
@@ -196,7 +196,7 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 
 // moveDemands classifies the replacements for a step's evacuated processes by urgency. Processes on a drained node keep
 // working until they are replaced.
-func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Place, gone map[*weirv1.Task]bool) []demand {
+func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, gone map[*weirv1.Task]bool) []demand {
 	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}

@@ -18,7 +18,7 @@ func nodeStopped(name string) *weirv1.Entry {
 // if its id contains one of hasSession.
 func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 	t.Helper()
-	gangs, _ := l.Deserted(l.now, func(id string) bool {
+	gangs, _ := l.Evacuations(l.now, func(id string) bool {
 		for _, part := range hasSession {
 			if strings.Contains(id, part) {
 				return true
@@ -26,7 +26,7 @@ func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 		}
 		return false
 	})
-	plan := schedule.Make(l.Room(), gangs)
+	plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs)
 	if len(plan.Placements) > 0 {
 		l.must(t, placements(plan.Placements...))
 	}
@@ -43,8 +43,8 @@ func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	all := l.start(t)
 	l.must(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // there is no other node
-	if wanted := l.Desired(); len(wanted) != len(all) || len(l.Room()) != 0 {
-		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(wanted), len(all), len(l.Room()))
+	if wanted := l.Desired(); len(wanted) != len(all) || len(l.SchedulableNodes()) != 0 {
+		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(wanted), len(all), len(l.SchedulableNodes()))
 	}
 	l.must(t, nodeJoined("n1"))
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.Assignment.Lineage != 1 {
@@ -91,7 +91,7 @@ func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 	l.must(t, nodeJoined("n2"))
 	l.must(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t))
-	_, later := l.Deserted(l.now, func(string) bool { return false })
+	_, later := l.Evacuations(l.now, func(string) bool { return false })
 	if wait := later.Sub(l.now); wait != 2*time.Minute {
 		t.Errorf("the grace period is %v, want 2m", wait)
 	}
@@ -217,7 +217,7 @@ func TestEngineTasksHaveGracePeriod(t *testing.T) {
 	l.must(t, nodeJoined("n2"))
 	l.must(t, nodeLost("slurm"))
 	wantIDs(t, l.replace(t))
-	_, later := l.Deserted(l.now, func(string) bool { return false })
+	_, later := l.Evacuations(l.now, func(string) bool { return false })
 	if wait := later.Sub(l.now); wait != 10*time.Minute {
 		t.Errorf("the grace period is %v, want 10m", wait)
 	}

@@ -26,7 +26,7 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 		return planned, fmt.Errorf("%w: the fault duration is too long: got %d ms, the limit is one hour", ErrInvalid, f.GetForMs())
 	}
 	role := fault.Role(RoleName(f.GetRole()))
-	if slot, known := fault.Find(planned.Point); !known || !slot.In(role) {
+	if slot, known := fault.Find(planned.Point); !known || !slot.HasRole(role) {
 		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", ErrInvalid, role, planned.Point)
 	}
 	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
@@ -41,7 +41,7 @@ func (o taskRef) faults() string {
 	var values []string
 	for _, f := range o.step.Faults {
 		planned, err := PlannedFault(f)
-		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Tell && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)) {
+		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Trace && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)) {
 			continue
 		}
 		values = append(values, planned.String())

@@ -40,7 +40,7 @@ func (f *Feed) Note(c Changes) {
 }
 
 // QueueUpdate is an incremental update for a schedule.Queue. It shares no mutable memory with the state.
-type Demand struct {
+type QueueUpdate struct {
 	// Nodes lists all schedulable nodes if NewNodes is set.
 	Nodes    []schedule.Node
 	NewNodes bool
@@ -61,11 +61,11 @@ type Source struct {
 	// Name identifies the source. For a run it is the run id.
 	Name    string
 	Gangs   []schedule.Gang
-	Holders []schedule.Holder
+	Holders []schedule.Allocation
 }
 
 // Apply passes everything except Nodes to q.
-func (d *Demand) Tell(q *schedule.Queue) {
+func (d *QueueUpdate) Apply(q *schedule.Queue) {
 	if d.NewNodes {
 		q.SetQuarantined(d.quarantined)
 	}
@@ -75,11 +75,11 @@ func (d *Demand) Tell(q *schedule.Queue) {
 	for _, s := range d.Sources {
 		q.Put(s.Name, s.Gangs, s.Holders)
 	}
-	q.Recall(d.usage, d.heads)
+	q.Restore(d.usage, d.heads)
 }
 
 // Read returns the changes since the last call. hasSession is as for Evacuations.
-func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (d Demand) {
+func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (d QueueUpdate) {
 	x := m.fresh()
 	if !f.initialized {
 		*f = Feed{initialized: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
@@ -100,7 +100,7 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 			}
 		}
 	}
-	schedulable := sync.OnceValue(m.Room)
+	schedulable := sync.OnceValue(m.SchedulableNodes)
 	if d.NewNodes = f.nodes; f.nodes {
 		d.Nodes, d.quarantined = schedulable(), m.quarantined()
 		maps.Copy(f.runs, f.rejected)
@@ -114,7 +114,7 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 			s.Holders = m.holdersOfRun(o)
 			for _, g := range o.gangs {
 				switch {
-				case len(g.gang.Places) == 0:
+				case len(g.gang.Tasks) == 0:
 				case m.allExited(o.run, g.predecessors):
 					g.gang.NotBefore = g.notBefore
 					gang := m.withQueueInfo(o.run, g.gang)
@@ -138,7 +138,7 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 	*f = Feed{initialized: true, runs: withheld, rejected: f.rejected, deployments: make(map[string]bool), pools: make(map[string]bool)}
 
 	// Replicas and replacements are few and depend on the time, so they are recomputed on every call.
-	urgent, later := m.Deserted(now, hasSession)
+	urgent, later := m.Evacuations(now, hasSession)
 	for i := range urgent {
 		urgent[i].Moves = true
 	}
@@ -147,7 +147,7 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		urgent = append(urgent, m.waitingReplicas(o.deployment, inBackoff)...)
 	}
 	for i, gang := range urgent {
-		if o := m.ownerOf(gang.Places[0].TaskID); o.run != nil {
+		if o := m.ownerOf(gang.Tasks[0].TaskID); o.run != nil {
 			urgent[i] = m.withQueueInfo(o.run, gang)
 		} else {
 			urgent[i].Name, urgent[i].Arrival.Step = o.share(nil).Name, i
@@ -163,7 +163,7 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	name := gang.Work()[len(run.Id)+1:]
 	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
 	step := run.Steps[index]
-	gang.Name, gang.Person, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
+	gang.Name, gang.User, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
 	gang.Arrival, gang.Since = arrivalOf(run, index), step.QueuedAt.AsTime()
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
 	if workflow.LimitsDisk(step) {
@@ -171,9 +171,9 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	}
 	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
 	if gang.Kind == schedule.Start {
-		gang.Takes, gang.Grace = maxRuntime(run, step), milliseconds(step.GraceMs)
+		gang.TimeLimit, gang.Grace = maxRuntime(run, step), milliseconds(step.GraceMs)
 	}
-	if gang.Places[0].Role == weirv1.Role_ROLE_WORKER {
+	if gang.Tasks[0].Role == weirv1.Role_ROLE_WORKER {
 		gang.Near = nearData(run, step)
 	}
 	return gang
@@ -230,19 +230,19 @@ func nearData(run *weirv1.Run, step *weirv1.Step) (nodes []string) {
 
 // holdersOfRun returns the allocations of a run. Each step has one for its regular processes, one for those that are
 // exiting, and one per spare worker.
-func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Holder) {
+func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Allocation) {
 	if len(o.held) == 0 {
 		return nil
 	}
 	run := o.run
 	for _, step := range run.Steps {
 		var staying, leaving []*weirv1.Task
-		add := func(key string, tenure schedule.Tenure, tasks ...*weirv1.Task) {
+		add := func(key string, tenure schedule.Preemptibility, tasks ...*weirv1.Task) {
 			if len(tasks) == 0 {
 				return
 			}
 			h := holderOf(key, tenure, tasks)
-			h.Name, h.Team, h.Person, h.Priority = WorkName(run, step.Name), teamName(run.Team), run.User, run.Priority
+			h.Name, h.Team, h.User, h.Priority = WorkName(run, step.Name), teamName(run.Team), run.User, run.Priority
 			if limit := maxRuntime(run, step); limit > 0 {
 				if h.Ends = h.Started.Add(limit); step.StartedAt != nil {
 					h.Ends = step.StartedAt.AsTime().Add(limit)
@@ -273,26 +273,26 @@ func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Holder) {
 	return holders
 }
 
-func holdersOfServer(o *owner) []schedule.Holder {
+func holdersOfServer(o *owner) []schedule.Allocation {
 	if o == nil || len(o.held) == 0 {
 		return nil
 	}
 	tasks := slices.DeleteFunc(slices.Clone(o.deployment.Tasks), func(task *weirv1.Task) bool { return !live(task) })
-	h, share := holderOf(tasks[0].Id, schedule.Lasting, tasks), o.share(nil)
+	h, share := holderOf(tasks[0].Id, schedule.Permanent, tasks), o.share(nil)
 	h.Name, h.Team = share.Name, share.Team
-	return []schedule.Holder{h}
+	return []schedule.Allocation{h}
 }
 
-func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule.Holder {
-	h := schedule.Holder{Key: key, TaskID: tasks[0].Id, Tenure: tenure, Started: tasks[0].PlacedAt.AsTime()}
+func holderOf(key string, tenure schedule.Preemptibility, tasks []*weirv1.Task) schedule.Allocation {
+	h := schedule.Allocation{Key: key, TaskID: tasks[0].Id, Preemptibility: tenure, Started: tasks[0].PlacedAt.AsTime()}
 	at := make(map[string]int) // index in h.Held, by node
 	for _, task := range tasks {
 		i, known := at[task.Node]
 		if !known {
-			i, at[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.Holding{Node: task.Node})
+			i, at[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.NodeUsage{Node: task.Node})
 		}
 		h.Held[i].Resources = h.Held[i].Resources.Plus(schedule.FromProto(task.Resources))
-		h.Note(task.BackfilledFor, task.Overdue, task.Guaranteed)
+		h.AddMarks(task.BackfilledFor, task.Overdue, task.Guaranteed)
 		if placed := task.PlacedAt.AsTime(); placed.Before(h.Started) {
 			h.Started = placed
 		}
@@ -304,11 +304,11 @@ func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule
 func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 	all := new(weirv1.Preemptions)
 	for _, p := range plan.Preemptions {
-		id, _ := ParseTaskID(p.Holder.TaskID) // The id comes from the state, so it is valid.
+		id, _ := ParseTaskID(p.Victim.TaskID) // The id comes from the state, so it is valid.
 		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
 		one.Stalled = p.Why == schedule.WhyStalled
-		if p.Holder.Tenure == schedule.UntilNeeded {
-			one.TaskId, one.Reason = p.Holder.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
+		if p.Victim.Preemptibility == schedule.UntilNeeded {
+			one.TaskId, one.Reason = p.Victim.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
 		}
 		all.Preemptions = append(all.Preemptions, one)
 	}

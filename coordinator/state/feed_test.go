@@ -17,7 +17,7 @@ func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 	q := schedule.New()
 	demand := new(state.Feed).Read(l.Machine, now, func(string) bool { return false })
 	q.SetNodes(demand.Nodes)
-	demand.Tell(q)
+	demand.Apply(q)
 	plan := q.Pass(now, schedule.Full)
 	return plan, func(work string) string {
 		for i, w := range plan.Waiting {
@@ -92,8 +92,8 @@ func TestWholeNodeStepReservesEntireNode(t *testing.T) {
 	l.must(t, submit("B", commandStep("x")))
 	plan, _ := l.plan(l.now)
 	l.must(t, placements(plan.Placements...))
-	if _, reason := l.plan(l.now); len(plan.Placements) != 1 || l.Room()[0].Free != (schedule.Resources{}) || reason("B/x") == "" {
-		t.Errorf("after %v the node has %v free", plan.Placements, l.Room()[0].Free)
+	if _, reason := l.plan(l.now); len(plan.Placements) != 1 || l.SchedulableNodes()[0].Free != (schedule.Resources{}) || reason("B/x") == "" {
+		t.Errorf("after %v the node has %v free", plan.Placements, l.SchedulableNodes()[0].Free)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestPriorityChangeReordersQueue(t *testing.T) {
 	l.must(t, submit("A", commandStep("x")))
 	l.must(t, submit("B", commandStep("x")))
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_SetPriority{SetPriority: &weirv1.SetPriorityRequest{Run: "B", Priority: weirv1.Priority_PRIORITY_HIGH}}})
-	if plan, _ := l.plan(l.now); !l.Changes().Room || plan.Waiting[0].Key != "B/x" {
+	if plan, _ := l.plan(l.now); !l.Changes().Capacity || plan.Waiting[0].Key != "B/x" {
 		t.Errorf("the first in the queue is %s", plan.Waiting[0].Key)
 	}
 }

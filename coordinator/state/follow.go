@@ -15,7 +15,7 @@ import (
 
 // LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
 // should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
-func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool) {
+func (m *Machine) LatestCheckpoint(training, name string) (found model.Exported, ok bool) {
 	found.Name = name
 	run, step, err := m.training(training)
 	if err != nil {
@@ -59,17 +59,17 @@ func outputManifest(step *weirv1.Step) string {
 
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
-func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *Question {
-	var q Question
+func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *DeployCheck {
+	var q DeployCheck
 	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
 		return nil
 	}
-	found, ok := m.Freshest(d.Settings.Training, q.Config.Model.Name)
+	found, ok := m.LatestCheckpoint(d.Settings.Training, q.Config.Model.Name)
 	if !ok || found.Version == 0 || found.Point == d.Settings.Point || m.keepsNewer(d, found) {
 		return nil
 	}
 	q.Config.Model = found
-	q.Before = m.Replaces(&q.Config)
+	q.Current = m.ReplacedVersion(&q.Config)
 	return &q
 }
 

@@ -12,13 +12,13 @@ import (
 // follow deploys the updates of following deployments, as the leader does, and returns their checkpoints.
 func (l *log) follow(t *testing.T) (points []string) {
 	t.Helper()
-	checks, _ := l.Followers()
+	checks, _ := l.FollowerUpdates()
 	for _, q := range checks {
 		config, err := json.Marshal(q.Config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.must(t, deploys("", &weirv1.Deploying{Config: string(config), Compared: q.Before.GetDigest()}))
+		l.must(t, deploys("", &weirv1.Deploying{Config: string(config), Compared: q.Current.GetDigest()}))
 		points = append(points, q.Config.Model.Point)
 	}
 	return points

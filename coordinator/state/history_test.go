@@ -95,7 +95,7 @@ func recordHistory(t *testing.T, name string) {
 	var history []recorded
 	for len(history) < 1000 {
 		entry := w.next()
-		if checks := w.Questions(); len(checks) > 0 {
+		if checks := w.DeployChecks(); len(checks) > 0 {
 			entry = approveChecks(checks)
 		}
 		_ = w.apply(entry) // This also sets its time. Rejected entries are part of the history.

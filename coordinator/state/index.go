@@ -326,7 +326,7 @@ type Changes struct {
 	// Models lists the models whose versions or aliases have changed.
 	Models []string
 	// Capacity is set if a scheduling pass may now place a process that it could not place before.
-	Room bool
+	Capacity bool
 	// NodeList is set if the schedulable nodes or their labels may have changed, and QueueSettings if the queue
 	// settings have.
 	NodeList, QueueSettings bool
@@ -335,9 +335,9 @@ type Changes struct {
 	// Schedules is set if a schedule has changed or fired, or if a run that a schedule may wait for has finished.
 	Schedules bool
 	// Children is set if a child run may be ready to start, and Deadlines if a changed run has a deadline.
-	Children, Times bool
+	Children, Deadlines bool
 	// DeployChecks is set if a deploy step or a following deployment may be waiting for the leader.
-	Questions bool
+	DeployChecks bool
 	// Access is set if users, machines, tokens or roles may have changed.
 	Access bool
 }
@@ -358,29 +358,29 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 			} else {
 				c.Deployments[o.deployment.Name] = true
 			}
-			c.Room = c.Room || before.serves || o.serves // It may need a process.
+			c.Capacity = c.Capacity || before.serves || o.serves // It may need a process.
 		}
 		for _, held := range []map[string]share{before.held, o.held} {
 			for node := range held {
 				c.Nodes[node] = true
 			}
 		}
-		c.Room = c.Room || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.unfinished && !o.unfinished ||
+		c.Capacity = c.Capacity || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.unfinished && !o.unfinished ||
 			!maps.EqualFunc(before.held, o.held, func(a, b share) bool { return a.used == b.used })
 	}
 	x.touched = nil
 	c.Schedules, x.fired = c.Schedules || x.fired, false
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_NodeJoined:
-		c.Nodes[command.NodeJoined.GetName()], c.Room, c.NodeList = true, true, true
+		c.Nodes[command.NodeJoined.GetName()], c.Capacity, c.NodeList = true, true, true
 	case *weirv1.Entry_NodeLost:
-		c.Nodes[command.NodeLost.GetName()], c.Room, c.NodeList = true, true, true
+		c.Nodes[command.NodeLost.GetName()], c.Capacity, c.NodeList = true, true, true
 	case *weirv1.Entry_ChangeNode:
-		c.Nodes[command.ChangeNode.GetNode()], c.Room, c.NodeList = true, true, true
+		c.Nodes[command.ChangeNode.GetNode()], c.Capacity, c.NodeList = true, true, true
 	case *weirv1.Entry_QueueSettings:
-		c.Room, c.QueueSettings = true, true
+		c.Capacity, c.QueueSettings = true, true
 	case *weirv1.Entry_SetPriority, *weirv1.Entry_Scale, *weirv1.Entry_ChangeJobs: // Holders may have become preemptible.
-		c.Room = true
+		c.Capacity = true
 	case *weirv1.Entry_PutSchedule, *weirv1.Entry_ChangeSchedule, *weirv1.Entry_ScheduleInstant, *weirv1.Entry_ScheduleFailure:
 		c.Schedules = true
 	}

@@ -175,11 +175,11 @@ func checkDemands(l *workload) error {
 	gangs, _ := l.Waiting(l.now)
 	keys, kinds := make(map[string]bool), make(map[string]schedule.Kind)
 	for _, gang := range gangs {
-		kind, known := kinds[gang.Kin]
-		if keys[gang.Key] || known && !state.OfDeployment(gang.Key) && gang.Kin != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
+		kind, known := kinds[gang.SpreadGroup]
+		if keys[gang.Key] || known && !state.OfDeployment(gang.Key) && gang.SpreadGroup != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
 			return fmt.Errorf("%s waits beside another gang of its step: %v", gang.Key, gangs)
 		}
-		keys[gang.Key], kinds[gang.Kin] = true, gang.Kind
+		keys[gang.Key], kinds[gang.SpreadGroup] = true, gang.Kind
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 		if len(slices.Compact(listed)) < len(copies.Listed) || slices.Contains(listed, "") {
 			return fmt.Errorf("partition %d has copies %v", p, copies)
 		}
-		if before == nil || before.Lineage != after.Lineage || !old.Followed {
+		if before == nil || before.Lineage != after.Lineage || !old.Replicated {
 			if copies.Fence != training.FenceOf(after.Fence) {
 				return fmt.Errorf("partition %d begins with fence %v in lineage %d, which has %v", p, copies.Fence, after.Lineage, after.Fence)
 			}

@@ -13,7 +13,7 @@ func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 	l := visionTeam(t, state.Format)
 	l.must(t, teamChanged(rbac.DefaultTeam, "lea", rbac.Admin))
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "ci", Hash: []byte("ci"), Person: "lea", Team: "vision"}))
-	if caller, ok := l.authenticate("ci"); !ok || caller.In("vision") != rbac.Operator || caller.Sees(rbac.DefaultTeam) {
+	if caller, ok := l.authenticate("ci"); !ok || caller.RoleIn("vision") != rbac.Operator || caller.CanView(rbac.DefaultTeam) {
 		t.Errorf("the token acts as %+v, %v", caller, ok)
 	}
 	l.must(t, memberRemoved("vision", ""))
@@ -64,7 +64,7 @@ func TestEndingAShareHidesTheName(t *testing.T) {
 		entry := forTeam("vision", shareName("data", "clicks", "speech"))
 		entry.GetShareName().Ended = ended
 		l.must(t, entry)
-		if visible := l.For(rbac.Teams{"speech"}).Sees("data", "clicks"); visible == ended {
+		if visible := l.For(rbac.Teams{"speech"}).IsVisible("data", "clicks"); visible == ended {
 			t.Errorf("share ended: %v, visible: %v", ended, visible)
 		}
 	}

@@ -24,7 +24,7 @@ import (
 const maxJobSteps = 1000
 
 // IsDone reports whether a run has finished and has no live processes or array tasks.
-func IsOver(run *weirv1.Run) bool {
+func IsDone(run *weirv1.Run) bool {
 	return workflow.RunEnded(run.State) && !hasLiveTasks(run) && len(run.Job.GetArray().GetGoing()) == 0
 }
 
@@ -206,7 +206,7 @@ func layoutOf(step *weirv1.Step) *weirv1.JobLayout {
 	for i, task := range step.Tasks {
 		nodes[i], resources[i] = task.Node, task.Resources
 	}
-	return batch.Lay(step.Job, nodes, resources)
+	return batch.Layout(step.Job, nodes, resources)
 }
 
 // JobOrder is the desired state of a job's process. Order omits the time remaining until Deadline, which is zero if the
@@ -265,15 +265,15 @@ func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool
 	}
 	team := teamName(o.run.Team)
 	if caller = m.Person(o.run.User); o.step.Job.Vouched {
-		caller.Rights[team] = rbac.Submitter
+		caller.Roles[team] = rbac.Submitter
 	}
 	caller = caller.Limited(rbac.Submitter, team)
-	return caller, o.step.Job.Vouched, caller.Sees(team)
+	return caller, o.step.Job.Vouched, caller.CanView(team)
 }
 
 // JobEndpoint returns the first task of a running job and the address at which it starts job steps. Both are empty
 // until the task has reported the address.
-func JobDoor(run *weirv1.Run) (taskID, address string) {
+func JobEndpoint(run *weirv1.Run) (taskID, address string) {
 	if !workflow.IsJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
 		return "", ""
 	}

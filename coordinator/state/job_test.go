@@ -92,7 +92,7 @@ func (c slurmCluster) start() {
 	c.t.Helper()
 	for {
 		gangs, _ := c.Waiting(c.now.Add(time.Second))
-		plan := schedule.Make(c.Room(), gangs).Placements
+		plan := schedule.PlaceOnFree(c.SchedulableNodes(), gangs).Placements
 		if len(plan) == 0 {
 			return
 		}
@@ -106,11 +106,11 @@ func (c slurmCluster) start() {
 // lookup returns the run of a job such as "3" or "3_1", or nil.
 func (c slurmCluster) lookup(name string) *weirv1.Run {
 	id, _ := slurm.ParseJobID(name) // The tests use valid ids.
-	run := c.Numbered(id.Number)
+	run := c.RunByNumber(id.Number)
 	if len(id.Indices) == 0 {
 		return run
 	}
-	return c.Identified(state.ArrayTaskID(run.Id, id.Indices[0]))
+	return c.RunByID(state.ArrayTaskID(run.Id, id.Indices[0]))
 }
 
 // exit makes all processes of a job exit with the given code.
@@ -124,7 +124,7 @@ func (c slurmCluster) exit(name string, code int32) {
 
 func (c slurmCluster) jobChange(name string, change *weirv1.JobChange) *weirv1.Entry {
 	id, _ := slurm.ParseJobID(name) // The tests use valid ids.
-	entry := &weirv1.JobsChange{Targets: []*weirv1.JobTarget{{RunId: c.Numbered(id.Number).Id, Indices: id.Indices}}, Change: change}
+	entry := &weirv1.JobsChange{Targets: []*weirv1.JobTarget{{RunId: c.RunByNumber(id.Number).Id, Indices: id.Indices}}, Change: change}
 	entry.Dependencies, entry.AnyDependency, _ = batch.ParseDependency(change.GetDependency()) // The tests use valid dependencies.
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeJobs{ChangeJobs: entry}}
 }
@@ -159,7 +159,7 @@ func (c slurmCluster) want(want string) {
 
 func (c slurmCluster) advanceToDeadline() {
 	c.t.Helper()
-	id, at := c.Alarm()
+	id, at := c.NextDeadline()
 	c.now = at
 	c.do(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}})
 }
@@ -194,7 +194,7 @@ func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
 	c.join("n1")
 	c.do(c.job(""))
 	gangs, _ := c.Waiting(c.now)
-	plan := schedule.Make(c.Room(), gangs)
+	plan := schedule.PlaceOnFree(c.SchedulableNodes(), gangs)
 	c.do(nodeJoined("n1"))
 	if len(plan.Placements) != 1 || c.apply(placements(plan.Placements...)).Err == nil {
 		t.Fatalf("the plan %v was accepted after the node was downgraded", plan.Placements)
@@ -228,14 +228,14 @@ func TestJobWaitsForBeginTime(t *testing.T) {
 func TestSuspensionDoesNotCountTowardsTheLimit(t *testing.T) {
 	c := newSlurmCluster(t)
 	c.sbatch("-t 10")
-	_, before := c.Alarm()
+	_, before := c.NextDeadline()
 	c.scontrol(weirv1.JobChange_VERB_SUSPEND, "1")
-	if id, _ := c.Alarm(); id != "" {
+	if id, _ := c.NextDeadline(); id != "" {
 		t.Error("a suspended job can time out")
 	}
 	c.now = c.now.Add(time.Hour - time.Second)
 	c.scontrol(weirv1.JobChange_VERB_RESUME, "1")
-	if _, after := c.Alarm(); after.Sub(before) != time.Hour {
+	if _, after := c.NextDeadline(); after.Sub(before) != time.Hour {
 		t.Errorf("the deadline moved by %v, want 1h", after.Sub(before))
 	}
 }
@@ -356,7 +356,7 @@ func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
 	}
 	c.do(c.job("-N2"))
 	gangs, _ := c.Waiting(c.now.Add(time.Second))
-	c.do(placements(schedule.Make(c.Room(), gangs).Placements...))
+	c.do(placements(schedule.PlaceOnFree(c.SchedulableNodes(), gangs).Placements...))
 	report("n1:1")
 	neverStarted := taskStatus(task(1), lost, &weirv1.Exit{WithNode: true}, nil)
 	neverStarted.GetTaskStatus().Pid = 0
@@ -365,7 +365,7 @@ func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
 	c.now = c.now.Add(time.Minute)
 	c.start()
 	report("n1:2")
-	if _, address := state.JobDoor(c.lookup("1")); address != "n1:2" {
+	if _, address := state.JobEndpoint(c.lookup("1")); address != "n1:2" {
 		t.Errorf("the job endpoint is %q", address)
 	}
 }
@@ -391,7 +391,7 @@ func TestLargeArrayKeepsStateSmall(t *testing.T) {
 	for index := range 8 {
 		c.exit(fmt.Sprint("1_", index), 143)
 	}
-	if !state.IsOver(c.lookup("1")) {
+	if !state.IsDone(c.lookup("1")) {
 		t.Errorf("the array is not done: %v", c.lookup("1").Job)
 	}
 }
@@ -448,7 +448,7 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 			c.start()
 		}
 		c.EachRun(0, func(run *weirv1.Run) bool {
-			if !state.IsOver(run) {
+			if !state.IsDone(run) {
 				t.Fatalf("run %d never finishes: %v", run.Number, run.Job)
 			}
 			return true

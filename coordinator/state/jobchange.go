@@ -23,7 +23,7 @@ func HasStarted(run *weirv1.Run) bool {
 
 // CheckJobChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
 // whole array affects only the tasks to which it applies.
-func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
+func CheckJobChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
 	verb, job := change.GetVerb(), run.Job
 	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
@@ -57,7 +57,7 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 // period.
 func endsGrace(run *weirv1.Run, change *weirv1.JobChange) bool {
 	return change.GetVerb() == weirv1.JobChange_VERB_CANCEL && change.Signal.GetName() == "SIGKILL" &&
-		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsOver(run)
+		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsDone(run)
 }
 
 // changeJobs applies a change to its targets, and skips those to which it no longer applies. The leader has already
@@ -132,7 +132,7 @@ func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv
 // changeJob changes one job if the change applies to it. alone is false if the job is changed as part of a whole array.
 func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool) error {
 	change := entry.Change
-	if Refusal(run, change) != 0 {
+	if CheckJobChange(run, change) != 0 {
 		return nil
 	}
 	if run.Job == nil {

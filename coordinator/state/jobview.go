@@ -22,10 +22,10 @@ import (
 const outOfMemorySignal = 125
 
 // RunByNumber returns the run with the given number, or nil. It is read-only.
-func (m *Machine) Numbered(number uint64) *weirv1.Run { return m.peek(number) }
+func (m *Machine) RunByNumber(number uint64) *weirv1.Run { return m.peek(number) }
 
 // RunByID returns the run with the given id, or nil. It is read-only.
-func (m *Machine) Identified(id string) *weirv1.Run { return m.run(id) }
+func (m *Machine) RunByID(id string) *weirv1.Run { return m.run(id) }
 
 // KnownNodes returns all nodes, including disconnected and drained ones. They are read-only.
 func (m *Machine) KnownNodes() []*weirv1.Node { return m.state.Nodes }
@@ -137,7 +137,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 // sumResources sets the resource totals of job from its per-node resources.
 func sumResources(job *weirv1.Job, spec *weirv1.JobSpec, resources []*weirv1.Resources) {
 	job.Cpus, job.MemoryBytes, job.Gpus = 0, 0, 0
-	for i, cpus := range batch.Lay(spec, make([]string, len(resources)), resources).Cpus {
+	for i, cpus := range batch.Layout(spec, make([]string, len(resources)), resources).Cpus {
 		job.Cpus, job.MemoryBytes, job.Gpus = job.Cpus+cpus, job.MemoryBytes+resources[i].GetMemoryBytes(), job.Gpus+resources[i].GetGpus()
 	}
 }
@@ -179,7 +179,7 @@ func jobOf(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 			job.ExitCode = 1
 		}
 	}
-	if job.State = job.Outcome; workflow.RunEnded(run.State) && !IsOver(run) || job.Outcome == weirv1.JobState_JOB_STATE_PENDING && hasLiveTasks(run) {
+	if job.State = job.Outcome; workflow.RunEnded(run.State) && !IsDone(run) || job.Outcome == weirv1.JobState_JOB_STATE_PENDING && hasLiveTasks(run) {
 		job.State = weirv1.JobState_JOB_STATE_COMPLETING
 	}
 	if job.StartedAt != nil {

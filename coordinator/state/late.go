@@ -57,7 +57,7 @@ func (c change) setLate(late *weirv1.TaskLate) error {
 }
 
 // TrainingStatus describes a running training job for the leader's failure detection.
-type Watched struct {
+type TrainingStatus struct {
 	Training string
 	// Assigned is the log index of the current assignment.
 	Assigned uint64
@@ -65,14 +65,14 @@ type Watched struct {
 	Saved time.Time
 	// Async is set if replicas do not wait for each other, so the job advances even while a worker is stalled.
 	Async bool
-	Tasks []WatchedTask
+	Tasks []TrainingTask
 	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
 	// agents.
-	Awaited []WatchedTask
+	Awaited []TrainingTask
 }
 
 // TrainingTask is a process of a training job.
-type WatchedTask struct {
+type TrainingTask struct {
 	ID, Node string
 	Role     weirv1.Role
 	Joined   time.Time
@@ -80,9 +80,9 @@ type WatchedTask struct {
 	LateSince time.Time
 	Lapses    uint32
 	// Redundant is set if other processes can do its work while it is late.
-	Spared bool
+	Redundant bool
 	// LastCopy is set if losing the process rolls the job back to its newest checkpoint.
-	Costly bool
+	LastCopy bool
 }
 
 // Trainings maps the id of each running, assigned training job to whether it has late processes.
@@ -99,12 +99,12 @@ func (m *Machine) Trainings() map[string]bool {
 }
 
 // Watch returns the status of a training job. ok is false unless the job is running and has an assignment.
-func (m *Machine) Watch(training string) (w Watched, ok bool) {
+func (m *Machine) Watch(training string) (w TrainingStatus, ok bool) {
 	_, step, err := m.training(training)
 	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {
 		return w, false
 	}
-	w = Watched{Training: training, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
+	w = TrainingStatus{Training: training, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
 	if config, err := topologyOf(step); err == nil {
 		w.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
 	}
@@ -121,11 +121,11 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 		}
 		if task.CpuClass == "" {
 			if waits && m.node(task.Node).GetEngine() == "" {
-				w.Awaited = append(w.Awaited, WatchedTask{ID: task.Id, Node: task.Node, Role: task.Role})
+				w.Awaited = append(w.Awaited, TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role})
 			}
 			continue
 		}
-		t := WatchedTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, Costly: only[task.Id]}
+		t := TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, LastCopy: only[task.Id]}
 		if isLate(task) {
 			t.LateSince = task.LateSince.AsTime()
 		} else {
@@ -135,7 +135,7 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 	}
 	for i := range w.Tasks {
 		t := &w.Tasks[i]
-		t.Spared = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
+		t.Redundant = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
 	}
 	return w, true
 }

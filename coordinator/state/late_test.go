@@ -21,10 +21,10 @@ func TestLateProcessKeepsItsSlot(t *testing.T) {
 	l.must(t, nodeJoined("n1"))
 	l.must(t, submit("A", trainStep(5)))
 	l.start(t)
-	find := func() state.WatchedTask {
+	find := func() state.TrainingTask {
 		t.Helper()
 		watched, _ := l.Watch("A/train")
-		i := slices.IndexFunc(watched.Tasks, func(task state.WatchedTask) bool { return task.ID == worker })
+		i := slices.IndexFunc(watched.Tasks, func(task state.TrainingTask) bool { return task.ID == worker })
 		if i < 0 {
 			t.Fatalf("the task lost its slot: %v", watched.Tasks)
 		}

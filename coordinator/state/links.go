@@ -78,12 +78,12 @@ func avoidedNodes(step *weirv1.Step) []string {
 }
 
 // Processes returns the tasks of a job for package linkfail. responsive reports whether a task responds to the leader.
-func (w Watched) Processes(responsive func(task string) bool) []linkfail.Process {
+func (w TrainingStatus) Processes(responsive func(task string) bool) []linkfail.Process {
 	processes := make([]linkfail.Process, len(w.Tasks))
 	for i, task := range w.Tasks {
 		processes[i] = linkfail.Process{
 			ID: task.ID, Node: task.Node, Server: task.Role == weirv1.Role_ROLE_PS, SetAside: !task.LateSince.IsZero(),
-			Responsive: responsive(task.ID), Redundant: task.Spared, LastCopy: task.Costly,
+			Responsive: responsive(task.ID), Redundant: task.Redundant, LastCopy: task.LastCopy,
 		}
 	}
 	return processes

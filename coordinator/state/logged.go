@@ -159,7 +159,7 @@ func (m *Machine) LoggedRuns() (ids []string) {
 }
 
 // ActiveLoggedRuns returns the ids of the unfinished runs that only their logging program can finish.
-func (m *Machine) GoingLoggedRuns() (ids []string) {
+func (m *Machine) ActiveLoggedRuns() (ids []string) {
 	for _, o := range m.fresh().unfinished {
 		if o.run.Logged.GetAlone() {
 			ids = append(ids, o.run.Id)

@@ -62,11 +62,11 @@ type Result struct {
 	// Err is nil, or wraps ErrInvalid, ErrNotFound, ErrStale or ErrNewer.
 	Err error
 	// Events are the events that the entry produced, in order, for logging and metrics.
-	News []News
+	Events []RunEvent
 }
 
 // RunEvent is an event together with the run that it belongs to.
-type News struct {
+type RunEvent struct {
 	// Run is the run number, or 0 for an event of a deployment that no run waits for.
 	Run uint64
 	// Ended is the final state of the run if the event finished it, and otherwise 0.
@@ -92,7 +92,7 @@ type Machine struct {
 	// changes describes the last applied entry.
 	changes Changes
 	// events collects the events of the entry that is being applied.
-	events []News
+	events []RunEvent
 	// teams limits what is visible; see For. It is nil, meaning all teams, in the Machine that applies entries.
 	teams rbac.Teams
 }
@@ -137,14 +137,14 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	defer func() {
 		m.flushAdded()
 		m.changes = m.lookup.finishEntry(entry)
-		m.changes.Rules, m.changes.Room = raises, m.changes.Room || raises
+		m.changes.Rules, m.changes.Capacity = raises, m.changes.Capacity || raises
 		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raises, m.changes.QueueSettings || raises
 		for id := range m.changes.Runs {
 			m.changes.Children = m.changes.Children || m.awaitingChildren[id]
-			m.changes.Times = m.changes.Times || !m.deadlines[id].IsZero()
-			m.changes.Questions = m.changes.Questions || m.awaitingLeader[id]
+			m.changes.Deadlines = m.changes.Deadlines || !m.deadlines[id].IsZero()
+			m.changes.DeployChecks = m.changes.DeployChecks || m.awaitingLeader[id]
 		}
-		m.changes.Questions = m.changes.Questions || m.concernsFollowers(m.changes)
+		m.changes.DeployChecks = m.changes.DeployChecks || m.concernsFollowers(m.changes)
 	}()
 	if entry.GetFormat() == 0 {
 		return Result{Err: fmt.Errorf("%w: it has no format", ErrInvalid)}
@@ -168,7 +168,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	if id := entry.GetRequestId(); id != "" && err == nil {
 		c.keepReceipt(&weirv1.Receipt{RequestId: id, RunId: runID})
 	}
-	return Result{RunID: runID, Err: err, News: m.events}
+	return Result{RunID: runID, Err: err, Events: m.events}
 }
 
 // execute dispatches an entry to its transition. An entry type whose rule is not in force is rejected as unknown, as

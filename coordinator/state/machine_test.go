@@ -50,21 +50,21 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 		l.follower.Apply(l.index, proto.CloneOf(entry))
 	}
 	result := l.Apply(l.index, proto.CloneOf(entry))
-	if checks := l.Questions(); len(checks) > 0 && !l.skipChecks {
-		result.News = append(result.News, l.apply(approveChecks(checks)).News...)
+	if checks := l.DeployChecks(); len(checks) > 0 && !l.skipChecks {
+		result.Events = append(result.Events, l.apply(approveChecks(checks)).Events...)
 	}
 	if steps := l.Switching(); len(steps) > 0 && !l.lagging {
-		result.News = append(result.News, l.apply(deploys("", steps...)).News...)
+		result.Events = append(result.Events, l.apply(deploys("", steps...)).Events...)
 	}
 	return result
 }
 
 // approveChecks returns the entry with which the leader approves deploy checks.
-func approveChecks(checks []state.Question) *weirv1.Entry {
+func approveChecks(checks []state.DeployCheck) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
 	for _, q := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{
-			RunId: q.RunID, Step: q.Step, Attempt: q.Attempt, Compared: q.Before.GetDigest(), Secret: []byte("secret"),
+			RunId: q.RunID, Step: q.Step, Attempt: q.Attempt, Compared: q.Current.GetDigest(), Secret: []byte("secret"),
 		})
 	}
 	return &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}
@@ -82,7 +82,7 @@ func (l *log) must(t testing.TB, entry *weirv1.Entry) {
 func (l *log) place(t testing.TB) {
 	t.Helper()
 	gangs, _ := l.Waiting(l.now.Add(time.Second))
-	if plan := schedule.Make(l.Room(), gangs); len(plan.Placements) > 0 {
+	if plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs); len(plan.Placements) > 0 {
 		l.must(t, placements(plan.Placements...))
 	}
 }
@@ -265,10 +265,10 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 	for range 5 {
 		kinds = append(kinds, func() *weirv1.Entry {
 			gangs, _ := l.Waiting(l.now.Add(time.Duration(number) * time.Second))
-			return placements(schedule.Make(l.Room(), gangs).Placements...)
+			return placements(schedule.PlaceOnFree(l.SchedulableNodes(), gangs).Placements...)
 		}, func() *weirv1.Entry {
 			return taskJoined(taskID, rapid.SampledFrom([]string{"h:1", "h:2", ""}).Draw(t, "address"))
-		}, func() *weirv1.Entry { return serving(taskID, 1, "") }, func() *weirv1.Entry { return approveChecks(l.Questions()) })
+		}, func() *weirv1.Entry { return serving(taskID, 1, "") }, func() *weirv1.Entry { return approveChecks(l.DeployChecks()) })
 	}
 	entry := rapid.SampledFrom(kinds).Draw(t, "kind")()
 	if number == 0 {

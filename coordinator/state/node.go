@@ -116,7 +116,7 @@ func (m *Machine) Connected() (names []string) {
 
 // SchedulableNodes returns the nodes that accept new processes, in the scheduler's representation. The result shares no
 // mutable memory with the state.
-func (m *Machine) Room() []schedule.Node { return m.schedulerNodes(false) }
+func (m *Machine) SchedulableNodes() []schedule.Node { return m.schedulerNodes(false) }
 
 // AllNodes is like SchedulableNodes, but includes drained, quarantined and disconnected nodes.
 func (m *Machine) AllNodes() []schedule.Node { return m.schedulerNodes(true) }

@@ -74,7 +74,7 @@ func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 // waitingSteps returns the gangs of a run that wait only for nodes, not for a backoff or for other processes to exit.
 func (m *Machine) waitingSteps(o *owner, inBackoff func(until time.Time) bool) (gangs []schedule.Gang) {
 	for _, g := range o.gangs {
-		if (g.notBefore.IsZero() || !inBackoff(g.notBefore)) && len(g.gang.Places) > 0 && m.allExited(o.run, g.predecessors) {
+		if (g.notBefore.IsZero() || !inBackoff(g.notBefore)) && len(g.gang.Tasks) > 0 && m.allExited(o.run, g.predecessors) {
 			gangs = append(gangs, g.gang)
 		}
 	}
@@ -82,19 +82,19 @@ func (m *Machine) waitingSteps(o *owner, inBackoff func(until time.Time) bool) (
 }
 
 // gangOf returns a scheduler gang for the given slots of a step.
-func gangOf(run *weirv1.Run, step *weirv1.Step, slots []schedule.Place) schedule.Gang {
+func gangOf(run *weirv1.Run, step *weirv1.Step, slots []schedule.Task) schedule.Gang {
 	return schedule.Gang{
-		Key: run.Id + "/" + step.Name, Places: slots, Seated: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
+		Key: run.Id + "/" + step.Name, Tasks: slots, Peers: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
 		Where: schedule.WhereOf(step), Team: teamName(run.Team), Avoid: avoidedNodes(step),
 	}
 }
 
 // seats returns the role and node of each live task.
-func seats(tasks []*weirv1.Task) []schedule.Seat {
-	var taken []schedule.Seat
+func seats(tasks []*weirv1.Task) []schedule.Location {
+	var taken []schedule.Location
 	for _, task := range tasks {
 		if live(task) {
-			taken = append(taken, schedule.Seat{Role: task.Role, Node: task.Node})
+			taken = append(taken, schedule.Location{Role: task.Role, Node: task.Node})
 		}
 	}
 	return taken
@@ -102,7 +102,7 @@ func seats(tasks []*weirv1.Task) []schedule.Seat {
 
 // waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
 // processes have exited.
-func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
+func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	if step.Gang != nil {
 		return waitingGangSlots(run, step)
 	}
@@ -130,7 +130,7 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 		last[slot] = max(last[slot], id.Incarnation)
 		occupied[slot] = occupied[slot] || live(task) && !task.Leaving
 	}
-	var slots []schedule.Place
+	var slots []schedule.Task
 	for _, group := range step.Groups {
 		for index := range numSlots(group) {
 			slot := seat{group.Role, index}
@@ -141,7 +141,7 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 				Run: run.Id, Step: step.Name, Attempt: step.Attempt,
 				Role: group.Role, Index: index, Incarnation: max(last[slot], step.SkippedIncarnations) + 1,
 			}
-			slots = append(slots, schedule.Place{
+			slots = append(slots, schedule.Task{
 				TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources),
 			})
 		}
@@ -170,14 +170,14 @@ func (c change) place(placements []*weirv1.Placement) error {
 		}
 		delete(waiting, p.TaskId)
 		planned[p.TaskId] = slot.Resources
-		if !schedule.Meets(c.node(p.Node), slot.where) {
+		if !schedule.Matches(c.node(p.Node), slot.where) {
 			return fmt.Errorf("%w: node %q lacks the labels that %s requires", ErrStale, p.Node, p.TaskId)
 		}
 		if c.Has(RuleQueue) {
 			slot.Resources = slot.Resources.Plus(schedule.FromProto(p.Rest))
 		}
 		left, connected := free[p.Node]
-		if !connected || !left.Hold(slot.Resources) {
+		if !connected || !left.Covers(slot.Resources) {
 			return fmt.Errorf("%w: %s does not fit node %q", ErrStale, p.TaskId, p.Node)
 		}
 		free[p.Node] = left.Minus(slot.Resources)
@@ -211,7 +211,7 @@ func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 
 // openSlot is a slot that waits for a process, with its node selector.
 type openSlot struct {
-	schedule.Place
+	schedule.Task
 	where []*weirv1.Where
 }
 
@@ -254,7 +254,7 @@ func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]ope
 			gangs = c.waitingReplicas(o.deployment, inBackoff)
 		}
 		for _, gang := range gangs {
-			for _, slot := range gang.Places {
+			for _, slot := range gang.Tasks {
 				waiting[slot.TaskID] = openSlot{slot, gang.Where}
 			}
 		}
@@ -263,7 +263,7 @@ func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]ope
 		}
 		moving := c.evacuationsOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // Only the leader knows which tasks have sessions.
 		for _, gang := range append(moving, c.spreadGangs(o, c.now, func(time.Time) {})...) {
-			for _, slot := range gang.Places {
+			for _, slot := range gang.Tasks {
 				waiting[slot.TaskID], occupied[slot.TaskID] = openSlot{slot, gang.Where}, true
 			}
 		}

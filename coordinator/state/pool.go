@@ -138,7 +138,7 @@ func (c change) resize(size *weirv1.PoolSize) error {
 // checkResize returns an error if a node lacks the capacity to grow the pool's processes to size.
 func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error {
 	free := make(map[string]schedule.Resources)
-	for _, node := range append(c.Room(), c.quarantined()...) {
+	for _, node := range append(c.SchedulableNodes(), c.quarantined()...) {
 		free[node.Name] = node.Free
 	}
 	for _, task := range d.Tasks {

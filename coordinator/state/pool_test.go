@@ -74,8 +74,8 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 	l := newLog()
 	l.must(t, gatewayJoined("n1"))
 	l.must(t, deployConfigs("", config("a", ""), config("b", `, "replicas": 2`), config("c", `, "isolated": true`)))
-	if l.Needed() != 2 {
-		t.Errorf("the largest deployment needs %d processes, want 2", l.Needed())
+	if l.MinSharedPoolSize() != 2 {
+		t.Errorf("the largest deployment needs %d processes, want 2", l.MinSharedPoolSize())
 	}
 	l.must(t, poolSize(route.Shared, 2, 0))
 	l.place(t)
@@ -92,7 +92,7 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 	if pool := l.Pool(route.Shared); len(pool.Processes) != 2 || !pool.Processes[0].Frames {
 		t.Errorf("the shared pool is %v", pool)
 	}
-	for name, want := range map[string]string{"a": route.Shared, "b": route.Shared, "c": route.OwnPool("c")} {
+	for name, want := range map[string]string{"a": route.Shared, "b": route.Shared, "c": route.DedicatedPool("c")} {
 		if l.routeOf(name) != nil {
 			t.Errorf("%s has a route before its model is loaded", name)
 		}
@@ -102,8 +102,8 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 		}
 	}
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "b"}})
-	if _, there := l.Served("b"); there || l.Needed() != 1 {
-		t.Errorf("after b was deleted, %d processes are needed, want 1", l.Needed())
+	if _, there := l.Served("b"); there || l.MinSharedPoolSize() != 1 {
+		t.Errorf("after b was deleted, %d processes are needed, want 1", l.MinSharedPoolSize())
 	}
 }
 
@@ -119,8 +119,8 @@ func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 		t.Fatalf("version %d is served before it is loaded", r.Version.Version)
 	}
 	s, _ := l.Served("a")
-	if len(s.Holds) != 1 || len(s.Holds[0].Versions) != 2 || len(s.Holds[0].Awaited) != 1 {
-		t.Errorf("load requests %+v, want both versions", s.Holds)
+	if len(s.Loads) != 1 || len(s.Loads[0].Versions) != 2 || len(s.Loads[0].Awaited) != 1 {
+		t.Errorf("load requests %+v, want both versions", s.Loads)
 	}
 	l.must(t, loaded("a", 2, "two", "weights are damaged"))
 	if d := l.deployment(t, "a"); d.Version != 1 || d.Next != nil || !strings.Contains(d.Problem, "damaged") {
@@ -140,8 +140,8 @@ func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 	if r := l.routeOf("a"); r == nil || r.Replicas != 0 {
 		t.Fatalf("the route is %v, want one without replicas", r)
 	}
-	if s, _ := l.Served("a"); len(s.Holds) != 0 || l.Needed() != 1 {
-		t.Errorf("load requests %v, %d processes needed; want 1 process that loads on demand", s.Holds, l.Needed())
+	if s, _ := l.Served("a"); len(s.Loads) != 0 || l.MinSharedPoolSize() != 1 {
+		t.Errorf("load requests %v, %d processes needed; want 1 process that loads on demand", s.Loads, l.MinSharedPoolSize())
 	}
 	scale := func(replicas uint32) *weirv1.Entry {
 		return &weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: &weirv1.DeploymentScales{
@@ -186,7 +186,7 @@ func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 
 	l.format = 0
 	l.must(t, gatewayJoined("n1"))
-	if r := l.routeOf("d"); r.GetVersion().GetVersion() != 1 || r.Pool != route.OwnPool("d") {
+	if r := l.routeOf("d"); r.GetVersion().GetVersion() != 1 || r.Pool != route.DedicatedPool("d") {
 		t.Fatalf("under the new rules the route is %v", r)
 	}
 	if task, err := l.Task(replica); err != nil || task.Deployment.GetVersion() != 2 {
@@ -244,7 +244,7 @@ func TestTenThousandDeployments(t *testing.T) {
 func randomPool(t *rapid.T, node string, number uint64) *weirv1.Entry {
 	name := rapid.SampledFrom([]string{"d", "e"}).Draw(t, "deployment")
 	settings := rapid.SampledFrom([]string{"", `, "replicas": 3`, `, "replicas": "0..4"`, `, "isolated": true`}).Draw(t, "settings")
-	pool := rapid.SampledFrom([]string{route.Shared, route.OwnPool("d"), route.OwnPool("e")}).Draw(t, "pool")
+	pool := rapid.SampledFrom([]string{route.Shared, route.DedicatedPool("d"), route.DedicatedPool("e")}).Draw(t, "pool")
 	return rapid.SampledFrom([]*weirv1.Entry{
 		gatewayJoined(node),
 		deployConfigs("one", config(name, settings)),

@@ -55,7 +55,7 @@ func (l *log) wantWaiting(t testing.TB, want ...string) {
 	var got []string
 	for _, gang := range gangs {
 		text := []string{"Start", "Repair", "Stalled", "Spare"}[gang.Kind]
-		for _, slot := range gang.Places {
+		for _, slot := range gang.Tasks {
 			text += " " + strings.SplitN(slot.TaskID, "/", 4)[3]
 		}
 		got = append(got, text)
@@ -102,7 +102,7 @@ func TestPreemptedTrainingCommitsACheckpointFirst(t *testing.T) {
 func TestYieldEndsWithoutACheckpoint(t *testing.T) {
 	for name, happens := range map[string]func(t *testing.T, l *log){
 		"deadline passes": func(t *testing.T, l *log) {
-			run, at := l.Alarm()
+			run, at := l.NextDeadline()
 			if run != "A" || at.Sub(l.now) != 30*time.Second {
 				t.Fatalf("the next deadline is for run %q in %v", run, at.Sub(l.now))
 			}
@@ -214,7 +214,7 @@ func TestTimeInTheQueueDoesNotCountTowardsTheTimeout(t *testing.T) {
 		l.endPreempted(t)
 		l.now = l.now.Add(5 * time.Hour)
 		l.start(t)
-		if _, at := l.Alarm(); at.Sub(l.now) != want {
+		if _, at := l.NextDeadline(); at.Sub(l.now) != want {
 			t.Errorf("with a checkpoint %v: %v are left, want %v", saved, at.Sub(l.now), want)
 		}
 	}
@@ -256,8 +256,8 @@ func TestStalledTrainingRestartsWithMinimalGang(t *testing.T) {
 func TestTrainingWithDisconnectedServersIsStalled(t *testing.T) {
 	l := replicatedJob(t, 1, trainStep(5))
 	l.must(t, nodeLost("n0"))
-	gangs, _ := l.Deserted(l.now, func(string) bool { return false })
-	if len(gangs) != 1 || gangs[0].Kind != schedule.Stalled || len(gangs[0].Places) != 2 {
+	gangs, _ := l.Evacuations(l.now, func(string) bool { return false })
+	if len(gangs) != 1 || gangs[0].Kind != schedule.Stalled || len(gangs[0].Tasks) != 2 {
 		t.Fatalf("evacuation gangs: %v", gangs)
 	}
 	l.must(t, preempt("train", ""))

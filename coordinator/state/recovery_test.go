@@ -33,12 +33,12 @@ func TestRecoveryFromEarlierState(t *testing.T) {
 	if members := l.Coordinators(); len(members) != 1 || members[0].Id != "c2" || !members[0].Voter {
 		t.Errorf("the coordinators are %v", members)
 	}
-	if len(l.Room()) != 0 {
+	if len(l.SchedulableNodes()) != 0 {
 		t.Error("a node is schedulable before it has reconnected")
 	}
 
 	l.must(t, nodeJoined("n1"))
-	if wanted := l.Orders("n1"); !slices.Equal(wanted, []string{"B/wait/1/command/0/1"}) {
+	if wanted := l.DesiredTaskIDs("n1"); !slices.Equal(wanted, []string{"B/wait/1/command/0/1"}) {
 		t.Errorf("desired tasks on the node: %v, want only the command", wanted)
 	}
 	for _, id := range l.start(t) {

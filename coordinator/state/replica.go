@@ -53,7 +53,7 @@ func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, inBackoff func(
 		}
 		id := firstReplica(deployment)
 		id.Index, id.Incarnation = index, last.GetIncarnation()+1
-		gangs = append(gangs, m.replicaGang(deployment, taken, schedule.Place{
+		gangs = append(gangs, m.replicaGang(deployment, taken, schedule.Task{
 			TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(processResources(deployment)),
 		}, index))
 	}
@@ -71,11 +71,11 @@ func firstReplica(deployment *weirv1.Deployment) TaskID {
 
 // replicaGang returns the scheduler gang for one replica. taken lists where the deployment's other replicas run. Only
 // nodes that support the model's edition qualify.
-func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Seat, slot schedule.Place, index uint32) schedule.Gang {
+func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Location, slot schedule.Task, index uint32) schedule.Gang {
 	id := firstReplica(deployment)
 	kin := id.Run + "/" + id.Step
 	return schedule.Gang{
-		Key: fmt.Sprintf("%s/%d", kin, index), Kin: kin, Places: []schedule.Place{slot}, Seated: taken, Edition: m.editionOf(deployment),
+		Key: fmt.Sprintf("%s/%d", kin, index), SpreadGroup: kin, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
 		Where: ownWhere(deployment, deployment.Next), Team: m.teamOfServer(deployment),
 	}
 }
@@ -148,7 +148,7 @@ func (c change) recordServing(o taskRef, status *weirv1.ServingStatus) error {
 
 // recordReadyVersion implements recordServing under RulePools.
 func (c change) recordReadyVersion(o taskRef, status *weirv1.ServingStatus) error {
-	d, desired := o.deployment, Wished(o.deployment)
+	d, desired := o.deployment, DesiredVersion(o.deployment)
 	version := status.GetVersion()
 	if version == desired.GetVersion() && desired.GetDigest() != "" && status.GetDigest() != "" && status.Digest != desired.Digest {
 		version = 0 // The number refers to another model.
@@ -206,7 +206,7 @@ func (c change) loseReplica(o taskRef) error {
 	step := c.deployingStep(deployment)
 	if step == nil {
 		event.Index, event.Time = c.index, c.timestamp()
-		c.events = append(c.events, News{Event: event})
+		c.events = append(c.events, RunEvent{Event: event})
 		return nil
 	}
 	run := c.run(deployment.RunId)
@@ -229,7 +229,7 @@ func (c change) recordReplicaLoss(o taskRef, event *weirv1.Event, blameless bool
 	run, step := c.waitingStep(next)
 	if step == nil {
 		event.Index, event.Time = c.index, c.timestamp()
-		c.events = append(c.events, News{Event: event})
+		c.events = append(c.events, RunEvent{Event: event})
 	} else {
 		event.Step = step.Name
 		if err := c.update(run, func() error { c.emit(run, event); return nil }); err != nil {

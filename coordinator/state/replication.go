@@ -131,7 +131,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.C
 	}
 	servers := serversOf(step, procs)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
-	wanted := training.CopiesWanted(int(config.Copies), staying)
+	wanted := training.DesiredCopies(int(config.Copies), staying)
 	if !planted.Is(planted.OnlyListed) {
 		current = training.Inherit(current, servers)
 	}

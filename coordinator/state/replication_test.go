@@ -320,13 +320,13 @@ func TestJobWithOldProcessIsNotReplicated(t *testing.T) {
 		l.copies = i > 0
 		l.must(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 	}
-	if g := l.assignment(t); g.Followed || len(g.Servers) != 2 {
+	if g := l.assignment(t); g.Replicated || len(g.Servers) != 2 {
 		t.Fatalf("job with a process of an earlier release: %v", g.Assignment)
 	}
 	// All replacements support replication, and a lost server forces a rollback anyway.
 	l.must(t, kill(l.Desired()[0].TaskId))
 	l.start(t)
-	if g := l.assignment(t); g.Lineage == 1 && g.Followed {
+	if g := l.assignment(t); g.Lineage == 1 && g.Replicated {
 		t.Errorf("replication started without a new lineage: %v", g.Assignment)
 	}
 }

@@ -93,9 +93,9 @@ func (c change) hasOtherNode(o taskRef, avoided []string) bool {
 			return false
 		}
 		if o.deployment != nil {
-			return schedule.Meets(node, ownWhere(o.deployment, o.deployment.Next))
+			return schedule.Matches(node, ownWhere(o.deployment, o.deployment.Next))
 		}
-		return schedule.RunsSteps(node) && schedule.Meets(node, schedule.WhereOf(o.step))
+		return schedule.RunsSteps(node) && schedule.Matches(node, schedule.WhereOf(o.step))
 	})
 }
 
@@ -113,7 +113,7 @@ func requeuesOf(o taskRef) (n uint32) {
 // avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports
 // whether there are such nodes, in which case the result depends on the node list that schedulable returns.
 func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []schedule.Node) (rejected bool) {
-	id, err := ParseTaskID(gang.Places[0].TaskID)
+	id, err := ParseTaskID(gang.Tasks[0].TaskID)
 	if err != nil {
 		return false
 	}
@@ -130,7 +130,7 @@ func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []sche
 	elsewhere := *gang
 	elsewhere.Where = append(slices.Clip(gang.Where), schedule.NotOn(nodes))
 	elsewhere.Note = strings.TrimSuffix(fmt.Sprintf("%s could not start it: %s", strings.Join(nodes, ", "), message), ": ")
-	if schedule.Possible(schedulable(), elsewhere) == nil {
+	if schedule.CheckFeasible(schedulable(), elsewhere) == nil {
 		*gang = elsewhere
 	}
 	return true

@@ -58,7 +58,7 @@ func (l *leaderLog) pass() (placed []*weirv1.Placement, reason string) {
 	l.t.Helper()
 	now := l.now.Add(time.Second)
 	demand := l.feed.Read(l.Machine, now, func(string) bool { return false })
-	demand.Tell(l.queue)
+	demand.Apply(l.queue)
 	if demand.NewNodes {
 		l.queue.SetNodes(demand.Nodes)
 	}
@@ -126,8 +126,8 @@ func TestRejectedTaskTriesEachNodeOnceThenFails(t *testing.T) {
 			if !strings.Contains(message, notFound.Message) || strings.Contains(message, "could not start it either") != (test.nodes > 1) {
 				t.Errorf("%s on %d nodes failed with %q", step.Name, test.nodes, message)
 			}
-			if len(l.Room()) != test.nodes {
-				t.Errorf("rejections took nodes out of service: %d of %d are left", len(l.Room()), test.nodes)
+			if len(l.SchedulableNodes()) != test.nodes {
+				t.Errorf("rejections took nodes out of service: %d of %d are left", len(l.SchedulableNodes()), test.nodes)
 			}
 		}
 	}
@@ -212,7 +212,7 @@ func TestHealthReportKeepsADrainAndStalePlansAreRefused(t *testing.T) {
 	l.commit(drained("n2", time.Time{}))
 	l.commit(healthReport("n2", nil))
 	l.commit(healthReport("n1", diskFull))
-	if nodes := l.Room(); len(nodes) != 0 {
+	if nodes := l.SchedulableNodes(); len(nodes) != 0 {
 		t.Fatalf("nodes in service: %v", nodes)
 	}
 	l.commit(submit("r", commandStep("a")))

@@ -69,7 +69,7 @@ func (req *deployRequest) note(what, text string) *weirv1.DeploymentNote {
 }
 
 // CurrentVersion returns the current version of a deployment, or nil.
-func InPlace(d *weirv1.Deployment) *weirv1.ServedVersion { return servingVersion(d) }
+func CurrentVersion(d *weirv1.Deployment) *weirv1.ServedVersion { return servingVersion(d) }
 
 func sameVersion(a, b *weirv1.ServedVersion) bool {
 	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && a.GetDigest() == b.GetDigest()
@@ -107,7 +107,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			return nil, err
 		}
 	}
-	before := InPlace(d)
+	before := CurrentVersion(d)
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
@@ -297,7 +297,7 @@ func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, wai
 
 // describeRollout describes the traffic that a candidate receives.
 func describeRollout(trial *weirv1.Trial) string {
-	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'g', -1, 64) + " % of the requests"
+	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.FullShare, 'g', -1, 64) + " % of the requests"
 	if trial.Shadow {
 		return "copies of " + share
 	}
@@ -323,7 +323,7 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 // afterSwap updates the history after a version has replaced before, which is nil for the first version. back is set
 // for a rollback. It returns the rollout that the swap concludes, or nil.
 func (c change) afterSwap(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
-	current := InPlace(d)
+	current := CurrentVersion(d)
 	if d.Trial != nil && sameVersion(d.Trial.Version, current) {
 		decided, d.Trial = d.Trial, nil
 	}
@@ -345,12 +345,12 @@ func (c change) afterSwap(d *weirv1.Deployment, before *weirv1.ServedVersion, ba
 }
 
 // Rollouts returns the deployments whose candidate is receiving traffic.
-func (m *Machine) Trials() []*weirv1.Deployment {
+func (m *Machine) Rollouts() []*weirv1.Deployment {
 	return cloneMatching(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.GetTrial().GetReady() })
 }
 
 // RolloutIDs returns the ids of all rollouts, including those whose candidate is still loading.
-func (m *Machine) TrialIDs() (ids []string) {
+func (m *Machine) RolloutIDs() (ids []string) {
 	for _, d := range m.state.Deployments {
 		if d.Trial != nil {
 			ids = append(ids, d.Trial.Id)
@@ -360,16 +360,16 @@ func (m *Machine) TrialIDs() (ids []string) {
 }
 
 // Autoscaled describes a deployment whose replica count is autoscaled.
-type Elastic struct {
+type Autoscaled struct {
 	Name                  string
 	Least, Most, Replicas uint32
 }
 
 // Autoscaled returns the deployments that have a range of replicas.
-func (m *Machine) Elastic() (found []Elastic) {
+func (m *Machine) Autoscaled() (found []Autoscaled) {
 	for _, d := range m.state.Deployments {
 		if d.MostReplicas > d.LeastReplicas {
-			found = append(found, Elastic{d.Name, d.LeastReplicas, d.MostReplicas, d.Replicas})
+			found = append(found, Autoscaled{d.Name, d.LeastReplicas, d.MostReplicas, d.Replicas})
 		}
 	}
 	return found

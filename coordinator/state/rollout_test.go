@@ -189,8 +189,8 @@ func TestDeployStepStartsRollout(t *testing.T) {
 		step := commandStep("deploy")
 		step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1`).Config, nil
 		l.must(t, submit("T", step))
-		checks := l.Questions()
-		if len(checks) != 1 || checks[0].Before.GetVersion() != 1 {
+		checks := l.DeployChecks()
+		if len(checks) != 1 || checks[0].Current.GetVersion() != 1 {
 			t.Fatalf("deploy checks: %v", checks)
 		}
 		entry := approveChecks(checks)
@@ -235,7 +235,7 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 			step := commandStep("deploy")
 			step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1,"await_decision":true`).Config, nil
 			l.must(t, submit("T", step))
-			l.must(t, approveChecks(l.Questions()))
+			l.must(t, approveChecks(l.DeployChecks()))
 			l.serve(t, 2)
 			l.want(t, "1 and 10 % of 2")
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
@@ -268,7 +268,7 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 	step := commandStep("deploy")
 	step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, canary).Config, nil
 	l.must(t, submit("T", step))
-	l.must(t, approveChecks(l.Questions()))
+	l.must(t, approveChecks(l.DeployChecks()))
 	if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Errorf("a step that requests the same rollout is %v", run.State)
 	}
@@ -293,7 +293,7 @@ func TestRolloutOfCurrentVersionWaitsForLeader(t *testing.T) {
 	step := commandStep("deploy")
 	step.Operator, step.Config, step.Groups = "deploy", deployVersion(1, `,"traffic":0.1`).Config, nil
 	l.must(t, submit("T", step))
-	if checks := l.Questions(); len(checks) != 1 {
+	if checks := l.DeployChecks(); len(checks) != 1 {
 		t.Fatalf("deploy checks: %v", checks)
 	}
 }
@@ -348,20 +348,20 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 	l.must(t, deploys("", first))
 	l.serve(t, 2)
 	l.want(t, "2")
-	if found, _ := l.Followers(); len(found) != 0 {
+	if found, _ := l.FollowerUpdates(); len(found) != 0 {
 		t.Fatalf("unexpected follower updates: %v", found)
 	}
 	for _, problem := range []string{"input 1 was rooms", ""} {
 		version := map[string]uint64{"input 1 was rooms": 1, "": 3}[problem]
 		l.must(t, champion(version))
-		found, later := l.Followers()
-		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Before.GetVersion() != 2 || later {
+		found, later := l.FollowerUpdates()
+		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Current.GetVersion() != 2 || later {
 			t.Fatalf("follower updates: %v", found)
 		}
 		next := deployVersion(int(version), `,"follow":true`)
 		next.Alias, next.Problem = "champion", problem
 		l.must(t, deploys("d2", next))
-		if found, _ := l.Followers(); len(found) != 0 {
+		if found, _ := l.FollowerUpdates(); len(found) != 0 {
 			t.Fatalf("version %d is proposed again", version)
 		}
 	}

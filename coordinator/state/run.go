@@ -228,7 +228,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	event.Index, event.Time = c.index, c.timestamp()
 	run.Events = bounded(append(run.Events, event), maxEvents)
-	runEvent := News{Run: run.Number, Event: event}
+	runEvent := RunEvent{Run: run.Number, Event: event}
 	if event.Kind == weirv1.EventKind_EVENT_KIND_RUN && workflow.RunEnded(run.State) {
 		runEvent.Ended = run.State
 	}

@@ -244,7 +244,7 @@ func TestReplicasAreSpreadAndMonitored(t *testing.T) {
 			t.Fatalf("%s: %v", when, tasks)
 		}
 		for _, task := range tasks {
-			if session, ok := l.Speakers()[task.Id]; !ok || session.Node != task.Node {
+			if session, ok := l.SessionTasks()[task.Id]; !ok || session.Node != task.Node {
 				t.Errorf("%s: %s is not a session task on its node", when, task.Id)
 			}
 		}

@@ -203,7 +203,7 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 
 // ActiveSchedules returns the schedules that are neither paused nor suspended. Only Name, Starts, Decided and CreatedAt
 // are set. The caller must not modify them.
-func (m *Machine) Clocks() (clocks []*weirv1.Schedule) {
+func (m *Machine) ActiveSchedules() (clocks []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
 		if !stopped(s) && m.isScheduleVisible(s) {
 			clocks = append(clocks, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, Decided: s.Decided, CreatedAt: s.CreatedAt})

@@ -91,13 +91,13 @@ func TestLastPrefersUserSubmittedRuns(t *testing.T) {
 		l.submitDue(t)
 	}
 	fire()
-	if ids, number := l.Named("last", ""); !slices.Equal(ids, []string{"nightly-1"}) || number != 0 {
+	if ids, number := l.MatchRuns("last", ""); !slices.Equal(ids, []string{"nightly-1"}) || number != 0 {
 		t.Errorf("with only scheduled runs, the last one is %v, %d", ids, number)
 	}
 	l.must(t, submit("mine", commandStep("x")))
 	l.finish(t, "nightly-1")
 	fire()
-	if ids, number := l.Named("last", ""); !slices.Equal(ids, []string{"mine"}) || number != 2 {
+	if ids, number := l.MatchRuns("last", ""); !slices.Equal(ids, []string{"mine"}) || number != 2 {
 		t.Errorf("the last run is %v, %d", ids, number)
 	}
 }

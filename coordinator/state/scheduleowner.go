@@ -17,12 +17,12 @@ import (
 func stopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
 
 // MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
-func (m *Machine) MissingRole(user, team string, role rbac.Right) string {
+func (m *Machine) MissingRole(user, team string, role rbac.Role) string {
 	team = teamName(team)
-	switch has := m.Person(user).In(team); {
+	switch has := m.Person(user).RoleIn(team); {
 	case has >= role:
 		return ""
-	case !m.KnowsPerson(user):
+	case !m.HasUser(user):
 		return fmt.Sprintf("its owner %s was removed from the cluster", user)
 	case has == rbac.None:
 		return fmt.Sprintf("its owner %s is no longer in team %s", user, team)
@@ -51,7 +51,7 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 	if !c.Has(RuleScheduleOwners) || s.Suspended != "" || s.Authority == nil || s.Authority.ClusterSecret {
 		return
 	}
-	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)); s.Suspended != "" {
+	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
 		c.dropFirings(s, len(s.Waiting))
 		c.lookup.fired = true
 	}

@@ -18,11 +18,11 @@ func ownedSchedule(user string, authority *weirv1.ScheduleAuthority) *weirv1.Ent
 	return entry
 }
 
-func needsRole(role rbac.Right) *weirv1.ScheduleAuthority {
+func needsRole(role rbac.Role) *weirv1.ScheduleAuthority {
 	return &weirv1.ScheduleAuthority{Role: weirv1.Right(role)}
 }
 
-func (l *log) ownerChange(user string, role rbac.Right) *weirv1.Entry {
+func (l *log) ownerChange(user string, role rbac.Role) *weirv1.Entry {
 	owner := &weirv1.ScheduleOwner{Schedule: "nightly", CreatedAt: l.Schedule("nightly").CreatedAt, User: user, Authority: needsRole(role)}
 	return &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}}
 }
@@ -87,8 +87,8 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	for _, action := range []weirv1.ScheduleAction{weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME} {
 		wantRejected(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
 	}
-	if len(l.Due())+len(l.Clocks()) > 0 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
-		t.Fatalf("due %v, active %v, suspended %v", l.Due(), l.Clocks(), l.SuspendedSchedules())
+	if len(l.Due())+len(l.ActiveSchedules()) > 0 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
+		t.Fatalf("due %v, active %v, suspended %v", l.Due(), l.ActiveSchedules(), l.SuspendedSchedules())
 	}
 	if seen := l.For(rbac.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {
 		t.Errorf("another team sees %v", seen)

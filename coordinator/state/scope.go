@@ -26,7 +26,7 @@ func (m *Machine) Scope(run *weirv1.Run) *weirv1.TaskScope {
 	i, found := findTeam(teams, team)
 	scope.UnownedObjects = !m.FoundedWith(RuleScopes) && (!found || !teams[i].OwnershipRecorded)
 	for _, use := range m.namesOf(run) {
-		owner := m.Owner(Thing{Kind: use.Kind, Name: use.Name}, nil).Team
+		owner := m.Owner(Object{Kind: use.Kind, Name: use.Name}, nil).Team
 		if digests := digestPattern().FindAllString(use.Value, -1); owner != "" && owner != team && len(digests) > 0 {
 			scope.Shared = append(scope.Shared, &weirv1.SharedObjects{Team: owner, Digests: digests})
 		}

@@ -17,11 +17,11 @@ type Served struct {
 	// Route is nil until the deployment has a current version.
 	Route *weirv1.Route
 	// Loads lists, per pool, the versions that its processes must load.
-	Holds []Hold
+	Loads []LoadRequest
 }
 
 // LoadRequest asks for versions to be loaded by a number of processes of a pool.
-type Hold struct {
+type LoadRequest struct {
 	Pool      string
 	Processes int
 	Versions  []*weirv1.ServedVersion
@@ -39,7 +39,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 	}
 	pool := poolOf(d)
 	var s Served
-	current := Hold{Pool: pool, Processes: int(d.Replicas)}
+	current := LoadRequest{Pool: pool, Processes: int(d.Replicas)}
 	if version := servingVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		if d.MostReplicas > d.LeastReplicas {
@@ -62,21 +62,21 @@ func (m *Machine) Served(name string) (Served, bool) {
 		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
 	}
 	if needed := requiredLoads(d, d.Next); needed > 0 {
-		next := Hold{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
+		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions
 		if d.Next.Isolated && d.Pool != "" {
-			next.Pool = route.OwnPool(name)
-			s.Holds = append(s.Holds, next)
+			next.Pool = route.DedicatedPool(name)
+			s.Loads = append(s.Loads, next)
 		} else {
 			current.Versions, current.Awaited = append(current.Versions, next.Versions...), append(current.Awaited, next.Awaited...)
 			current.Processes = max(current.Processes, next.Processes)
 		}
 	}
 	if len(current.Versions) > 0 {
-		s.Holds = append(s.Holds, current)
+		s.Loads = append(s.Loads, current)
 	}
-	for i := range s.Holds {
-		s.Holds[i].Measures = proto.CloneOf(d.Settings.GetMeasures())
+	for i := range s.Loads {
+		s.Loads[i].Measures = proto.CloneOf(d.Settings.GetMeasures())
 	}
 	return s, true
 }
@@ -86,7 +86,7 @@ func poolOf(d *weirv1.Deployment) string {
 	if d.Pool != "" {
 		return d.Pool
 	}
-	return route.OwnPool(d.Name)
+	return route.DedicatedPool(d.Name)
 }
 
 // versionsOf returns the registered versions that a deployment needs: current, pending and candidate.
@@ -166,10 +166,10 @@ func (m *Machine) ModelNames() []string { return slices.Sorted(slices.Values(m.n
 type ServingPool struct {
 	*weirv1.Pool
 	// Desired is the desired number of processes, and Resources is the reservation of each.
-	Wished    int
+	Desired   int
 	Resources *weirv1.Resources
 	// ReadyVersions holds, by task id, the version served by each process without the frame protocol.
-	Answers map[string]uint64
+	ReadyVersions map[string]uint64
 }
 
 // Pool returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
@@ -178,14 +178,14 @@ func (m *Machine) Pool(name string) *ServingPool {
 	if d == nil || !hasOwnProcesses(d) {
 		return nil
 	}
-	pool := &ServingPool{Pool: &weirv1.Pool{Name: name}, Wished: int(desiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, processResources(d))), Answers: make(map[string]uint64)}
+	pool := &ServingPool{Pool: &weirv1.Pool{Name: name}, Desired: int(desiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, processResources(d))), ReadyVersions: make(map[string]uint64)}
 	for i, task := range d.Tasks {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue
 		}
 		pool.Processes = append(pool.Processes, &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate})
 		if !task.Frames {
-			pool.Answers[task.Id] = d.ReadyVersions[i]
+			pool.ReadyVersions[task.Id] = d.ReadyVersions[i]
 		}
 	}
 	return pool
@@ -218,11 +218,11 @@ func nameOfPool(d *weirv1.Deployment) string {
 	if isPool(d) {
 		return d.Pool
 	}
-	return route.OwnPool(d.Name)
+	return route.DedicatedPool(d.Name)
 }
 
 // MinSharedPoolSize returns the most processes that any deployment needs from the shared pool, or 0 if none uses it.
-func (m *Machine) Needed() int {
+func (m *Machine) MinSharedPoolSize() int {
 	most := uint32(0)
 	for processes := range m.fresh().needs {
 		most = max(most, processes)
@@ -232,7 +232,7 @@ func (m *Machine) Needed() int {
 
 // DesiredVersion returns the version that a deployment's processes should load: the pending one, or else the current
 // one.
-func Wished(d *weirv1.Deployment) *weirv1.ServedVersion {
+func DesiredVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if next := d.Next.GetVersion(); next != nil {
 		return next
 	}

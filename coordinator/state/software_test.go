@@ -54,7 +54,7 @@ func TestCacheHitRequiresSameSoftware(t *testing.T) {
 		l, tasks := cachedGang(t)
 		end(l, tasks[0], test.first, false)
 		end(l, tasks[1], test.second, false)
-		made, ok := l.Made("one", "check")
+		made, ok := l.CacheableResult("one", "check")
 		if run := l.run(t, "one"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "" || ok != (test.cachedFor != "") || made.Software != test.cachedFor {
 			t.Errorf("%v: cached %v, %v; %v", test, made, ok, run)
 		}

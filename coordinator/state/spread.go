@@ -24,7 +24,7 @@ const (
 type crowding struct {
 	step string
 	// surplus lists the slots that should move, and full lists the nodes that must not receive them.
-	surplus []schedule.Place
+	surplus []schedule.Task
 	full    []string
 }
 
@@ -60,7 +60,7 @@ func crowdingOf(step *weirv1.Step) crowding {
 			c.full = append(c.full, task.Node)
 		} else if onNode[task.Node] > most && err == nil {
 			id.Incarnation++
-			c.surplus = append(c.surplus, schedule.Place{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(groupOf(step, task.Role).GetResources())})
+			c.surplus = append(c.surplus, schedule.Task{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(groupOf(step, task.Role).GetResources())})
 		}
 	}
 	return c

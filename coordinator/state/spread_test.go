@@ -89,15 +89,15 @@ func TestCrowdedServersSpread(t *testing.T) {
 func TestServersSpreadOnlyToIdleSettledNodes(t *testing.T) {
 	l := crowdedJob(t, 2, 2)
 	l.must(t, nodeJoined("n1"))
-	gangs, later := l.Deserted(l.now, func(string) bool { return true })
+	gangs, later := l.Evacuations(l.now, func(string) bool { return true })
 	if len(gangs) > 0 || later.IsZero() {
 		t.Fatalf("%v move to a node that has just joined; recheck at %v", gangs, later)
 	}
 	l.now = later
-	if gangs, _ = l.Deserted(l.now, func(string) bool { return true }); len(gangs) != 1 || gangs[0].Kind != schedule.Spare {
+	if gangs, _ = l.Evacuations(l.now, func(string) bool { return true }); len(gangs) != 1 || gangs[0].Kind != schedule.Spare {
 		t.Fatalf("gangs %v, want a spare one", gangs)
 	}
-	if result := l.apply(placements(&weirv1.Placement{TaskId: gangs[0].Places[0].TaskID, Node: "n0"})); result.Err == nil {
+	if result := l.apply(placements(&weirv1.Placement{TaskId: gangs[0].Tasks[0].TaskID, Node: "n0"})); result.Err == nil {
 		t.Error("a server moves to the node that it is on")
 	}
 	l.must(t, drained("n1", time.Time{}))

@@ -29,7 +29,7 @@ type StepResult struct {
 
 // CacheCandidates returns the waiting gangs whose steps have not started and may take their outputs from the step
 // cache. ids holds all of them. results omits the ones in known.
-func (m *Machine) Unbegun(gangs []schedule.Gang, known map[string]bool) (ids map[string]bool, results []StepResult) {
+func (m *Machine) CacheCandidates(gangs []schedule.Gang, known map[string]bool) (ids map[string]bool, results []StepResult) {
 	ids = make(map[string]bool)
 	for _, gang := range gangs {
 		run, name, _ := strings.Cut(gang.Key, "/")
@@ -56,7 +56,7 @@ func untouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Che
 
 // CacheableResult returns the result of a step for the step cache, if the step succeeded without a cache hit and is
 // cacheable.
-func (m *Machine) Made(run, name string) (StepResult, bool) {
+func (m *Machine) CacheableResult(run, name string) (StepResult, bool) {
 	step := m.step(run, name)
 	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" {
 		return StepResult{}, false

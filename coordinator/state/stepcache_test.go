@@ -23,7 +23,7 @@ func reusable(id string) *weirv1.Entry {
 // cacheCandidates returns the cache lookups of the waiting steps.
 func (l *log) cacheCandidates(known map[string]bool) (map[string]bool, []state.StepResult) {
 	gangs, _ := l.Waiting(l.now)
-	return l.Unbegun(gangs, known)
+	return l.CacheCandidates(gangs, known)
 }
 
 func TestStepReusesCachedOutputs(t *testing.T) {
@@ -45,7 +45,7 @@ func TestStepReusesCachedOutputs(t *testing.T) {
 	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: map[string]string{"passed": "true"}}},
 	}}})
-	made, ok := l.Made("one", "check")
+	made, ok := l.CacheableResult("one", "check")
 	if !ok || made.Key != wanted[0].Key || made.Outputs["passed"] != "true" {
 		t.Fatalf("result %v, %v; lookups %v", made, ok, wanted)
 	}
@@ -63,7 +63,7 @@ func TestStepReusesCachedOutputs(t *testing.T) {
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "1/check" || run.Steps[0].Outputs["passed"] != "true" {
 		t.Errorf("run with a cache hit: %v", run)
 	}
-	if made, ok := l.Made("two", "check"); ok {
+	if made, ok := l.CacheableResult("two", "check"); ok {
 		t.Errorf("a step with a cache hit has the cacheable result %v", made)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // ParseStepEvent returns the step state and the reason in an event's message. It is the inverse of describeStep. ok is
 // false for other events.
-func Told(event *weirv1.Event) (state weirv1.StepState, reason string, ok bool) {
+func ParseStepEvent(event *weirv1.Event) (state weirv1.StepState, reason string, ok bool) {
 	rest, ok := strings.CutPrefix(event.GetMessage(), event.GetStep()+" ")
 	if !ok || event.GetKind() != weirv1.EventKind_EVENT_KIND_STEP {
 		return 0, "", false

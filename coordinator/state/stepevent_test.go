@@ -14,13 +14,13 @@ func TestParseStepEventInvertsDescribeStep(t *testing.T) {
 		for _, reason := range []string{"", "command 0 on vm exited with code 1: no"} {
 			step := &weirv1.Step{Name: "train", State: weirv1.StepState(number), Reason: reason}
 			event := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: describeStep(step)}
-			if got, why, ok := Told(event); !ok || got != step.State || why != reason {
+			if got, why, ok := ParseStepEvent(event); !ok || got != step.State || why != reason {
 				t.Errorf("%q parses as %v with reason %q", event.Message, got, why)
 			}
 		}
 	}
 	for _, message := range []string{"train lets 3 of 9 go on", "run is running", "trainer succeeded"} {
-		if _, _, ok := Told(&weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: message}); ok {
+		if _, _, ok := ParseStepEvent(&weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: message}); ok {
 			t.Errorf("%q parses as a step state", message)
 		}
 	}

@@ -136,7 +136,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		blockers[id] = fmt.Sprintf("run %d cannot be removed: %s", numbers[id], reason)
 	}
 	for _, run := range m.state.Runs {
-		if !IsOver(run) {
+		if !IsDone(run) {
 			block(run.Id, m.isRunVisible(run), "it has not finished; wait for it, or cancel it with 'weir run cancel %d'", run.Number)
 		}
 	}
@@ -161,7 +161,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		block(v.RunId, m.isNameVisible(KindModel, v.Model), "it produced the model %s%s; remove the model with 'weir model rm %[1]s'", name, use)
 	}
 	for _, run := range m.state.Runs {
-		if !IsOver(run) {
+		if !IsDone(run) {
 			for _, number := range reusedRuns(run) {
 				block(ids[number], m.isRunVisible(run), "run %d reuses its steps; wait for it to finish", run.Number)
 			}
@@ -181,7 +181,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 // InputUser holds the user-supplied values of an unfinished run or a schedule.
 type InputUser struct {
 	// Values are its inputs and its spec.
-	Texts []string
+	Values []string
 	// Reason explains why a run whose checkpoints it uses cannot be removed.
 	Reason string
 }
@@ -196,7 +196,7 @@ func (m *Machine) InputUsers() (users []InputUser) {
 		users = append(users, InputUser{append(slices.Sorted(maps.Values(inputs)), spec), reason})
 	}
 	for _, run := range m.state.Runs {
-		if !IsOver(run) && run.Parent == "" {
+		if !IsDone(run) && run.Parent == "" {
 			add(run.Spec, run.Inputs, m.isRunVisible(run), fmt.Sprintf("run %d uses its checkpoints; wait for it to finish", run.Number))
 		}
 	}
@@ -220,7 +220,7 @@ func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion)
 
 // IsReused reports whether an unfinished run reuses a step of the run with the given number.
 func (m *Machine) IsReused(number uint64) bool {
-	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool { return !IsOver(run) && slices.Contains(reusedRuns(run), number) })
+	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool { return !IsDone(run) && slices.Contains(reusedRuns(run), number) })
 }
 
 // reusedRuns returns the numbers of the runs whose steps a run reuses. checkpointOwners does not suffice, because it

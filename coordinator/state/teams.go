@@ -27,20 +27,20 @@ const (
 )
 
 // Object identifies something that belongs to a team.
-type Thing struct {
+type Object struct {
 	Kind string
 	// Name is the object's name, or the id of a run.
 	Name string
 	// Create is set if the entry creates the object when it does not exist.
-	Made bool
+	Create bool
 	// Version is set if the entry refers to a specific version.
 	Version uint64
 }
 
 // Objects returns the team-owned objects that an entry modifies.
-func Things(entry *weirv1.Entry) (objects []Thing) {
-	changes := func(kind, name string) { objects = append(objects, Thing{Kind: kind, Name: name}) }
-	creates := func(kind, name string) { objects = append(objects, Thing{Kind: kind, Name: name, Made: true}) }
+func Objects(entry *weirv1.Entry) (objects []Object) {
+	changes := func(kind, name string) { objects = append(objects, Object{Kind: kind, Name: name}) }
+	creates := func(kind, name string) { objects = append(objects, Object{Kind: kind, Name: name, Create: true}) }
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_Submit:
 		if parent, _, _ := strings.Cut(command.Submit.GetParent(), "/"); parent != "" {
@@ -85,7 +85,7 @@ func Things(entry *weirv1.Entry) (objects []Thing) {
 	case *weirv1.Entry_AddVersion:
 		creates(command.AddVersion.GetKind(), command.AddVersion.GetName())
 	case *weirv1.Entry_RemoveVersion:
-		objects = append(objects, Thing{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
+		objects = append(objects, Object{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
 	case *weirv1.Entry_SetAlias:
 		changes(command.SetAlias.GetKind(), command.SetAlias.GetName())
 	case *weirv1.Entry_ShareName:
@@ -106,7 +106,7 @@ type Owner struct {
 }
 
 // Owner returns the owner of an object. It also finds an archived run that entry restores. entry may be nil.
-func (m *Machine) Owner(of Thing, entry *weirv1.Entry) Owner {
+func (m *Machine) Owner(of Object, entry *weirv1.Entry) Owner {
 	switch of.Kind {
 	case KindRun:
 		var run *weirv1.Run
@@ -143,7 +143,7 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 	if entry.GetTeam() == "" || !c.Has(RuleTeams) {
 		return nil
 	}
-	for _, object := range Things(entry) {
+	for _, object := range Objects(entry) {
 		if err := c.checkOwner(object, entry.Team); err != nil {
 			return err
 		}
@@ -152,19 +152,19 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 }
 
 // checkOwner returns an error if an object belongs to a team other than team.
-func (m *Machine) checkOwner(object Thing, team string) error {
+func (m *Machine) checkOwner(object Object, team string) error {
 	if owner := m.Owner(object, nil).Team; owner == "" || owner == team {
 		return nil
 	}
-	return Foreign(object)
+	return CrossTeamError(object)
 }
 
 // CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
 // it reveals nothing, unless the attempt would create the object.
-func Foreign(object Thing) error {
+func CrossTeamError(object Object) error {
 	switch {
-	case object.Made:
-		return fmt.Errorf("%w: %s", ErrInvalid, Taken(object))
+	case object.Create:
+		return fmt.Errorf("%w: %s", ErrInvalid, NameTaken(object))
 	case object.Version > 0:
 		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[object.Kind], object.Name, object.Version)
 	case nouns[object.Kind] != "":
@@ -174,7 +174,7 @@ func Foreign(object Thing) error {
 }
 
 // NameTaken returns the message for a name that belongs to another team.
-func Taken(object Thing) string {
+func NameTaken(object Object) string {
 	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(nouns[object.Kind], object.Kind))
 }
 
@@ -184,7 +184,7 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	if nouns[kind] == "" || request.GetTeam() == "" {
 		return fmt.Errorf("%w: cannot share %q with team %q", ErrInvalid, kind, request.GetTeam())
 	}
-	if c.Owner(Thing{Kind: kind, Name: name}, nil).Team == "" {
+	if c.Owner(Object{Kind: kind, Name: name}, nil).Team == "" {
 		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[kind], name)
 	}
 	base := c.ensureBase(kind, name)
@@ -213,18 +213,18 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 	}
 	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, rbac.Teams{team}) {
 		// Gateways serve models and deployments under the same path, so the deployment would hide that team's model.
-		if err := c.checkOwner(Thing{Kind: KindModel, Name: name, Made: true}, team); err != nil {
+		if err := c.checkOwner(Object{Kind: KindModel, Name: name, Create: true}, team); err != nil {
 			return "", err
 		}
 	}
-	return team, c.checkOwner(Thing{Kind: kind, Name: name, Made: true}, team)
+	return team, c.checkOwner(Object{Kind: kind, Name: name, Create: true}, team)
 }
 
 // CheckClaims returns an error if steps would deploy or export under another team's name, so that the run is rejected
 // before it does any work.
-func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
+func (m *Machine) CheckClaims(steps []*weirv1.Step, team string) error {
 	for _, step := range steps {
-		object := Thing{Made: true}
+		object := Object{Create: true}
 		switch traits := workflow.TraitsOf(step.Operator); {
 		case traits.Deploys:
 			object.Kind = KindDeployment
@@ -240,7 +240,7 @@ func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 		}
 		object.Name = config.Name
 		if m.checkOwner(object, team) != nil {
-			return fmt.Errorf("step %s: %s", step.Name, Taken(object))
+			return fmt.Errorf("step %s: %s", step.Name, NameTaken(object))
 		}
 	}
 	return nil
@@ -283,7 +283,7 @@ func (m *Machine) teamOfServer(d *weirv1.Deployment) string {
 func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 	var visible []string
 	for _, team := range m.Teams() {
-		if team.Name != rbac.Cluster && caller.Sees(team.Name) {
+		if team.Name != rbac.Cluster && caller.CanView(team.Name) {
 			visible = append(visible, team.Name)
 		}
 	}

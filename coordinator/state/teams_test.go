@@ -76,7 +76,7 @@ func TestAModelKeepsItsTeam(t *testing.T) {
 	entry := forTeam("speech", submit("B", step))
 	before := exportStep()
 	before.Config = `{"model": "${steps.train.model}", "name": "m"}`
-	if err := l.Claims([]*weirv1.Step{before}, "speech"); err == nil || !strings.Contains(err.Error(), "step export: the name m is taken") {
+	if err := l.CheckClaims([]*weirv1.Step{before}, "speech"); err == nil || !strings.Contains(err.Error(), "step export: the name m is taken") {
 		t.Errorf("a run that would take the name: %v", err)
 	}
 	l.must(t, entry)

@@ -59,16 +59,16 @@ func isExpired(token *weirv1.PersonToken, now time.Time) bool {
 
 // Bearer returns the permissions of a token: those of its user, limited by the token's scope.
 func (m *Machine) Bearer(token *weirv1.PersonToken) rbac.Caller {
-	return m.Person(token.GetPerson()).Limited(rbac.Right(token.GetAtMost()), token.GetTeam())
+	return m.Person(token.GetPerson()).Limited(rbac.Role(token.GetAtMost()), token.GetTeam())
 }
 
 // Person returns a user with all their roles. An unknown user has none.
 func (m *Machine) Person(name string) rbac.Caller {
-	caller := rbac.Caller{Name: name, Rights: make(map[string]rbac.Right)}
+	caller := rbac.Caller{Name: name, Roles: make(map[string]rbac.Role)}
 	var claims []string
 	if i, found := findUser(m.state.GetAccess().GetPeople(), name); found {
 		user := m.state.Access.People[i]
-		caller.Everywhere, claims = rbac.Right(user.Everywhere), user.Claims
+		caller.ClusterRole, claims = rbac.Role(user.Everywhere), user.Claims
 	}
 	for _, team := range m.state.GetAccess().GetTeams() {
 		role := team.Members[name]
@@ -76,9 +76,9 @@ func (m *Machine) Person(name string) rbac.Caller {
 			role = max(role, team.Members[claim])
 		}
 		if team.Name == rbac.Cluster {
-			caller.Everywhere = max(caller.Everywhere, rbac.Right(role))
+			caller.ClusterRole = max(caller.ClusterRole, rbac.Role(role))
 		} else if role > 0 {
-			caller.Rights[team.Name] = rbac.Right(role)
+			caller.Roles[team.Name] = rbac.Role(role)
 		}
 	}
 	return caller
@@ -95,11 +95,11 @@ func (m *Machine) AdminCanEnter(now time.Time) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isExpired(t, now) && m.Bearer(t).Governs(rbac.Admin) })
+	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isExpired(t, now) && m.Bearer(t).HasClusterRole(rbac.Admin) })
 }
 
 // HasUser reports whether a user exists.
-func (m *Machine) KnowsPerson(name string) bool {
+func (m *Machine) HasUser(name string) bool {
 	_, found := findUser(m.state.GetAccess().GetPeople(), name)
 	return found
 }
@@ -186,7 +186,7 @@ func (m *Machine) KnownClaims(claims []string) []string {
 
 // CheckUserName returns the problem with a new user name, or "". The leader calls it before proposing an entry. The
 // state machine must not, because the Unicode tables depend on the Go version.
-func PersonProblem(name string) string {
+func CheckUserName(name string) string {
 	// The punctuation is what Google and Entra ID allow in addresses, and "+" for subaddresses.
 	invalid := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-+@'!#^~", r)

@@ -18,7 +18,7 @@ func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
 }
 
 // addUser adds a user with a role in a team, and a token whose secret equals its id.
-func addUser(name, team string, role rbac.Right) *weirv1.Entry {
+func addUser(name, team string, role rbac.Role) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 		Token:  &weirv1.PersonToken{Id: name + "1", Hash: []byte(name + "1"), Person: name},
 		Person: &weirv1.Person{Name: name}, Team: team, Right: weirv1.Right(role),
@@ -29,7 +29,7 @@ func tokenFor(token *weirv1.PersonToken) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{Token: token}}})
 }
 
-func teamChanged(team, member string, role rbac.Right) *weirv1.Entry {
+func teamChanged(team, member string, role rbac.Role) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(role)}}})
 }
 
@@ -54,7 +54,7 @@ func TestTokenAuthentication(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
 	l.must(t, addUser("anna", "vision", rbac.Operator))
-	if anna, ok := l.authenticate("anna1"); !ok || anna.In("vision") != rbac.Operator || anna.Sees(rbac.DefaultTeam) || anna.Everywhere != rbac.None {
+	if anna, ok := l.authenticate("anna1"); !ok || anna.RoleIn("vision") != rbac.Operator || anna.CanView(rbac.DefaultTeam) || anna.ClusterRole != rbac.None {
 		t.Errorf("anna authenticates as %+v, %v", anna, ok)
 	}
 	if _, ok := l.Caller("anna1", []byte("another"), l.now); ok {
@@ -65,11 +65,11 @@ func TestTokenAuthentication(t *testing.T) {
 	}
 	wantRejected(t, l, addUser("anna", "vision", rbac.Admin), state.ErrInvalid, "unique id")
 	wantRejected(t, l, addUser("bob", "speech", rbac.Viewer), state.ErrNotFound, "weir team add speech")
-	if l.KnowsPerson("bob") {
+	if l.HasUser("bob") {
 		t.Error("a rejected entry created a user")
 	}
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
-	if small, ok := l.authenticate("small"); !ok || small.In("vision") != rbac.Viewer {
+	if small, ok := l.authenticate("small"); !ok || small.RoleIn("vision") != rbac.Viewer {
 		t.Errorf("a viewer token authenticates as %+v, %v", small, ok)
 	}
 	l.now = l.now.Add(time.Hour)
@@ -93,7 +93,7 @@ func TestLastAdminCannotBeRemoved(t *testing.T) {
 	l.must(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
 	l.must(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
 	l.must(t, userRemoved("anna"))
-	if _, ok := l.authenticate("anna1"); ok || l.KnowsPerson("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
+	if _, ok := l.authenticate("anna1"); ok || l.HasUser("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
 		t.Errorf("after her removal anna is still in %v", l.Teams())
 	}
 }
@@ -110,14 +110,14 @@ func TestClaimsGrantTeamRoles(t *testing.T) {
 		}}})
 	}
 	l.must(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
-	if anna := l.Person("anna@example.com"); anna.In("vision") != rbac.Operator || anna.Rights["vision"] != rbac.Submitter || !anna.Governs(rbac.Operator) {
+	if anna := l.Person("anna@example.com"); anna.RoleIn("vision") != rbac.Operator || anna.Roles["vision"] != rbac.Submitter || !anna.HasClusterRole(rbac.Operator) {
 		t.Errorf("with both groups: %+v", anna)
 	}
 	if _, ok := l.Caller("first", nil, l.now); ok {
 		t.Error("a token without a secret was accepted outside a browser session")
 	}
 	l.must(t, signIn("second", "7", "groups=ml"))
-	if anna := l.Person("anna@example.com"); anna.Governs(rbac.Viewer) || !anna.May(rbac.Submitter, "vision") {
+	if anna := l.Person("anna@example.com"); anna.HasClusterRole(rbac.Viewer) || !anna.HasRole(rbac.Submitter, "vision") {
 		t.Errorf("without the second group: %+v", anna)
 	}
 	wantRejected(t, l, signIn("third", "8"), state.ErrInvalid, "different identity")
@@ -129,11 +129,11 @@ func TestUserAndTeamNamesAreValidated(t *testing.T) {
 		wantRejected(t, l, addUser(name, "", 0), state.ErrInvalid, "not a valid user name")
 	}
 	for _, name := range []string{"", "anna smith", "--admin", "groups=ml", "anna\n", strings.Repeat("a", 101)} {
-		if state.PersonProblem(name) == "" {
+		if state.CheckUserName(name) == "" {
 			t.Errorf("the user name %q was accepted", name)
 		}
 	}
-	if problem := state.PersonProblem("josé+ci@example.com"); problem != "" {
+	if problem := state.CheckUserName("josé+ci@example.com"); problem != "" {
 		t.Error(problem)
 	}
 	for _, team := range []string{"", "a b", "../x"} {

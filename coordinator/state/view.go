@@ -81,7 +81,7 @@ func summaryOf(run *weirv1.Run) *weirv1.Run {
 
 // TopRuns returns up to limit of the runs with the given ids, without specs and events: top-level runs first, and
 // newest first.
-func (m *Machine) Foremost(ids map[string]bool, limit int) []*weirv1.Run {
+func (m *Machine) TopRuns(ids map[string]bool, limit int) []*weirv1.Run {
 	var found []*weirv1.Run
 	for id := range ids {
 		if run := m.run(id); run != nil {
@@ -220,7 +220,7 @@ func (o *owner) desired(steps []*weirv1.Step) iter.Seq[taskRef] {
 }
 
 // DesiredTaskIDs returns the ids of the tasks that should be running on a node, in a deterministic order.
-func (m *Machine) Orders(node string) (ids []string) {
+func (m *Machine) DesiredTaskIDs(node string) (ids []string) {
 	runs, deployments := m.fresh().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
 		for _, task := range o.held[node].tasks {
@@ -383,7 +383,7 @@ func (m *Machine) Busy(runID string) bool {
 }
 
 // SessionTask is a task that is expected to keep a session with the leader.
-type Speaker struct {
+type SessionTask struct {
 	// Step is "<run>/<step>", or empty for a serving replica.
 	Step string
 	// Started is when the process was first seen. Joined is set if it has ever connected.
@@ -393,12 +393,12 @@ type Speaker struct {
 }
 
 // SessionTasks returns all running, desired tasks except commands, by id.
-func (m *Machine) Speakers() map[string]Speaker {
-	tasks := make(map[string]Speaker)
+func (m *Machine) SessionTasks() map[string]SessionTask {
+	tasks := make(map[string]SessionTask)
 	for _, o := range m.fresh().servers {
 		for _, task := range o.deployment.Tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				tasks[task.Id] = Speaker{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
+				tasks[task.Id] = SessionTask{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
 			}
 		}
 	}
@@ -410,7 +410,7 @@ func (m *Machine) Speakers() map[string]Speaker {
 			if t.task.Role == weirv1.Role_ROLE_COMMAND || t.task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 				continue
 			}
-			tasks[t.task.Id] = Speaker{
+			tasks[t.task.Id] = SessionTask{
 				Step: o.run.Id + "/" + t.step.Name, Started: t.task.StartedAt.AsTime(), Joined: t.task.CpuClass != "", Node: t.task.Node,
 			}
 		}

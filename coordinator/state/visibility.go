@@ -34,7 +34,7 @@ func (m *Machine) isNameVisible(kind, name string) bool {
 
 // IsVisible reports whether the named run, deployment or schedule exists and is visible to m. For other kinds, it
 // reports whether m may use the name.
-func (m *Machine) Sees(kind, name string) bool {
+func (m *Machine) IsVisible(kind, name string) bool {
 	switch kind {
 	case KindRun:
 		return m.run(name) != nil

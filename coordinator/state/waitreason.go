@@ -10,10 +10,10 @@ import (
 )
 
 // WaitReasons holds the leader's knowledge of why work is blocked. It is not replicated (QU8).
-type Obstacles struct {
+type WaitReasons struct {
 	// Capacity returns why the step, deployment or pool with the given key is not placed, or "" if it is not waiting
 	// for a node. It may be nil.
-	Room func(work string) string
+	Capacity func(work string) string
 	// Tasks maps the id of a running task to what it is waiting for.
 	Tasks map[string]string
 	// Store is the reason why the leader cannot write to the blob store, which blocks all checkpoint commits.
@@ -21,7 +21,7 @@ type Obstacles struct {
 }
 
 // Explain sets the Reason of each blocked step of run. The run must be a copy, such as FindRun returns.
-func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
+func (m *Machine) Explain(run *weirv1.Run, o WaitReasons) {
 	if workflow.RunEnded(run.State) {
 		return
 	}
@@ -61,7 +61,7 @@ func servingGang(name string, d *weirv1.Deployment) string {
 
 // ExplainDeployment returns why a deployment's pending version is not loaded yet, or "" if none is pending or the
 // reason is unknown.
-func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o Obstacles) string {
+func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o WaitReasons) string {
 	if !isLoading(d) {
 		return ""
 	}
@@ -69,15 +69,15 @@ func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o Obstacles) string {
 	return cmp.Or(o.capacityReason(gang), firstReason(o.Tasks, gang))
 }
 
-func (o Obstacles) capacityReason(work string) string {
-	if o.Room == nil {
+func (o WaitReasons) capacityReason(work string) string {
+	if o.Capacity == nil {
 		return ""
 	}
-	return o.Room(work)
+	return o.Capacity(work)
 }
 
 // childrenReason returns why none of a step's child runs is progressing, or "" if one is.
-func (m *Machine) childrenReason(children *weirv1.Children, o Obstacles) string {
+func (m *Machine) childrenReason(children *weirv1.Children, o WaitReasons) string {
 	reason := ""
 	for _, child := range children.List {
 		if child.State != weirv1.RunState_RUN_STATE_RUNNING {

@@ -17,16 +17,16 @@ func TestExplainSetsWaitReasons(t *testing.T) {
 	l.must(t, submit("B", trainStep(5)))
 	l.start(t) // A and B have two cores each
 	l.must(t, submit("C", commandStep("x")))
-	reason := func(o state.Obstacles, run string) string {
-		_, o.Room = l.plan(l.now.Add(time.Minute)) // after any backoff
+	reason := func(o state.WaitReasons, run string) string {
+		_, o.Capacity = l.plan(l.now.Add(time.Minute)) // after any backoff
 		shown := l.run(t, run)
 		l.Explain(shown, o)
 		return shown.Steps[len(shown.Steps)-1].Reason
 	}
-	if got := reason(state.Obstacles{}, "C"); !strings.Contains(got, "2 CPU by run 1 train, 2 CPU by run 2 train") {
+	if got := reason(state.WaitReasons{}, "C"); !strings.Contains(got, "2 CPU by run 1 train, 2 CPU by run 2 train") {
 		t.Errorf("reason without capacity: %q", got)
 	}
-	full := state.Obstacles{Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
+	full := state.WaitReasons{Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
 	if a, b := reason(full, "A"), reason(full, "B"); a != "" || b != "the store is full" {
 		t.Errorf("with a full store for a server of B, the reasons are %q for A and %q for B", a, b)
 	}
@@ -36,7 +36,7 @@ func TestExplainSetsWaitReasons(t *testing.T) {
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "D")
 	l.must(t, nodeLost("n1"))
-	if got := reason(state.Obstacles{}, "D"); got != "no node is connected, or all are drained" {
+	if got := reason(state.WaitReasons{}, "D"); got != "no node is connected, or all are drained" {
 		t.Errorf("a deployment without a node: %q", got)
 	}
 }

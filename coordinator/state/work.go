@@ -65,7 +65,7 @@ func WorkName(run *weirv1.Run, step string) string { return fmt.Sprintf("run %d 
 // Queue returns up to limit items of blocked work with their reasons: first the work that needs nodes, in plan order,
 // then tasks that wait for something else. total counts all items. last maps the name of each item to the index of its
 // last gang in the plan.
-func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*weirv1.WaitingWork, total int, last map[string]int) {
+func (m *Machine) Queue(plan *schedule.Plan, o WaitReasons, limit int) (queue []*weirv1.WaitingWork, total int, last map[string]int) {
 	last = make(map[string]int)
 	known := make(map[string]*weirv1.WaitingWork)
 	add := func(w *weirv1.WaitingWork) *weirv1.WaitingWork {
@@ -96,7 +96,7 @@ func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*w
 				w.Reason = o.capacityReason(gang.Work())
 			}
 		}
-		w.Processes += uint32(len(gang.Places))
+		w.Processes += uint32(len(gang.Tasks))
 		w.Needs, last[w.Name] = schedule.FromProto(w.Needs).Plus(gang.Needs()).Proto(), i
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.Tasks)) {
@@ -118,7 +118,7 @@ func (m *Machine) QueuedGang(w *schedule.Waiting) *weirv1.QueuedGang {
 	run, _, _ := strings.Cut(w.Key, "/")
 	gang := &weirv1.QueuedGang{
 		Name: work.Name, Run: work.Run, Step: work.Step, Deployment: work.Deployment, Workflow: m.run(run).GetWorkflow(), Since: work.Since,
-		Team: w.Team, Person: w.Person, Priority: w.Priority, Processes: uint32(len(w.Places)), Needs: w.Needs().Proto(), Cause: w.Cause,
+		Team: w.Team, Person: w.User, Priority: w.Priority, Processes: uint32(len(w.Tasks)), Needs: w.Needs().Proto(), Cause: w.Cause,
 	}
 	if r := w.Reservation; r != nil && r.For == w.Gang {
 		gang.Reserved = r.Nodes

@@ -22,7 +22,7 @@ func TestWorkAndQueueListings(t *testing.T) {
 		t.Errorf("work on n1: %s, want %s", got, want)
 	}
 	plan, reason := l.plan(l.now)
-	o := state.Obstacles{Room: reason, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
+	o := state.WaitReasons{Capacity: reason, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
 	queue, total, last := l.Queue(plan, o, 1)
 	if total != 2 || len(queue) != 1 {
 		t.Fatalf("%d of %d, want the first of two", len(queue), total)

@@ -75,10 +75,10 @@ func (l *workload) draw() *weirv1.Entry {
 	}
 	gangs, _ := l.Waiting(l.now)
 	if l.Has(state.RuleNodesReturn) {
-		evacuations, _ := l.Deserted(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
+		evacuations, _ := l.Evacuations(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
 		gangs = append(evacuations, gangs...)
 	}
-	if plan := schedule.Make(l.Room(), gangs); len(plan.Placements) > 0 {
+	if plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs); len(plan.Placements) > 0 {
 		return placements(plan.Placements...)
 	}
 	specs := l.Desired()

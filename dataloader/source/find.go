@@ -139,7 +139,7 @@ func encloses(dir os.FileInfo, path string) bool {
 }
 
 // Includes reports whether name referred to file, directly or through a directory, when the run was submitted.
-func Means(name, file string) bool {
+func Includes(name, file string) bool {
 	return len(Select(name, []*weirv1.InputFile{{Path: file}})) > 0
 }
 

@@ -34,7 +34,7 @@ func TestDirectoriesAndGlobs(t *testing.T) {
 	for name, want := range map[string]bool{
 		"s3://bucket/days/?region=x": true, "s3://bucket/days/*.csv?region=x": true, "s3://bucket/days": false, "s3://bucket/": true, "s3://other/": false,
 	} {
-		if source.Means(name, "s3://bucket/days/1.csv?region=x") != want {
+		if source.Includes(name, "s3://bucket/days/1.csv?region=x") != want {
 			t.Errorf("%s: want %v", name, want)
 		}
 	}

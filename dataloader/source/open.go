@@ -126,7 +126,7 @@ func (f *Files) open(ctx context.Context, file *weirv1.InputFile) (dataloader.In
 	if f.store == nil || file.GetSha256() == "" {
 		return f.access.Open(ctx, file.GetPath())
 	}
-	stored, err := cas.In(f.store).Open(ctx, file.GetSha256())
+	stored, err := cas.New(f.store).Open(ctx, file.GetSha256())
 	if errors.Is(err, blob.ErrNotFound) {
 		return f.access.Open(ctx, file.GetPath()) // The reader verifies the digest.
 	}
@@ -140,7 +140,7 @@ func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }
 // openStored opens "DIGEST/NAME" or "DIGEST/DIR/NAME".
 func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, error) {
 	digest, name, _ := strings.Cut(name, "/")
-	reader, err := cas.In(f.store).Open(ctx, digest)
+	reader, err := cas.New(f.store).Open(ctx, digest)
 	if err != nil {
 		return nil, fmt.Errorf("read step output %s: %w", name, err)
 	}
@@ -171,7 +171,7 @@ func (f *Files) members(ctx context.Context, digest string) ([]archiveMember, er
 	if members, ok := f.archives[digest]; ok {
 		return members, nil
 	}
-	reader, err := cas.In(f.store).Open(ctx, digest)
+	reader, err := cas.New(f.store).Open(ctx, digest)
 	if err != nil {
 		return nil, err
 	}

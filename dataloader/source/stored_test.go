@@ -27,7 +27,7 @@ func TestPathsInsideStoredDirectories(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	output, err := cas.In(store).PutFile(t.Context(), outputDir)
+	output, err := cas.New(store).PutFile(t.Context(), outputDir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func startEcho(m medium, request, response int) (*echo, error) {
 	}
 	var digest []byte
 	if m.name == encrypted {
-		certificate, of, err := pki.NewBare()
+		certificate, of, err := pki.NewSelfSigned()
 		if err != nil {
 			return nil, errors.Join(err, listener.Close())
 		}
@@ -85,7 +85,7 @@ func (e *echo) connect(ctx context.Context) (*echoClient, error) {
 		return nil, err
 	}
 	if e.digest != nil {
-		conn = tls.Client(conn, pki.Bare(e.digest))
+		conn = tls.Client(conn, pki.PinnedClient(e.digest))
 	}
 	return &echoClient{conn: conn, request: touchedBuffer(e.request), response: make([]byte, e.response)}, nil
 }

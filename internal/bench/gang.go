@@ -121,7 +121,7 @@ func (g *gang) start(ctx context.Context) error {
 func (g *gang) startTask(ctx context.Context, role string, index int) error {
 	t := &task{id: fmt.Sprintf("bench/train/1/%s/%d/1", role, index)}
 	t.command = g.weir(ctx, "bench", "task", t.id)
-	t.command.Env = agent.CalmRuntime(t.command.Environ()) // as in a cluster
+	t.command.Env = agent.ThrottleSysmon(t.command.Environ()) // as in a cluster
 	t.command.Stderr = &t.stderr
 	var err error
 	if t.orders, err = t.command.StdinPipe(); err != nil {

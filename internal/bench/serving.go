@@ -95,11 +95,11 @@ func (s *serving) start(ctx context.Context, o Options) error {
 	content, err := proto.Marshal(&weirv1.Routes{
 		Index: 1,
 		Pools: []*weirv1.Pool{
-			{Name: route.OwnPool("empty"), Processes: []*weirv1.ServingProcess{{TaskId: "empty/1", Address: s.empty, Frames: true}}},
+			{Name: route.DedicatedPool("empty"), Processes: []*weirv1.ServingProcess{{TaskId: "empty/1", Address: s.empty, Frames: true}}},
 			{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "models/1", Address: s.models, Frames: true}}},
 		},
 		Routes: []*weirv1.Route{
-			{Name: "empty", Version: nothing, Pool: route.OwnPool("empty"), Replicas: 1}, {Name: "fashion", Version: version, Pool: route.Shared, Replicas: 1},
+			{Name: "empty", Version: nothing, Pool: route.DedicatedPool("empty"), Replicas: 1}, {Name: "fashion", Version: version, Pool: route.Shared, Replicas: 1},
 		},
 	})
 	if err != nil {

@@ -57,7 +57,7 @@ var servingProcesses = map[string]func(ctx context.Context, listener net.Listene
 		return serve.Run(ctx, serve.Config{Listener: listener, Store: store, Logger: slog.New(slog.DiscardHandler)}, staticSession{orders})
 	},
 	"gateway": func(ctx context.Context, listener net.Listener, dir string) error {
-		g, err := gateway.New(gateway.Config{Folder: dir, Logger: slog.New(slog.DiscardHandler)})
+		g, err := gateway.New(gateway.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			return err
 		}

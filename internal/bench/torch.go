@@ -105,7 +105,7 @@ func (t *torchBench) prepare(ctx context.Context, records int) error {
 		return err
 	}
 	defer store.Close()
-	file, err := cas.In(store).PutFile(ctx, code)
+	file, err := cas.New(store).PutFile(ctx, code)
 	t.code = &weirv1.Content{Digest: file.Digest, Bytes: uint64(file.Bytes)}
 	return err
 }

@@ -26,7 +26,7 @@ func TestConformance(t *testing.T) {
 		blobtest.Run(t, func(t *testing.T) blob.Store { return open(t, "file://"+t.TempDir()+"/made/on/demand") })
 	})
 	t.Run("prefix", func(t *testing.T) {
-		blobtest.Run(t, func(t *testing.T) blob.Store { return blob.Below(open(t, "mem://"), "of/another/") })
+		blobtest.Run(t, func(t *testing.T) blob.Store { return blob.WithPrefix(open(t, "mem://"), "of/another/") })
 	})
 }
 

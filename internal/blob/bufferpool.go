@@ -9,7 +9,7 @@ const pooledBufferBytes = 1<<20 + 4<<10
 var bufferPool = sync.Pool{New: func() any { return new([pooledBufferBytes]byte) }}
 
 // GetBuffer returns a buffer for a store to read an object into. Its content is undefined.
-func Room(size int64) []byte {
+func GetBuffer(size int64) []byte {
 	if size < pooledBufferBytes/2 || size > pooledBufferBytes {
 		return make([]byte, size)
 	}

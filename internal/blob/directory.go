@@ -64,7 +64,7 @@ func makeRoot(dir string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.SyncFolder(path.Dir(dir))
+	return atomicfile.SyncDir(path.Dir(dir))
 }
 
 func (d *directory) Put(ctx context.Context, key string, content []byte) error {
@@ -136,7 +136,7 @@ func (d *directory) Get(ctx context.Context, key string, limit int64) ([]byte, e
 	if info.Size() > limit {
 		return nil, errTooLarge(key, info.Size(), limit)
 	}
-	content := Room(info.Size())
+	content := GetBuffer(info.Size())
 	if _, err := io.ReadFull(file, content); err != nil {
 		return nil, fmt.Errorf("blob: read %s: %w", key, err)
 	}
@@ -246,7 +246,7 @@ func (d *directory) Close() error { return d.root.Close() }
 
 // write writes content to a temporary file and passes its name to publish, which gives the file its final name.
 func (d *directory) write(ctx context.Context, content []byte, sync bool, publish func(tempName string) error) (err error) {
-	release := limiterFrom(ctx).Take()
+	release := limiterFrom(ctx).Acquire()
 	file, name, err := d.createTemp()
 	if err != nil {
 		release()

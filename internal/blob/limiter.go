@@ -3,10 +3,10 @@ package blob
 import "context"
 
 // CPULimiter is a semaphore that limits how many CPUs some work uses. Its capacity is the number of CPUs.
-type Turns chan struct{}
+type CPULimiter chan struct{}
 
 // Acquire waits for a free slot and returns the function that releases it. A nil CPULimiter imposes no limit.
-func (t Turns) Take() (release func()) {
+func (t CPULimiter) Acquire() (release func()) {
 	if t == nil {
 		return func() {}
 	}
@@ -18,11 +18,11 @@ type limiterKey struct{}
 
 // WithCPULimiter returns a context under which writes to a directory store hold a slot of t while they use the CPU:
 // creating and filling a file costs as much as hashing it. The slot is released before the fsync.
-func InTurns(ctx context.Context, t Turns) context.Context {
+func WithCPULimiter(ctx context.Context, t CPULimiter) context.Context {
 	return context.WithValue(ctx, limiterKey{}, t)
 }
 
-func limiterFrom(ctx context.Context) Turns {
-	t, _ := ctx.Value(limiterKey{}).(Turns)
+func limiterFrom(ctx context.Context) CPULimiter {
+	t, _ := ctx.Value(limiterKey{}).(CPULimiter)
 	return t
 }

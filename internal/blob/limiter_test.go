@@ -14,10 +14,10 @@ func TestWritesWaitForCPULimiter(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		limiter := make(blob.Turns, 1)
-		release := limiter.Take()
+		limiter := make(blob.CPULimiter, 1)
+		release := limiter.Acquire()
 		written := make(chan error, 1)
-		go func() { written <- store.Put(blob.InTurns(t.Context(), limiter), "chunk", []byte("content")) }()
+		go func() { written <- store.Put(blob.WithCPULimiter(t.Context(), limiter), "chunk", []byte("content")) }()
 		if err := store.Put(t.Context(), "other", nil); err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 
 // WithPrefix returns a view of the keys of store that start with prefix, a directory such as "checkpoints/42/clean/".
 // Keys in the view are relative to prefix.
-func Below(store Store, prefix string) Store { return prefixStore{store, prefix} }
+func WithPrefix(store Store, prefix string) Store { return prefixStore{store, prefix} }
 
 type prefixStore struct {
 	store  Store

@@ -25,7 +25,7 @@ type Watched struct {
 const failureTTL = 5 * time.Second
 
 // BlockedReason returns a user-facing explanation of why the store is not writable, or "" if no write failed recently.
-func (w *Watched) Obstacle() string {
+func (w *Watched) BlockedReason() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {

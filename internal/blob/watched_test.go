@@ -22,17 +22,17 @@ func (fullStore) Create(context.Context, string, []byte) (bool, error) {
 func TestFullStoreIsReportedWhileWritesFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &blob.Watched{Store: fullStore{}, URL: "file:///srv/weir"}
-		if got := w.Obstacle(); got != "" {
+		if got := w.BlockedReason(); got != "" {
 			t.Errorf("before the first write: %q", got)
 		}
 		if _, err := w.Create(t.Context(), "a", nil); err == nil {
 			t.Fatal("written")
 		}
-		if got := w.Obstacle(); !strings.Contains(got, "file:///srv/weir is full") {
+		if got := w.BlockedReason(); !strings.Contains(got, "file:///srv/weir is full") {
 			t.Errorf("after a failed write: %q", got)
 		}
 		time.Sleep(time.Minute)
-		if got := w.Obstacle(); got != "" {
+		if got := w.BlockedReason(); got != "" {
 			t.Errorf("a minute later: %q", got)
 		}
 	})

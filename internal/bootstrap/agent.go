@@ -39,7 +39,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	if _, err := pki.ParseToken(secret); a.Join == "" && secret != "" && err != nil { // the cluster secret, not a user's token
 		return a.configureWithSecret(cfg, secret)
 	}
-	nodeConfig := enroll.NodeConfig{Folder: a.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	nodeConfig := enroll.NodeConfig{Dir: a.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
 	if a.Join != "" {
 		invitation, err := enroll.ParseInvitation(a.Join)
 		if err != nil {
@@ -48,7 +48,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 		nodeConfig.Invitation = &invitation
 	}
 	node, err := enroll.Join(ctx, nodeConfig)
-	if errors.Is(err, enroll.ErrUnknown) {
+	if errors.Is(err, enroll.ErrNotJoined) {
 		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
 	} else if errors.Is(err, enroll.ErrRemoved) {
 		return clientConfig, nil, exitcode.Wrap(exitcode.Removed, err)
@@ -56,7 +56,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 		return clientConfig, nil, err
 	}
 	a.Joined = true
-	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Own
+	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Certificate
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
 	for name, value := range node.Credentials {
 		if os.Getenv(name) == "" { // Local variables take precedence.
@@ -84,7 +84,7 @@ func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientCon
 
 // HostToward returns this machine's address on the network that leads to the coordinators.
 func HostToward(coordinators []string) (string, error) {
-	hosts, err := enroll.HostsToward(coordinators)
+	hosts, err := enroll.CandidateHosts(coordinators)
 	if err != nil {
 		return "", fmt.Errorf("%w; set the address with --host", err)
 	}
@@ -103,7 +103,7 @@ func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func(
 		if now := time.Now(); cert == nil || now.Sub(issued) > pki.RenewAfter {
 			authority, err := pki.NewAuthority(secret)
 			if err == nil {
-				cert, err = authority.Own(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
+				cert, err = authority.IssueWithKey(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
 			}
 			if err != nil {
 				logger.Error("cannot issue the node's certificate", "error", err)

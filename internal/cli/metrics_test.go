@@ -144,7 +144,7 @@ func catalogsByRole(t *testing.T) map[string]*metricCatalog {
 	_ = worker.Run(canceled, worker.Config{Registry: tasks, Logger: logger}, nopSession{})
 	_ = paramserver.Run(canceled, paramserver.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
 	_ = serve.Run(canceled, serve.Config{Registry: tasks, Logger: logger, Listener: listen()}, nopSession{})
-	if _, err := gateway.New(gateway.Config{Registry: tasks, Logger: logger, Folder: t.TempDir()}); err != nil {
+	if _, err := gateway.New(gateway.Config{Registry: tasks, Logger: logger, Dir: t.TempDir()}); err != nil {
 		t.Fatal(err)
 	}
 	taskRegistry := telemetry.NewTaskRegistry()

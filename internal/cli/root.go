@@ -95,10 +95,10 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 				return err
 			}
 			if output := cmd.Flags().Lookup("output"); output != nil && output.Value.String() != "text" {
-				cmd.SetContext(control.Whole(cmd.Context())) // Machine-readable output must not be abbreviated.
+				cmd.SetContext(control.WithFullValues(cmd.Context())) // Machine-readable output must not be abbreviated.
 			}
 			if !startsOwnCluster(cmd) {
-				cmd.SetContext(control.For(cmd.Context(), cmdline.Team(cmd)))
+				cmd.SetContext(control.WithTeam(cmd.Context(), cmdline.Team(cmd)))
 			}
 			return nil
 		},

@@ -57,12 +57,14 @@ const ShortKey = "weir-short"
 type fullValuesKey struct{}
 
 // WithFullValues returns a context whose calls return large values inline rather than as references.
-func Whole(ctx context.Context) context.Context { return context.WithValue(ctx, fullValuesKey{}, true) }
+func WithFullValues(ctx context.Context) context.Context {
+	return context.WithValue(ctx, fullValuesKey{}, true)
+}
 
 type teamKey struct{}
 
 // WithTeam returns a context whose calls act for one of the caller's teams.
-func For(ctx context.Context, team string) context.Context {
+func WithTeam(ctx context.Context, team string) context.Context {
 	if team == "" {
 		return ctx
 	}
@@ -74,7 +76,7 @@ func For(ctx context.Context, team string) context.Context {
 const StoreMarkKey = "weir-store-mark"
 
 // IsAuthError reports whether a coordinator rejected a call as unauthenticated or unauthorized.
-func Refused(err error) bool {
+func IsAuthError(err error) bool {
 	code := status.Code(err)
 	return code == codes.Unauthenticated || code == codes.PermissionDenied
 }
@@ -96,7 +98,7 @@ type Config struct {
 	Keys *pki.Keyring
 	// AllowPlaintext reports whether coordinators may still run a release without TLS, in which case the client falls
 	// back to plaintext. Default: never.
-	Older func() bool
+	AllowPlaintext func() bool
 	// Dial opens connections; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -180,7 +182,7 @@ func (c *Client) updateFromHeader(header metadata.MD) {
 	defer c.mu.Unlock()
 	c.known, c.advertised = known, advertised
 	c.storeMark = strings.Join(header.Get(StoreMarkKey), "")
-	c.cfg.Keys.Hear(pki.Digest(strings.Join(header.Get(AuthorityKey), "")))
+	c.cfg.Keys.ObserveAuthority(pki.Digest(strings.Join(header.Get(AuthorityKey), "")))
 }
 
 // StoreMark returns the key of the marker object that the last leader wrote to the blob store, or "" if it sent none.
@@ -237,10 +239,10 @@ func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 
 // dial opens a connection and verifies that the peer is a coordinator of the cluster.
 func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := pki.Dialer{Keys: c.cfg.Keys, Protocols: []string{"h2"}, Older: c.cfg.Older, Dial: c.cfg.Dial}.Connect(ctx, address)
+	conn, err := pki.Dialer{Keys: c.cfg.Keys, Protocols: []string{"h2"}, AllowPlaintext: c.cfg.AllowPlaintext, Dial: c.cfg.Dial}.Connect(ctx, address)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if errors.Is(err, pki.ErrStranger) {
+	if errors.Is(err, pki.ErrUntrusted) {
 		c.untrusted[address] = true
 	} else {
 		delete(c.untrusted, address)
@@ -257,22 +259,24 @@ func (c *Client) checkCluster() error {
 			return nil
 		}
 	}
-	return &AstrayError{slices.Clone(c.known)}
+	return &WrongClusterError{slices.Clone(c.known)}
 }
 
 // WrongClusterError reports that no address leads to a coordinator of the expected cluster. Its code is UNAVAILABLE, so
 // retry loops treat it like a missing leader.
-type AstrayError struct {
+type WrongClusterError struct {
 	// Addresses lists the addresses that were tried.
 	Addresses []string
 }
 
-func (e *AstrayError) Error() string {
+func (e *WrongClusterError) Error() string {
 	return strings.Join(e.Addresses, " and ") + ": not a coordinator of the cluster that issued the token; check the address, and that the token is current"
 }
 
 // GRPCStatus converts the error for package status.
-func (e *AstrayError) GRPCStatus() *status.Status { return status.New(codes.Unavailable, e.Error()) }
+func (e *WrongClusterError) GRPCStatus() *status.Status {
+	return status.New(codes.Unavailable, e.Error())
+}
 
 // callCredentials attaches the token, the user name and per-context options to every call.
 type callCredentials struct {
@@ -323,7 +327,7 @@ func SecretService(authority string, step uint32) string {
 }
 
 // SupportsFormat reports whether the coordinator at address, which need not be the leader, supports a log format.
-func (c *Client) KnowsFormat(ctx context.Context, address string, format uint32) (bool, error) {
+func (c *Client) SupportsFormat(ctx context.Context, address string, format uint32) (bool, error) {
 	return c.Serves(ctx, address, FormatService(format))
 }
 

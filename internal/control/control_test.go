@@ -131,7 +131,7 @@ func start(t *testing.T) (c *cluster, peers map[string]*peer, stop func(address 
 		if err != nil {
 			t.Fatal(err)
 		}
-		certificate, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: address}, nil, time.Now())
+		certificate, err := authority.IssueWithKey(pki.Identity{Role: pki.Coordinator, Name: address}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}

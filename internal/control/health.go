@@ -28,7 +28,7 @@ const (
 
 	// FailoverTime is the longest that an agent or task takes to switch from a hung leader to an already elected one. A
 	// new leader must wait this long before it declares any of them lost.
-	SearchTime = 6 * time.Second
+	FailoverTime = 6 * time.Second
 )
 
 // LeaderService is the health service name under which a coordinator reports whether it is the leader. Earlier releases

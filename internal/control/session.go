@@ -23,10 +23,10 @@ const maxQueuedOrders = 64
 // Session keeps a task connected to the current leader. It is safe for concurrent use.
 type Session struct {
 	// OnFault receives the faults to inject into this process. If it is nil, they are ignored. Set it before Run.
-	Planned func(faults string)
+	OnFault func(faults string)
 	// WaitNetwork, if not nil, is called for every message and blocks while an injected network fault holds it. Set it
 	// before Run.
-	Pass func()
+	WaitNetwork func()
 
 	client *Client
 	hello  *weirv1.TaskHello
@@ -221,8 +221,8 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 			continue
 		}
 		if planned, ok := order.GetOrder().(*weirv1.TaskOrder_Fault); ok {
-			if s.Planned != nil {
-				s.Planned(planned.Fault)
+			if s.OnFault != nil {
+				s.OnFault(planned.Fault)
 			}
 			continue
 		}
@@ -245,8 +245,8 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 }
 
 func (s *Session) waitNetwork() {
-	if s.Pass != nil {
-		s.Pass()
+	if s.WaitNetwork != nil {
+		s.WaitNetwork()
 	}
 }
 

@@ -153,7 +153,7 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 	stopKiller := killOnSecondSignal(running, children, out)
 	err = group.Wait()
 	stopKiller()
-	agent.EndAbandoned() // Clean up the tasks of an agent that had to be killed.
+	agent.KillAbandoned() // Clean up the tasks of an agent that had to be killed.
 	if ctx.Err() != nil {
 		fmt.Fprintln(out, "cluster stopped; unfinished runs resume with the next 'weir dev'")
 		return nil

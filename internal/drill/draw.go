@@ -18,27 +18,27 @@ type Shape struct {
 	// Reached maps each role to the points that its processes reached, with the version of the first visit.
 	Reached map[fault.Role]map[fault.Point]uint64
 	// OwnsCluster reports that the drill started the cluster, so faults may also target its agents and coordinators.
-	Own bool
+	OwnsCluster bool
 }
 
 // Injection is a set of faults that are injected together. The next injection waits until the job has recovered.
-type Blow struct {
+type Injection struct {
 	Faults []Fault
 	// AtStart is set if the faults are submitted with the job, before its processes start.
-	First bool
+	AtStart bool
 }
 
 // Version returns the earliest training step at which the injection fires.
-func (b Blow) Version() uint64 { return b.Faults[0].Version }
+func (b Injection) Version() uint64 { return b.Faults[0].Version }
 
 // OnTasks reports whether the injection targets only the job's own processes. These track the version themselves,
 // whereas agents and coordinators must be sent a fault when it is due.
-func (b Blow) OnTasks() bool {
+func (b Injection) OnTasks() bool {
 	return !slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
 }
 
 // MinDuration returns the minimum duration of the injection, including a margin for a late process to rejoin.
-func (b Blow) Lasts() (longest time.Duration) {
+func (b Injection) MinDuration() (longest time.Duration) {
 	const margin = 300 * time.Millisecond
 	for _, f := range b.Faults {
 		if f.For > 0 || f.Role == fault.Agent || f.Role == fault.Coordinator {
@@ -83,22 +83,22 @@ var (
 
 // Draw returns all injections of a plan, deterministically for a given seed. skipped lists the faults that are
 // impossible for this job or cluster, with the reason.
-func (p *Plan) Draw(seed uint64, shape Shape) (injections []Blow, skipped []string) {
+func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped []string) {
 	for _, f := range p.Faults {
 		if reason := shape.skipReason(f); reason != "" {
 			skipped = append(skipped, f.String()+": "+reason)
 			continue
 		}
-		if last := len(injections) - 1; last >= 0 && injections[last].Faults[0].Version == f.Version && !injections[last].First {
+		if last := len(injections) - 1; last >= 0 && injections[last].Faults[0].Version == f.Version && !injections[last].AtStart {
 			injections[last].Faults = append(injections[last].Faults, f)
 			continue
 		}
-		injections = append(injections, Blow{Faults: []Fault{f}, First: f.Process == 1 || slices.Contains(startPoints, f.Point) || slices.Contains(endPoints, f.Point)})
+		injections = append(injections, Injection{Faults: []Fault{f}, AtStart: f.Process == 1 || slices.Contains(startPoints, f.Point) || slices.Contains(endPoints, f.Point)})
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	if p.Each != "" {
 		var left []string
-		for _, info := range fault.Places() {
+		for _, info := range fault.AllPoints() {
 			for _, role := range info.Roles {
 				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: info.Point, For: p.drawDuration(p.Each, random)}}
 				if reason := shape.skipReason(f); reason != "" {
@@ -117,7 +117,7 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Blow, skipped []stri
 	if skipped = append(skipped, left...); len(targets) == 0 {
 		return injections, skipped
 	}
-	var drawn []Blow
+	var drawn []Injection
 	for range p.Random.Faults {
 		f := pick(random, pick(random, pick(random, targets)))
 		f.For = p.drawDuration(f.Kind, random)
@@ -125,12 +125,12 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Blow, skipped []stri
 			f.Version = 1 + random.Uint64N(max(shape.Versions*9/10, 1))
 		}
 		b := shape.injectionFor(f, random)
-		if b.First { // A job starts only once, so use the default point instead.
-			b.First, b.Faults[0].Point = false, fault.Published
+		if b.AtStart { // A job starts only once, so use the default point instead.
+			b.AtStart, b.Faults[0].Point = false, fault.Published
 		}
 		drawn = append(drawn, b)
 	}
-	slices.SortStableFunc(drawn, func(a, b Blow) int { return int(a.Faults[0].Version) - int(b.Faults[0].Version) })
+	slices.SortStableFunc(drawn, func(a, b Injection) int { return int(a.Faults[0].Version) - int(b.Faults[0].Version) })
 	return append(injections, drawn...), skipped
 }
 
@@ -143,8 +143,8 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 		reason := "the role reaches none of the fault points"
 		for _, kind := range p.Random.Kinds {
 			var possible []Fault
-			for _, info := range fault.Places() {
-				if !info.In(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point) {
+			for _, info := range fault.AllPoints() {
+				if !info.HasRole(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point) {
 					continue
 				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: info.Point}}
@@ -168,7 +168,7 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 func pick[T any](random *rand.Rand, list []T) T { return list[random.IntN(len(list))] }
 
 func (p *Plan) drawDuration(kind fault.Kind, random *rand.Rand) time.Duration {
-	if !kind.Lasts() {
+	if !kind.NeedsDuration() {
 		return 0
 	}
 	return time.Duration(1+random.Int64N(max(p.Random.ForMS, 1))) * time.Millisecond
@@ -181,7 +181,7 @@ func (s Shape) skipReason(f Fault) string {
 	}
 	if f.Role == fault.Agent || f.Role == fault.Coordinator {
 		switch {
-		case !s.Own:
+		case !s.OwnsCluster:
 			return "agent and coordinator faults need --local"
 		case f.Role == fault.Agent && f.Index >= s.Nodes:
 			return "no such node"
@@ -229,7 +229,7 @@ func (s Shape) peers(f Fault) (peers []string) {
 }
 
 // injectionFor picks a target process for a fault, and adds any kill that is needed to reach its point.
-func (s Shape) injectionFor(f Fault, random *rand.Rand) Blow {
+func (s Shape) injectionFor(f Fault, random *rand.Rand) Injection {
 	switch f.Role {
 	case fault.Server:
 		f.Index = random.IntN(s.Servers)
@@ -240,10 +240,10 @@ func (s Shape) injectionFor(f Fault, random *rand.Rand) Blow {
 	default:
 		f.Index, f.Leader = random.IntN(s.Nodes), f.Role == fault.Coordinator
 		if !slices.Contains(replacePoints, f.Point) {
-			return Blow{Faults: []Fault{f}}
+			return Injection{Faults: []Fault{f}}
 		}
 		f.Host = f.Role == fault.Agent
-		return Blow{Faults: []Fault{f, {Role: fault.Worker, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: f.Version}}}}
+		return Injection{Faults: []Fault{f, {Role: fault.Worker, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: f.Version}}}}
 	}
 	if f.Kind == fault.OneWay {
 		f.Peer = pick(random, s.peers(f))
@@ -252,13 +252,13 @@ func (s Shape) injectionFor(f Fault, random *rand.Rand) Blow {
 	switch {
 	case slices.Contains(startPoints, f.Point), slices.Contains(endPoints, f.Point):
 		f.Process = 1
-		return Blow{Faults: []Fault{f}, First: true}
+		return Injection{Faults: []Fault{f}, AtStart: true}
 	case slices.Contains(joinPoints, f.Point):
 		f.Process = Next
-		return Blow{Faults: []Fault{f, cause}}
+		return Injection{Faults: []Fault{f, cause}}
 	case slices.Contains(resyncPoints, f.Point) && s.Servers > 1:
 		cause.Index = (f.Index + 1) % s.Servers
-		return Blow{Faults: []Fault{f, cause}}
+		return Injection{Faults: []Fault{f, cause}}
 	}
-	return Blow{Faults: []Fault{f}}
+	return Injection{Faults: []Fault{f}}
 }

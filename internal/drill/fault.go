@@ -26,7 +26,7 @@ type Fault struct {
 }
 
 // Location returns where the fault fires, in plan syntax: "ps/0@held:40".
-func (f Fault) Place() string {
+func (f Fault) Location() string {
 	index := strconv.Itoa(f.Index)
 	if f.Leader {
 		index = "leader"
@@ -40,7 +40,7 @@ func (f Fault) String() string {
 	if f.For > 0 {
 		words = append(words, f.For.String())
 	}
-	words = append(words, f.Place())
+	words = append(words, f.Location())
 	if f.Peer != "" {
 		words = append(words, "from", f.Peer)
 	}
@@ -48,7 +48,7 @@ func (f Fault) String() string {
 }
 
 // ParseLocation parses a location such as "ps/0@held:40". "ps/0@40" means the point at which version 40 is published.
-func ParsePlace(text string) (f Fault, err error) {
+func ParseLocation(text string) (f Fault, err error) {
 	target, at, ok := strings.Cut(text, "@")
 	role, index, indexed := strings.Cut(target, "/")
 	if !ok || !indexed {
@@ -78,7 +78,7 @@ func ParsePlace(text string) (f Fault, err error) {
 		return f, fmt.Errorf("invalid training step %q", version)
 	}
 	f.Point = fault.Point(point)
-	if info, known := fault.Find(f.Point); !known || !info.In(f.Role) {
+	if info, known := fault.Find(f.Point); !known || !info.HasRole(f.Role) {
 		return f, fmt.Errorf("role %s has no fault point %q%s", role, point, workflow.Suggest(point, pointsOf(f.Role)))
 	}
 	return f, nil
@@ -104,8 +104,8 @@ func (f Fault) checkPeer() error {
 }
 
 func pointsOf(role fault.Role) (names []string) {
-	for _, info := range fault.Places() {
-		if info.In(role) {
+	for _, info := range fault.AllPoints() {
+		if info.HasRole(role) {
 			names = append(names, string(info.Point))
 		}
 	}

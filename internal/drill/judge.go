@@ -14,7 +14,7 @@ type Observation struct {
 	// Digest is the model digest. If the job failed, it is empty and Failure gives the reason.
 	Digest, Failure string
 	// Deterministic is set for the sync and local modes, whose digest must not depend on faults.
-	Repeatable bool
+	Deterministic bool
 	// CustomLoop is set if a user's script runs the training loop. Recovering a worker then includes the start of that
 	// script, whose duration Weir cannot guarantee.
 	CustomLoop bool
@@ -25,19 +25,19 @@ type Observation struct {
 	Count fault.Count
 	// Hits are the faults that fired, Traces the workers' reports of the versions that they read, and Gangs the
 	// successive assignments. Each is in chronological order.
-	Hits  []Hit
-	Told  []Told
-	Gangs []Gang
+	Hits   []Hit
+	Traces []Trace
+	Gangs  []Gang
 	// LostTasks are the processes that were lost, whether or not a fault caused it.
-	Ended []End
+	LostTasks []TaskLoss
 	// StepTime is the duration of a training step without faults.
-	Pace time.Duration
+	StepTime time.Duration
 	// Stalls are the intervals during which the host itself was stalled.
 	Stalls []Interval
 	// ETTR is the effective training time ratio (goodput), or 0 if unknown.
 	ETTR float64
 	// Leftovers lists resources that were not cleaned up after the job.
-	Left []string
+	Leftovers []string
 }
 
 // Lost returns how many updates were acknowledged and then lost.
@@ -51,7 +51,7 @@ func (o *Observation) Duplicated() uint64 {
 }
 
 // Missed returns the faults of an injection that did not fire.
-func (o *Observation) Missed(b Blow) []Fault {
+func (o *Observation) Missed(b Injection) []Fault {
 	return slices.DeleteFunc(slices.Clone(b.Faults), func(f Fault) bool {
 		return slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind })
 	})
@@ -69,15 +69,15 @@ type Hit struct {
 func (h Hit) until() time.Time { return h.At.Add(h.Fault.For) }
 
 // TaskLoss is the loss of a process, as reported by the coordinators.
-type End struct {
+type TaskLoss struct {
 	Task, Message string
 	At            time.Time
 }
 
 // Trace is an event that a worker logged; see fault.Trace.
-type Told struct {
+type Trace struct {
 	Task string
-	fault.Happened
+	fault.Event
 }
 
 // Gang is the assignment of a training job from time At onward.
@@ -115,7 +115,7 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 			if role := r.Hit.Fault.Role; o.CustomLoop && (role == fault.Worker || role == fault.Agent) {
 				limits.NextStepMS = 0
 			}
-			v.Violations = append(v.Violations, r.judge(limits, o.Pace)...)
+			v.Violations = append(v.Violations, r.judge(limits, o.StepTime)...)
 		}
 	}
 	var before time.Time
@@ -134,7 +134,7 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 		}
 		before = now.At
 	}
-	for _, end := range o.Ended {
+	for _, end := range o.LostTasks {
 		if o.Failure == "" && !o.wasKilled(end) {
 			v.Notes = append(v.Notes, "a task was lost without being killed by a fault: "+end.Message)
 		}
@@ -144,9 +144,9 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 		v.Notes = append(v.Notes, "corrupted values stopped the training job: "+o.Failure)
 	case o.Failure != "":
 		violate("the training job failed: %s", o.Failure)
-	case o.Repeatable && o.Digest != clean && poisoned:
+	case o.Deterministic && o.Digest != clean && poisoned:
 		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; set 'speculate_after' so that other workers can cross-check results")
-	case o.Repeatable && o.Digest != clean:
+	case o.Deterministic && o.Digest != clean:
 		violate("the model's digest is %s, but %s without faults", o.Digest, clean)
 	}
 	if o.Lost() > 0 && !slices.ContainsFunc(v.Recoveries, func(r Recovery) bool { return r.LastCopy }) {
@@ -155,7 +155,7 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 	if o.Duplicated() > 0 {
 		violate("%d updates were applied twice", o.Duplicated())
 	}
-	for _, left := range o.Left {
+	for _, left := range o.Leftovers {
 		violate("not cleaned up: %s", left)
 	}
 	return v
@@ -163,9 +163,9 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 
 // wasKilled reports whether a fault killed the process or an agent. Otherwise the coordinators abandoned the process,
 // because it was unresponsive and no other process could do its work.
-func (o *Observation) wasKilled(end End) bool {
+func (o *Observation) wasKilled(end TaskLoss) bool {
 	return slices.ContainsFunc(o.Hits, func(h Hit) bool {
-		return h.Fault.Kind.Ends() && (h.Task == end.Task || h.Fault.Role == fault.Agent && h.At.Before(end.At))
+		return h.Fault.Kind.IsFatal() && (h.Task == end.Task || h.Fault.Role == fault.Agent && h.At.Before(end.At))
 	})
 }
 

@@ -15,12 +15,12 @@ import (
 func at(ms int) time.Time { return time.Unix(1000, 0).Add(time.Duration(ms) * time.Millisecond) }
 
 // trace returns a worker's trace of the gap between two versions.
-func trace(task string, before uint64, since int, version uint64, ms int) Told {
-	h := fault.Happened{At: at(ms), Version: version, Before: before}
+func trace(task string, before uint64, since int, version uint64, ms int) Trace {
+	h := fault.Event{At: at(ms), Version: version, Before: before}
 	if since >= 0 {
 		h.Since = at(since)
 	}
-	return Told{task, h}
+	return Trace{task, h}
 }
 
 func kill(task string, role fault.Role, ms int) Hit {
@@ -31,10 +31,10 @@ func kill(task string, role fault.Role, ms int) Hit {
 // ms.
 func baseScenario() Observation {
 	return Observation{
-		Digest: "d", Repeatable: true, Versions: 100,
+		Digest: "d", Deterministic: true, Versions: 100,
 		Gangs: []Gang{{At: at(0), Lineage: 1, Copies: [][]string{{"s0", "s1"}, {"s1", "s0"}}, Nodes: map[string]string{"s0": "a", "s1": "b"}}},
 		Hits:  []Hit{kill("s0", fault.Server, 1000)},
-		Told: []Told{
+		Traces: []Trace{
 			trace("w0", 0, -1, 0, 10), trace("w1", 0, -1, 0, 11),
 			trace("w0", 50, 999, 51, 1200), trace("w1", 50, 998, 51, 1201),
 			trace("w0", 99, 1900, 100, 2000), trace("w1", 99, 1900, 100, 2000),
@@ -49,7 +49,7 @@ func rollback(ms int) func(*Observation) {
 	return func(o *Observation) {
 		o.Hits = append(o.Hits, kill("s1", fault.Server, 1001))
 		o.Gangs = append(o.Gangs, Gang{At: at(1050), Lineage: 2, Copies: o.Gangs[0].Copies, Restored: 40})
-		o.Told[2], o.Told[3] = trace("w0", 50, 999, 40, ms), trace("w1", 50, 999, 40, ms)
+		o.Traces[2], o.Traces[3] = trace("w0", 50, 999, 40, ms), trace("w1", 50, 999, 40, ms)
 	}
 }
 
@@ -62,31 +62,31 @@ func TestJudge(t *testing.T) {
 	}{
 		"a copy takes over": {func(*Observation) {}, "", 200 * time.Millisecond, 0},
 		"the step in flight is repeated": {func(o *Observation) {
-			o.Told[2] = trace("w0", 50, 999, 50, 1100)
-			o.Told = slices.Insert(o.Told, 3, trace("w0", 50, 1100, 51, 1200))
+			o.Traces[2] = trace("w0", 50, 999, 50, 1100)
+			o.Traces = slices.Insert(o.Traces, 3, trace("w0", 50, 1100, 51, 1200))
 		}, "", 200 * time.Millisecond, 1},
 		"two steps are repeated": {func(o *Observation) {
-			o.Told[2], o.Told[3] = trace("w0", 50, 999, 49, 1100), trace("w1", 50, 999, 49, 1100)
-			o.Told = slices.Insert(o.Told, 4, trace("w0", 50, 1150, 51, 1151))
+			o.Traces[2], o.Traces[3] = trace("w0", 50, 999, 49, 1100), trace("w1", 50, 999, 49, 1100)
+			o.Traces = slices.Insert(o.Traces, 4, trace("w0", 50, 1150, 51, 1151))
 		}, "2 training steps were repeated", 151 * time.Millisecond, 2},
 		"a short pause does not hide the long one after it": {func(o *Observation) {
-			o.Told[2], o.Told[3] = trace("w0", 50, 999, 51, 1005), trace("w0", 51, 1005, 52, 1400)
-			o.Told = o.Told[:5]
+			o.Traces[2], o.Traces[3] = trace("w0", 50, 999, 51, 1005), trace("w0", 51, 1005, 52, 1400)
+			o.Traces = o.Traces[:5]
 		}, "recovery took 400ms", 400 * time.Millisecond, 0},
 		"a stop takes a moment to begin": {func(o *Observation) {
 			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For = fault.Stop, time.Second
-			o.Told[2], o.Told[3] = trace("w0", 50, 999, 51, 1002), trace("w0", 70, 1100, 71, 1400)
-			o.Told = o.Told[:5]
+			o.Traces[2], o.Traces[3] = trace("w0", 50, 999, 51, 1002), trace("w0", 70, 1100, 71, 1400)
+			o.Traces = o.Traces[:5]
 		}, "recovery took 400ms", 400 * time.Millisecond, 0},
-		"slow steps are not a violation": {func(o *Observation) { o.Told[2].At, o.Told[3].At, o.Pace = at(1500), at(1500), time.Second }, "", 500 * time.Millisecond, 0},
+		"slow steps are not a violation": {func(o *Observation) { o.Traces[2].At, o.Traces[3].At, o.StepTime = at(1500), at(1500), time.Second }, "", 500 * time.Millisecond, 0},
 		"a custom loop may restart its script after a worker fault": {func(o *Observation) {
-			o.Told[2].At, o.Told[3].At, o.CustomLoop, o.Hits[0].Fault.Role = at(1500), at(1500), true, fault.Worker
+			o.Traces[2].At, o.Traces[3].At, o.CustomLoop, o.Hits[0].Fault.Role = at(1500), at(1500), true, fault.Worker
 		}, "", 500 * time.Millisecond, 0},
 		"a custom loop has the usual limit after a server fault": {func(o *Observation) {
-			o.Told[2].At, o.Told[3].At, o.CustomLoop = at(1500), at(1500), true
+			o.Traces[2].At, o.Traces[3].At, o.CustomLoop = at(1500), at(1500), true
 		}, "recovery took 500ms", 500 * time.Millisecond, 0},
 		"a slow process is waited for": {func(o *Observation) {
-			o.Told[2].At, o.Told[3].At = at(1500), at(1500)
+			o.Traces[2].At, o.Traces[3].At = at(1500), at(1500)
 			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For = fault.Delay, 400*time.Millisecond
 		}, "", 500 * time.Millisecond, 0},
 		"both copies are lost and steps are repeated": {rollback(1100), "", 1000 * time.Millisecond, 11},
@@ -96,10 +96,10 @@ func TestJudge(t *testing.T) {
 			o.Gangs = append(o.Gangs, Gang{At: at(1150), Lineage: 2, Restored: 40})
 		}, "", 200 * time.Millisecond, 0},
 		"the digest differs":                              {func(o *Observation) { o.Digest = "e" }, "digest is e, but d without faults", 200 * time.Millisecond, 0},
-		"the digest may differ in nondeterministic modes": {func(o *Observation) { o.Digest, o.Repeatable = "e", false }, "", 200 * time.Millisecond, 0},
-		"the next version is late":                        {func(o *Observation) { o.Told[2].At, o.Told[3].At = at(1500), at(1500) }, "recovery took 500ms; the limit is 300ms", 500 * time.Millisecond, 0},
+		"the digest may differ in nondeterministic modes": {func(o *Observation) { o.Digest, o.Deterministic = "e", false }, "", 200 * time.Millisecond, 0},
+		"the next version is late":                        {func(o *Observation) { o.Traces[2].At, o.Traces[3].At = at(1500), at(1500) }, "recovery took 500ms; the limit is 300ms", 500 * time.Millisecond, 0},
 		"host stalls are excluded": {func(o *Observation) {
-			o.Told[2].At, o.Told[3].At = at(1500), at(1500)
+			o.Traces[2].At, o.Traces[3].At = at(1500), at(1500)
 			o.Stalls = []Interval{{at(900), at(1300)}}
 		}, "", 500 * time.Millisecond, 0},
 		"unjustified rollback": {func(o *Observation) {
@@ -124,15 +124,15 @@ func TestJudge(t *testing.T) {
 		"an update is lost":             {func(o *Observation) { o.Undone = 3 }, "3 acknowledged updates were lost", 200 * time.Millisecond, 0},
 		"an update was not counted":     {func(o *Observation) { o.Count = fault.Count{Counted: 398, Made: 400} }, "2 acknowledged", 200 * time.Millisecond, 0},
 		"an update counts twice":        {func(o *Observation) { o.Count = fault.Count{Counted: 401, Made: 400} }, "twice", 200 * time.Millisecond, 0},
-		"a process is left over":        {func(o *Observation) { o.Left = []string{"process 7"} }, "not cleaned up: process 7", 200 * time.Millisecond, 0},
+		"a process is left over":        {func(o *Observation) { o.Leftovers = []string{"process 7"} }, "not cleaned up: process 7", 200 * time.Millisecond, 0},
 		"a worker dies, others wait":    {func(o *Observation) { o.Hits[0] = kill("w0", fault.Worker, 1000) }, "", 201 * time.Millisecond, 0},
 		"the only worker dies": {func(o *Observation) {
-			o.Hits[0], o.Told = kill("w0", fault.Worker, 1000), []Told{trace("w0", 0, -1, 0, 10), trace("w0", 49, 998, 50, 999), trace("w2", 0, -1, 48, 1100)}
+			o.Hits[0], o.Traces = kill("w0", fault.Worker, 1000), []Trace{trace("w0", 0, -1, 0, 10), trace("w0", 49, 998, 50, 999), trace("w2", 0, -1, 48, 1100)}
 		}, "3 training steps were repeated", 100 * time.Millisecond, 3},
 		"lagging replicas are not a repetition": {func(o *Observation) {
-			o.Repeatable, o.Told[2] = false, trace("w0", 50, 999, 20, 1100)
+			o.Deterministic, o.Traces[2] = false, trace("w0", 50, 999, 20, 1100)
 		}, "", 100 * time.Millisecond, 0},
-		"no worker waits for the dead server": {func(o *Observation) { o.Told = slices.Delete(o.Told, 2, 4) }, "", 0, 0},
+		"no worker waits for the dead server": {func(o *Observation) { o.Traces = slices.Delete(o.Traces, 2, 4) }, "", 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := baseScenario()
@@ -169,15 +169,15 @@ func TestReportFormat(t *testing.T) {
 // TestShrink checks that Shrink isolates the one or two injections that together cause a failure.
 func TestShrink(t *testing.T) {
 	for _, culprits := range [][]int{{3}, {0, 9}, {4, 5}, {7, 8}} {
-		var injections []Blow
+		var injections []Injection
 		for i := range 10 {
-			injections = append(injections, Blow{Faults: []Fault{{Index: i}}})
+			injections = append(injections, Injection{Faults: []Fault{{Index: i}}})
 		}
 		tried := 0
-		fewest, err := Shrink(injections, 100, func(some []Blow) (bool, error) {
+		fewest, err := Shrink(injections, 100, func(some []Injection) (bool, error) {
 			tried++
 			for _, i := range culprits {
-				if !slices.ContainsFunc(some, func(b Blow) bool { return b.Faults[0].Index == i }) {
+				if !slices.ContainsFunc(some, func(b Injection) bool { return b.Faults[0].Index == i }) {
 					return false, nil
 				}
 			}
@@ -191,7 +191,7 @@ func TestShrink(t *testing.T) {
 			t.Errorf("culprits %v: found %v in %d attempts, %v", culprits, left, tried, err)
 		}
 	}
-	if fewest, _ := Shrink(make([]Blow, 8), 3, func([]Blow) (bool, error) { return false, nil }); len(fewest) != 8 {
+	if fewest, _ := Shrink(make([]Injection, 8), 3, func([]Injection) (bool, error) { return false, nil }); len(fewest) != 8 {
 		t.Errorf("%d of 8 injections remain, want all when no subset fails", len(fewest))
 	}
 }

@@ -54,7 +54,7 @@ func TestJudgeOneWayFailures(t *testing.T) {
 		o := baseScenario()
 		o.Hits[0].Fault.Fault = fault.Fault{Kind: fault.OneWay, Point: fault.Held, For: 20 * time.Second, Peer: "ps/1"}
 		o.Gangs[0].Copies[0] = o.Gangs[0].Copies[0][:test.copies]
-		o.Told = append(o.Told[:2], trace("w0", 50, 999, 51, test.resumeMS))
+		o.Traces = append(o.Traces[:2], trace("w0", 50, 999, 51, test.resumeMS))
 		if test.rollback {
 			o.Gangs = append(o.Gangs, Gang{At: at(6000), Lineage: 2, Restored: 40})
 		}
@@ -72,7 +72,7 @@ func TestRolesAreDrawnInProportion(t *testing.T) {
 		Roles: []fault.Role{fault.Server, fault.Server, fault.Worker, fault.Coordinator, fault.Agent},
 	}}
 	local := shape()
-	local.Own = true
+	local.OwnsCluster = true
 	injections, _ := plan.Draw(1, local)
 	hits := make(map[fault.Role]int)
 	for _, b := range injections {

@@ -134,7 +134,7 @@ func Read(file, source string) (*Plan, error) {
 	}
 	plan := written.Plan
 	for i, planned := range written.Faults {
-		f, err := ParsePlace(planned.At)
+		f, err := ParseLocation(planned.At)
 		if err != nil {
 			document.Refuse(fmt.Sprintf("faults[%d].at: %v", i, err), "faults", i, "at")
 			continue
@@ -144,7 +144,7 @@ func Read(file, source string) (*Plan, error) {
 		if err := f.checkPeer(); err != nil {
 			document.Refuse(fmt.Sprintf("faults[%d]: %v", i, err), "faults", i)
 		}
-		if f.Kind.Lasts() && f.For == 0 {
+		if f.Kind.NeedsDuration() && f.For == 0 {
 			document.Refuse(fmt.Sprintf("faults[%d]: duration is missing; add one, such as 'for: 5s'", i), "faults", i, "kind")
 		}
 		if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
@@ -155,7 +155,7 @@ func Read(file, source string) (*Plan, error) {
 	for i, point := range plan.Random.Points {
 		if _, known := fault.Find(point); !known {
 			var names []string
-			for _, info := range fault.Places() {
+			for _, info := range fault.AllPoints() {
 				names = append(names, string(info.Point))
 			}
 			document.Refuse(fmt.Sprintf("random.points[%d]: unknown fault point %q%s", i, point, workflow.Suggest(string(point), names)), "random", "points", i)

@@ -83,7 +83,7 @@ func TestPlanErrors(t *testing.T) {
 
 func shape() Shape {
 	s := Shape{Workers: 2, Servers: 3, Nodes: 1, Copies: 3, Versions: 1000, Reached: map[fault.Role]map[fault.Point]uint64{fault.Server: {}, fault.Worker: {}}}
-	for _, info := range fault.Places() {
+	for _, info := range fault.AllPoints() {
 		for _, role := range info.Roles {
 			if s.Reached[role] != nil && info.Only == "" {
 				s.Reached[role][info.Point] = 1
@@ -122,7 +122,7 @@ func TestEachPointIsHitOnce(t *testing.T) {
 	for _, b := range injections {
 		hit[b.Faults[0].Point]++
 	}
-	for _, info := range fault.Places() {
+	for _, info := range fault.AllPoints() {
 		wanted := 0
 		for _, role := range info.Roles {
 			if (role == fault.Server || role == fault.Worker) && (info.Only == "" || info.Only == fault.WithCopies && slices.Contains(append(joinPoints, resyncPoints...), info.Point)) {

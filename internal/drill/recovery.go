@@ -14,7 +14,7 @@ type Recovery struct {
 	Hit Hit
 	// Took is the time from the fault to the first new version, and Net is the same excluding host stalls. Both are 0
 	// if no worker waited longer than usual.
-	Took, Own time.Duration
+	Took, Net time.Duration
 	// Replay is the part of Took that was spent repeating versions.
 	Replay   time.Duration
 	Repeated int
@@ -26,20 +26,20 @@ type Recovery struct {
 	Redundant bool
 	// Overlapped reports that another fault fired before the next version. The two share one recovery, which is judged
 	// for the later fault.
-	Overtaken bool
+	Overlapped bool
 	// Known is false if no version followed the fault, as at the end of a job.
 	Known bool
 }
 
 // judge returns the guarantees that the recovery violated. stepTime is the normal duration of a training step.
 func (r Recovery) judge(expect Expect, stepTime time.Duration) (broken []string) {
-	if !r.Known || r.Overtaken {
+	if !r.Known || r.Overlapped {
 		return nil
 	}
 	if r.LastCopy {
 		// The job waits for a frozen server that holds the only copy, because that is cheaper than a rollback.
 		limit := time.Duration(expect.GoBackMS)*time.Millisecond + r.Hit.Fault.For
-		if took := r.Own - r.Replay; expect.GoBackMS > 0 && took > limit+stepTime {
+		if took := r.Net - r.Replay; expect.GoBackMS > 0 && took > limit+stepTime {
 			return []string{fmt.Sprintf("%v: resuming from a checkpoint took %s; the limit is %v", r.Hit.Fault, round(took), limit)}
 		}
 		return nil
@@ -54,16 +54,16 @@ func (r Recovery) judge(expect Expect, stepTime time.Duration) (broken []string)
 	case f.Kind == fault.OneWay, f.Kind.Slows(): // A job waits for a link rather than give up a last copy.
 		limit += f.For
 	}
-	if expect.NextStepMS > 0 && r.Own > limit+time.Duration(1+r.Repeated)*stepTime {
-		broken = append(broken, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, round(r.Own), limit))
+	if expect.NextStepMS > 0 && r.Net > limit+time.Duration(1+r.Repeated)*stepTime {
+		broken = append(broken, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, round(r.Net), limit))
 	}
 	return broken
 }
 
 // recoveries returns the recovery from each hit.
 func (o *Observation) recoveries() []Recovery {
-	byTask := map[string][]Told{}
-	for _, t := range o.Told {
+	byTask := map[string][]Trace{}
+	for _, t := range o.Traces {
 		byTask[t.Task] = append(byTask[t.Task], t)
 	}
 	all := make([]Recovery, len(o.Hits))
@@ -74,20 +74,20 @@ func (o *Observation) recoveries() []Recovery {
 			r.Redundant = !slices.ContainsFunc(gang.Copies, func(tasks []string) bool { return len(tasks) < 2 })
 		}
 		if i+1 < len(all) && all[i+1].Known && o.Hits[i+1].At.Before(r.Hit.At.Add(r.Took)) {
-			r.Overtaken = true
+			r.Overlapped = true
 			r.LastCopy = r.LastCopy || all[i+1].LastCopy
 		}
 		all[i] = r
 	}
 	for i := 1; i < len(all); i++ {
-		all[i].LastCopy = all[i].LastCopy || all[i-1].Overtaken && all[i-1].LastCopy
+		all[i].LastCopy = all[i].LastCopy || all[i-1].Overlapped && all[i-1].LastCopy
 	}
 	return all
 }
 
 // VersionAt returns the latest version that any worker had reported by the given time.
 func (o *Observation) VersionAt(at time.Time) (version uint64) {
-	for _, t := range o.Told {
+	for _, t := range o.Traces {
 		if !t.At.After(at) {
 			version = max(version, t.Version)
 		}
@@ -116,11 +116,11 @@ func (o *Observation) lastCopy(i int) bool {
 	gone := map[string]bool{}
 	for _, h := range o.Hits[:i+1] {
 		kind := h.Fault.Kind
-		if kind.Ends() || (kind == fault.Stop || kind == fault.Partition) && h.until().After(hit.At) {
+		if kind.IsFatal() || (kind == fault.Stop || kind == fault.Partition) && h.until().After(hit.At) {
 			gone[h.Task] = true
 		}
 		for task, node := range gang.Nodes {
-			if kind.Ends() && h.Fault.Role == fault.Agent && node == h.Node && !h.At.Before(gang.At) {
+			if kind.IsFatal() && h.Fault.Role == fault.Agent && node == h.Node && !h.At.Before(gang.At) {
 				gone[task] = true // Tasks die with their agent.
 			}
 		}
@@ -149,9 +149,9 @@ type wait struct {
 
 // waitAfter derives a worker's wait from its traces. ok is false if the worker started after the hit, or exited before
 // a new version.
-func waitAfter(hit Hit, traces []Told) (w wait, ok bool) {
+func waitAfter(hit Hit, traces []Trace) (w wait, ok bool) {
 	at := hit.At
-	first := slices.IndexFunc(traces, func(t Told) bool { return t.At.After(at) })
+	first := slices.IndexFunc(traces, func(t Trace) bool { return t.At.After(at) })
 	if first <= 0 {
 		return w, false
 	}
@@ -184,19 +184,19 @@ func waitAfter(hit Hit, traces []Told) (w wait, ok bool) {
 // recovery determines when the first new version appeared after a hit. It uses the traces of the surviving workers,
 // which log every wait for a version and every repeated version. If there are none, it uses the first trace of a
 // replacement worker.
-func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
+func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 	r := Recovery{Hit: hit}
 	var soonest wait
-	var successor *Told
+	var successor *Trace
 	for task, traces := range byTask {
 		if first := &traces[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
 			successor = first
 		}
-		if task == hit.Task && hit.Fault.Kind.Ends() {
+		if task == hit.Task && hit.Fault.Kind.IsFatal() {
 			continue
 		}
 		w, ok := waitAfter(hit, traces)
-		if !o.Repeatable && !w.resumed.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
+		if !o.Deterministic && !w.resumed.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
 			w, ok = wait{resumed: w.resumed, next: w.resumed}, true
 		}
 		if !ok {
@@ -209,7 +209,7 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	}
 	if successor != nil && !r.Known {
 		r.Known, soonest = true, wait{resumed: successor.At, next: successor.At}
-		if known := o.VersionAt(hit.At); o.Repeatable {
+		if known := o.VersionAt(hit.At); o.Deterministic {
 			r.Repeated = int(known + 1 - min(successor.Version, known+1))
 		}
 	}
@@ -217,7 +217,7 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 		return r
 	}
 	r.Took, r.Replay = soonest.next.Sub(hit.At), soonest.next.Sub(soonest.resumed)
-	r.Own = max(r.Took-overlap(o.Stalls, Interval{hit.At, soonest.next}), 0)
+	r.Net = max(r.Took-overlap(o.Stalls, Interval{hit.At, soonest.next}), 0)
 	return r
 }
 

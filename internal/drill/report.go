@@ -53,8 +53,8 @@ func (r *Result) Violations() (all []string) {
 func (r *Result) recoveries() (took, net []time.Duration) {
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
-			if recovery.Known && !recovery.LastCopy && !recovery.Overtaken {
-				took, net = append(took, recovery.Took), append(net, recovery.Own)
+			if recovery.Known && !recovery.LastCopy && !recovery.Overlapped {
+				took, net = append(took, recovery.Took), append(net, recovery.Net)
 			}
 		}
 	}
@@ -98,14 +98,14 @@ func (r *Result) Write(out io.Writer) error {
 		for _, recovery := range v.Recoveries {
 			note, took, net, repeated := "", "-", "-", "-"
 			if recovery.Known {
-				took, net, repeated = round(recovery.Took), round(recovery.Own), humanize.Amount(recovery.Repeated, "step")
+				took, net, repeated = round(recovery.Took), round(recovery.Net), humanize.Amount(recovery.Repeated, "step")
 			}
 			if recovery.LastCopy {
 				note = "the last copy of a partition was lost"
 				if recovery.Replay > 0 {
 					note += "; " + round(recovery.Replay) + " to repeat steps"
 				}
-			} else if recovery.Overtaken {
+			} else if recovery.Overlapped {
 				note = "overlaps the next fault"
 			}
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, took, net, repeated, note)
@@ -133,7 +133,7 @@ func (r *Result) Write(out io.Writer) error {
 	switch {
 	case report.Digest == report.CleanDigest:
 		fmt.Fprintln(out, "the models are bit-for-bit identical")
-	case len(r.Observed) > 0 && !r.Observed[0].Repeatable:
+	case len(r.Observed) > 0 && !r.Observed[0].Deterministic:
 		fmt.Fprintln(out, "the models differ, as expected in the 'ssp' and 'async' modes")
 	case report.Digest != "":
 		fmt.Fprintln(out, "the models differ")

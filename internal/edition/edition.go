@@ -84,18 +84,18 @@ const (
 // run them.
 const (
 	// ValidationSet lets a split produce a validation set, which a training job uses to select its best version.
-	ThirdPart Edition = 2
+	ValidationSet Edition = 2
 	// Compare adds the compare operator, which compares two models.
 	Compare Edition = 2
 
 	// WarmStart lets a training job start from another job's model.
-	Earlier Edition = 2
+	WarmStart Edition = 2
 	// Names lets steps read a model, dataset or table from any source: by name, from a command, or from an earlier
 	// export.
 	Names Edition = 2
 
 	// LossHistory lets parameter servers keep the losses of recent steps for the process that writes the metrics.
-	Points Edition = 2
+	LossHistory Edition = 2
 
 	// Programs lets user code, such as a PyTorch module, compute a model.
 	Programs Edition = 2
@@ -107,7 +107,7 @@ const (
 	Tables Edition = 2
 
 	// Rollouts adds rollouts of candidate versions and autoscaling of serving processes.
-	Trials Edition = 2
+	Rollouts Edition = 2
 
 	// Secrets passes named secrets to steps.
 	Secrets Edition = 2
@@ -116,5 +116,5 @@ const (
 	SharedServing Edition = 2
 
 	// Placement adds exclusive devices for processes, node selection by steps, and commands that run as a gang.
-	Placing Edition = 2
+	Placement Edition = 2
 )

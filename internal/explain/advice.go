@@ -111,10 +111,10 @@ func (f Facts) compare(what string) *weirv1.Advice {
 }
 
 func (f Facts) errorLineNumber() uint64 {
-	if f.Guilty < 0 || f.Guilty >= len(f.Lines) {
+	if f.ErrorLine < 0 || f.ErrorLine >= len(f.Lines) {
 		return 0
 	}
-	return f.Lines[f.Guilty].GetNumber()
+	return f.Lines[f.ErrorLine].GetNumber()
 }
 
 // retry returns the advice to retry the run with the given settings overridden.

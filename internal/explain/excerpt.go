@@ -15,7 +15,7 @@ var errorHints = [][]byte{
 }
 
 // MayContainError is a fast prefilter for IsErrorLine. If it returns false, text contains no error line.
-func MayAlarm(text []byte) bool {
+func MayContainError(text []byte) bool {
 	return slices.ContainsFunc(errorHints, func(hint []byte) bool { return bytes.Contains(text, hint) })
 }
 
@@ -33,7 +33,7 @@ var errorPattern = regexp.MustCompile(strings.Join([]string{
 }, "|"))
 
 // IsErrorLine reports whether a log line reports an error.
-func Alarms(line string) bool {
+func IsErrorLine(line string) bool {
 	return slices.ContainsFunc(errorHints, func(hint []byte) bool { return strings.Contains(line, string(hint)) }) && errorPattern.MatchString(strings.TrimRight(line, " \t\r"))
 }
 
@@ -51,22 +51,22 @@ type Line struct {
 type Excerpt struct {
 	// Lines holds ascending line indexes. ErrorLine is the index in Lines of the line that shows the error, or -1 if
 	// Lines is empty.
-	Lines  []int
-	Guilty int
+	Lines     []int
+	ErrorLine int
 	// Location is the position of the error in the user's program, such as "train.py:12", or empty if it is unknown.
-	Place string
+	Location string
 }
 
 // FindError finds the error among the last lines of a failed process, and returns it with context: at most limit lines
 // in total, mostly preceding ones. exitMessage is the process's exit message, which may be empty. If no line looks like
 // an error or contains that message, the last nonblank line is used.
-func Guilty(lines []Line, exitMessage string, limit int) Excerpt {
+func FindError(lines []Line, exitMessage string, limit int) Excerpt {
 	e := findErrorLine(lines, exitMessage, limit)
-	e.Guilty = len(e.Lines) - 1
-	if e.Guilty < 0 {
+	e.ErrorLine = len(e.Lines) - 1
+	if e.ErrorLine < 0 {
 		return e
 	}
-	for i := e.Lines[e.Guilty] + 1; i < len(lines) && len(e.Lines) < limit && i <= e.Lines[e.Guilty]+trailingLines; i++ {
+	for i := e.Lines[e.ErrorLine] + 1; i < len(lines) && len(e.Lines) < limit && i <= e.Lines[e.ErrorLine]+trailingLines; i++ {
 		e.Lines = append(e.Lines, i)
 	}
 	return e
@@ -109,7 +109,7 @@ func findErrorLine(lines []Line, exitMessage string, limit int) Excerpt {
 
 // upTo returns an excerpt of at most limit lines that ends with the given line.
 func upTo(lines []Line, errorLine, limit int) Excerpt {
-	e := Excerpt{Place: locationIn(lines[errorLine].Text)}
+	e := Excerpt{Location: locationIn(lines[errorLine].Text)}
 	for i := max(errorLine-limit+1, 0); i <= errorLine; i++ {
 		e.Lines = append(e.Lines, i)
 	}
@@ -123,7 +123,7 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 		streamLines[i] = lines[line].Text
 	}
 	last := len(streamLines) - 1
-	for last >= 0 && (!Alarms(streamLines[last]) || strings.Contains(streamLines[last], "Exception ignored in")) {
+	for last >= 0 && (!IsErrorLine(streamLines[last]) || strings.Contains(streamLines[last], "Exception ignored in")) {
 		last--
 	}
 	if last < 0 {
@@ -139,7 +139,7 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 			break
 		}
 		if errorLine-begin >= limit {
-			e := Excerpt{Place: location}
+			e := Excerpt{Location: location}
 			for _, i := range abridge(streamLines[:errorLine+1], begin, limit) {
 				e.Lines = append(e.Lines, stream[i])
 			}
@@ -148,10 +148,10 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 		// Omit interleaved lines of the other stream.
 		e := upTo(lines, stream[begin], limit)
 		e.Lines = append(e.Lines, stream[begin+1:errorLine+1]...)
-		return Excerpt{Lines: e.Lines[max(len(e.Lines)-limit, 0):], Place: location}, true
+		return Excerpt{Lines: e.Lines[max(len(e.Lines)-limit, 0):], Location: location}, true
 	}
 	e = upTo(lines, stream[last], limit)
-	e.Place = locationNear(streamLines, last)
+	e.Location = locationNear(streamLines, last)
 	return e, true
 }
 

@@ -51,13 +51,13 @@ SyntaxError: '(' was never closed`, "SyntaxError: '(' was never closed", "/tmp/x
 			for text := range strings.SplitSeq(c.log, "\n") {
 				lines = append(lines, Line{Text: text, Stderr: true})
 			}
-			e := Guilty(lines, "", 12)
+			e := FindError(lines, "", 12)
 			line := ""
-			if e.Guilty >= 0 {
-				line = lines[e.Lines[e.Guilty]].Text
+			if e.ErrorLine >= 0 {
+				line = lines[e.Lines[e.ErrorLine]].Text
 			}
-			if line != c.line || e.Place != c.place {
-				t.Errorf("got %q at %q, want %q at %q", line, e.Place, c.line, c.place)
+			if line != c.line || e.Location != c.place {
+				t.Errorf("got %q at %q, want %q at %q", line, e.Location, c.line, c.place)
 			}
 		})
 	}
@@ -67,16 +67,16 @@ SyntaxError: '(' was never closed`, "SyntaxError: '(' was never closed", "/tmp/x
 // traceback.
 func TestTracebackOmitsInterleavedStdout(t *testing.T) {
 	lines := []Line{{"epoch 1", false}, {traceback, true}, {`  File "a.py", line 3, in <module>`, true}, {"epoch 2", false}, {"KeyError: 'age'", true}, {"epoch 3", false}}
-	if e := Guilty(lines, "", 12); !slices.Equal(e.Lines, []int{0, 1, 2, 4, 5}) || e.Guilty != 3 || e.Place != "a.py:3" {
-		t.Errorf("got %v at %s", e.Lines, e.Place)
+	if e := FindError(lines, "", 12); !slices.Equal(e.Lines, []int{0, 1, 2, 4, 5}) || e.ErrorLine != 3 || e.Location != "a.py:3" {
+		t.Errorf("got %v at %s", e.Lines, e.Location)
 	}
-	if e := Guilty(lines, "", 2); !slices.Equal(e.Lines, []int{1, 4}) {
+	if e := FindError(lines, "", 2); !slices.Equal(e.Lines, []int{1, 4}) {
 		t.Errorf("got %v, want the first and last lines of the traceback", e.Lines)
 	}
-	if e := Guilty([]Line{{"cannot do 4", true}, {"trial 4", false}}, "", 12); e.Lines[e.Guilty] != 0 {
+	if e := FindError([]Line{{"cannot do 4", true}, {"trial 4", false}}, "", 12); e.Lines[e.ErrorLine] != 0 {
 		t.Errorf("got %v, want the line on stderr", e.Lines)
 	}
-	if e := Guilty([]Line{{"a: no such table b", true}, {"bye", true}}, "no such table b", 12); e.Lines[e.Guilty] != 0 {
+	if e := FindError([]Line{{"a: no such table b", true}, {"bye", true}}, "no such table b", 12); e.Lines[e.ErrorLine] != 0 {
 		t.Errorf("got %v, want the line with the exit message", e.Lines)
 	}
 }
@@ -97,15 +97,15 @@ func TestLongTracebackKeepsUserFrames(t *testing.T) {
 		5:  {0, 3, 4, 5, 10},
 		1:  {10},
 	} {
-		if e := Guilty(lines, "", limit); !slices.Equal(e.Lines, want) || e.Place != "net.py:5" || len(e.Lines) > limit {
-			t.Errorf("of %d lines got %v at %s, want %v", limit, e.Lines, e.Place, want)
+		if e := FindError(lines, "", limit); !slices.Equal(e.Lines, want) || e.Location != "net.py:5" || len(e.Lines) > limit {
+			t.Errorf("of %d lines got %v at %s, want %v", limit, e.Lines, e.Location, want)
 		}
 	}
 }
 
 func TestErrorMetricsAreNotErrorLines(t *testing.T) {
 	for _, line := range []string{"test error: 0.12", "Error rate 0.1", "0 errors", "mean absolute error 3.1", "loss 0.2  error 0.1", "no Errors found"} {
-		if Alarms(line) {
+		if IsErrorLine(line) {
 			t.Errorf("%q is classified as an error", line)
 		}
 	}
@@ -117,11 +117,11 @@ func FuzzAlarms(f *testing.F) {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		if Alarms(line) && !MayAlarm([]byte(line)) {
+		if IsErrorLine(line) && !MayContainError([]byte(line)) {
 			t.Errorf("%q is an error line but contains no hint", line)
 		}
 		lines := []Line{{line, true}, {traceback, true}, {line, false}, {line, true}}
-		if e := Guilty(lines, line, 3); len(e.Lines) > 3 || !slices.IsSorted(e.Lines) {
+		if e := FindError(lines, line, 3); len(e.Lines) > 3 || !slices.IsSorted(e.Lines) {
 			t.Errorf("%v", e.Lines)
 		}
 	})

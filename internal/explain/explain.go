@@ -24,15 +24,15 @@ type Facts struct {
 	Path   []string
 	// Lines is an excerpt of the log of the task that LogTask returns. ErrorLine is the index of the line that shows
 	// the error, or -1. See Excerpt.
-	Lines  []*weirv1.NumberedLine
-	Guilty int
-	Place  string
+	Lines     []*weirv1.NumberedLine
+	ErrorLine int
+	Location  string
 	// Earlier is the most recent similar run that succeeded. Comparable is set if the metrics of the two runs can be
 	// compared.
-	Earlier *weirv1.RunSummary
-	Rivals  bool
-	Models  []*weirv1.MadeModel
-	Now     time.Time
+	Earlier    *weirv1.RunSummary
+	Comparable bool
+	Models     []*weirv1.MadeModel
+	Now        time.Time
 }
 
 // Explain describes the state of a run and suggests next actions. For a failed run, it reports the root cause and not
@@ -75,7 +75,7 @@ func (f Facts) durationSuffix() string {
 
 // FailedChild returns the first failed child run of the step that failed, which holds the root cause. It returns nil if
 // there is none.
-func Child(run *weirv1.Run) *weirv1.Child {
+func FailedChild(run *weirv1.Run) *weirv1.Child {
 	for _, child := range stepNamed(run, run.GetFailure().GetStep()).GetChildren().GetList() {
 		if child.GetState() == weirv1.RunState_RUN_STATE_FAILED && child.GetRunId() != "" {
 			return child
@@ -93,7 +93,7 @@ func stepNamed(run *weirv1.Run, name string) *weirv1.Step {
 }
 
 // ProcessName returns the display name of a step's process, such as "worker 1".
-func Process(role weirv1.Role, index uint32) string {
+func ProcessName(role weirv1.Role, index uint32) string {
 	name := strings.ToLower(strings.TrimPrefix(role.String(), "ROLE_"))
 	if role == weirv1.Role_ROLE_PS {
 		name = "server"

@@ -27,7 +27,7 @@ func task(id string, end float64, exit *weirv1.Exit) *weirv1.Task {
 }
 
 func lostEvent(t *weirv1.Task) *weirv1.Event {
-	return &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: "train", TaskId: t.Id, Exit: t.Exit, Time: t.EndedAt, Message: Process(t.Role, t.Index) + " on b3 ended"}
+	return &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: "train", TaskId: t.Id, Exit: t.Exit, Time: t.EndedAt, Message: ProcessName(t.Role, t.Index) + " on b3 ended"}
 }
 
 // failedRun returns a run whose only step has failed.
@@ -59,49 +59,49 @@ func TestFailureReportsRootCause(t *testing.T) {
 	}{
 		{
 			"an out-of-memory worker takes down a server",
-			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", MaxAttempts: 3, Groups: groups}, &weirv1.Failure{Attempt: 3, Task: collateral}, lostEvent(outOfMemory), lostEvent(collateral)), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", MaxAttempts: 3, Groups: groups}, &weirv1.Failure{Attempt: 3, Task: collateral}, lostEvent(outOfMemory), lostEvent(collateral)), ErrorLine: -1},
 			kindMemory, "train failed: worker 1 on b3 ran out of memory (4.0 of 4.0 GiB), third attempt", "weir run retry 7 --set train.resources.memory=8GiB",
 		},
 		{
 			"an exception in a script",
-			Facts{Run: failedRun(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: inner.Failure.Task}), Lines: keyError, Guilty: errorLine, Place: "clean.py:12"},
+			Facts{Run: failedRun(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: inner.Failure.Task}), Lines: keyError, ErrorLine: errorLine, Location: "clean.py:12"},
 			kindExit, "clean failed: KeyError: 'age' (clean.py:12)", "weir submit FILE --from-run 7",
 		},
 		{
 			"a command without an error message",
-			Facts{Run: failedRun(&weirv1.Step{Name: "check", Operator: "command", Config: `{"command": ["test", "-f", "x"]}`}, &weirv1.Failure{Attempt: 1, Task: task("check/1/command/0/1", 9, &weirv1.Exit{Code: 1})}), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "check", Operator: "command", Config: `{"command": ["test", "-f", "x"]}`}, &weirv1.Failure{Attempt: 1, Task: task("check/1/command/0/1", 9, &weirv1.Exit{Code: 1})}), ErrorLine: -1},
 			kindExit, "check failed: 'test -f x' exited with code 1 and no error message", "weir submit FILE --from-run 7",
 		},
 		{
 			"a timeout",
-			Facts{Run: failedRun(&weirv1.Step{Name: "slow", TimeoutMs: 90_000}, &weirv1.Failure{Attempt: 1, Message: "it took longer than its timeout of 1m30s"}), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "slow", TimeoutMs: 90_000}, &weirv1.Failure{Attempt: 1, Message: "it took longer than its timeout of 1m30s"}), ErrorLine: -1},
 			kindTimeout, "slow failed: it took longer than its timeout of 1m30s", "weir run retry 7 --set slow.timeout=3m0s",
 		},
 		{
 			"an external kill",
-			Facts{Run: failedRun(&weirv1.Step{Name: "fit", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fit/1/command/0/1", 9, &weirv1.Exit{Signal: "SIGKILL"})}), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "fit", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fit/1/command/0/1", 9, &weirv1.Exit{Signal: "SIGKILL"})}), ErrorLine: -1},
 			kindSignal, "fit failed: the command on b3 was killed by SIGKILL, which Weir did not send", "weir run retry 7",
 		},
 		{
 			"a string in a numeric column",
 			Facts{Run: &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_FAILED, Inputs: map[string]string{"table": `"/srv/days.csv"`}, Steps: []*weirv1.Step{{Name: "split", Operator: "split"}}, Failure: &weirv1.Failure{
 				Step: "split", Attempt: 1, Task: task("split/1/worker/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: `split: days.csv:17: column age: "old" is not a number`}),
-			}}, Guilty: -1},
+			}}, ErrorLine: -1},
 			kindData, `split failed: days.csv:17: column age: "old" is not a number`, "weir run retry 7 -p table=FILE",
 		},
 		{
 			"a learning rate that is too high",
-			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", Config: `{"optimizer": {"rate": 0.3}}`}, &weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "the gradient is not finite"})}), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", Config: `{"optimizer": {"rate": 0.3}}`}, &weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "the gradient is not finite"})}), ErrorLine: -1},
 			kindNonFinite, "train failed: the gradient is not finite", "weir run retry 7 --set train.optimizer.learning_rate=0.03",
 		},
 		{
 			"a command whose node has restarted",
-			Facts{Run: failedRun(&weirv1.Step{Name: "fetch", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fetch/1/command/0/1", 9, &weirv1.Exit{Message: "was lost when its node restarted", WithNode: true})}), Guilty: -1},
+			Facts{Run: failedRun(&weirv1.Step{Name: "fetch", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fetch/1/command/0/1", 9, &weirv1.Exit{Message: "was lost when its node restarted", WithNode: true})}), ErrorLine: -1},
 			kindNode, "fetch failed: the command on b3 was lost when its node restarted", "weir run retry 7",
 		},
 		{
 			"some runs of a sweep",
-			Facts{Run: failedRun(sweep, &weirv1.Failure{Attempt: 1, Message: "1 of 2 runs did not succeed"}), Failed: inner, Path: []string{"trial"}, Lines: keyError, Guilty: errorLine},
+			Facts{Run: failedRun(sweep, &weirv1.Failure{Attempt: 1, Message: "1 of 2 runs did not succeed"}), Failed: inner, Path: []string{"trial"}, Lines: keyError, ErrorLine: errorLine},
 			kindExit, "trial failed in 1 of 2 runs, first in run 8 with rate 0.2: clean failed: KeyError: 'age'", "weir submit FILE --from-run 7",
 		},
 	} {
@@ -138,13 +138,13 @@ func TestActiveRunReportsProgress(t *testing.T) {
 func TestSuccessfulRunIsComparedWithEarlierRun(t *testing.T) {
 	run := &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Steps: []*weirv1.Step{{Name: "evaluate", Outputs: map[string]string{"log_loss": "0.25"}}}}
 	facts := Facts{
-		Run: run, Earlier: &weirv1.RunSummary{Number: 4, Metrics: map[string]float64{"evaluate.log_loss": 0.5}}, Rivals: true,
+		Run: run, Earlier: &weirv1.RunSummary{Number: 4, Metrics: map[string]float64{"evaluate.log_loss": 0.5}}, Comparable: true,
 		Models: []*weirv1.MadeModel{{Model: "digits", Version: 3, Deployments: []string{"web"}}},
 	}
 	if r := Explain(facts); r.Sentence != "Succeeded with log loss 0.25, better than run 4 (0.5); registered digits@3, deployed as web" || r.ComparedWith != 4 {
 		t.Errorf("got %v", r)
 	}
-	facts.Rivals = false
+	facts.Comparable = false
 	if r := Explain(facts); r.Outcome.EarlierRun != 0 || strings.Contains(r.Sentence, "run 4") {
 		t.Errorf("runs with different test sets were compared: %v", r)
 	}
@@ -156,7 +156,7 @@ func TestAdviceNamesOnlyUserFiles(t *testing.T) {
 		"train.py:12": "train.py", "<string>:1": "the workflow", "/usr/lib/python3/site-packages/torch/nn.py:7": "the workflow", "": "the workflow",
 	} {
 		run := failedRun(&weirv1.Step{Name: "train"}, &weirv1.Failure{Step: "train", Message: "no luck"})
-		advice := Explain(Facts{Run: run, Guilty: -1, Place: location}).Advice
+		advice := Explain(Facts{Run: run, ErrorLine: -1, Location: location}).Advice
 		if got := advice[0].Text; got != "Fix "+want+" and resubmit" {
 			t.Errorf("%s: %s", location, got)
 		}

@@ -66,7 +66,7 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 
 // LogTask returns the task whose log best explains a run's failure: the blamed task, or else the first task of the
 // failed step.
-func Speaker(run *weirv1.Run) *weirv1.Task {
+func LogTask(run *weirv1.Run) *weirv1.Task {
 	if blamed := Blamed(run); blamed != nil {
 		return blamed
 	}
@@ -120,7 +120,7 @@ func (f Facts) cause() *weirv1.Cause {
 	step := stepNamed(run, failure.GetStep())
 	c := &weirv1.Cause{
 		Kind: kindOther, Step: failure.GetStep(), Attempt: failure.GetAttempt(), MaxAttempts: step.GetMaxAttempts(), Message: failure.GetMessage(),
-		Time: step.GetEndedAt(), Lines: f.Lines, Guilty: int32(f.Guilty), Place: f.Place,
+		Time: step.GetEndedAt(), Lines: f.Lines, Guilty: int32(f.ErrorLine), Place: f.Location,
 	}
 	if c.Time == nil {
 		c.Time = run.GetEndedAt()
@@ -146,7 +146,7 @@ func (f Facts) cause() *weirv1.Cause {
 		return c
 	}
 	exit := task.GetExit()
-	c.Task, c.Process, c.Message = task, Process(task.GetRole(), task.GetIndex()), f.exitMessage(step, task)
+	c.Task, c.Process, c.Message = task, ProcessName(task.GetRole(), task.GetIndex()), f.exitMessage(step, task)
 	if task.GetEndedAt() != nil {
 		c.Time = task.GetEndedAt()
 	}
@@ -160,8 +160,8 @@ func (f Facts) cause() *weirv1.Cause {
 // exitMessage returns a task's error message. For a failed command, that is the error line of its log.
 func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
 	message := task.GetExit().GetMessage()
-	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() && !task.GetExit().GetWithNode() && f.Guilty >= 0 && f.Guilty < len(f.Lines) {
-		message = strings.TrimSpace(f.Lines[f.Guilty].GetText())
+	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() && !task.GetExit().GetWithNode() && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
+		message = strings.TrimSpace(f.Lines[f.ErrorLine].GetText())
 	}
 	return strings.TrimPrefix(message, step.GetOperator()+": ")
 }
@@ -213,7 +213,7 @@ func (f Facts) describeFailure(c *weirv1.Cause) (step, sentence string) {
 		return step, step + how + attemptSuffix(c.Attempt)
 	case c.AllRuns > 1:
 		where := fmt.Sprintf("run %d", c.Run)
-		if child := Child(f.Run); child.GetEach() != "" {
+		if child := FailedChild(f.Run); child.GetEach() != "" {
 			where += " with " + describeEach(child)
 		}
 		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, where, strings.TrimPrefix(c.Step+how, step+" failed: "), attemptSuffix(c.Attempt))

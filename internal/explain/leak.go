@@ -26,7 +26,7 @@ func Leak(run *weirv1.Run, step *weirv1.Step) string {
 			return fmt.Sprintf("%s ran out of memory %d times, about every %s training steps, so its memory probably grows with each step; "+
 				"look for tensors that the model keeps between steps, such as in a list, a cache or a loss summed without "+
 				"detach() or item(); raising resources.memory only delays the next restart",
-				Process(task.Role, task.Index), len(versions), humanize.Count(steps))
+				ProcessName(task.Role, task.Index), len(versions), humanize.Count(steps))
 		}
 	}
 	return ""

@@ -113,7 +113,7 @@ func (f Facts) outcome() *weirv1.Outcome {
 	o.Value, o.HigherIsBetter = own.GetMetrics()[o.Metric], summary.DirectionOf(f.Run, o.Metric) == summary.Highest
 	earlier, has := f.Earlier.GetMetrics()[o.Metric]
 	change := o.Value - earlier
-	if has && f.Rivals && o.Metric != "" && !own.GetMainMetricDirectionUnknown() && !math.IsNaN(change) && !math.IsInf(change, 0) {
+	if has && f.Comparable && o.Metric != "" && !own.GetMainMetricDirectionUnknown() && !math.IsNaN(change) && !math.IsInf(change, 0) {
 		o.EarlierRun, o.EarlierValue = f.Earlier.GetNumber(), earlier
 	}
 	return o
@@ -124,16 +124,16 @@ func (f Facts) describeOutcome(o *weirv1.Outcome) string {
 	sentence := "Succeeded" + f.durationSuffix()
 	if o.Metric != "" {
 		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
-		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.Digits(o.Value))
+		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.FormatMetric(o.Value))
 		better := (o.Value > o.EarlierValue) == o.HigherIsBetter
 		switch {
 		case o.EarlierRun == 0:
 		case o.Value == o.EarlierValue:
 			sentence += fmt.Sprintf(", the same as run %d", o.EarlierRun)
 		case better:
-			sentence += fmt.Sprintf(", better than run %d (%s)", o.EarlierRun, summary.Digits(o.EarlierValue))
+			sentence += fmt.Sprintf(", better than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))
 		default:
-			sentence += fmt.Sprintf(", worse than run %d (%s)", o.EarlierRun, summary.Digits(o.EarlierValue))
+			sentence += fmt.Sprintf(", worse than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))
 		}
 	}
 	for _, model := range o.Models {

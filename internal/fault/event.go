@@ -8,7 +8,7 @@ import (
 )
 
 // Event is the log record that a process writes when a fault fires or a traced point is reached.
-type Happened struct {
+type Event struct {
 	At    time.Time
 	Fault Fault
 	// Version is the training step at which the point was reached.
@@ -22,7 +22,7 @@ type Happened struct {
 // logPrefix starts the log line of an Event or a Count.
 const logPrefix = "planned fault "
 
-func (h Happened) String() string {
+func (h Event) String() string {
 	text := fmt.Sprintf("%s%s at version %d, %s", logPrefix, h.Fault, h.Version, h.At.UTC().Format(time.RFC3339Nano))
 	if !h.Since.IsZero() {
 		text += fmt.Sprintf(", after version %d, %s", h.Before, h.Since.UTC().Format(time.RFC3339Nano))
@@ -31,7 +31,7 @@ func (h Happened) String() string {
 }
 
 // ParseEvent extracts the output of Event.String from a log line.
-func ParseHappened(line string) (h Happened, ok bool) {
+func ParseEvent(line string) (h Event, ok bool) {
 	_, text, ok := strings.Cut(line, logPrefix)
 	if !ok {
 		return h, false

@@ -45,7 +45,7 @@ const (
 	// Trace logs an event when the point is first reached. With a duration it stays active, and also logs every gap
 	// that is at least that long and longer than usual, and every repeated version. A process can trace only one point
 	// continuously.
-	Tell Kind = "tell"
+	Trace Kind = "tell"
 )
 
 // Kinds returns the kinds that users can plan.
@@ -54,7 +54,7 @@ func Kinds() []Kind {
 }
 
 // NeedsDuration reports whether a fault of this kind requires a duration.
-func (k Kind) Lasts() bool {
+func (k Kind) NeedsDuration() bool {
 	return k == Stop || k == Delay || k == Partition || k == OneWay || k == Slow || k == Loss
 }
 
@@ -76,7 +76,7 @@ func (k Kind) Points() []Point {
 }
 
 // IsFatal reports whether the fault terminates the process.
-func (k Kind) Ends() bool { return k == Kill || k == Memory }
+func (k Kind) IsFatal() bool { return k == Kill || k == Memory }
 
 // Fault is a failure to inject into a process.
 type Fault struct {
@@ -159,7 +159,7 @@ func parse(text string) (Fault, error) {
 			return Fault{}, errSyntax
 		}
 	}
-	if f.Kind != Tell && !slices.Contains(Kinds(), f.Kind) || f.Kind.Lasts() && f.For == 0 {
+	if f.Kind != Trace && !slices.Contains(Kinds(), f.Kind) || f.Kind.NeedsDuration() && f.For == 0 {
 		return Fault{}, errSyntax
 	}
 	return f, nil

@@ -33,22 +33,22 @@ func TestParse(t *testing.T) {
 }
 
 func TestFaultAndEventRoundTrip(t *testing.T) {
-	for _, f := range []Fault{{Kill, Published, 72, 0, ""}, {Stop, Held, 5, 1500 * time.Millisecond, ""}, {OneWay, Held, 5, time.Second, "ps/1"}, {FlipBit, Pushing, 0, 0, ""}, {Tell, Published, 0, time.Millisecond, ""}} {
+	for _, f := range []Fault{{Kill, Published, 72, 0, ""}, {Stop, Held, 5, 1500 * time.Millisecond, ""}, {OneWay, Held, 5, time.Second, "ps/1"}, {FlipBit, Pushing, 0, 0, ""}, {Trace, Published, 0, time.Millisecond, ""}} {
 		if got, err := parse(f.String()); err != nil || got != f {
 			t.Errorf("%v parsed as %v, %v", f, got, err)
 		}
-		h := Happened{At: time.Unix(1766608000, 123456789).UTC(), Fault: f, Version: 9}
-		if f.Kind == Tell {
+		h := Event{At: time.Unix(1766608000, 123456789).UTC(), Fault: f, Version: 9}
+		if f.Kind == Trace {
 			h.Before, h.Since = 8, time.Unix(1766607999, 5).UTC()
 		}
-		if got, ok := ParseHappened("12:00:01 train/ps/0  " + h.String() + "\n"); !ok || got != h {
+		if got, ok := ParseEvent("12:00:01 train/ps/0  " + h.String() + "\n"); !ok || got != h {
 			t.Errorf("%v parsed as %v", h, got)
 		}
 	}
 	if got := (Fault{Kill, Published, 72, 0, ""}).String(); got != "version=72" {
 		t.Errorf("got %q, want the legacy form version=72", got)
 	}
-	if _, ok := ParseHappened("there was no planned fault here"); ok {
+	if _, ok := ParseEvent("there was no planned fault here"); ok {
 		t.Error("ParseEvent accepted a line without an event")
 	}
 }
@@ -63,7 +63,7 @@ type fakeEnv struct {
 
 func (w *fakeEnv) Now() time.Time        { return w.now }
 func (w *fakeEnv) Sleep(d time.Duration) { w.slept += d; w.now = w.now.Add(d) }
-func (w *fakeEnv) Suffer(f Fault)        { w.injected = append(w.injected, f) }
+func (w *fakeEnv) Inject(f Fault)        { w.injected = append(w.injected, f) }
 func (w *fakeEnv) Write(line string)     { w.lines = append(w.lines, line) }
 
 func newTestPlan(t *testing.T, text string) (*fakeEnv, *Plan) {
@@ -100,7 +100,7 @@ func TestFaultsFireOnceAndNotEarly(t *testing.T) {
 	if !p.Spoil(Pushing, 7, values) || values[1] == 2 || math.IsNaN(float64(values[1])) {
 		t.Errorf("values are %v", values)
 	}
-	if err := p.Err(ChunkWritten, 2); !errors.Is(err, ErrPlanned) {
+	if err := p.Err(ChunkWritten, 2); !errors.Is(err, ErrInjected) {
 		t.Errorf("Err = %v, want ErrInjected", err)
 	}
 	if err := p.Err(ChunkWritten, 3); err != nil || !p.Loses(ChunkWritten, 5) || p.Loses(ChunkWritten, 5) {
@@ -119,7 +119,7 @@ func TestLatestVersionResolvesToLastPublished(t *testing.T) {
 	w, p := newTestPlan(t, "kill@promoted:5")
 	for version := uint64(3); version < 7; version++ {
 		p.At(Published, version)
-		if p.At(Promoted, Whenever); len(w.injected) > 0 != (version >= 5) {
+		if p.At(Promoted, LatestVersion); len(w.injected) > 0 != (version >= 5) {
 			t.Errorf("at version %d: %v", version, w.injected)
 		}
 	}
@@ -184,7 +184,7 @@ func TestTraceAdaptsToSlowSteps(t *testing.T) {
 	}
 	logged := len(w.lines)
 	p.Conclude()
-	if last, _ := ParseHappened(w.lines[len(w.lines)-1]); logged > 100 || len(w.lines) != logged+1 || last.Version != 999 {
+	if last, _ := ParseEvent(w.lines[len(w.lines)-1]); logged > 100 || len(w.lines) != logged+1 || last.Version != 999 {
 		t.Errorf("%d lines, then %d, the last one of version %d", logged, len(w.lines), last.Version)
 	}
 }
@@ -210,8 +210,8 @@ func TestTraceWithoutDurationLogsOnce(t *testing.T) {
 
 func TestPointsAreDescribed(t *testing.T) {
 	known := map[Point]bool{}
-	for _, info := range Places() {
-		if known[info.Point] || len(info.Roles) == 0 || info.Says == "" || strings.HasSuffix(info.Says, ".") {
+	for _, info := range AllPoints() {
+		if known[info.Point] || len(info.Roles) == 0 || info.Description == "" || strings.HasSuffix(info.Description, ".") {
 			t.Errorf("%+v", info)
 		}
 		known[info.Point] = true

@@ -11,18 +11,18 @@ import (
 )
 
 // Env provides a Plan with the clock and the side effects of its process.
-type World interface {
+type Env interface {
 	Now() time.Time
 	Sleep(d time.Duration)
 	// Inject applies a process-wide fault: Kill, Stop or Memory. It does not return from a kill.
-	Suffer(f Fault)
+	Inject(f Fault)
 	// Write logs a line without buffering, so that it survives an immediate crash.
 	Write(line string)
 }
 
 // Plan holds the faults to inject into one process. A nil Plan injects nothing. It is safe for concurrent use.
 type Plan struct {
-	env    World
+	env    Env
 	active atomic.Bool   // whether any fault was ever added
 	cut    atomic.Bool   // whether network is in effect
 	oneWay atomic.Bool   // whether dropped has ever had an entry
@@ -44,7 +44,7 @@ type networkFault struct {
 }
 
 // New returns an empty plan.
-func New(env World) *Plan {
+func New(env Env) *Plan {
 	return &Plan{env: env, refused: make(map[Point]time.Time), dropped: make(map[string]time.Time)}
 }
 
@@ -73,7 +73,7 @@ func (p *Plan) Report(c Count) {
 
 // LatestVersion is passed at points that have no version. It stands for the latest version that the process has
 // published.
-const Whenever = math.MaxUint64
+const LatestVersion = math.MaxUint64
 
 // At is called at every injection point. It fires a fault that is planned there for this or an earlier version. At
 // returns after a delay, but never after a kill.
@@ -104,7 +104,7 @@ func (p *Plan) At(point Point, version uint64) {
 		p.mu.Unlock()
 		p.oneWay.Store(true)
 	default:
-		p.env.Suffer(f)
+		p.env.Inject(f)
 	}
 }
 
@@ -164,7 +164,7 @@ func (p *Plan) Spoil(point Point, version uint64, values []float32) bool {
 }
 
 // ErrInjected is the error of an operation that a Refuse fault rejects.
-var ErrPlanned = errors.New("refused by an injected fault")
+var ErrInjected = errors.New("refused by an injected fault")
 
 // Err returns an error if the operation at the point must fail now.
 func (p *Plan) Err(point Point, version uint64) error {
@@ -179,7 +179,7 @@ func (p *Plan) Err(point Point, version uint64) error {
 		p.refused[point] = now.Add(f.For)
 	}
 	if ok || now.Before(p.refused[point]) {
-		return fmt.Errorf("%s: %w", point, ErrPlanned)
+		return fmt.Errorf("%s: %w", point, ErrInjected)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (p *Plan) Loses(point Point, version uint64) bool {
 }
 
 func (p *Plan) resolveVersion(version uint64) uint64 {
-	if version == Whenever {
+	if version == LatestVersion {
 		return p.newest.Load()
 	}
 	return version
@@ -210,7 +210,7 @@ func (p *Plan) popDue(point Point, version uint64, kinds ...Kind) (Fault, bool) 
 		if f.Point == point && version >= f.Version && slices.Contains(kinds, f.Kind) {
 			p.faults = slices.Delete(p.faults, i, i+1)
 			p.flushTrace()
-			p.env.Write(Happened{At: p.env.Now(), Fault: f, Version: version}.String())
+			p.env.Write(Event{At: p.env.Now(), Fault: f, Version: version}.String())
 			return f, true
 		}
 	}

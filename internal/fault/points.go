@@ -124,17 +124,17 @@ const (
 )
 
 // PointInfo documents an injection point for users.
-type Place struct {
+type PointInfo struct {
 	Point Point  `json:"point"`
 	Roles []Role `json:"roles"`
 	// Description completes the sentence "here the process …".
-	Says string `json:"says"`
+	Description string `json:"says"`
 	// Only describes the training jobs that reach the point; it is empty if all do.
 	Only string `json:"only,omitempty"`
 }
 
 // HasRole reports whether processes with the given role reach the point.
-func (p Place) In(role Role) bool {
+func (p PointInfo) HasRole(role Role) bool {
 	for _, r := range p.Roles {
 		if r == role {
 			return true
@@ -154,9 +154,9 @@ const (
 )
 
 // AllPoints returns all injection points in execution order.
-func Places() []Place { return points }
+func AllPoints() []PointInfo { return points }
 
-var points = []Place{
+var points = []PointInfo{
 	{Published, []Role{Server, Worker}, "reached a training step for the first time (a server computed the update, or a worker received all of it)", ""},
 
 	{ServerStarted, []Role{Server}, "started, but has not registered with a coordinator", ""},
@@ -255,11 +255,11 @@ var points = []Place{
 }
 
 // Find returns the documentation of a point.
-func Find(point Point) (Place, bool) {
+func Find(point Point) (PointInfo, bool) {
 	for _, info := range points {
 		if info.Point == point {
 			return info, true
 		}
 	}
-	return Place{}, false
+	return PointInfo{}, false
 }

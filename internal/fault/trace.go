@@ -7,7 +7,7 @@ import (
 
 // tracer tracks the timing of versions at a continuously traced point.
 type tracer struct {
-	last      Happened
+	last      Event
 	unlogged  bool // last has not been logged
 	highest   uint64
 	replaying bool          // a version was repeated, and none above highest has followed
@@ -16,7 +16,7 @@ type tracer struct {
 
 // observe records a visit to the point and reports whether to log it: on the first visit, after a long pause, for a
 // repeated version, and for the first new version after repeated ones.
-func (p *tracer) observe(h Happened) bool {
+func (p *tracer) observe(h Event) bool {
 	first := p.last.At.IsZero()
 	h.Since, h.Before = p.last.At, p.last.Version
 	shouldLog := first || h.Version <= h.Before || p.replaying && h.Version > p.highest
@@ -36,11 +36,11 @@ func (p *Plan) trace(point Point, version uint64) {
 	version = p.resolveVersion(version)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := slices.IndexFunc(p.faults, func(f Fault) bool { return f.Kind == Tell && f.Point == point && version >= f.Version })
+	i := slices.IndexFunc(p.faults, func(f Fault) bool { return f.Kind == Trace && f.Point == point && version >= f.Version })
 	if i < 0 {
 		return
 	}
-	h := Happened{At: p.env.Now(), Fault: p.faults[i], Version: version}
+	h := Event{At: p.env.Now(), Fault: p.faults[i], Version: version}
 	if h.Fault.For == 0 {
 		p.faults = slices.Delete(p.faults, i, i+1)
 		p.env.Write(h.String())

@@ -201,7 +201,7 @@ func (s *accumulator) duplicates() (repeated []uint64) {
 
 // DuplicateMatcher returns a function that reports whether a record is one of the duplicates that unique found, along
 // with its hash. It returns nil if there are no duplicates.
-func (t *Totals) Repetitions() func(fields []Value) (hash uint64, ok bool) {
+func (t *Totals) DuplicateMatcher() func(fields []Value) (hash uint64, ok bool) {
 	for i, s := range t.accumulators {
 		if of := &t.formula.aggregates[i]; of.function == "unique" {
 			if repeated := s.duplicates(); len(repeated) > 0 {

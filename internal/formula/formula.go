@@ -170,7 +170,7 @@ func (f *Formula) Format(v Value) string {
 }
 
 // IsAggregate reports whether the formula reduces many records to one value.
-func (f *Formula) OfMany() bool { return len(f.aggregates) > 0 }
+func (f *Formula) IsAggregate() bool { return len(f.aggregates) > 0 }
 
 // Eval evaluates the formula for one record.
 func (f *Formula) Eval(fields []Value) Value { return f.eval(fields, nil) }

@@ -92,7 +92,7 @@ func TestFormulas(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		if got := show(f, f.Eval(fieldsOf(t, f))); got != want || f.OfMany() {
+		if got := show(f, f.Eval(fieldsOf(t, f))); got != want || f.IsAggregate() {
 			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestTotals(t *testing.T) {
 			}
 			totals.Add(fields)
 		}
-		if got := show(f, totals.Result()); got != want || !f.OfMany() {
+		if got := show(f, totals.Result()); got != want || !f.IsAggregate() {
 			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}
@@ -164,7 +164,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		fields := make([]Value, len(formula.Columns()))
-		if !formula.OfMany() {
+		if !formula.IsAggregate() {
 			formula.Eval(fields)
 			return
 		}

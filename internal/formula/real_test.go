@@ -47,7 +47,7 @@ func FuzzTypedFormulas(f *testing.F) {
 			}
 		}
 		totals := formula.NewTotals()
-		if !formula.OfMany() {
+		if !formula.IsAggregate() {
 			formula.Format(formula.Eval(fields))
 		} else if totals.Add(fields) == nil {
 			formula.Format(totals.Result())

@@ -94,10 +94,10 @@ func (c Cluster) Connect(ctx context.Context, log io.Writer) (*control.Client, e
 
 // connectError explains why the first call to the cluster failed.
 func (c Cluster) connectError(ctx context.Context, err error) error {
-	switch wrongCluster := new(control.AstrayError); {
+	switch wrongCluster := new(control.WrongClusterError); {
 	case errors.As(err, &wrongCluster):
 		return exitcode.Wrap(exitcode.Unreachable, err)
-	case control.Refused(err):
+	case control.IsAuthError(err):
 		return fmt.Errorf("the cluster at %s rejected the token: %s", strings.Join(c.Addresses, ", "), status.Convert(err).Message())
 	case ctx.Err() != nil:
 		return ctx.Err()

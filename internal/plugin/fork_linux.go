@@ -31,7 +31,7 @@ const forkTimeout = 3 * time.Minute
 
 // fork requests a process from a ForkServer.
 func fork(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
-	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Net: "unixpacket", Name: cfg.Parent})
+	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Net: "unixpacket", Name: cfg.ForkServer})
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func fork(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 }
 
 func (f *forked) request(cfg Config, files []*os.File) error {
-	dir, err := filepath.Abs(cfg.Folder)
+	dir, err := filepath.Abs(cfg.Dir)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (f *forked) request(cfg Config, files []*os.File) error {
 		return err
 	}
 	message, err := json.Marshal(map[string]any{
-		"folder": dir, "environment": cfg.Environment, "group": unix.Getpgrp(), "user": cfg.user.Number(), "sandbox": box.PID(),
+		"folder": dir, "environment": cfg.Environment, "group": unix.Getpgrp(), "user": cfg.user.UID(), "sandbox": box.PID(),
 	})
 	if err != nil {
 		return err

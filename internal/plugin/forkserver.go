@@ -3,9 +3,9 @@ package plugin
 import "log/slog"
 
 // ForkServerConfig configures a ForkServer.
-type ParentConfig struct {
+type ForkServerConfig struct {
 	// Dir is the directory for the socket. It must be private to this user.
-	Folder string
+	Dir string
 	// Command runs the server process. It receives the socket as descriptor 3, and as descriptor 4 a pipe that closes
 	// when this process exits.
 	Command []string

@@ -17,17 +17,17 @@ import (
 // ForkServer manages a process from which programs are forked. That process has already imported their common
 // libraries, so programs start in milliseconds and share its memory. It is started on the first request (socket
 // activation), and exits after a period of inactivity.
-type Parent struct {
-	cfg    ParentConfig
+type ForkServer struct {
+	cfg    ForkServerConfig
 	dir    *os.File // kept open to give the socket a short path through /proc
 	socket *os.File
 	pid    atomic.Int64 // the server process, or 0 if it is not running
 }
 
 // OpenForkServer creates the server's socket. Call Run to serve it.
-func OpenParent(cfg ParentConfig) (p *Parent, err error) {
-	p = &Parent{cfg: cfg}
-	if p.dir, err = os.Open(cfg.Folder); err != nil {
+func OpenForkServer(cfg ForkServerConfig) (p *ForkServer, err error) {
+	p = &ForkServer{cfg: cfg}
+	if p.dir, err = os.Open(cfg.Dir); err != nil {
 		return nil, err
 	}
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -41,13 +41,13 @@ func OpenParent(cfg ParentConfig) (p *Parent, err error) {
 	}
 	if err != nil {
 		_ = p.close() // The earlier error takes precedence.
-		return nil, fmt.Errorf("create the fork server's socket in %s: %w", cfg.Folder, err)
+		return nil, fmt.Errorf("create the fork server's socket in %s: %w", cfg.Dir, err)
 	}
 	return p, nil
 }
 
 // Address returns the value for Config.ForkServer, valid in processes of the same user. It returns "" if p is nil.
-func (p *Parent) Address() string {
+func (p *ForkServer) Address() string {
 	if p == nil {
 		return ""
 	}
@@ -55,21 +55,21 @@ func (p *Parent) Address() string {
 }
 
 // PID returns the id of the server process, or 0 if it is not running.
-func (p *Parent) PID() int {
+func (p *ForkServer) PID() int {
 	if p == nil {
 		return 0
 	}
 	return int(p.pid.Load())
 }
 
-func (p *Parent) close() error {
-	_ = os.Remove(filepath.Join(p.cfg.Folder, "parent")) // Otherwise it is removed with its directory.
-	_ = p.dir.Close()                                    // only used for its path
+func (p *ForkServer) close() error {
+	_ = os.Remove(filepath.Join(p.cfg.Dir, "parent")) // Otherwise it is removed with its directory.
+	_ = p.dir.Close()                                 // only used for its path
 	return p.socket.Close()
 }
 
 // Run starts the server process on demand until ctx is done.
-func (p *Parent) Run(ctx context.Context) {
+func (p *ForkServer) Run(ctx context.Context) {
 	defer p.close()
 	defer context.AfterFunc(ctx, func() { _ = p.socket.SetReadDeadline(time.Unix(1, 0)) })() // interrupts awaitCaller
 	for p.awaitCaller() && ctx.Err() == nil {
@@ -81,7 +81,7 @@ func (p *Parent) Run(ctx context.Context) {
 }
 
 // awaitCaller blocks until a connection is pending. It returns false if the socket is no longer usable.
-func (p *Parent) awaitCaller() bool {
+func (p *ForkServer) awaitCaller() bool {
 	raw, err := p.socket.SyscallConn()
 	if err != nil {
 		return false
@@ -94,7 +94,7 @@ func (p *Parent) awaitCaller() bool {
 }
 
 // runProcess runs the server process until it exits.
-func (p *Parent) runProcess(ctx context.Context) error {
+func (p *ForkServer) runProcess(ctx context.Context) error {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (p *Parent) runProcess(ctx context.Context) error {
 	defer ours.Close() // never written to
 	output := new(tail)
 	command := exec.Command(p.cfg.Command[0], p.cfg.Command[1:]...)
-	command.Dir, command.Env, command.Stderr = p.cfg.Folder, p.cfg.Environment, output
+	command.Dir, command.Env, command.Stderr = p.cfg.Dir, p.cfg.Environment, output
 	command.ExtraFiles, command.WaitDelay = []*os.File{p.socket, theirs}, outputDelay
 	err = command.Start()
 	_ = theirs.Close() // The process has a duplicate.
@@ -118,7 +118,7 @@ func (p *Parent) runProcess(ctx context.Context) error {
 	return nil
 }
 
-func (p *Parent) rejectCallers() {
+func (p *ForkServer) rejectCallers() {
 	for {
 		caller, _, err := unix.Accept4(int(p.socket.Fd()), unix.SOCK_CLOEXEC)
 		if err != nil {

@@ -4,7 +4,7 @@ import "testing"
 
 // Without a fork server, workers get an empty address and start their programs directly.
 func TestNilForkServerHasNoAddress(t *testing.T) {
-	var none *Parent
+	var none *ForkServer
 	if address, pid := none.Address(), none.PID(); address != "" || pid != 0 {
 		t.Errorf("got address %q and PID %d, want none", address, pid)
 	}

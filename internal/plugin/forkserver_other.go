@@ -8,16 +8,16 @@ import (
 )
 
 // ForkServer is available only on Linux.
-type Parent struct{}
+type ForkServer struct{}
 
 // OpenForkServer returns an error, so every program is started directly.
-func OpenParent(ParentConfig) (*Parent, error) { return nil, errors.ErrUnsupported }
+func OpenForkServer(ForkServerConfig) (*ForkServer, error) { return nil, errors.ErrUnsupported }
 
 // Address returns "".
-func (p *Parent) Address() string { return "" }
+func (p *ForkServer) Address() string { return "" }
 
 // PID returns 0.
-func (p *Parent) PID() int { return 0 }
+func (p *ForkServer) PID() int { return 0 }
 
 // Run does nothing.
-func (p *Parent) Run(context.Context) {}
+func (p *ForkServer) Run(context.Context) {}

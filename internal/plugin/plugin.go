@@ -25,7 +25,7 @@ type Config struct {
 	// Command is the program with its arguments.
 	Command []string
 	// Dir is the working directory. If empty, the program inherits that of this process.
-	Folder string
+	Dir string
 	// Environment is the complete environment, as "NAME=value" entries.
 	Environment []string
 	// Output receives the program's stdout and stderr. If it is nil, only the tail is kept, for LastOutput.
@@ -35,7 +35,7 @@ type Config struct {
 	Memory *os.File
 	// ForkServer is the address of a ForkServer that has preloaded Command's program. If it does not respond, Command
 	// is executed directly.
-	Parent string
+	ForkServer string
 
 	// user is the account that runs the program; see package uid.
 	user *uid.User
@@ -67,8 +67,8 @@ type osProcess interface {
 func Start(cfg Config) (*Process, error) {
 	if cfg.user = uid.Current(); cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
-		if cfg.Folder != "" && !cfg.user.Owns(cfg.Folder) {
-			if err := cfg.user.Own(cfg.Folder); err != nil {
+		if cfg.Dir != "" && !cfg.user.Owns(cfg.Dir) {
+			if err := cfg.user.Chown(cfg.Dir); err != nil {
 				return nil, fmt.Errorf("create the plugin's working directory: %w", err)
 			}
 		}
@@ -119,7 +119,7 @@ func start(cfg Config) (*Process, error) {
 
 // spawn creates the process, passing files as descriptors 3 and up. It tries the fork server first.
 func spawn(cfg Config, output io.Writer, files ...*os.File) (osProcess, error) {
-	if cfg.Parent != "" {
+	if cfg.ForkServer != "" {
 		if b, err := fork(cfg, output, files); err == nil {
 			return b, nil
 		}
@@ -135,19 +135,19 @@ func (p *Process) Memory() *os.File { return p.memory }
 func (p *Process) PID() int { return p.proc.pid() }
 
 // Exited returns a channel that is closed when the process has exited.
-func (p *Process) Ended() <-chan struct{} { return p.exited }
+func (p *Process) Exited() <-chan struct{} { return p.exited }
 
 // HasExited reports whether the process is known to have exited.
-func (p *Process) HasEnded() bool {
+func (p *Process) HasExited() bool {
 	return wait.IsClosed(p.exited)
 }
 
 // LastOutput returns the last line that the process printed.
-func (p *Process) Said() string { return p.output.String() }
+func (p *Process) LastOutput() string { return p.output.String() }
 
 // ExitStatus describes how the process exited. It returns "" while the process is running.
-func (p *Process) How() string {
-	if !p.HasEnded() {
+func (p *Process) ExitStatus() string {
+	if !p.HasExited() {
 		return ""
 	}
 	return p.exitStatus
@@ -155,7 +155,7 @@ func (p *Process) How() string {
 
 // ExitError returns an error with the exit status and last output of a process that has closed its pipes. It waits up
 // to a second for the status.
-func (p *Process) Obituary() error {
+func (p *Process) ExitError() error {
 	status := ""
 	select {
 	case <-p.exited:
@@ -172,7 +172,7 @@ func (p *Process) Kill() { p.proc.signal(syscall.SIGKILL) }
 func (p *Process) Signal(signal syscall.Signal) { p.proc.signal(signal) }
 
 // Stop closes the request pipe, which makes the program exit, and kills it if it is still running after a second.
-func (p *Process) End() error {
+func (p *Process) Stop() error {
 	err := p.requests.Close()
 	select {
 	case <-p.exited:
@@ -199,7 +199,7 @@ const outputDelay = time.Second
 
 func execute(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 	command := exec.Command(cfg.Command[0], cfg.Command[1:]...)
-	command.Dir, command.Env = cfg.Folder, cfg.Environment
+	command.Dir, command.Env = cfg.Dir, cfg.Environment
 	command.Stdout, command.Stderr = output, output
 	command.ExtraFiles, command.WaitDelay = files, outputDelay
 	command.SysProcAttr = cfg.user.Attributes(nil)

@@ -23,7 +23,7 @@ type Reply struct {
 func (r *Reply) reply() *Reply { return r }
 
 // Response is implemented by types that embed Reply.
-type Answer interface{ reply() *Reply }
+type Response interface{ reply() *Reply }
 
 // Error is an error response from the program. The process remains usable.
 type Error struct{ Reply }
@@ -34,11 +34,11 @@ func (e *Error) Error() string { return e.Reply.Error }
 type BrokenError struct {
 	error
 	// Running is set if the process has not exited, but timed out or sent an invalid response.
-	Lives bool
+	Running bool
 }
 
 // Call sends a request and waits up to timeout for the response. A timeout of 0 waits indefinitely.
-func (p *Process) Ask(request any, response Answer, timeout time.Duration) error {
+func (p *Process) Call(request any, response Response, timeout time.Duration) error {
 	if err := p.Send(request); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (p *Process) Send(message any) error {
 		return err
 	}
 	if _, err := p.requests.Write(append(line, '\n')); err != nil {
-		return &BrokenError{error: p.Obituary()}
+		return &BrokenError{error: p.ExitError()}
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (p *Process) Receive(message any, timeout time.Duration) error {
 		return &BrokenError{fmt.Errorf("has not responded for %s", timeout), true}
 	}
 	if err != nil {
-		return &BrokenError{error: p.Obituary()}
+		return &BrokenError{error: p.ExitError()}
 	}
 	if err := json.Unmarshal(line, message); err != nil {
 		return &BrokenError{fmt.Errorf("returned the invalid response %.80q: %w", line, err), true}
@@ -103,7 +103,7 @@ func (n Number) MarshalJSON() ([]byte, error) {
 }
 
 // Region is a byte range in the memory shared with the program.
-type Place struct {
+type Region struct {
 	Offset int64 `json:"offset"`
 	Bytes  int64 `json:"bytes"`
 	// Shared is set if the range is in another owner's memory, as announced by the "share" verb.
@@ -114,5 +114,5 @@ type Place struct {
 type Tensor struct {
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	Place
+	Region
 }

@@ -49,7 +49,7 @@ var inherited = []string{
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
 // ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys.
-func OfMachine(machine []string) []string {
+func ModelEnvironment(machine []string) []string {
 	if uid.Current() == nil {
 		return machine
 	}
@@ -115,9 +115,9 @@ var capabilities = map[string][3]string{
 // more, so that nearly all machines compute bit-identical results. WEIR_CPU overrides it.
 func Capability() string {
 	switch wanted := os.Getenv("WEIR_CPU"); {
-	case wanted == "avx512" && Has(avx512):
+	case wanted == "avx512" && HasCapability(avx512):
 		return avx512
-	case wanted == "portable" || !Has(avx2):
+	case wanted == "portable" || !HasCapability(avx2):
 		return portable
 	}
 	return avx2
@@ -125,7 +125,7 @@ func Capability() string {
 
 // HasCapability reports whether this machine supports an instruction set. A program that uses an unsupported one dies
 // from a signal.
-func Has(capability string) bool {
+func HasCapability(capability string) bool {
 	switch capability {
 	case avx512:
 		return cpu.X86.HasAVX512F

@@ -31,13 +31,13 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 	}
 	defer os.RemoveAll(home)
 	user, source := &uid.User{ID: 1_800_001_001, Home: home}, filepath.Join(home, "python")
-	if err := errors.Join(os.CopyFS(source, python.Weir), user.Own(home)); err != nil {
+	if err := errors.Join(os.CopyFS(source, python.Weir), user.Chown(home)); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv(uid.Variable, user.String())
 	environment := Environment(nil, source, Capability())
-	parent, err := OpenParent(ParentConfig{
-		Folder: t.TempDir(), Command: []string{interpreter, "-m", "weir.training.parent"}, Environment: environment,
+	parent, err := OpenForkServer(ForkServerConfig{
+		Dir: t.TempDir(), Command: []string{interpreter, "-m", "weir.training.parent"}, Environment: environment,
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	if err != nil {
@@ -75,15 +75,15 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 				t.Fatal(err)
 			}
 			p, err := Start(Config{
-				Command: []string{interpreter, "-m", "weir.training"}, Folder: home, Environment: environment, Memory: memory, Parent: test.parent,
+				Command: []string{interpreter, "-m", "weir.training"}, Dir: home, Environment: environment, Memory: memory, ForkServer: test.parent,
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer p.End()
+			defer p.Stop()
 			fmt.Fprintln(p.requests, `{"verb": "greet"}`)
 			if line, _ := p.lines.ReadString('\n'); !strings.Contains(line, "greet") {
-				t.Fatalf("the program responds %q: %v", line, p.Obituary())
+				t.Fatalf("the program responds %q: %v", line, p.ExitError())
 			}
 			if _, isForked := p.proc.(*forked); isForked != (test.parent != "") {
 				t.Errorf("forked: %t", isForked)
@@ -98,9 +98,9 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 				}
 			}
 			p.Kill()
-			<-p.Ended()
-			if !strings.EqualFold(p.How(), "signal: killed") {
-				t.Errorf("got exit status %q, want killed", p.How())
+			<-p.Exited()
+			if !strings.EqualFold(p.ExitStatus(), "signal: killed") {
+				t.Errorf("got exit status %q, want killed", p.ExitStatus())
 			}
 		})
 	}

@@ -16,7 +16,7 @@ import (
 // NewTempDir creates a temporary directory for a program's files, with a pattern as in os.MkdirTemp. The returned file
 // holds a lock that marks the directory as in use. NewTempDir also deletes matching directories that killed processes
 // left unlocked.
-func NewFolder(parent, pattern string) (string, *os.File, error) {
+func NewTempDir(parent, pattern string) (string, *os.File, error) {
 	parent = cmp.Or(parent, os.TempDir())
 	for _, other := range glob.In(parent, pattern) {
 		info, err := os.Stat(other)

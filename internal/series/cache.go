@@ -11,7 +11,7 @@ import (
 
 // Cache is an LRU cache of series for readers that poll, such as the console's training charts. It loads only the new
 // chunks of a growing series. It is safe for concurrent use.
-type Shelf struct {
+type Cache struct {
 	store blob.Store
 	bytes int
 
@@ -30,13 +30,13 @@ type cacheEntry struct {
 }
 
 // NewCache returns a cache that holds roughly the given number of bytes.
-func NewShelf(store blob.Store, bytes int) *Shelf {
-	return &Shelf{store: store, bytes: bytes, entries: make(map[string]*cacheEntry)}
+func NewCache(store blob.Store, bytes int) *Cache {
+	return &Cache{store: store, bytes: bytes, entries: make(map[string]*cacheEntry)}
 }
 
 // Read calls f with the up-to-date series of a step. f must not modify or retain it.
-func (s *Shelf) Read(ctx context.Context, run, step string, f func(*Series) error) error {
-	prefix := Folder(run) + step + "/"
+func (s *Cache) Read(ctx context.Context, run, step string, f func(*Series) error) error {
+	prefix := Prefix(run) + step + "/"
 	v := s.acquire(prefix)
 	defer s.release(v)
 	v.mu.Lock()
@@ -75,7 +75,7 @@ func (v *cacheEntry) refresh(ctx context.Context, store blob.Store, prefix strin
 	return nil
 }
 
-func (s *Shelf) acquire(prefix string) *cacheEntry {
+func (s *Cache) acquire(prefix string) *cacheEntry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clock++
@@ -89,7 +89,7 @@ func (s *Shelf) acquire(prefix string) *cacheEntry {
 }
 
 // release updates the size of an entry, and evicts the least recently used entries while the cache is over its limit.
-func (s *Shelf) release(v *cacheEntry) {
+func (s *Cache) release(v *cacheEntry) {
 	v.mu.Lock()
 	bytes := v.series.bytes()
 	v.mu.Unlock()

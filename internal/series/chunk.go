@@ -40,7 +40,7 @@ type Chunk struct {
 }
 
 // Prefix returns the key prefix of a run's metrics, for garbage collection.
-func Folder(run string) string { return root + run + "/" }
+func Prefix(run string) string { return root + run + "/" }
 
 type chunkHeader struct {
 	Format  int    `json:"format"`
@@ -90,7 +90,7 @@ func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk
 // makes retries idempotent.
 func create(ctx context.Context, store blob.Store, run, step, name, suffix string, content []byte) (key string, err error) {
 	for copy := 1; ; copy++ { // Another chunk may cover the same steps.
-		key := fmt.Sprintf("%s%s/%s-%03d%s", Folder(run), step, name, copy, suffix)
+		key := fmt.Sprintf("%s%s/%s-%03d%s", Prefix(run), step, name, copy, suffix)
 		if created, err := store.Create(ctx, key, content); err != nil || created {
 			return key, err
 		}
@@ -168,7 +168,7 @@ func Read(ctx context.Context, store blob.Store, run, step string) (*Series, err
 }
 
 func read(ctx context.Context, store blob.Store, run, step string) (*Series, []blob.Object, error) {
-	objects, err := store.List(ctx, Folder(run)+step+"/")
+	objects, err := store.List(ctx, Prefix(run)+step+"/")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -209,7 +209,7 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 const maxUncompactedChunks = 8
 
 // Compact merges the chunks of a step into one object. Call it when no more chunks will be written.
-func Join(ctx context.Context, store blob.Store, run, step string) error {
+func Compact(ctx context.Context, store blob.Store, run, step string) error {
 	s, objects, err := read(ctx, store, run, step)
 	if err != nil || len(objects) <= maxUncompactedChunks || s.Len() == 0 {
 		return err
@@ -236,13 +236,13 @@ func Join(ctx context.Context, store blob.Store, run, step string) error {
 
 // Steps returns the names of the steps of a run that have reported metrics.
 func Steps(ctx context.Context, store blob.Store, run string) ([]string, error) {
-	objects, err := store.List(ctx, Folder(run))
+	objects, err := store.List(ctx, Prefix(run))
 	if err != nil {
 		return nil, err
 	}
 	var steps []string
 	for _, object := range objects {
-		step, _, _ := strings.Cut(strings.TrimPrefix(object.Key, Folder(run)), "/")
+		step, _, _ := strings.Cut(strings.TrimPrefix(object.Key, Prefix(run)), "/")
 		if !strings.HasSuffix(step, ledgerSuffix) && (len(steps) == 0 || steps[len(steps)-1] != step) {
 			steps = append(steps, step)
 		}
@@ -259,12 +259,12 @@ const maxLedgerBytes = 1 << 20
 
 // PutLedger stores a step's time accounting so far. writer identifies the writer; the one that sorts last wins.
 func PutLedger(ctx context.Context, store blob.Store, run, step, writer string, content []byte) error {
-	return store.PutUnsynced(ctx, Folder(run)+step+ledgerSuffix+"/"+writer+".json", content)
+	return store.PutUnsynced(ctx, Prefix(run)+step+ledgerSuffix+"/"+writer+".json", content)
 }
 
 // Ledger returns the ledger of the last writer, or nil if there is none.
 func Ledger(ctx context.Context, store blob.Store, run, step string) ([]byte, error) {
-	objects, err := store.List(ctx, Folder(run)+step+ledgerSuffix+"/")
+	objects, err := store.List(ctx, Prefix(run)+step+ledgerSuffix+"/")
 	if err != nil || len(objects) == 0 {
 		return nil, err
 	}

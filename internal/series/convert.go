@@ -13,7 +13,7 @@ type Column struct {
 }
 
 // FromColumns builds a series from separate per-metric columns.
-func Gather(columns map[string]Column) *Series {
+func FromColumns(columns map[string]Column) *Series {
 	s := &Series{metrics: make(map[string]*column, len(columns))}
 	for _, c := range columns {
 		s.steps = append(s.steps, c.Steps...)

@@ -13,7 +13,7 @@ type Frame struct {
 	// Width is the number of pixels. Each pixel gets between one and two buckets.
 	Width int
 	// Smoothing is the time constant of the smoothed curve in training steps, or 0 for no smoothing.
-	Over uint64
+	Smoothing uint64
 }
 
 // Curve is a metric downsampled for plotting. It keeps the first, last, lowest and highest value of each bucket, so
@@ -21,7 +21,7 @@ type Frame struct {
 // complete bucket never changes as the series grows.
 type Curve struct {
 	// BucketSize is the number of training steps per bucket. If it is 1, First, Lowest and Highest are empty.
-	Part uint64
+	BucketSize uint64
 	// Steps and Times belong to the last value of each bucket. Times are in Unix milliseconds.
 	Steps                        []uint64
 	Times                        []int64
@@ -36,11 +36,11 @@ type Curve struct {
 func (s *Series) Curve(metric string, f Frame) Curve {
 	c := s.metrics[metric]
 	if c == nil || f.To < f.From {
-		return Curve{Part: 1}
+		return Curve{BucketSize: 1}
 	}
 	first, end := s.indexOf(c, f.From), s.indexOf(c, f.To+1)
-	curve := Curve{Part: bucketSize(end-first, f.To-f.From, 2*max(f.Width, 1))}
-	shift := bits.TrailingZeros64(curve.Part)
+	curve := Curve{BucketSize: bucketSize(end-first, f.To-f.From, 2*max(f.Width, 1))}
+	shift := bits.TrailingZeros64(curve.BucketSize)
 	bucket, nonFiniteBucket, last := uint64(math.MaxUint64), uint64(math.MaxUint64), -1
 	var ends []int // index of the last value of each bucket
 	for i := first; i < end; i++ {
@@ -60,11 +60,11 @@ func (s *Series) Curve(metric string, f Frame) Curve {
 			ends = append(ends, 0)
 		}
 		ends[last], curve.Steps[last], curve.Times[last], curve.Last[last] = i, step, s.times[row], value
-		if curve.Part > 1 {
+		if curve.BucketSize > 1 {
 			curve.Lowest[last], curve.Highest[last] = min(curve.Lowest[last], value), max(curve.Highest[last], value)
 		}
 	}
-	if f.Over > 0 {
+	if f.Smoothing > 0 {
 		curve.Smoothed = s.smoothed(c, ends, f)
 	}
 	return curve
@@ -88,9 +88,9 @@ func (s *Series) smoothed(c *column, indexes []int, f Frame) []float64 {
 	if len(indexes) == 0 {
 		return means
 	}
-	first, end := s.indexOf(c, f.From-min(f.From, smoothingHorizon*f.Over)), s.indexOf(c, f.To+smoothingHorizon*f.Over)
+	first, end := s.indexOf(c, f.From-min(f.From, smoothingHorizon*f.Smoothing)), s.indexOf(c, f.To+smoothingHorizon*f.Smoothing)
 	before := make([]sum, len(indexes))
-	m := decayingMean{timeConstant: float64(f.Over)}
+	m := decayingMean{timeConstant: float64(f.Smoothing)}
 	for i, next := first, 0; next < len(indexes); i++ {
 		m.add(s.steps[c.rows[i]], c.values[i])
 		if i == indexes[next] {
@@ -98,7 +98,7 @@ func (s *Series) smoothed(c *column, indexes []int, f Frame) []float64 {
 			next++
 		}
 	}
-	m = decayingMean{timeConstant: float64(f.Over)}
+	m = decayingMean{timeConstant: float64(f.Smoothing)}
 	for i, next := end-1, len(indexes)-1; next >= 0; i-- {
 		m.add(s.steps[c.rows[i]], c.values[i])
 		if i == indexes[next] { // Both passes have counted this value.
@@ -122,7 +122,7 @@ func bucketSize(values int, length uint64, maxBuckets int) uint64 {
 
 func (c *Curve) startBucket(value float64) {
 	c.Steps, c.Times, c.Last = append(c.Steps, 0), append(c.Times, 0), append(c.Last, value)
-	if c.Part > 1 {
+	if c.BucketSize > 1 {
 		c.First, c.Lowest, c.Highest = append(c.First, value), append(c.Lowest, value), append(c.Highest, value)
 	}
 }
@@ -151,7 +151,7 @@ func (m *decayingMean) add(step uint64, value float64) {
 
 // SmoothingSteps returns the Frame.Smoothing that corresponds to a fraction of the longest curve's length. It is
 // rounded to a power of two, so that a growing curve rarely changes the part already plotted.
-func SmoothedOver(fraction float64, longest uint64) uint64 {
+func SmoothingSteps(fraction float64, longest uint64) uint64 {
 	over := fraction * float64(longest)
 	if !(over >= 2) {
 		return 0

@@ -37,14 +37,14 @@ func TestDownsamplingKeepsExtremes(t *testing.T) {
 			t.Errorf("seed %d: %d buckets in %d pixels", seed, len(c.Steps), f.Width)
 		}
 		lowest, highest := c.Lowest, c.Highest
-		if c.Part == 1 {
+		if c.BucketSize == 1 {
 			lowest, highest = c.Last, c.Last
 		}
 		for i, step := range c.Steps {
-			begin := max(step/c.Part*c.Part, f.From, 1)
-			part := values[begin-1 : min((step/c.Part+1)*c.Part-1, f.To, uint64(len(values)))]
+			begin := max(step/c.BucketSize*c.BucketSize, f.From, 1)
+			part := values[begin-1 : min((step/c.BucketSize+1)*c.BucketSize-1, f.To, uint64(len(values)))]
 			if lowest[i] != slices.Min(part) || highest[i] != slices.Max(part) || c.Last[i] != part[len(part)-1] {
-				t.Fatalf("seed %d: bucket %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.Part, lowest[i], highest[i], c.Last[i], part)
+				t.Fatalf("seed %d: bucket %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.BucketSize, lowest[i], highest[i], c.Last[i], part)
 			}
 		}
 		if at := uint64(spike + 1); at >= f.From && at <= f.To && !slices.Contains(highest, 1000) {
@@ -63,7 +63,7 @@ func TestCompleteBucketsAreStableAsCurveGrows(t *testing.T) {
 		}
 		s := series(values...)
 		c := s.Curve("loss", Frame{From: 1, To: s.Last(), Width: 100})
-		if n := len(before.Steps) - 1; c.Part == before.Part {
+		if n := len(before.Steps) - 1; c.BucketSize == before.BucketSize {
 			if !slices.Equal(before.Lowest[:n], c.Lowest[:n]) || !slices.Equal(before.Highest[:n], c.Highest[:n]) {
 				t.Fatalf("after %d steps, complete buckets have changed", len(values))
 			}
@@ -80,8 +80,8 @@ func TestMeansDoNotDependOnTheFrame(t *testing.T) {
 		values[i] = random.Float64()
 	}
 	s := series(values...)
-	all := s.Curve("loss", Frame{From: 1, To: 10_000, Width: 50, Over: 128})
-	near := s.Curve("loss", Frame{From: 7000, To: 7400, Width: 1000, Over: 128})
+	all := s.Curve("loss", Frame{From: 1, To: 10_000, Width: 50, Smoothing: 128})
+	near := s.Curve("loss", Frame{From: 7000, To: 7400, Width: 1000, Smoothing: 128})
 	compared := 0
 	for i, step := range all.Steps {
 		if at, ok := slices.BinarySearch(near.Steps, step); ok {
@@ -97,7 +97,7 @@ func TestMeansDoNotDependOnTheFrame(t *testing.T) {
 }
 
 func TestNonFiniteValuesAreMarked(t *testing.T) {
-	c := series(1, 2, math.NaN(), 4, math.Inf(1), 6).Curve("loss", Frame{From: 1, To: 6, Width: 10, Over: 2})
+	c := series(1, 2, math.NaN(), 4, math.Inf(1), 6).Curve("loss", Frame{From: 1, To: 6, Width: 10, Smoothing: 2})
 	if !slices.Equal(c.Steps, []uint64{1, 2, 4, 6}) || !slices.Equal(c.NotFinite, []uint64{3, 5}) {
 		t.Errorf("got steps %v, non-finite steps %v", c.Steps, c.NotFinite)
 	}
@@ -112,7 +112,7 @@ func TestMeansDoNotLag(t *testing.T) {
 	for i := range values {
 		values[i] = float64(i + 1)
 	}
-	c := series(values...).Curve("loss", Frame{From: 800, To: 1200, Width: 1000, Over: 32})
+	c := series(values...).Curve("loss", Frame{From: 800, To: 1200, Width: 1000, Smoothing: 32})
 	for i, step := range c.Steps {
 		if math.Abs(c.Smoothed[i]-float64(step)) > 0.1 {
 			t.Fatalf("the mean at step %d is %v", step, c.Smoothed[i])
@@ -128,6 +128,6 @@ func BenchmarkCurve(b *testing.B) {
 	}
 	s := series(values...)
 	for b.Loop() {
-		s.Curve("loss", Frame{From: 1, To: 1_000_000, Width: 800, Over: 16384})
+		s.Curve("loss", Frame{From: 1, To: 1_000_000, Width: 800, Smoothing: 16384})
 	}
 }

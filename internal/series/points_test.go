@@ -63,13 +63,13 @@ func TestEachStepAppearsExactlyOnce(t *testing.T) {
 			}
 		}
 		points := readAll(t, store)
-		if err := Join(t.Context(), store, "R", "train"); err != nil {
+		if err := Compact(t.Context(), store, "R", "train"); err != nil {
 			t.Fatal(err)
 		}
 		if joined := readAll(t, store); !reflect.DeepEqual(points, joined) {
 			t.Errorf("seed %d: after compaction got %v, want %v", seed, joined, points)
 		}
-		if objects, err := store.List(t.Context(), Folder("R")); err != nil || len(objects) > maxUncompactedChunks {
+		if objects, err := store.List(t.Context(), Prefix("R")); err != nil || len(objects) > maxUncompactedChunks {
 			t.Errorf("seed %d: %d chunks are left, %v", seed, len(objects), err)
 		}
 		for i, p := range points {
@@ -87,7 +87,7 @@ func TestEachStepAppearsExactlyOnce(t *testing.T) {
 func TestCacheMatchesUncachedRead(t *testing.T) {
 	for seed := range uint64(5) {
 		random, store := rand.New(rand.NewPCG(seed, 5)), openStore(t)
-		cache := NewShelf(store, 1<<uint(10+random.IntN(10)))
+		cache := NewCache(store, 1<<uint(10+random.IntN(10)))
 		for round := range 30 {
 			c := Chunk{Lineage: 1 + uint32(random.IntN(1+round/5)), After: random.Uint64N(50)}
 			step := c.After
@@ -104,7 +104,7 @@ func TestCacheMatchesUncachedRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			if random.IntN(10) == 0 {
-				if err := Join(t.Context(), store, "R", name); err != nil {
+				if err := Compact(t.Context(), store, "R", name); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -148,7 +148,7 @@ func TestLargeReportsAreRead(t *testing.T) {
 	if err := writeParts(t.Context(), store, "R", "train", c, 5000); err != nil {
 		t.Fatal(err)
 	}
-	if objects, err := store.List(t.Context(), Folder("R")); err != nil || len(objects) < 5 {
+	if objects, err := store.List(t.Context(), Prefix("R")); err != nil || len(objects) < 5 {
 		t.Errorf("%d objects, %v", len(objects), err)
 	}
 	if points := readAll(t, store); !reflect.DeepEqual(points, c.Points) {

@@ -47,7 +47,7 @@ func (s *Series) Last() uint64 {
 }
 
 // Rollbacks returns the training steps that training rolled back to, in chronological order.
-func (s *Series) Repeats() []uint64 { return s.rollbacks }
+func (s *Series) Rollbacks() []uint64 { return s.rollbacks }
 
 // Metrics returns the sorted names of all metrics.
 func (s *Series) Metrics() []string { return slices.Sorted(maps.Keys(s.metrics)) }
@@ -102,7 +102,7 @@ func (s *Series) Points(from uint64, limit int) (points []Point, more bool) {
 
 // StartLineage discards the points after the given step, which a new lineage repeats. It does nothing unless lineage is
 // newer than the current one.
-func (s *Series) Begin(lineage uint32, after uint64) {
+func (s *Series) StartLineage(lineage uint32, after uint64) {
 	if lineage <= s.lineage {
 		return
 	}
@@ -126,7 +126,7 @@ func (s *Series) truncate(after uint64) {
 }
 
 func (s *Series) add(c Chunk) {
-	s.Begin(c.Lineage, c.After)
+	s.StartLineage(c.Lineage, c.After)
 	if len(c.Points) == 0 {
 		return
 	}
@@ -180,7 +180,7 @@ func (s *Series) addColumns(o *Series, head columnsHeader) {
 		*s = *o
 		return
 	}
-	s.Begin(o.lineage, head.After)
+	s.StartLineage(o.lineage, head.After)
 	s.merge(o)
 }
 

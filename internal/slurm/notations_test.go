@@ -94,9 +94,9 @@ func TestTimes(t *testing.T) {
 		"4:15PM": "2026-03-10T16:15:00 2026-03-09T16:15:00", "01/02": "2027-01-02T00:00:00 2026-01-02T00:00:00",
 		"": "!", "t": "!", "now+1year": "!", "25:00": "!", "2026-02-30": "!", "now+9999999999weeks": "!",
 	}, func(text string) (any, error) {
-		future, err := ParseMoment(text, now, Future)
-		past, _ := ParseMoment(text, now, Past)
-		return strings.Join(slices.Compact([]string{FormatMoment(future), FormatMoment(past)}), " "), err
+		future, err := ParseTime(text, now, Future)
+		past, _ := ParseTime(text, now, Past)
+		return strings.Join(slices.Compact([]string{FormatTime(future), FormatTime(past)}), " "), err
 	})
 }
 
@@ -189,7 +189,7 @@ func FuzzNotations(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		_, _ = testOptions.Parse(strings.Fields(text))
-		_, _ = ParseMoment(text, time.Unix(1e9, 0), Future)
+		_, _ = ParseTime(text, time.Unix(1e9, 0), Future)
 		_, _ = ParseSize(text)
 		_, _ = ParseJobIDs(text)
 		_, _ = ParseSignal(text)

@@ -63,7 +63,7 @@ func FormatBrief(d time.Duration) string {
 }
 
 // FormatTime formats t in its own zone, or returns "Unknown" for the zero time.
-func FormatMoment(t time.Time) string {
+func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return "Unknown"
 	}
@@ -93,7 +93,7 @@ const (
 
 // ParseTime parses YYYY-MM-DD[THH:MM[:SS]], MM/DD[/YY], MMDD[YY], HH:MM[:SS] [AM|PM], today, tomorrow, midnight, noon,
 // fika, teatime or now[{+|-}COUNT[seconds|minutes|hours|days|weeks]], in the zone of now.
-func ParseMoment(text string, now time.Time, direction Direction) (time.Time, error) {
+func ParseTime(text string, now time.Time, direction Direction) (time.Time, error) {
 	invalid := fmt.Errorf("invalid time %q; use YYYY-MM-DD[THH:MM[:SS]], HH:MM, today or now+2hours", text)
 	text = strings.ToLower(text)
 	if match := relativeTime().FindStringSubmatch(text); match != nil {

@@ -106,7 +106,7 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 		change.Dependency = &value
 	case "starttime", "eligibletime":
 		var begin time.Time
-		begin, err = ParseMoment(value, now, Future)
+		begin, err = ParseTime(value, now, Future)
 		change.Begin = timestamppb.New(begin)
 	case "arraytaskthrottle":
 		count, parseErr := strconv.ParseUint(value, 10, 31)

@@ -56,7 +56,7 @@ func (x *Index) Find(key uint64) int {
 }
 
 // NoSlot is the result of FindAll for a missing key.
-const NoPlace = math.MaxUint32
+const NoSlot = math.MaxUint32
 
 // FindAll stores the slot of each key, or NoSlot, in slots, which must be at least as long as keys. It is several times
 // faster than calling Find for each key.
@@ -64,7 +64,7 @@ func (x *Index) FindAll(slots []uint32, keys []uint64) {
 	slots = slots[:len(keys)]
 	if len(x.entries) == 0 {
 		for i := range slots {
-			slots[i] = NoPlace
+			slots[i] = NoSlot
 		}
 		return
 	}

@@ -48,7 +48,7 @@ func (g *Guard) protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, known := r.Context().Value(connKey{}).(*pki.Conn)
 		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		local := known && pki.ThisMachine(conn)
+		local := known && pki.IsLocal(conn)
 		switch {
 		case local && !fromRun(conn):
 			next.ServeHTTP(w, r)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestRunsCannotReadMetrics(t *testing.T) {
-	if !uid.Possible() {
+	if !uid.CanSwitch() {
 		t.Skip("only root can open a socket as another user")
 	}
 	if err := os.MkdirAll(uid.LockDir, 0o711); err != nil { // as an agent does
@@ -37,7 +37,7 @@ func TestRunsCannotReadMetrics(t *testing.T) {
 			server := &httptest.Server{Listener: guard.listen(listener), Config: &http.Server{Handler: guard.protect(handler), ConnContext: withConn}}
 			server.Start()
 			defer server.Close()
-			run, prometheusUser := &uid.User{ID: uid.Usual.First}, &uid.User{ID: 65534}
+			run, prometheusUser := &uid.User{ID: uid.DefaultRange.First}, &uid.User{ID: 65534}
 			for _, test := range []struct {
 				user   *uid.User
 				path   string
@@ -64,7 +64,7 @@ func TestRunsCannotReadMetrics(t *testing.T) {
 				body, _ := io.ReadAll(response.Body)
 				_ = response.Body.Close()
 				if response.StatusCode != test.status || strings.Contains(string(body), "payroll") != test.named {
-					t.Errorf("user %d, %s: %s: %.200s", test.user.Number(), test.path, response.Status, body)
+					t.Errorf("user %d, %s: %s: %.200s", test.user.UID(), test.path, response.Status, body)
 				}
 			}
 		})

@@ -88,7 +88,7 @@ func NewFallbacks(logger *slog.Logger) *Fallbacks {
 const (
 	dialTimeout = 5 * time.Second
 	// IdleTimeout is how long a server may be silent before it is pinged, and again before it is considered dead.
-	Silence = 5 * time.Second
+	IdleTimeout = 5 * time.Second
 )
 
 // liveServerTimeout is the response timeout for a server that is known to be alive: a few round trips on a busy
@@ -99,17 +99,17 @@ const liveServerTimeout = 2 * time.Second
 // one server, it probably does so for others, so the timeout is shortened to avoid paying it in full for each.
 func (f *Fallbacks) preferred(address string) (transport, time.Duration) {
 	if f == nil {
-		return direct, Silence
+		return direct, IdleTimeout
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case f.streamed[address]:
-		return streamed, Silence
+		return streamed, IdleTimeout
 	case len(f.streamed) > 0:
 		return direct, liveServerTimeout
 	}
-	return direct, Silence
+	return direct, IdleTimeout
 }
 
 // record caches the transport that reached a server. reason is the error of the direct transport, if it failed.
@@ -141,7 +141,7 @@ type Server struct {
 }
 
 // ClientConn is a connection on which the server's challenge has been received.
-type Opened struct {
+type ClientConn struct {
 	net.Conn
 	Reader *Reader
 	// Nonce is the nonce of the server's challenge.
@@ -151,21 +151,21 @@ type Opened struct {
 }
 
 // Close closes the connection. If the context is closing it concurrently, Close waits for that.
-func (o *Opened) Close() error {
+func (o *ClientConn) Close() error {
 	o.stopAutoClose()
 	return o.Conn.Close()
 }
 
-func (o *Opened) abandon() {
+func (o *ClientConn) abandon() {
 	if o != nil {
 		_ = o.Close() // no I/O is in progress
 	}
 }
 
 // Open connects using a transport that the network allows. The connection is closed when ctx is done.
-func (s *Server) Open(ctx context.Context) (*Opened, error) {
+func (s *Server) Open(ctx context.Context) (*ClientConn, error) {
 	preferred, timeout := s.Fallbacks.preferred(s.Address)
-	var conns [2]*Opened // by transport
+	var conns [2]*ClientConn // by transport
 	var outcomes []outcome
 	var failure error // the first error, unless a later one is more informative
 	for {
@@ -191,7 +191,7 @@ func (s *Server) Open(ctx context.Context) (*Opened, error) {
 }
 
 // attempt connects using one transport. It returns a connection only if the server responded.
-func (s *Server) attempt(ctx context.Context, via transport, timeout time.Duration) (*Opened, outcome, error) {
+func (s *Server) attempt(ctx context.Context, via transport, timeout time.Duration) (*ClientConn, outcome, error) {
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	conn, err := s.Dial(dialCtx, s.Address)
@@ -200,7 +200,7 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 	}
 	_, local := conn.(*net.UnixConn)
 	if local {
-		timeout = 2 * Silence // No network can interfere with a local connection.
+		timeout = 2 * IdleTimeout // No network can interfere with a local connection.
 	} else if len(s.Certificate) > 0 {
 		conn = newTLSClient(conn, s.Certificate, via)
 	}
@@ -216,14 +216,14 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 	switch {
 	case err == nil:
 		return o, responded, nil
-	case local, errors.Is(err, pki.ErrAnother):
+	case local, errors.Is(err, pki.ErrCertificateMismatch):
 		return nil, unreachable, err
 	}
 	return nil, noResponse, err
 }
 
 // handshake announces the transport to the server and reads its challenge.
-func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*Opened, error) {
+func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*ClientConn, error) {
 	var err error
 	if encrypted, ok := conn.(*tlsConn); ok {
 		err = encrypted.Handshake()
@@ -238,7 +238,7 @@ func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	o := &Opened{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
+	o := &ClientConn{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
 	o.stopAutoClose = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var h wire.Header
 	err = o.Reader.Next(&h)

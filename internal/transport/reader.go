@@ -46,11 +46,11 @@ func (r *Reader) Next(h *wire.Header) error {
 		return err
 	}
 	r.sharedPayload = nil
-	if h.Place != 0 {
-		if r.sharedPayload, err = r.shared.at(h.Place, int(h.PayloadBytes)); err != nil {
+	if h.Offset != 0 {
+		if r.sharedPayload, err = r.shared.at(h.Offset, int(h.PayloadBytes)); err != nil {
 			return err
 		}
-		r.kept = h.Place > uint64(len(r.shared.Scratch))
+		r.kept = h.Offset > uint64(len(r.shared.Scratch))
 	}
 	// Discard cannot fail: the bytes are buffered.
 	_, _ = r.r.Discard(wire.HeaderBytes)

@@ -15,7 +15,7 @@ import (
 
 // newTLSListener wraps a listener with TLS, and returns the SHA-256 of its new certificate.
 func newTLSListener(listener net.Listener) (net.Listener, []byte, error) {
-	certificate, digest, err := pki.NewBare()
+	certificate, digest, err := pki.NewSelfSigned()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -34,7 +34,7 @@ func newTLSClient(conn net.Conn, digest []byte, via transport) *tlsConn {
 		protocols = []string{protocolHTTP2}
 	}
 	records := newRecordConn(conn)
-	return &tlsConn{Conn: tls.Client(records, pki.Bare(digest, protocols...)), records: records}
+	return &tlsConn{Conn: tls.Client(records, pki.PinnedClient(digest, protocols...)), records: records}
 }
 
 // isExternal reports whether other machines can reach a listener on this address.

@@ -122,7 +122,7 @@ func BenchmarkExchange(b *testing.B) {
 		echo.Wait()
 	}
 	b.Run("bare", func(b *testing.B) {
-		certificate, digest, err := pki.NewBare()
+		certificate, digest, err := pki.NewSelfSigned()
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -139,7 +139,7 @@ func BenchmarkExchange(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		run(b, tls.Client(raw, pki.Bare(digest)), accepted)
+		run(b, tls.Client(raw, pki.PinnedClient(digest)), accepted)
 	})
 	b.Run("gathered", func(b *testing.B) {
 		dialed, accepted := encryptedPair(b)

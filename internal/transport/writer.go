@@ -38,7 +38,7 @@ func NewWriter(w io.Writer) *Writer { return &Writer{w: w, socket: newSocket(w)}
 func (w *Writer) Share(memory Shared) { w.shared, w.used = memory, 0 }
 
 // ShareForResponses sets shared memory in which the writer uses only the response buffers that the peer has reserved.
-func (w *Writer) ShareRooms(memory Shared) { w.shared, w.used = memory, len(memory.Scratch) }
+func (w *Writer) ShareForResponses(memory Shared) { w.shared, w.used = memory, len(memory.Scratch) }
 
 // Reuse frees all of Scratch. Call it when every frame that uses it has received its response.
 func (w *Writer) Reuse() { w.used = 0 }
@@ -59,7 +59,7 @@ func (w *Writer) Reserve(size int) (offset uint64) {
 
 // ResponseOffset returns the offset for a response payload: that of memory if it is in Vectors and has the given size,
 // and otherwise a newly reserved one.
-func (w *Writer) RoomFor(memory []byte, size int) (offset uint64) {
+func (w *Writer) ResponseOffset(memory []byte, size int) (offset uint64) {
 	if offset = w.shared.vectorOffset(memory); offset != 0 && size == len(memory) {
 		return offset
 	}
@@ -67,14 +67,14 @@ func (w *Writer) RoomFor(memory []byte, size int) (offset uint64) {
 }
 
 // OffsetOf returns the shared offset of memory if it is in Vectors, and otherwise 0.
-func (w *Writer) PlaceOf(memory []byte) uint64 { return w.shared.vectorOffset(memory) }
+func (w *Writer) OffsetOf(memory []byte) uint64 { return w.shared.vectorOffset(memory) }
 
 // Frame adds a frame whose payload is the concatenation of parts, at most wire.MaxPayloadBytes in total. Parts longer
 // than CopyBytes must not be modified until Flush returns, and a part in Vectors not until the response arrives.
 func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 	size := w.setPayloadSize(h, parts)
 	if offset := w.shared.vectorOffset(first(parts)); offset != 0 && size == len(parts[0]) {
-		h.Place = offset
+		h.Offset = offset
 		w.copied = h.Append(w.copied)
 		return
 	}
@@ -82,7 +82,7 @@ func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 		w.addShared(h, w.shared.Scratch[offset-1:], offset, parts)
 		return
 	}
-	h.Place = 0
+	h.Offset = 0
 	w.copied = h.Append(w.copied)
 	for _, part := range parts {
 		if len(part) <= CopyBytes {
@@ -95,7 +95,7 @@ func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 }
 
 // Respond adds a frame whose payload goes to the shared buffer that the request specified.
-func (w *Writer) Answer(offset uint64, h *wire.Header, parts ...[]byte) error {
+func (w *Writer) Respond(offset uint64, h *wire.Header, parts ...[]byte) error {
 	to, err := w.shared.at(offset, w.setPayloadSize(h, parts))
 	if err == nil {
 		w.addShared(h, to, offset, parts)
@@ -126,7 +126,7 @@ func (w *Writer) setPayloadSize(h *wire.Header, parts [][]byte) int {
 
 // addShared adds a frame and copies its payload into shared memory.
 func (w *Writer) addShared(h *wire.Header, to []byte, offset uint64, parts [][]byte) {
-	h.Place = offset
+	h.Offset = offset
 	for _, part := range parts {
 		if !sameStart(part, to) { // Otherwise the part was built in place.
 			copy(to, part)

@@ -23,7 +23,7 @@ import (
 )
 
 // ErrIncompatible marks permanent errors: the data or settings are incompatible with the base model.
-var ErrUnfit = errors.New("cannot warm start from the earlier model")
+var ErrIncompatible = errors.New("cannot warm start from the earlier model")
 
 // Model is the base model of a warm start.
 type Model struct {
@@ -56,7 +56,7 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 			return nil, fmt.Errorf("from: %w", err)
 		}
 		if err := e.adaptConfig(config); err != nil {
-			return nil, fmt.Errorf("from: %w: %w", ErrUnfit, err)
+			return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 		}
 	}
 	if !e.chained {
@@ -64,7 +64,7 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 		return e, nil
 	}
 	if err := e.selectNew(config); err != nil {
-		return nil, fmt.Errorf("from: %w: %w", ErrUnfit, err)
+		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 	}
 	e.continueCounters(config)
 	return e, e.checkTableState(ctx, config)
@@ -204,7 +204,7 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 	s := &Start{Model: e}
 	var err error
 	if s.mapping, err = m.Inherit(config.Data.Schema, e.model, e.trained.Schema); err != nil {
-		return nil, fmt.Errorf("from: %w: %w", ErrUnfit, err)
+		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 	}
 	var old []float32
 	// Only the checkpoint has the counts and ages of rows.
@@ -249,7 +249,7 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 // checkpointError wraps an error from reading the checkpoint, and suggests a fix if only the exported model remains.
 func (e *Model) checkpointError(err error) error {
 	if e.exported != "" && errors.Is(err, blob.ErrNotFound) {
-		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrUnfit)
+		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrIncompatible)
 	}
 	return fmt.Errorf("from: %w", err)
 }

@@ -141,7 +141,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	}
 	slices.Sort(needs)
 	needs = slices.Compact(needs)
-	objects := cas.In(store)
+	objects := cas.New(store)
 	if missing, err := objects.Missing(ctx, needs); err != nil {
 		return model.Exported{}, err
 	} else if len(missing) > 0 {
@@ -185,7 +185,7 @@ func Read(ctx context.Context, store blob.Store, prefix string) (*Description, e
 
 // Fetch downloads the model's files into an existing directory.
 func (d *Description) Fetch(ctx context.Context, store blob.Store, dir string) error {
-	objects := cas.In(store)
+	objects := cas.New(store)
 	for name, file := range d.Files {
 		target := filepath.Join(dir, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {

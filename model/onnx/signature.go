@@ -109,7 +109,7 @@ func (m *Model) Signature() (*model.Signature, error) {
 
 // Synthesize returns a pseudorandom tensor that most models accept: floats between -1 and 1, or 0 and 1 as integers,
 // booleans or strings.
-func MakeUp(datatype string, shape []int, seed uint64) tensor.Tensor {
+func Synthesize(datatype string, shape []int, seed uint64) tensor.Tensor {
 	draw := func() float64 { // splitmix64
 		seed += 0x9e3779b97f4a7c15
 		z := (seed ^ seed>>30) * 0xbf58476d1ce4e5b9

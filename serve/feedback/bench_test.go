@@ -29,7 +29,7 @@ func BenchmarkRecordPrediction(b *testing.B) {
 		key := traffic.NewKey(trial, names[i%len(names)])
 		p := traffic.Prediction{Arm: traffic.Assign(trial, key), Version: 3, Key: key, Time: time.Now()}
 		_ = traffic.Sign(trial, p)
-		j.Answered(trial, p)
+		j.RecordPrediction(trial, p)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // UploadInterval is how often segments are uploaded to the blob store. It bounds the data lost with a disk.
-const Every = 10 * time.Second
+const UploadInterval = 10 * time.Second
 
 const (
 	// checkpointInterval is how often the aggregates are stored and the segments that they include are deleted.
@@ -84,7 +84,7 @@ func (b *Board) Verdict(ctx context.Context, trial *weirv1.Trial, since, now tim
 		return traffic.Verdict{}, fmt.Errorf("verdict of rollout %s: %w", trial.GetId(), err)
 	}
 	if refreshed {
-		s.verdict = traffic.Judge(test, trial.GetShare(), s.tally.Sums(now))
+		s.verdict = traffic.Evaluate(test, trial.GetShare(), s.tally.Sums(now))
 	}
 	return s.verdict, nil
 }
@@ -116,7 +116,7 @@ func (b *Board) stateOf(trial *weirv1.Trial) *rolloutState {
 }
 
 // Prune forgets all rollouts whose ids are not in active, and deletes their stored objects.
-func (b *Board) Forget(ctx context.Context, active []string, now time.Time) error {
+func (b *Board) Prune(ctx context.Context, active []string, now time.Time) error {
 	ids, prefixes := make(map[string]bool), make(map[string]bool)
 	for _, id := range active {
 		ids[id], prefixes[rolloutPrefix(traffic.TrialHash(id))] = true, true
@@ -141,9 +141,9 @@ func (b *Board) Forget(ctx context.Context, active []string, now time.Time) erro
 // refresh reads new segments. It returns false without reading if it ran recently. fresh is an empty tally with the
 // required settings.
 func (s *rolloutState) refresh(ctx context.Context, store blob.Store, trial *weirv1.Trial, fresh *traffic.Tally, now time.Time) (bool, error) {
-	if s.tally == nil || s.tally.Purpose() != fresh.Purpose() {
+	if s.tally == nil || s.tally.Fingerprint() != fresh.Fingerprint() {
 		s.reset(fresh)
-	} else if age := now.Sub(s.lastRead); age >= 0 && age < Every/2 {
+	} else if age := now.Sub(s.lastRead); age >= 0 && age < UploadInterval/2 {
 		return false, nil
 	}
 	for attempt := 1; ; attempt++ {
@@ -234,7 +234,7 @@ func (s *rolloutState) add(ctx context.Context, store blob.Store, key string) er
 	}
 	events := &weirv1.TrialNews{}
 	if decompress(content, events) != nil {
-		s.tally.Lose()
+		s.tally.AddDamaged()
 		return nil
 	}
 	s.tally.Add(events)
@@ -262,7 +262,7 @@ func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string
 		return fmt.Errorf("%s is damaged: %w", key, err)
 	}
 	s.stored = number
-	if err := s.tally.Restore(sums); errors.Is(err, traffic.ErrPurpose) {
+	if err := s.tally.Restore(sums); errors.Is(err, traffic.ErrFingerprint) {
 		return nil // The rollout's settings have changed, so start over with the remaining segments.
 	} else if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 )
 
 // Response is one version's response to a request that a shadow rollout sent to both versions.
-type Reply struct {
+type Response struct {
 	Code int
 	// GRPC is set if the body is a ModelInferResponse message.
 	GRPC bool
@@ -25,12 +25,12 @@ type Reply struct {
 // pair holds both versions' responses to one request.
 type pair struct {
 	trial           *weirv1.Trial
-	control, shadow Reply
+	control, shadow Response
 }
 
 // Compare queues the responses of the current version and the shadow candidate for comparison, and retains their bodies
 // until then. It never blocks: if the queue is full, the pair is counted as skipped.
-func (j *Journal) Compare(trial *weirv1.Trial, control, shadow Reply) {
+func (j *Journal) Compare(trial *weirv1.Trial, control, shadow Response) {
 	select {
 	case j.pairs <- pair{trial, control, shadow}:
 	default:
@@ -63,7 +63,7 @@ func (j *Journal) addComparison(trial *weirv1.Trial, sums *weirv1.AnswersCompare
 
 // compare summarizes the differences between two responses to one request. It skips requests that the current version
 // failed and copies that were shed under load, because neither reflects on the candidate.
-func compare(control, shadow *Reply) *weirv1.AnswersCompared {
+func compare(control, shadow *Response) *weirv1.AnswersCompared {
 	switch {
 	case control.Code >= 400, shadow.Code == http.StatusTooManyRequests, shadow.Code == http.StatusServiceUnavailable:
 		return &weirv1.AnswersCompared{Passed: 1}
@@ -90,7 +90,7 @@ func compare(control, shadow *Reply) *weirv1.AnswersCompared {
 	return sums
 }
 
-func latencyHistogram(r *Reply) []uint64 {
+func latencyHistogram(r *Response) []uint64 {
 	times := make([]uint64, traffic.TimesIndex(r.Took)+1)
 	times[len(times)-1] = 1
 	return times

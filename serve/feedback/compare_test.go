@@ -15,7 +15,9 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-func jsonResponse(body string) Reply { return Reply{Code: 200, JSONBytes: -1, Body: []byte(body)} }
+func jsonResponse(body string) Response {
+	return Response{Code: 200, JSONBytes: -1, Body: []byte(body)}
+}
 
 const (
 	digits      = `{"outputs":[{"name":"label","datatype":"BYTES","shape":[2],"data":["7","1"]},{"name":"probabilities","datatype":"FP32","shape":[2,2],"data":[0.5,0.5,0.25,0.75]}]}`
@@ -23,9 +25,9 @@ const (
 )
 
 // binaryResponse is otherDigits with binary tensors.
-func binaryResponse() Reply {
+func binaryResponse() Response {
 	head := `{"outputs":[{"name":"label","datatype":"BYTES","shape":[2],"parameters":{"binary_data_size":10}},{"name":"probabilities","datatype":"FP32","shape":[2,2],"parameters":{"binary_data_size":16}}]}`
-	return Reply{Code: 200, JSONBytes: len(head), Body: append([]byte(head), append(rawStrings("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)...)...)}
+	return Response{Code: 200, JSONBytes: len(head), Body: append([]byte(head), append(rawStrings("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)...)...)}
 }
 
 func rawStrings(values ...string) (b []byte) {
@@ -42,7 +44,7 @@ func rawFloats(values ...float32) (b []byte) {
 	return b
 }
 
-func grpcResponse(t *testing.T, raw bool) Reply {
+func grpcResponse(t *testing.T, raw bool) Response {
 	t.Helper()
 	m := &inferencev2.ModelInferResponse{Outputs: []*inferencev2.ModelInferResponse_InferOutputTensor{
 		{Name: "label", Datatype: "BYTES", Shape: []int64{2}}, {Name: "probabilities", Datatype: "FP32", Shape: []int64{2, 2}},
@@ -57,10 +59,10 @@ func grpcResponse(t *testing.T, raw bool) Reply {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Reply{Code: 200, GRPC: true, Body: body}
+	return Response{Code: 200, GRPC: true, Body: body}
 }
 
-func gzipped(t *testing.T, r Reply) Reply {
+func gzipped(t *testing.T, r Response) Response {
 	t.Helper()
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
@@ -77,7 +79,7 @@ func gzipped(t *testing.T, r Reply) Reply {
 // The comparison must not depend on the encoding that the client requested.
 func TestCompareInEveryEncoding(t *testing.T) {
 	want := &weirv1.AnswersCompared{Requests: 1, Records: 2, Classes: 2, Same: 1, Scores: 4, Distance: 0.5, Largest: 0.25}
-	for name, shadow := range map[string]Reply{
+	for name, shadow := range map[string]Response{
 		"JSON": jsonResponse(otherDigits), "binary": binaryResponse(), "packed": gzipped(t, binaryResponse()),
 		"gRPC, raw": grpcResponse(t, true), "gRPC": grpcResponse(t, false),
 	} {
@@ -101,15 +103,15 @@ func TestIncomparableResponses(t *testing.T) {
 	short := binaryResponse()
 	short.Body = short.Body[:len(short.Body)-20]
 	for name, c := range map[string]struct {
-		control, shadow Reply
+		control, shadow Response
 		want            *weirv1.AnswersCompared
 	}{
 		"invalid request":        {invalid, invalid, &weirv1.AnswersCompared{Passed: 1}},
 		"only the shadow failed": {good, broken, &weirv1.AnswersCompared{Requests: 1, Failed: 1}},
-		"shadow overloaded":      {good, Reply{Code: 429}, &weirv1.AnswersCompared{Passed: 1}},
+		"shadow overloaded":      {good, Response{Code: 429}, &weirv1.AnswersCompared{Passed: 1}},
 		"no outputs":             {good, bad, &weirv1.AnswersCompared{Passed: 1}},
 		"truncated body":         {good, short, &weirv1.AnswersCompared{Passed: 1}},
-		"unsupported encoding":   {good, Reply{Code: 200, ContentEncoding: "br"}, &weirv1.AnswersCompared{Passed: 1}},
+		"unsupported encoding":   {good, Response{Code: 200, ContentEncoding: "br"}, &weirv1.AnswersCompared{Passed: 1}},
 	} {
 		if got := compare(&c.control, &c.shadow); !proto.Equal(got, c.want) {
 			t.Errorf("%s: got %v", name, got)
@@ -123,7 +125,7 @@ func TestDifferencesOfAShadow(t *testing.T) {
 	trial.Shadow = true
 	g := start(t, dir)
 	for range 10 {
-		g.addComparison(trial, compare(&[]Reply{jsonResponse(digits)}[0], &[]Reply{jsonResponse(otherDigits)}[0]))
+		g.addComparison(trial, compare(&[]Response{jsonResponse(digits)}[0], &[]Response{jsonResponse(otherDigits)}[0]))
 	}
 	g.stop()
 	upload(t, dir, store)
@@ -139,7 +141,7 @@ func FuzzAnswers(f *testing.F) {
 	b := binaryResponse()
 	f.Add(b.Body, b.JSONBytes, false)
 	f.Fuzz(func(t *testing.T, body []byte, jsonBytes int, grpc bool) {
-		r := Reply{Code: 200, Body: body, JSONBytes: jsonBytes, GRPC: grpc}
+		r := Response{Code: 200, Body: body, JSONBytes: jsonBytes, GRPC: grpc}
 		all, err := r.tensors()
 		if err == nil && len(all) == 0 {
 			t.Error("a response without outputs was accepted")

@@ -50,13 +50,13 @@ func start(t *testing.T, dir string) gateway {
 func (g gateway) predict(trial *weirv1.Trial, name string) string {
 	key := traffic.NewKey(trial, name)
 	p := traffic.Prediction{Arm: traffic.Assign(trial, key), Version: 2, Key: key, Time: time.Now().UTC().Truncate(time.Microsecond)}
-	g.Answered(trial, p)
+	g.RecordPrediction(trial, p)
 	return traffic.Sign(trial, p)
 }
 
 func (g gateway) sendFeedback(t *testing.T, trial *weirv1.Trial, want int, body string) string {
 	t.Helper()
-	code, response := g.Take(t.Context(), trial, []byte(body))
+	code, response := g.HandleFeedback(t.Context(), trial, []byte(body))
 	if code != want || !json.Valid(response) {
 		t.Fatalf("%s: got %d %s, want %d", body, code, response, want)
 	}
@@ -274,7 +274,7 @@ func TestFinishedRolloutsArePruned(t *testing.T) {
 		after time.Duration
 		want  int
 	}{{0, 2}, {2 * finishedRetention, 1}} {
-		if err := board.Forget(t.Context(), []string{"living"}, time.Now().Add(c.after)); err != nil {
+		if err := board.Prune(t.Context(), []string{"living"}, time.Now().Add(c.after)); err != nil {
 			t.Fatal(err)
 		}
 		if objects, err := store.List(t.Context(), prefix); err != nil || len(objects) != c.want {

@@ -75,7 +75,7 @@ func (f *journalFiles) open() error {
 		err = os.Rename(name+".new", name+suffix)
 	}
 	if err == nil {
-		err = atomicfile.SyncFolder(f.dir)
+		err = atomicfile.SyncDir(f.dir)
 	}
 	if err != nil {
 		return errors.Join(err, file.Close())

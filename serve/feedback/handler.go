@@ -54,7 +54,7 @@ func (v *value) UnmarshalJSON(content []byte) error {
 //
 // Requests are atomic and idempotent: the latest feedback for a prediction wins. Feedback for a finished rollout is not
 // an error, and is counted separately in the response.
-func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (code int, response []byte) {
+func (j *Journal) HandleFeedback(ctx context.Context, trial *weirv1.Trial, body []byte) (code int, response []byte) {
 	items, err := parse(body)
 	if err != nil {
 		return errorResponse(http.StatusBadRequest, err)

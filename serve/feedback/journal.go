@@ -15,7 +15,7 @@ import (
 )
 
 // DirName is the subdirectory of a node's serving directory that holds the journals.
-const Folder = "feedback"
+const DirName = "feedback"
 
 const (
 	// flushInterval is how often served keys are written to disk. A killed gateway loses those since the last flush.
@@ -86,7 +86,7 @@ func (j *Journal) eventsOf(trial *weirv1.Trial) *pendingEvents {
 }
 
 // RecordPrediction records which version served a key. It never blocks on I/O.
-func (j *Journal) Answered(trial *weirv1.Trial, p traffic.Prediction) {
+func (j *Journal) RecordPrediction(trial *weirv1.Trial, p traffic.Prediction) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	n := j.eventsOf(trial)
@@ -149,7 +149,7 @@ func (j *Journal) commit(ctx context.Context, trial *weirv1.Trial, feedback []*w
 // Run writes and rotates the journal until ctx is done. When it returns, all events are on disk and ready for upload.
 func (j *Journal) Run(ctx context.Context) error {
 	defer close(j.ended)
-	flush, rotate := time.NewTicker(flushInterval), time.NewTicker(Every)
+	flush, rotate := time.NewTicker(flushInterval), time.NewTicker(UploadInterval)
 	defer flush.Stop()
 	defer rotate.Stop()
 	compared := make(chan struct{})

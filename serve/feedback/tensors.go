@@ -30,7 +30,7 @@ const maxResponseBytes = 16 << 20
 var errUnsupportedFormat = errors.New("cannot compare the responses: unsupported response format")
 
 // tensors decodes the outputs of an Open Inference Protocol response.
-func (r *Reply) tensors() ([]tensor, error) {
+func (r *Response) tensors() ([]tensor, error) {
 	body, text := r.Body, r.JSONBytes
 	switch strings.ToLower(r.ContentEncoding) {
 	case "", "identity":

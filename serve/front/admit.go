@@ -28,10 +28,10 @@ func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *
 	switch {
 	case rejection == nil:
 		return visitor, nil
-	case rejection.Unknown:
-		return nil, protocol.Refuse(http.StatusUnauthorized, "%s", rejection.Message).Answer()
+	case rejection.NeedsToken:
+		return nil, protocol.Errorf(http.StatusUnauthorized, "%s", rejection.Message).Response()
 	}
-	return nil, protocol.Refuse(http.StatusForbidden, "%s", rejection.Message).Answer()
+	return nil, protocol.Errorf(http.StatusForbidden, "%s", rejection.Message).Response()
 }
 
 // isHealth reports whether path is a health check. These need no token, because load balancers have none.

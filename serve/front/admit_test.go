@@ -36,7 +36,7 @@ type remoteConn struct{ *net.TCPConn }
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 9, 8, 7), Port: 4711} }
 
 func TestCallersFromOtherMachines(t *testing.T) {
-	certificate, digest, err := pki.NewBare()
+	certificate, digest, err := pki.NewSelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 
 	large := strings.Repeat("x", 100_000)
 	for _, version := range []string{"http/1.1", "h2"} { // HTTP/1.1 takes the fast path, and HTTP/2 goes to net/http.
-		transport := &http.Transport{TLSClientConfig: pki.Bare(digest, version), ForceAttemptHTTP2: version == "h2"}
+		transport := &http.Transport{TLSClientConfig: pki.PinnedClient(digest, version), ForceAttemptHTTP2: version == "h2"}
 		client := http.Client{Transport: transport}
 		for _, test := range []struct {
 			scheme, token string
@@ -127,7 +127,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 
 // A disconnect must cancel the request's context over TLS too.
 func TestTLSDisconnectCancelsRequest(t *testing.T) {
-	certificate, digest, err := pki.NewBare()
+	certificate, digest, err := pki.NewSelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +143,7 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 			return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
 		},
 	})
-	conn, err := tls.Dial("tcp", address, pki.Bare(digest))
+	conn, err := tls.Dial("tcp", address, pki.PinnedClient(digest))
 	if err != nil {
 		t.Fatal(err)
 	}

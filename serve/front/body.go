@@ -13,7 +13,7 @@ import (
 // body buffers a request body. Its first mux.SmallBytes are not charged to the limiter, because the number of
 // connections already bounds them.
 type body struct {
-	limiter *mux.Room
+	limiter *mux.MemoryLimiter
 	charged int
 	bytes   []byte
 }
@@ -21,7 +21,7 @@ type body struct {
 // read reads size bytes, or until EOF if size is negative, and fails above limit. A large body is charged to the
 // limiter only after its first mux.SmallBytes have arrived, so a client that declares a large size and sends little
 // cannot starve others (X1).
-func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
+func (b *body) read(r io.Reader, size, limit int64) *protocol.StatusError {
 	if size > limit {
 		return tooLarge(limit)
 	}
@@ -29,7 +29,7 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 	if size >= 0 {
 		first = min(size, first)
 	}
-	b.bytes = mux.Borrow(int(first))[:0]
+	b.bytes = mux.GetBuffer(int(first))[:0]
 	for {
 		if int64(len(b.bytes)) == size {
 			return nil
@@ -42,12 +42,12 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 			if size < 0 {
 				next = min(2*len(b.bytes), int(limit)+1)
 			}
-			if !b.limiter.Take(next-b.charged, next) {
-				return protocol.Refuse(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
+			if !b.limiter.TryAcquire(next-b.charged, next) {
+				return protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
 			}
 			b.charged = next
-			larger := append(mux.Borrow(next)[:0], b.bytes...)
-			mux.Return(b.bytes)
+			larger := append(mux.GetBuffer(next)[:0], b.bytes...)
+			mux.PutBuffer(b.bytes)
 			b.bytes = larger
 		}
 		end := cap(b.bytes)
@@ -76,24 +76,24 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 // release returns the body's bytes to the limiter, and its buffer to the pool unless the handler may still be reading
 // it.
 func (b *body) release(inUse bool) {
-	b.limiter.Give(b.charged)
+	b.limiter.Release(b.charged)
 	if !inUse {
-		mux.Return(b.bytes)
+		mux.PutBuffer(b.bytes)
 	}
 	b.bytes, b.charged = nil, 0
 }
 
-func tooLarge(limit int64) *protocol.Refusal {
-	return protocol.Refuse(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", limit)
+func tooLarge(limit int64) *protocol.StatusError {
+	return protocol.Errorf(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", limit)
 }
 
 // readError converts an error that occurred after n bytes of a body to a client error.
-func readError(err error, n int) *protocol.Refusal {
+func readError(err error, n int) *protocol.StatusError {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return protocol.Refuse(http.StatusRequestTimeout, "timed out reading the request after %d bytes", n)
+		return protocol.Errorf(http.StatusRequestTimeout, "timed out reading the request after %d bytes", n)
 	}
-	return protocol.Refuse(http.StatusBadRequest, "read the request after %d bytes: %v", n, err)
+	return protocol.Errorf(http.StatusBadRequest, "read the request after %d bytes: %v", n, err)
 }

@@ -44,7 +44,7 @@ type fastConn struct {
 	// state is sequence*phases + phase, where sequence increases with every transition. The watchdog compares
 	// successive values to measure how long a phase lasts.
 	state atomic.Uint64
-	ctx   atomic.Pointer[mux.Patience]
+	ctx   atomic.Pointer[mux.RequestContext]
 	out   []byte
 	// rawHead caches the last request head. Clients often repeat it, and then head, request and rejection are reused.
 	rawHead   []byte
@@ -62,7 +62,7 @@ func (t *fastConn) enter(next phase) {
 // serveConn serves requests until the connection closes or is handed off to net/http.
 func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
 	t := &fastConn{server: s, conn: conn, r: bufio.NewReaderSize(conn, readBufferBytes), caller: caller, current: new(mux.Request)}
-	t.ctx.Store(mux.NewPatience())
+	t.ctx.Store(mux.NewRequestContext())
 	s.watchdog.add(t)
 	defer s.watchdog.remove(t)
 	for {
@@ -96,7 +96,7 @@ func (t *fastConn) readHead() (plain bool, err error) {
 		return false, err
 	}
 	if first[0] < 'A' || first[0] > 'Z' {
-		if first[0] == pki.StartsTLS && !t.caller.Encrypted && t.server.cfg.TLS() != nil {
+		if first[0] == pki.HandshakeRecordType && !t.caller.Encrypted && t.server.cfg.TLS() != nil {
 			return false, errEncrypted
 		}
 		return false, nil
@@ -130,7 +130,7 @@ func (t *fastConn) readHead() (plain bool, err error) {
 // respond reads the body, calls the handler and writes the response. It reports whether the connection can be reused.
 func (t *fastConn) respond() bool {
 	s, h := t.server, &t.head
-	body := body{limiter: s.cfg.Room}
+	body := body{limiter: s.cfg.Limiter}
 	visitor, a := s.admit(t.caller, h.token, h.path)
 	if a == nil {
 		a = errorResponse(body.read(t.r, h.length, s.cfg.MaxBodyBytes))
@@ -142,12 +142,12 @@ func (t *fastConn) respond() bool {
 			*request = *t.request
 			request.Body, request.Visitor = body.bytes, visitor
 			p := t.ctx.Load()
-			p.Until(time.Now().Add(s.cfg.AnswerTimeout))
+			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
 			t.enter(handling)
 			a = s.cfg.Handler.Answer(p, request)
 			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
 				t.current = new(mux.Request)
-				t.ctx.Store(mux.NewPatience())
+				t.ctx.Store(mux.NewRequestContext())
 			}
 		}
 	}
@@ -249,7 +249,7 @@ func (s *Server) accept(listener net.Listener) error {
 		conn, err := listener.Accept()
 		if err == nil {
 			backoff = 0
-			s.active.Go(func() { s.serveConn(conn, auth.Caller{Here: pki.ThisMachine(conn)}) })
+			s.active.Go(func() { s.serveConn(conn, auth.Caller{Local: pki.IsLocal(conn)}) })
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {

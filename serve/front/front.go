@@ -28,7 +28,7 @@ type Config struct {
 	// Frames also accepts multiplexed connections from gateways. See package mux.
 	Frames bool
 	// Limiter bounds the total size of in-flight requests. Default 1 GiB.
-	Room *mux.Room
+	Limiter *mux.MemoryLimiter
 	// MaxBodyBytes bounds one request, before and after decompression. Default 16 MiB.
 	MaxBodyBytes int64
 	// Rules returns the authentication policy. A nil function or result admits every client.
@@ -37,15 +37,15 @@ type Config struct {
 	TLS func() *tls.Config
 	// ReadTimeout bounds reading a request, and ResponseTimeout the time from then until the response. Defaults 10 s
 	// and 30 s.
-	ReadTimeout, AnswerTimeout time.Duration
+	ReadTimeout, ResponseTimeout time.Duration
 }
 
 func (c Config) withDefaults() Config {
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 16<<20)
 	c.ReadTimeout = cmp.Or(c.ReadTimeout, 10*time.Second)
-	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, 30*time.Second)
-	if c.Room == nil {
-		c.Room = mux.NewRoom(1 << 30)
+	c.ResponseTimeout = cmp.Or(c.ResponseTimeout, 30*time.Second)
+	if c.Limiter == nil {
+		c.Limiter = mux.NewMemoryLimiter(1 << 30)
 	}
 	if c.Rules == nil {
 		c.Rules = func() *auth.Rules { return nil }
@@ -86,7 +86,7 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg.withDefaults(), fallback: newHandoffListener(), watchdog: watchdog{conns: make(map[*fastConn]*observation)}}
 	if cfg.Frames {
 		s.frames = mux.NewServer(mux.ServerConfig{
-			Handler: s.cfg.Handler, Room: s.cfg.Room, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
+			Handler: s.cfg.Handler, Limiter: s.cfg.Limiter, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
 		})
 	}
 	var protocols http.Protocols // gRPC needs HTTP/2, here without TLS.
@@ -100,7 +100,7 @@ func New(cfg Config) *Server {
 			return context.WithValue(ctx, callerKey{}, conn.(*handoffConn).caller)
 		},
 		ReadTimeout:    s.cfg.ReadTimeout,
-		WriteTimeout:   s.cfg.ReadTimeout + s.cfg.AnswerTimeout + s.cfg.ReadTimeout, // counts from the end of the request's header
+		WriteTimeout:   s.cfg.ReadTimeout + s.cfg.ResponseTimeout + s.cfg.ReadTimeout, // counts from the end of the request's header
 		IdleTimeout:    idleTimeout,
 		MaxHeaderBytes: 64 << 10,
 		ErrorLog:       slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelWarn),
@@ -162,7 +162,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case isGRPC(r):
 		s.serveGRPC(w, r)
 	case s.frames != nil && r.URL.Path == mux.Pattern:
-		if !s.cfg.Rules().Belongs(auth.Bearer(r.Header.Get("Authorization"))) {
+		if !s.cfg.Rules().IsClusterSecret(auth.Bearer(r.Header.Get("Authorization"))) {
 			http.Error(w, "this endpoint is only for the cluster's gateways", http.StatusForbidden)
 			return
 		}

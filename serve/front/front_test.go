@@ -147,7 +147,7 @@ func TestBodiesOfAllSizes(t *testing.T) {
 
 // Clients that stall during the body must not block others, whatever Content-Length they declare.
 func TestSlowClientsDoNotBlockOthers(t *testing.T) {
-	address, _ := start(t, front.Config{Handler: handler(echo), Room: mux.NewRoom(10 << 20), ReadTimeout: testTimeout})
+	address, _ := start(t, front.Config{Handler: handler(echo), Limiter: mux.NewMemoryLimiter(10 << 20), ReadTimeout: testTimeout})
 	for i := range 300 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -187,7 +187,7 @@ func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 		begun <- struct{}{}
 		<-derived.Done()
 		ended <- ctx.Err()
-		return protocol.Refuse(503, "late").Answer()
+		return protocol.Errorf(503, "late").Response()
 	})
 	address, _ := start(t, front.Config{Handler: hang})
 	for _, header := range []string{"", "Expect: nothing\r\n"} { // fast path and net/http
@@ -204,7 +204,7 @@ func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	address, _ = start(t, front.Config{Handler: hang, AnswerTimeout: time.Millisecond})
+	address, _ = start(t, front.Config{Handler: hang, ResponseTimeout: time.Millisecond})
 	go func() { <-begun; <-ended }()
 	if got := exchange(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 503 ") {
 		t.Error(got)
@@ -214,21 +214,21 @@ func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 // grpcEcho is a handler that echoes the id and inputs of a ModelInfer request.
 func grpcEcho(_ context.Context, r *mux.Request) *mux.Answer {
 	if r.Path == "ready" && r.Deployment == "loading" {
-		return protocol.Refuse(503, "not yet").Answer()
+		return protocol.Errorf(503, "not yet").Response()
 	}
 	if r.Protocol != mux.GRPC {
 		return &mux.Answer{Code: 200}
 	}
 	q := new(inferencev2.ModelInferRequest)
 	if err := proto.Unmarshal(r.Body, q); err != nil || q.ModelName != r.Deployment || q.ModelVersion != r.Named || r.Path != "ModelInfer" {
-		return protocol.Refuse(400, "%v: %v", err, r).Answer()
+		return protocol.Errorf(400, "%v: %v", err, r).Response()
 	}
 	if q.ModelName == "nobody" {
-		return protocol.Refuse(404, "there is no 100%% of “nobody”").Answer()
+		return protocol.Errorf(404, "there is no 100%% of “nobody”").Response()
 	}
 	body, err := proto.Marshal(&inferencev2.ModelInferResponse{ModelName: q.ModelName, Id: q.Id, RawOutputContents: q.RawInputContents})
 	if err != nil {
-		return protocol.Refuse(500, "%v", err).Answer()
+		return protocol.Errorf(500, "%v", err).Response()
 	}
 	r.Version = &weirv1.ServedVersion{Version: 7}
 	return &mux.Answer{Code: 200, Body: body}

@@ -145,10 +145,10 @@ func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*
 	if strings.HasPrefix(method, "Model") {
 		var err error
 		if r.Deployment, r.Named, err = readNames(message); err != nil {
-			return r, protocol.Refuse(http.StatusBadRequest, "invalid message: %v", err).Answer()
+			return r, protocol.Errorf(http.StatusBadRequest, "invalid message: %v", err).Response()
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.AnswerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.ResponseTimeout)
 	defer cancel()
 	return r, c.server.cfg.Handler.Answer(ctx, r)
 }
@@ -186,12 +186,12 @@ func readNames(message []byte) (name, version string, err error) {
 }
 
 // errNoMessage is returned at the end of the request stream.
-var errNoMessage = &protocol.Refusal{Code: http.StatusBadRequest, Message: "the call has no message"}
+var errNoMessage = &protocol.StatusError{Code: http.StatusBadRequest, Message: "the call has no message"}
 
 // receive reads and decompresses one message. The caller must call release to return its memory to the limiter.
-func (c *grpcCall) receive() (message []byte, release func(), rejection *protocol.Refusal) {
+func (c *grpcCall) receive() (message []byte, release func(), rejection *protocol.StatusError) {
 	limit := c.server.cfg.MaxBodyBytes
-	b := body{limiter: c.server.cfg.Room}
+	b := body{limiter: c.server.cfg.Limiter}
 	releaseBody := func() { b.release(true) } // Parts of the message may still be referenced, so the buffer is not reused.
 	var prefix [prefixBytes]byte
 	if n, err := io.ReadFull(c.r.Body, prefix[:]); errors.Is(err, io.EOF) {
@@ -214,10 +214,10 @@ func (c *grpcCall) receive() (message []byte, release func(), rejection *protoco
 	case "deflate":
 		plain, err = zlib.NewReader(bytes.NewReader(b.bytes))
 	default:
-		return nil, releaseBody, protocol.Refuse(http.StatusNotImplemented, "unsupported compression %q; use gzip or deflate", c.encoding)
+		return nil, releaseBody, protocol.Errorf(http.StatusNotImplemented, "unsupported compression %q; use gzip or deflate", c.encoding)
 	}
 	if err != nil {
-		return nil, releaseBody, protocol.Refuse(http.StatusBadRequest, "decompress the message: %v", err)
+		return nil, releaseBody, protocol.Errorf(http.StatusBadRequest, "decompress the message: %v", err)
 	}
 	compressed := b
 	b = body{limiter: compressed.limiter}

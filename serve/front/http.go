@@ -27,7 +27,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.draining.Load() {
 		w.Header().Set("Connection", "close") // Over HTTP/2, this also makes the client reconnect.
 	}
-	body := body{limiter: s.cfg.Room}
+	body := body{limiter: s.cfg.Limiter}
 	inUse := false // whether the handler may still read the body after it returns
 	defer func() { body.release(inUse) }()
 	request, a := newRequest(&head{
@@ -43,7 +43,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if a == nil {
 		request.Body, request.Visitor = body.bytes, visitor
-		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.AnswerTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.ResponseTimeout)
 		defer cancel()
 		a = s.cfg.Handler.Answer(ctx, request)
 		inUse = ctx.Err() != nil
@@ -57,7 +57,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 func newRequest(h *head) (*mux.Request, *mux.Answer) {
 	deployment, version, path, ok := parsePath(h.path)
 	if !ok {
-		return nil, protocol.RefusePlace(h.path).Answer()
+		return nil, protocol.NoEndpoint(h.path).Response()
 	}
 	r := &mux.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Header: mux.Header{
 		ContentType: h.contentType, ContentEncoding: h.contentEncoding, AcceptEncoding: h.acceptEncoding, JSONBytes: -1,
@@ -65,18 +65,18 @@ func newRequest(h *head) (*mux.Request, *mux.Answer) {
 	if h.jsonLength != "" {
 		var err error
 		if r.Header.JSONBytes, err = strconv.Atoi(h.jsonLength); err != nil || r.Header.JSONBytes < 0 {
-			return nil, protocol.Refuse(http.StatusBadRequest, "%s must be a number of bytes, got %q", HeaderLength, h.jsonLength).Answer()
+			return nil, protocol.Errorf(http.StatusBadRequest, "%s must be a number of bytes, got %q", HeaderLength, h.jsonLength).Response()
 		}
 	}
 	return r, nil
 }
 
 // errorResponse converts an error to a response, and nil to nil.
-func errorResponse(r *protocol.Refusal) *mux.Answer {
+func errorResponse(r *protocol.StatusError) *mux.Answer {
 	if r == nil {
 		return nil
 	}
-	return r.Answer()
+	return r.Response()
 }
 
 // setHeaders calls set for each response header. r is nil if the request could not be parsed.

@@ -80,10 +80,10 @@ func (s *Server) enforceTimeout(t *fastConn, now phase, since time.Duration) {
 			_ = t.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 		}
 	case handling:
-		if since > s.cfg.AnswerTimeout {
-			t.ctx.Load().End(os.ErrDeadlineExceeded)
+		if since > s.cfg.ResponseTimeout {
+			t.ctx.Load().Cancel(os.ErrDeadlineExceeded)
 		} else if isDisconnected(t.conn) {
-			t.ctx.Load().End(context.Canceled)
+			t.ctx.Load().Cancel(context.Canceled)
 		}
 	case writing:
 		if since > s.cfg.ReadTimeout {
@@ -98,7 +98,7 @@ func (w *watchdog) closeAll() {
 	defer w.mu.Unlock()
 	for t := range w.conns {
 		_ = t.conn.Close() // best effort
-		t.ctx.Load().End(context.Canceled)
+		t.ctx.Load().Cancel(context.Canceled)
 	}
 }
 

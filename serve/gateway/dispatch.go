@@ -58,7 +58,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 		entered.work()
 		next, err := t.find(r)
 		if err != nil {
-			return protocol.Refuse(http.StatusNotFound, "%v", err).Answer()
+			return protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 		}
 		d = next
 		if r.Version == nil {
@@ -66,7 +66,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 		}
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return protocol.Refuse(protocol.CodeClientGone, "the client disconnected").Answer()
+		return protocol.Errorf(protocol.CodeClientGone, "the client disconnected").Response()
 	}
 	if len(d.processes) == 0 {
 		return retryLater("%s has no replica yet; try again", d.Name)

@@ -54,7 +54,7 @@ func TestFeedbackBecomesAVerdict(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := feedback.Upload(t.Context(), filepath.Join(c.dir, feedback.Folder), store, "node"); err != nil {
+	if err := feedback.Upload(t.Context(), filepath.Join(c.dir, feedback.DirName), store, "node"); err != nil {
 		t.Fatal(err)
 	}
 	v, err := feedback.NewBoard(store).Verdict(t.Context(), trial, begin, time.Now().Add(2*time.Hour))

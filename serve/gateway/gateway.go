@@ -35,7 +35,7 @@ import (
 // Config configures a Gateway. A zero limit selects the default.
 type Config struct {
 	// Dir is the directory with the routing table and the rollout journals.
-	Folder string
+	Dir    string
 	Logger *slog.Logger
 	// Version is the program version reported in the server metadata.
 	Version string
@@ -63,7 +63,7 @@ type Gateway struct {
 // New returns a Gateway. It loads the routing table if the file exists.
 func New(cfg Config) (*Gateway, error) {
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 30*time.Second)
-	journal, err := feedback.Open(filepath.Join(cfg.Folder, feedback.Folder), cfg.Logger)
+	journal, err := feedback.Open(filepath.Join(cfg.Dir, feedback.DirName), cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -71,9 +71,9 @@ func New(cfg Config) (*Gateway, error) {
 	g.fleet = fleet{dial: cfg.Dial, processes: make(map[string]*process), retiring: make(map[*process]*time.Timer)}
 	g.load.reset(time.Now())
 	g.metrics = newMetrics(cfg.Registry, &g.load)
-	g.routes = routeWatcher{path: filepath.Join(cfg.Folder, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
+	g.routes = routeWatcher{path: filepath.Join(cfg.Dir, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
 	g.routes.poll()
-	g.certificate.path = filepath.Join(cfg.Folder, discovery.CertificateFile)
+	g.certificate.path = filepath.Join(cfg.Dir, discovery.CertificateFile)
 	return g, nil
 }
 
@@ -93,8 +93,8 @@ func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() e
 	var wg sync.WaitGroup
 	wg.Go(func() { g.routes.run(background) })
 	wg.Go(func() { _ = g.journal.Run(background) }) // Run logs its own errors.
-	if control, err := listenControl(g.cfg.Folder); err != nil {
-		g.cfg.Logger.Error("cannot open the socket that reports load to the agent; autoscaling is disabled", "folder", g.cfg.Folder, "error", err)
+	if control, err := listenControl(g.cfg.Dir); err != nil {
+		g.cfg.Logger.Error("cannot open the socket that reports load to the agent; autoscaling is disabled", "folder", g.cfg.Dir, "error", err)
 	} else {
 		wg.Go(func() { g.serveControl(background, control, listener) })
 	}
@@ -147,10 +147,10 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		return noTableResponse()
 	}
 	if err != nil {
-		return protocol.Refuse(http.StatusNotFound, "%v", err).Answer()
+		return protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 	}
 	if !r.Visitor.Sees(d.Teams...) { // Use the same error as for a missing deployment, to reveal nothing.
-		return protocol.Refuse(http.StatusNotFound, "deployment %q not found", r.Deployment).Answer()
+		return protocol.Errorf(http.StatusNotFound, "deployment %q not found", r.Deployment).Response()
 	}
 	if rejection := r.CheckPlace(); rejection != nil {
 		return rejection
@@ -162,13 +162,13 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if r.Version = d.Version; r.Version == nil {
 		r.Version = d.Route.GetVersion()
 	}
-	if d.Unsure && !t.routes.GetDoors().GetOneTeam() { // Access depends on the run's team, which the serving process reads from the blob store.
+	if d.Unverified && !t.routes.GetDoors().GetOneTeam() { // Access depends on the run's team, which the serving process reads from the blob store.
 		r.Version = proto.CloneOf(r.Version)
 		r.Version.CallerTeams = r.Visitor.Teams()
 	}
 	if r.Path == protocol.PathStats || r.Path == "ModelStatistics" {
 		if d.sharesName {
-			return protocol.Refuse(http.StatusForbidden, "%s: statistics are not available to your team", d.Name).Answer()
+			return protocol.Errorf(http.StatusForbidden, "%s: statistics are not available to your team", d.Name).Response()
 		}
 		return g.statistics(ctx, d.processes[:d.holders], r)
 	}
@@ -202,8 +202,8 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if a.Code < http.StatusBadRequest {
 		switch {
 		case prediction != nil:
-			g.journal.Answered(trial, *prediction)
-		case inRollout && rand.Uint32N(traffic.Whole) < trial.GetShare():
+			g.journal.RecordPrediction(trial, *prediction)
+		case inRollout && rand.Uint32N(traffic.FullShare) < trial.GetShare():
 			g.mirror(d, trial, r, a, time.Since(began))
 		}
 	}
@@ -215,7 +215,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 
 // feedback stores a client's feedback on earlier predictions.
 func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
-	code, body := g.journal.Take(ctx, d.Route.GetTrial(), r.Body)
+	code, body := g.journal.HandleFeedback(ctx, d.Route.GetTrial(), r.Body)
 	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 
@@ -226,7 +226,7 @@ func noTableResponse() *mux.Answer { return retryLater("%v", errNoTable) }
 
 // retryLater returns a 503 response that asks the client to retry in a second.
 func retryLater(format string, args ...any) *mux.Answer {
-	a := protocol.Refuse(http.StatusServiceUnavailable, format, args...).Answer()
+	a := protocol.Errorf(http.StatusServiceUnavailable, format, args...).Response()
 	a.RetryAfter = 1
 	return a
 }

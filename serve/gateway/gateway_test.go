@@ -54,7 +54,7 @@ func start(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir(), routes: &weirv1.Routes{Pools: []*weirv1.Pool{{Name: route.Shared}}}}
 	c.client = &http.Client{Transport: &http.Transport{}}
-	g, err := gateway.New(gateway.Config{Folder: c.dir, Logger: slog.New(slog.DiscardHandler), Version: "v1", DrainTimeout: testTimeout})
+	g, err := gateway.New(gateway.Config{Dir: c.dir, Logger: slog.New(slog.DiscardHandler), Version: "v1", DrainTimeout: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +316,7 @@ func (c *cluster) load() load {
 func TestOverloadRejectionReachesClient(t *testing.T) {
 	c := start(t)
 	c.deploy("digits", 1, 1)
-	busy := protocol.Refuse(429, "busy").Answer()
+	busy := protocol.Errorf(429, "busy").Response()
 	busy.Untouched, busy.RetryAfter = true, 3
 	c.process(func(context.Context, *mux.Request) *mux.Answer { return busy })
 	c.publish()
@@ -367,7 +367,7 @@ func TestCandidateRejectionFallsBackToCurrentVersion(t *testing.T) {
 	c := start(t)
 	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Version.GetVersion() == 2 || string(r.Body) == "wrong" {
-			return protocol.Refuse(400, "version %d does not know this", r.Version.GetVersion()).Answer()
+			return protocol.Errorf(400, "version %d does not know this", r.Version.GetVersion()).Response()
 		}
 		return echo(ctx, r)
 	})

@@ -52,7 +52,7 @@ func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 		return p.forwardGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
-		return protocol.Refuse(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment).Answer(), nil
+		return protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment).Response(), nil
 	}
 	path := "/v2/" + r.Path
 	if r.Deployment != "" {
@@ -66,7 +66,7 @@ func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 	}
 	request, err := http.NewRequestWithContext(ctx, r.Method, "http://"+p.address+path, bytes.NewReader(r.Body))
 	if err != nil {
-		return protocol.Refuse(http.StatusBadRequest, "%v", err).Answer(), nil
+		return protocol.Errorf(http.StatusBadRequest, "%v", err).Response(), nil
 	}
 	for name, value := range map[string]string{
 		"Content-Type": r.Header.ContentType, "Content-Encoding": r.Header.ContentEncoding, "Accept-Encoding": r.Header.AcceptEncoding,
@@ -124,7 +124,7 @@ func (p *legacyBackend) forwardGRPC(ctx context.Context, r *mux.Request) (*mux.A
 	case codes.Unimplemented:
 		code = http.StatusNotImplemented
 	}
-	return protocol.Refuse(code, "%s", message).Answer(), nil
+	return protocol.Errorf(code, "%s", message).Response(), nil
 }
 
 // rawCodec is a gRPC codec that passes bytes through unchanged.

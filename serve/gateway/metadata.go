@@ -20,7 +20,7 @@ func (g *Gateway) handleServer(ctx context.Context, t *table, r *mux.Request) *m
 	}
 	if r.Path == "models/stats" || r.Path == "ModelStatistics" {
 		if r.Visitor != nil {
-			return protocol.Refuse(http.StatusForbidden, "statistics for all models require access to all teams; request a single model").Answer()
+			return protocol.Errorf(http.StatusForbidden, "statistics for all models require access to all teams; request a single model").Response()
 		}
 		return g.statistics(ctx, t.processes(), r)
 	}
@@ -34,13 +34,13 @@ func (g *Gateway) handleServer(ctx context.Context, t *table, r *mux.Request) *m
 		},
 		Models: func() []protocol.ModelState { return models(t.routes, r.Visitor) },
 	}
-	a, err := server.Answer(r)
-	var rejection *protocol.Refusal
+	a, err := server.Handle(r)
+	var rejection *protocol.StatusError
 	switch {
 	case errors.As(err, &rejection):
-		return rejection.Answer()
+		return rejection.Response()
 	case err != nil:
-		return protocol.Refuse(http.StatusInternalServerError, "%v", err).Answer()
+		return protocol.Errorf(http.StatusInternalServerError, "%v", err).Response()
 	}
 	return a
 }

@@ -30,7 +30,7 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 	}
 	minValue, ok := model.ParsePoint(text)
 	if !ok {
-		return t, d, protocol.Refuse(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterMinVersion, r.Version.Point, text).Answer()
+		return t, d, protocol.Errorf(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterMinVersion, r.Version.Point, text).Response()
 	}
 	ctx, cancel := context.WithTimeout(ctx, minVersionTimeout)
 	defer cancel()
@@ -39,14 +39,14 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 		if newest := g.routes.table(); newest != t {
 			next, err := newest.find(r)
 			if err != nil {
-				return t, d, protocol.Refuse(http.StatusNotFound, "%v", err).Answer()
+				return t, d, protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 			}
 			t, d, r.Version = newest, next, next.Route.GetVersion()
 		}
 		now, _ := model.ParsePoint(r.Version.GetPoint())
 		if now.Run != minValue.Run || now.Step != minValue.Step {
-			return t, d, protocol.Refuse(http.StatusBadRequest, "%s is serving step %d of run %d, but %s refers to a different training job: %s",
-				d.Name, r.Version.GetVersion(), now.Run, parameterMinVersion, text).Answer()
+			return t, d, protocol.Errorf(http.StatusBadRequest, "%s is serving step %d of run %d, but %s refers to a different training job: %s",
+				d.Name, r.Version.GetVersion(), now.Run, parameterMinVersion, text).Response()
 		}
 		if now.Compare(minValue) >= 0 {
 			return t, d, nil

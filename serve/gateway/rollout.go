@@ -62,7 +62,7 @@ type shadowRequest struct {
 	destination *destination
 	trial       *weirv1.Trial
 	request     mux.Request
-	control     feedback.Reply
+	control     feedback.Response
 }
 
 // mirror queues a copy of a request for the shadow candidate, or drops it if the queue is full.
@@ -101,8 +101,8 @@ func (g *Gateway) runShadows(ctx context.Context) {
 	}
 }
 
-func feedbackResponse(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Reply {
-	return feedback.Reply{
+func feedbackResponse(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Response {
+	return feedback.Response{
 		Code: a.Code, GRPC: r.Protocol == mux.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
 		Body: a.Body, Took: took,
 	}

@@ -183,7 +183,7 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 		d.isLegacy = d.isLegacy || !p.GetFrames()
 	}
 	d.holders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
-	if target.Unsure {
+	if target.Unverified {
 		return d, nil
 	}
 	// Only existing versions are cached, so clients cannot exhaust memory with made-up names.

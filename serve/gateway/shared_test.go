@@ -14,7 +14,7 @@ func TestSharedModelIsServedDespiteOwnersDeployment(t *testing.T) {
 	c := start(t)
 	c.process(echo)
 	deployment := c.deploy("first", 2, 1)
-	deployment.Team, deployment.Pool = "vision", route.OwnPool("first")
+	deployment.Team, deployment.Pool = "vision", route.DedicatedPool("first")
 	c.routes.Models = []*weirv1.ServedModel{{
 		Name: "first", Teams: []string{"vision", "speech"}, Versions: []*weirv1.ServedVersion{served("first", 1), served("first", 2)},
 	}}

@@ -53,7 +53,7 @@ func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.R
 	}
 	content, err := sum(responses)
 	if err != nil {
-		return protocol.Refuse(http.StatusBadGateway, "read replica statistics: %v", err).Answer()
+		return protocol.Errorf(http.StatusBadGateway, "read replica statistics: %v", err).Response()
 	}
 	a := &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: content}
 	if r.Protocol == mux.HTTP {

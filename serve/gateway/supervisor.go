@@ -270,7 +270,7 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	pid := os.Getppid()
 	go func() { // ends with the process
 		_, _ = parent.Read(make([]byte, 1)) // Blocks until the supervisor exits.
-		awaitSuccessor(ctx, cfg.Folder, pid)
+		awaitSuccessor(ctx, cfg.Dir, pid)
 		cancel()
 	}()
 	cfg.DrainTimeout = childDrainTimeout
@@ -283,10 +283,10 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	recorded.Go(func() { recordMetrics(recording) })
 	defer recorded.Wait()
 	defer stop()
-	info := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
+	info := discovery.GatewayInfo{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
 	return g.Run(ctx, listener, func() error {
 		defer ready.Close()
-		return discovery.Tell(cfg.Folder, info)
+		return discovery.Publish(cfg.Dir, info)
 	})
 }
 

@@ -41,8 +41,8 @@ const (
 type Record struct {
 	Numbers []float32
 	// Strings has the whole request's values for each non-numeric input, and Index is this record's position in them.
-	Texts   [][]string
-	Place   int
+	Strings [][]string
+	Index   int
 	Outputs []float32
 }
 
@@ -75,7 +75,7 @@ func (c *Column) Value(r *Record, kind formula.Kind) formula.Value {
 	case numbersPart:
 		return ofNumber(r.Numbers[c.index], kind)
 	case stringsPart:
-		return ofText(r.Texts[c.index][r.Place], kind)
+		return ofText(r.Strings[c.index][r.Index], kind)
 	case outputsPart:
 		return ofNumber(r.Outputs[c.index], kind)
 	case probabilityPart:

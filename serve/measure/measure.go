@@ -80,7 +80,7 @@ func New(metrics map[string]string, by []string, signature *model.Signature) *Me
 	m := new(Measures)
 	for name, text := range metrics {
 		f, err := formula.ParseNumber(text)
-		if err != nil || f.OfMany() {
+		if err != nil || f.IsAggregate() {
 			continue
 		}
 		next := metric{name: name, formula: f, fields: make([]formula.Value, len(f.Columns()))}

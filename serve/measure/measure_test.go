@@ -16,7 +16,7 @@ var flats = &model.Signature{
 }
 
 func flat(price, rate float32, city string, sold float32) *Record {
-	return &Record{Numbers: []float32{price, rate}, Texts: [][]string{{"another", city}}, Place: 1, Outputs: []float32{1 - sold, sold}}
+	return &Record{Numbers: []float32{price, rate}, Strings: [][]string{{"another", city}}, Index: 1, Outputs: []float32{1 - sold, sold}}
 }
 
 func TestMeansOfFormulas(t *testing.T) {
@@ -31,7 +31,7 @@ func TestMeansOfFormulas(t *testing.T) {
 	m.Add(flat(200000, 0.1, "Rome", 0.75), 0.75)
 	m.Add(flat(100000, 0.2, "Rome", 0.25), 0.25)
 	m.Add(flat(missing, 0.1, "", 0.5), 0.5)
-	report := m.Tell()
+	report := m.Report()
 	check := func(name string, got Mean, count uint64, want float64) {
 		t.Helper()
 		if got.Count != count || got.Mean == nil || math.Abs(*got.Mean-want) > 1e-12 {
@@ -65,7 +65,7 @@ func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
 		}
 		m.Add(flat(1, 1, city, 0.5), 0.5)
 	}
-	values := m.Tell().Slices["city"]
+	values := m.Report().Slices["city"]
 	for i := range 5 {
 		if got := values[fmt.Sprintf("city %d", i)].Records; got < 900 || got > 1000 {
 			t.Errorf("city %d has %d records, want nearly 1000", i, got)
@@ -86,7 +86,7 @@ func TestInfiniteSumsAreLeftOut(t *testing.T) {
 	for range 3 {
 		m.Add(flat(3e38, 1, "", 0), 0) // 6.6e307: the third would overflow the sum
 	}
-	if huge := m.Tell().Metrics["huge"]; huge.Count != 2 || math.IsInf(huge.Sum, 0) {
+	if huge := m.Report().Metrics["huge"]; huge.Count != 2 || math.IsInf(huge.Sum, 0) {
 		t.Errorf("%+v", huge)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Report is a snapshot of Measures. Its counts and sums can be added across processes.
-type Told struct {
+type Report struct {
 	// Metrics has the mean of each formula, by name.
 	Metrics map[string]Mean `json:"metrics,omitempty"`
 	// Slices has the most frequent values, by column and value. A missing value is "".
@@ -33,8 +33,8 @@ type Slice struct {
 }
 
 // Report returns the current values.
-func (m *Measures) Tell() Told {
-	report := Told{Metrics: m.reportMeans(m.means)}
+func (m *Measures) Report() Report {
+	report := Report{Metrics: m.reportMeans(m.means)}
 	for i := range m.slices {
 		s := &m.slices[i]
 		groups := slices.Clone(s.groups)

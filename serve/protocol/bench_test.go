@@ -32,7 +32,7 @@ func BenchmarkRequest(b *testing.B) {
 		for name, form := range map[string]string{"JSON": "JSON", "binary": "binary", "gRPC": "gRPC, raw", "V1": "rows", "columns": "JSON"} {
 			b.Run(fmt.Sprintf("%s/pixels=%d", name, pixels), func(b *testing.B) {
 				r := image.write(b, m, random, form, name != "columns")
-				q := new(Question)
+				q := new(Query)
 				b.SetBytes(int64(len(r.Body)))
 				b.ReportAllocs()
 				for b.Loop() {

@@ -13,7 +13,7 @@ import (
 // decompressedBody returns the decompressed body. It fails if that exceeds maxBytes.
 func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 	errTooLarge := func() error {
-		return Refuse(codeTooLarge, "the request is larger than %d bytes; send fewer records per request", maxBytes)
+		return Errorf(codeTooLarge, "the request is larger than %d bytes; send fewer records per request", maxBytes)
 	}
 	var plain io.Reader
 	var err error
@@ -28,7 +28,7 @@ func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 	case "deflate": // which means zlib, RFC 9110 §8.4.1.2
 		plain, err = zlib.NewReader(bytes.NewReader(r.Body))
 	default:
-		return nil, Refuse(codeUnsupported, "Content-Encoding %q is not supported; use gzip, deflate or none", encoding)
+		return nil, Errorf(codeUnsupported, "Content-Encoding %q is not supported; use gzip, deflate or none", encoding)
 	}
 	var content []byte
 	if err == nil {
@@ -38,7 +38,7 @@ func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 		return nil, errTooLarge()
 	}
 	if err != nil {
-		return nil, Refuse(codeBadRequest, "read the request: %v", err)
+		return nil, Errorf(codeBadRequest, "read the request: %v", err)
 	}
 	return content, nil
 }

@@ -49,8 +49,8 @@ func TestRequestAndResponseCompression(t *testing.T) {
 		}
 		r := infer(compressed.String())
 		r.Header.ContentEncoding = encoding
-		statusErr := (*Refusal)(nil)
-		if err := m.Decode(r, len(body)-1, new(Question)); !errors.As(err, &statusErr) || statusErr.Code != codeTooLarge {
+		statusErr := (*StatusError)(nil)
+		if err := m.Decode(r, len(body)-1, new(Query)); !errors.As(err, &statusErr) || statusErr.Code != codeTooLarge {
 			t.Errorf("%s: oversized body: %v", encoding, err)
 		}
 	}

@@ -81,17 +81,17 @@ func (m *Model) Describe(r *Request, versions []string) *Answer {
 	if r.Protocol == GRPC {
 		switch r.Path {
 		case "ModelMetadata":
-			return MessageAnswer(&inferencev2.ModelMetadataResponse{
+			return ProtoResponse(&inferencev2.ModelMetadataResponse{
 				Name: r.Deployment, Versions: versions, Platform: Platform, Inputs: grpcMetadata(m.inputs()), Outputs: grpcMetadata(m.outputs()),
 			})
 		case "ModelConfig":
-			return MessageAnswer(m.grpcConfig(r.Deployment))
+			return ProtoResponse(m.grpcConfig(r.Deployment))
 		}
 		return nil
 	}
 	switch r.Path {
 	case PathMetadata:
-		return JSONAnswer(struct {
+		return JSONResponse(struct {
 			Name     string           `json:"name"`
 			Versions []string         `json:"versions"`
 			Platform string           `json:"platform"`
@@ -99,17 +99,17 @@ func (m *Model) Describe(r *Request, versions []string) *Answer {
 			Outputs  []tensorMetadata `json:"outputs"`
 		}{r.Deployment, versions, Platform, m.inputs(), m.outputs()})
 	case PathConfig:
-		return JSONAnswer(m.configuration(r.Deployment))
+		return JSONResponse(m.configuration(r.Deployment))
 	case PathStatusV1:
-		return JSONAnswer(statusV1(r.Deployment, version))
+		return JSONResponse(statusV1(r.Deployment, version))
 	case PathMetadataV1:
-		return JSONAnswer(m.metadataV1(r.Deployment, version))
+		return JSONResponse(m.metadataV1(r.Deployment, version))
 	}
 	return nil
 }
 
 // JSONResponse returns a 200 response with value as JSON. It panics if value cannot be marshaled.
-func JSONAnswer(value any) *Answer {
+func JSONResponse(value any) *Answer {
 	content, err := json.Marshal(value)
 	if err != nil {
 		panic(fmt.Sprintf("protocol: marshal response: %v", err))
@@ -118,7 +118,7 @@ func JSONAnswer(value any) *Answer {
 }
 
 // ProtoResponse returns a successful gRPC response. It panics if message cannot be marshaled.
-func MessageAnswer(message proto.Message) *Answer {
+func ProtoResponse(message proto.Message) *Answer {
 	content, err := proto.Marshal(message)
 	if err != nil {
 		panic(fmt.Sprintf("protocol: marshal response: %v", err))

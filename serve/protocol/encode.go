@@ -20,13 +20,13 @@ const (
 // Unknown counts a request's category values that have no embedding row, because they were absent or too rare in the
 // training data.
 type Unknown struct {
-	All int   // all category values
-	Of  []int // unknown values per category
+	Total      int   // all category values
+	ByCategory []int // unknown values per category
 }
 
 // Count returns the number of unknown values.
 func (u *Unknown) Count() (unknown int) {
-	for _, n := range u.Of {
+	for _, n := range u.ByCategory {
 		unknown += n
 	}
 	return unknown
@@ -40,16 +40,16 @@ func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 		return 0, ""
 	}
 	var names []string
-	for i, n := range u.Of {
+	for i, n := range u.ByCategory {
 		if n > 0 {
 			names = append(names, m.predictor.Categories[i].String())
 		}
 	}
-	return float64(n) / float64(u.All), strings.Join(names, ", ")
+	return float64(n) / float64(u.Total), strings.Join(names, ", ")
 }
 
 // encodeV2 returns a V2 response body and the length of its JSON part, or -1 if no binary tensors follow.
-func (q *Question) encodeV2(r *Request, result *Result, outputs []output) (body []byte, jsonBytes int) {
+func (q *Query) encodeV2(r *Request, result *Result, outputs []output) (body []byte, jsonBytes int) {
 	size := 256
 	for i := range outputs {
 		size += 128 + 12*outputs[i].length() + outputs[i].rawBytes()
@@ -99,7 +99,7 @@ func (q *Question) encodeV2(r *Request, result *Result, outputs []output) (body 
 }
 
 // appendParameters appends the response's parameters object, unless it would be empty.
-func (q *Question) appendParameters(b []byte, r *Request, u *Unknown) []byte {
+func (q *Query) appendParameters(b []byte, r *Request, u *Unknown) []byte {
 	first := len(b)
 	add := func(name string) {
 		separator := `,"parameters":{"`

@@ -21,34 +21,34 @@ const (
 )
 
 // StatusError is an error that is returned to the client.
-type Refusal struct {
+type StatusError struct {
 	// Code is an HTTP status. Other protocols translate it.
 	Code    int
 	Message string
 }
 
-func (r *Refusal) Error() string { return r.Message }
+func (r *StatusError) Error() string { return r.Message }
 
 // maxErrorBytes bounds an error message, which may quote a long request.
 const maxErrorBytes = 1 << 10
 
 // Errorf returns a StatusError with a formatted message, truncated if necessary.
-func Refuse(code int, format string, args ...any) *Refusal {
+func Errorf(code int, format string, args ...any) *StatusError {
 	const cut = "…"
 	message := fmt.Sprintf(format, args...)
 	if len(message) > maxErrorBytes {
 		message = strings.ToValidUTF8(message[:maxErrorBytes-len(cut)], "") + cut
 	}
-	return &Refusal{Code: code, Message: message}
+	return &StatusError{Code: code, Message: message}
 }
 
 // NoEndpoint returns the error for an unknown path. The message suggests the common endpoints.
-func RefusePlace(path string) *Refusal {
-	return Refuse(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
+func NoEndpoint(path string) *StatusError {
+	return Errorf(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
 }
 
 // Response returns the error as a JSON response. For gRPC, package front converts that to a status.
-func (r *Refusal) Answer() *Answer {
+func (r *StatusError) Response() *Answer {
 	body, err := json.Marshal(map[string]string{"error": r.Message})
 	if err != nil {
 		panic(err) // a string always marshals

@@ -45,7 +45,7 @@ func (r *reader) mustBe(field, want string) error {
 	if len(value) > 60 {
 		value, cut = value[:60], "…"
 	}
-	return Refuse(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, cut)
+	return Errorf(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, cut)
 }
 
 // stringField reads a field that must be a string.

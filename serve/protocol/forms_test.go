@@ -222,7 +222,7 @@ func randomTable(m *Model, random *rand.Rand) *table {
 
 // A request decodes to the same records in every encoding.
 func TestAllEncodingsDecodeIdentically(t *testing.T) {
-	m, q := houses(t, "city", "hour(seen)", "each(tags)"), new(Question)
+	m, q := houses(t, "city", "hour(seen)", "each(tags)"), new(Query)
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		table := randomTable(m, random)

@@ -37,7 +37,7 @@ func FuzzDecode(f *testing.F) {
 		if r.Path == "ModelInfer" {
 			r.Protocol = GRPC
 		}
-		q := new(Question)
+		q := new(Query)
 		var err error
 		allocs.Limit(t, len(body), 400, func() { err = m.Decode(r, 1<<20, q) })
 		Key(r, "city")
@@ -51,7 +51,7 @@ func FuzzDecode(f *testing.F) {
 			if q.Records.Count == 0 || !utf8.ValidString(q.String()) && form != "binary" && form != "gRPC, raw" {
 				continue // JSON cannot represent invalid UTF-8, and an empty list of rows names no inputs.
 			}
-			again := new(Question)
+			again := new(Query)
 			random := rand.New(rand.NewPCG(1, 1))
 			if err := m.Decode(table.write(t, m, random, form, true), 1<<24, again); err != nil || fmt.Sprintf("%q", again) != want {
 				t.Errorf("%s: got %q, want %s, error %v", form, again, want, err)
@@ -61,7 +61,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 // tableOf converts a decoded query back to a table.
-func tableOf(q *Question) *table {
+func tableOf(q *Query) *table {
 	inputs, n := q.model.signature.Inputs, q.model.signature.Numbers
 	t := &table{records: q.Records.Count, numbers: make(map[string][]float32), strings: make(map[string][]string)}
 	for i, p := range inputs {
@@ -79,7 +79,7 @@ func tableOf(q *Question) *table {
 // checkClientError checks that err is a 400 error of bounded length that names the invalid part of the request.
 func checkClientError(t *testing.T, err error) {
 	t.Helper()
-	var statusErr *Refusal
+	var statusErr *StatusError
 	if !errors.As(err, &statusErr) || statusErr.Code != http.StatusBadRequest {
 		t.Fatalf("got %v, want a 400 error", err)
 	}

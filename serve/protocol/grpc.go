@@ -9,10 +9,10 @@ import (
 )
 
 // decodeGRPC reads a ModelInferRequest.
-func (q *Question) decodeGRPC(body []byte) error {
+func (q *Query) decodeGRPC(body []byte) error {
 	r := new(inferencev2.ModelInferRequest)
 	if err := proto.Unmarshal(body, r); err != nil {
-		return Refuse(codeBadRequest, "the request is not a valid protocol message: %v", err)
+		return Errorf(codeBadRequest, "the request is not a valid protocol message: %v", err)
 	}
 	inputs, raw := r.GetInputs(), r.GetRawInputContents()
 	q.options.id, q.options.format = r.GetId(), asTyped
@@ -26,7 +26,7 @@ func (q *Question) decodeGRPC(body []byte) error {
 		}
 	}
 	if len(raw) > 0 && len(raw) != len(inputs) {
-		return Refuse(codeBadRequest, "the request has %d inputs and %d raw_input_contents", len(inputs), len(raw))
+		return Errorf(codeBadRequest, "the request has %d inputs and %d raw_input_contents", len(inputs), len(raw))
 	}
 	for i, input := range inputs {
 		h := tensorHead{name: input.GetName(), datatype: input.GetDatatype(), shape: input.GetShape()}
@@ -44,7 +44,7 @@ func (q *Question) decodeGRPC(body []byte) error {
 		switch {
 		case t == nil:
 		case len(raw) > 0 && contents.length > 0:
-			err = Refuse(codeBadRequest, "input %q must be in either contents or raw_input_contents, not both", h.name)
+			err = Errorf(codeBadRequest, "input %q must be in either contents or raw_input_contents, not both", h.name)
 		case len(raw) > 0:
 			err = q.readRaw(t, h.datatype, raw[i], elements)
 		case contents.length != elements:
@@ -94,7 +94,7 @@ func contentsOf(c *inferencev2.InferTensorContents) contents {
 }
 
 // encodeGRPC returns a ModelInferResponse.
-func (q *Question) encodeGRPC(r *Request, result *Result, outputs []output) []byte {
+func (q *Query) encodeGRPC(r *Request, result *Result, outputs []output) []byte {
 	response := &inferencev2.ModelInferResponse{
 		ModelName: r.Deployment, ModelVersion: strconv.FormatUint(r.Version.GetVersion(), 10), Id: q.options.id,
 		Parameters: make(map[string]*inferencev2.InferParameter),

@@ -25,14 +25,14 @@ type binaryInput struct {
 }
 
 // errPlainRecord is the response to a record that is sent as the whole body.
-var errPlainRecord = Refuse(codeBadRequest,
+var errPlainRecord = Errorf(codeBadRequest,
 	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST {"instances": [RECORD, ...]} to /v1/models/NAME:predict`)
 
 // decodeV2 reads a V2 request: JSON, optionally followed by binary tensors.
-func (q *Question) decodeV2(body []byte, jsonBytes int) error {
+func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 	var raw []byte
 	if jsonBytes > len(body) {
-		return Refuse(codeBadRequest, "%s is %d, but the body has %d bytes", headerLength, jsonBytes, len(body))
+		return Errorf(codeBadRequest, "%s is %d, but the body has %d bytes", headerLength, jsonBytes, len(body))
 	}
 	if jsonBytes >= 0 {
 		body, raw = body[:jsonBytes], body[jsonBytes:]
@@ -83,7 +83,7 @@ func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 		return err
 	}
 	if isV1 && !hasInputs {
-		return Refuse(codeBadRequest, `this is a V1 protocol request, with "instances"; send it to /v1/models/NAME:predict`)
+		return Errorf(codeBadRequest, `this is a V1 protocol request, with "instances"; send it to /v1/models/NAME:predict`)
 	}
 	if isRecord && !hasInputs {
 		return errPlainRecord
@@ -102,7 +102,7 @@ func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 // soleInput handles a request with a single tensor of unknown name, for a model that needs only one. It returns the
 // tensor's head with the expected name, or nil in all other cases. This supports clients that do not know the input
 // names.
-func (q *Question) soleInput() *tensorHead {
+func (q *Query) soleInput() *tensorHead {
 	g := q.model.sole
 	if g == nil || len(q.inputs) > 0 || len(q.unknownInputs) != 1 {
 		return nil
@@ -113,7 +113,7 @@ func (q *Question) soleInput() *tensorHead {
 }
 
 // readTensor reads one input. It returns a binaryInput if the values follow the JSON.
-func (q *Question) readTensor() (*binaryInput, error) {
+func (q *Query) readTensor() (*binaryInput, error) {
 	r := &q.reader
 	h, isRead := tensorHead{size: -1, dataAt: -1}, false
 	err := r.fields("each input", func(field string) (err error) {
@@ -127,7 +127,7 @@ func (q *Question) readTensor() (*binaryInput, error) {
 			h.hasShape = true
 		case "parameters":
 			if err = r.tensorParameters(&h); err == nil && h.coding != "" && isRead {
-				err = Refuse(codeBadRequest, "input %q: parameters must come before data", h.name)
+				err = Errorf(codeBadRequest, "input %q: parameters must come before data", h.name)
 			}
 		case "data":
 			r.peek()
@@ -145,16 +145,16 @@ func (q *Question) readTensor() (*binaryInput, error) {
 	case err != nil:
 		return nil, err
 	case h.name == "":
-		return nil, Refuse(codeBadRequest, "an input of the request has no name")
+		return nil, Errorf(codeBadRequest, "an input of the request has no name")
 	case !h.hasShape:
-		return nil, Refuse(codeBadRequest, "input %q has no shape", h.name)
+		return nil, Errorf(codeBadRequest, "input %q has no shape", h.name)
 	case h.dataAt >= 0 && h.size >= 0:
-		return nil, Refuse(codeBadRequest, "input %q has both data and a binary_data_size", h.name)
+		return nil, Errorf(codeBadRequest, "input %q has both data and a binary_data_size", h.name)
 	case h.size >= 0:
 		t, elements, err := q.openInput(&h)
 		return &binaryInput{t, h, elements}, err
 	case h.dataAt < 0:
-		return nil, Refuse(codeBadRequest, "input %q has no data", h.name)
+		return nil, Errorf(codeBadRequest, "input %q has no data", h.name)
 	case !isRead: // The data came before the metadata, so read it again.
 		end := r.at
 		r.at = h.dataAt
@@ -207,9 +207,9 @@ func (r *reader) shape() ([]int64, error) {
 
 // openInput matches a tensor to the model's inputs, checks its shape and returns a buffer for it. It returns nil for an
 // unknown tensor, which is ignored, so that clients can send a table with extra columns.
-func (q *Question) openInput(h *tensorHead) (t *inputTensor, elements int, err error) {
+func (q *Query) openInput(h *tensorHead) (t *inputTensor, elements int, err error) {
 	if datatypes[h.datatype] == nil {
-		return nil, 0, Refuse(codeBadRequest, "input %q: unknown datatype %q; use a protocol datatype such as FP32, INT64 or BYTES", h.name, h.datatype)
+		return nil, 0, Errorf(codeBadRequest, "input %q: unknown datatype %q; use a protocol datatype such as FP32, INT64 or BYTES", h.name, h.datatype)
 	}
 	g := q.model.find(h.name, lastDimension(h.shape))
 	if g == nil {
@@ -228,7 +228,7 @@ func (q *Question) openInput(h *tensorHead) (t *inputTensor, elements int, err e
 }
 
 // readData reads a tensor's data field, which is either flat or nested according to its shape.
-func (q *Question) readData(h *tensorHead) error {
+func (q *Query) readData(h *tensorHead) error {
 	r := &q.reader
 	t, elements, err := q.openInput(h)
 	if err != nil {
@@ -259,10 +259,10 @@ func (q *Question) readData(h *tensorHead) error {
 }
 
 // readNested reads nested lists of the given shape. *n counts the values read so far.
-func (q *Question) readNested(t *inputTensor, shape []int64, n *int) error {
+func (q *Query) readNested(t *inputTensor, shape []int64, n *int) error {
 	r, length := &q.reader, 0
 	if r.peek() != '[' {
-		return Refuse(codeBadRequest, "input %q: the nesting of its lists does not match shape %s", t.name, shapeText(t.shape))
+		return Errorf(codeBadRequest, "input %q: the nesting of its lists does not match shape %s", t.name, shapeText(t.shape))
 	}
 	var err error
 	if len(shape) == 1 {
@@ -275,14 +275,14 @@ func (q *Question) readNested(t *inputTensor, shape []int64, n *int) error {
 		})
 	}
 	if err == nil && int64(length) != shape[0] {
-		err = Refuse(codeBadRequest, "input %q has a list of %d values, but shape %s requires %d", t.name, length, shapeText(t.shape), shape[0])
+		err = Errorf(codeBadRequest, "input %q has a list of %d values, but shape %s requires %d", t.name, length, shapeText(t.shape), shape[0])
 	}
 	return err
 }
 
 // readValues reads a flat list of values and returns its length. before is the number of the tensor's values that
 // precede it.
-func (q *Question) readValues(t *inputTensor, before int) (n int, err error) {
+func (q *Query) readValues(t *inputTensor, before int) (n int, err error) {
 	r := &q.reader
 	isNumber := !t.isString && !t.isImported
 	r.at++
@@ -315,7 +315,7 @@ func (q *Question) readValues(t *inputTensor, before int) (n int, err error) {
 }
 
 // readValue reads a single value.
-func (q *Question) readValue(t *inputTensor, i int) error {
+func (q *Query) readValue(t *inputTensor, i int) error {
 	v, err := q.reader.value()
 	if err != nil {
 		return err
@@ -327,14 +327,14 @@ func (q *Question) readValue(t *inputTensor, i int) error {
 }
 
 // readBinaryInputs reads the binary data after the JSON into its tensors.
-func (q *Question) readBinaryInputs(binaryInputs []binaryInput, raw []byte) error {
+func (q *Query) readBinaryInputs(binaryInputs []binaryInput, raw []byte) error {
 	all := len(raw)
 	if all > 0 && len(binaryInputs) == 0 {
-		return Refuse(codeBadRequest, "%d bytes follow the JSON, but no input has a binary_data_size", all)
+		return Errorf(codeBadRequest, "%d bytes follow the JSON, but no input has a binary_data_size", all)
 	}
 	for i, b := range binaryInputs {
 		if b.head.size > int64(len(raw)) || i == len(binaryInputs)-1 && b.head.size != int64(len(raw)) {
-			return Refuse(codeBadRequest, "input %q has binary_data_size %d, but %d bytes of binary data remain for it", b.head.name, b.head.size, len(raw))
+			return Errorf(codeBadRequest, "input %q has binary_data_size %d, but %d bytes of binary data remain for it", b.head.name, b.head.size, len(raw))
 		}
 		if b.tensor != nil {
 			if err := q.readRaw(b.tensor, b.head.datatype, raw[:b.head.size], b.elements); err != nil {

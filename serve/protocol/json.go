@@ -39,7 +39,7 @@ func (r *reader) syntaxError(want string) error {
 	if r.at < len(r.text) {
 		found = fmt.Sprintf("%q", r.text[r.at:min(r.at+20, len(r.text))])
 	}
-	return Refuse(codeBadRequest, "the request is not valid JSON: at byte %d, expected %s, got %s", r.at+1, want, found)
+	return Errorf(codeBadRequest, "the request is not valid JSON: at byte %d, expected %s, got %s", r.at+1, want, found)
 }
 
 // end returns an error if any input remains.
@@ -54,7 +54,7 @@ func (r *reader) end() error {
 func (r *reader) elements(closing byte, visit func() error) error {
 	r.at++
 	if r.depth++; r.depth > maxDepth {
-		return Refuse(codeBadRequest, "the request is nested more than %d levels deep", maxDepth)
+		return Errorf(codeBadRequest, "the request is nested more than %d levels deep", maxDepth)
 	}
 	defer func() { r.depth-- }()
 	if r.peek() == closing {

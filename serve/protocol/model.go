@@ -108,7 +108,7 @@ func (g *group) check(shape []int64) (records, elements int, err error) {
 	elements, fits := 1, len(shape) > 0
 	for _, n := range shape {
 		if n < 0 || n > 0 && int64(elements) > math.MaxInt32/n {
-			return 0, 0, Refuse(codeBadRequest, "input %q cannot have the shape %s", g.name, shapeText(shape))
+			return 0, 0, Errorf(codeBadRequest, "input %q cannot have the shape %s", g.name, shapeText(shape))
 		}
 		elements *= int(n)
 	}
@@ -132,7 +132,7 @@ func (g *group) check(shape []int64) (records, elements int, err error) {
 	if g.width > 1 {
 		want = fmt.Sprintf("[records, %d], one value for each feature", g.width)
 	}
-	return 0, 0, Refuse(codeBadRequest, "input %q must have shape %s, got %s", g.name, want, shapeText(shape))
+	return 0, 0, Errorf(codeBadRequest, "input %q must have shape %s, got %s", g.name, want, shapeText(shape))
 }
 
 // adaptShape converts between the equivalent shapes [n, 1] and [n] to match an imported model's input.

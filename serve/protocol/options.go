@@ -41,7 +41,7 @@ type outputRequest struct {
 }
 
 // readOutputRequest reads one element of the request's "outputs" list.
-func (q *Question) readOutputRequest() error {
+func (q *Query) readOutputRequest() error {
 	r, name, w := &q.reader, "", outputRequest{}
 	err := r.fields("each output", func(field string) (err error) {
 		switch field {
@@ -75,7 +75,7 @@ func (q *Question) readOutputRequest() error {
 }
 
 // requestOutput validates and adds an output that the client requested by name.
-func (q *Question) requestOutput(name string, w outputRequest) error {
+func (q *Query) requestOutput(name string, w outputRequest) error {
 	all := q.model.signature.Outputs
 	w.output = slices.IndexFunc(all, func(p model.Port) bool { return p.Name == name })
 	switch {
@@ -84,18 +84,18 @@ func (q *Question) requestOutput(name string, w outputRequest) error {
 		for i, p := range all {
 			names[i] = strconv.Quote(p.Name)
 		}
-		return Refuse(codeBadRequest, "unknown output %q in the request; the model has %s", name, strings.Join(names, " and "))
+		return Errorf(codeBadRequest, "unknown output %q in the request; the model has %s", name, strings.Join(names, " and "))
 	case slices.ContainsFunc(q.options.outputs, func(other outputRequest) bool { return other.output == w.output }):
-		return Refuse(codeBadRequest, "the request lists output %q twice", name)
+		return Errorf(codeBadRequest, "the request lists output %q twice", name)
 	case w.classes > 0 && all[w.output].Datatype != model.DatatypeFloat:
-		return Refuse(codeBadRequest, "output %q has no scores, so the 'classification' parameter cannot be used with it", name)
+		return Errorf(codeBadRequest, "output %q has no scores, so the 'classification' parameter cannot be used with it", name)
 	}
 	q.options.outputs = append(q.options.outputs, w)
 	return nil
 }
 
 // applyDefaults requests all outputs if the client named none, and resolves the encoding of each.
-func (q *Question) applyDefaults() {
+func (q *Query) applyDefaults() {
 	w := &q.options
 	if len(w.outputs) == 0 {
 		for i := range q.model.signature.Outputs {

@@ -63,7 +63,7 @@ func newClasses(names []string) []class {
 }
 
 // outputs builds the tensors that the client requested.
-func (q *Question) outputs(result *Result) ([]output, error) {
+func (q *Query) outputs(result *Result) ([]output, error) {
 	m := q.model
 	outputs := make([]output, len(q.options.outputs))
 	for i, w := range q.options.outputs {
@@ -87,7 +87,7 @@ func (q *Question) outputs(result *Result) ([]output, error) {
 			o.classify(w.classes)
 		}
 		if !o.binary && (q.options.format < asTyped) && !o.isFinite() {
-			return nil, Refuse(codeBadRequest, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
+			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
 		}
 	}
 	return outputs, nil

@@ -14,7 +14,7 @@ package protocol
 const headerLength = "Inference-Header-Content-Length"
 
 // Decode decodes a prediction request into q. maxBytes limits the decompressed body. Any error is a *StatusError.
-func (m *Model) Decode(r *Request, maxBytes int, q *Question) error {
+func (m *Model) Decode(r *Request, maxBytes int, q *Query) error {
 	q.start(m)
 	body, err := r.decompressedBody(maxBytes)
 	if err != nil {
@@ -42,14 +42,14 @@ func (m *Model) Decode(r *Request, maxBytes int, q *Question) error {
 }
 
 // Encode builds the response to r, which Decode has decoded into q. Any error is a *StatusError.
-func (m *Model) Encode(r *Request, q *Question, result *Result) (*Answer, error) {
+func (m *Model) Encode(r *Request, q *Query, result *Result) (*Answer, error) {
 	outputs, err := q.outputs(result)
 	if err != nil {
 		return nil, err
 	}
 	for _, o := range outputs { // A sequence model may also return a state that has no row per record.
 		if q.options.format == asRows && (len(o.shape) == 0 || o.shape[0] != int64(q.Records.Count)) {
-			return nil, Refuse(codeBadRequest, `output %q has shape %s, which does not have one row per instance; send "inputs" instead of "instances"`,
+			return nil, Errorf(codeBadRequest, `output %q has shape %s, which does not have one row per instance; send "inputs" instead of "instances"`,
 				o.name, shapeText(o.shape))
 		}
 	}

@@ -55,7 +55,7 @@ func infer(body string) *Request {
 }
 
 // String formats the records, with spaces between values and semicolons between records.
-func (q *Question) String() string {
+func (q *Query) String() string {
 	var rows []string
 	width := q.model.signature.Numbers
 	for i := range q.Records.Count {
@@ -123,12 +123,12 @@ func TestDecodeV2(t *testing.T) {
 		{numbers, "trailing data", `{} {}`, `at byte 4, expected end of input, got "{}"`},
 		{numbers, "a shape that is too large", `{"inputs":[{"name":"features","shape":[4294967296,4294967296],"datatype":"FP32","data":[1]}]}`, `cannot have the shape [4294967296, 4294967296]`},
 	} {
-		q := new(Question)
+		q := new(Query)
 		err := c.model.Decode(infer(c.body), 1<<20, q)
 		if err == nil && c.want != q.String() {
 			t.Errorf("%s: got records %q, want %q", c.name, q, c.want)
 		}
-		var statusErr *Refusal
+		var statusErr *StatusError
 		if err != nil && (!errors.As(err, &statusErr) || statusErr.Code != http.StatusBadRequest || c.want == "" || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s:\ngot  %v\nwant %s", c.name, err, c.want)
 		}
@@ -147,7 +147,7 @@ func TestAllDatatypesAreRead(t *testing.T) {
 		head := fmt.Sprintf(`{"inputs":[{"name":"features","shape":[1,2],"datatype":%q,"parameters":{"binary_data_size":%d}}]}`, datatype, len(data))
 		r := infer(head + data)
 		r.Header.JSONBytes = len(head)
-		q := new(Question)
+		q := new(Query)
 		if err := m.Decode(r, 1<<20, q); err != nil || q.String() != "3 1" {
 			t.Errorf("%s: %v, %v", datatype, q, err)
 		}

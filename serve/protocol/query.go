@@ -14,7 +14,7 @@ import (
 
 // Query is a decoded prediction request. The next Decode into it reuses its buffers, so only its strings may be
 // retained.
-type Question struct {
+type Query struct {
 	// Records is the input for a model that Weir trained.
 	Records model.Records
 	// Tensors is the input for an imported model, in the order of its inputs.
@@ -45,7 +45,7 @@ type inputTensor struct {
 type span struct{ begin, end int }
 
 // start resets the query for a request to m.
-func (q *Question) start(m *Model) {
+func (q *Query) start(m *Model) {
 	q.model, q.inputs, q.stringData, q.Tensors = m, q.inputs[:0], q.stringData[:0], q.Tensors[:0]
 	q.unknownInputs = q.unknownInputs[:0]
 	q.supplied = sparse.Resize(q.supplied, len(m.signature.Inputs))
@@ -54,7 +54,7 @@ func (q *Question) start(m *Model) {
 }
 
 // Reset drops the references to the model and the request, and keeps the buffers for reuse.
-func (q *Question) Forget() {
+func (q *Query) Reset() {
 	q.model, q.reader.text, q.reader.interned = nil, nil, nil
 	clear(q.Tensors)
 	for _, t := range q.inputs {
@@ -63,10 +63,10 @@ func (q *Question) Forget() {
 }
 
 // addInput marks the group's inputs as supplied and returns an empty buffer for their values.
-func (q *Question) addInput(g *group) (*inputTensor, error) {
+func (q *Query) addInput(g *group) (*inputTensor, error) {
 	for i := range g.columns {
 		if q.supplied[g.first+i] {
-			return nil, Refuse(codeBadRequest, "input %q appears twice", g.columns[i].Name)
+			return nil, Errorf(codeBadRequest, "input %q appears twice", g.columns[i].Name)
 		}
 		q.supplied[g.first+i] = true
 	}
@@ -107,7 +107,7 @@ func (t *inputTensor) decode(v *value) (*value, error) {
 }
 
 // add converts a value to the input's type and appends it to t.
-func (q *Question) add(t *inputTensor, v *value) (err error) {
+func (q *Query) add(t *inputTensor, v *value) (err error) {
 	if t.coding != "" && v.kind == kindString {
 		if v, err = t.decode(v); err != nil {
 			return err
@@ -131,23 +131,23 @@ func (q *Question) add(t *inputTensor, v *value) (err error) {
 // valueError returns the error for the invalid value at flat index i.
 func (t *inputTensor) valueError(i int, err error) error {
 	if t.isImported {
-		return Refuse(codeBadRequest, "input %q, value %d: %v", t.name, i+1, err)
+		return Errorf(codeBadRequest, "input %q, value %d: %v", t.name, i+1, err)
 	}
 	column := ""
 	if t.width > 1 {
 		column = fmt.Sprintf(", %s", t.columns[i%t.width].Name)
 	}
-	return Refuse(codeBadRequest, "input %q, record %d%s: %v", t.name, i/t.width+1, column, err)
+	return Errorf(codeBadRequest, "input %q, record %d%s: %v", t.name, i/t.width+1, column, err)
 }
 
 // readRaw decodes a binary tensor with the given number of elements.
-func (q *Question) readRaw(t *inputTensor, datatype string, raw []byte, elements int) error {
+func (q *Query) readRaw(t *inputTensor, datatype string, raw []byte, elements int) error {
 	d := datatypes[datatype]
 	if d.size == 0 {
 		return q.readRawStrings(t, raw, elements)
 	}
 	if len(raw) != d.size*elements {
-		return Refuse(codeBadRequest, "input %q has %d bytes, but its shape requires %d", t.name, len(raw), d.size*elements)
+		return Errorf(codeBadRequest, "input %q has %d bytes, but its shape requires %d", t.name, len(raw), d.size*elements)
 	}
 	switch {
 	case t.isImported && t.columns[0].Datatype == datatype:
@@ -170,11 +170,11 @@ func (q *Question) readRaw(t *inputTensor, datatype string, raw []byte, elements
 }
 
 // readRawStrings decodes strings that each have a uint32 length prefix.
-func (q *Question) readRawStrings(t *inputTensor, raw []byte, elements int) error {
+func (q *Query) readRawStrings(t *inputTensor, raw []byte, elements int) error {
 	n := 0
 	for ; len(raw) > 0; n++ {
 		if len(raw) < 4 || uint64(binary.LittleEndian.Uint32(raw)) > uint64(len(raw)-4) {
-			return Refuse(codeBadRequest, "input %q ends in the middle of a string", t.name)
+			return Errorf(codeBadRequest, "input %q ends in the middle of a string", t.name)
 		}
 		end := 4 + int(binary.LittleEndian.Uint32(raw))
 		v := value{kind: kindString, text: raw[4:end]}
@@ -190,18 +190,18 @@ func (q *Question) readRawStrings(t *inputTensor, raw []byte, elements int) erro
 }
 
 func errCount(name string, got, want int) error {
-	return Refuse(codeBadRequest, "input %q has %d values, but its shape requires %d", name, got, want)
+	return Errorf(codeBadRequest, "input %q has %d values, but its shape requires %d", name, got, want)
 }
 
 // finish checks that the inputs are complete and consistent, and assembles Records or Tensors.
-func (q *Question) finish() error {
+func (q *Query) finish() error {
 	if err := q.checkComplete(); err != nil {
 		return err
 	}
 	first := q.inputs[0]
 	for _, t := range q.inputs {
 		if t.count != first.count {
-			return Refuse(codeBadRequest, "input %q has %d records, but %q has %d", t.name, t.count, first.name, first.count)
+			return Errorf(codeBadRequest, "input %q has %d records, but %q has %d", t.name, t.count, first.name, first.count)
 		}
 	}
 	m := q.model
@@ -226,11 +226,11 @@ func (q *Question) finish() error {
 		}
 		q.Records.Columns[t.first-m.signature.Numbers] = column
 	}
-	return q.Explain(m.predictor.CheckNumbers(q.Records.Features))
+	return q.WrapError(m.predictor.CheckNumbers(q.Records.Features))
 }
 
 // joinNumbers interleaves the numeric tensors into row-major Records.Features.
-func (q *Question) joinNumbers() {
+func (q *Query) joinNumbers() {
 	width, features := q.model.signature.Numbers, q.Records.Features
 	for _, t := range q.inputs {
 		switch {
@@ -249,7 +249,7 @@ func (q *Question) joinNumbers() {
 }
 
 // checkComplete returns an error if a model input is missing.
-func (q *Question) checkComplete() error {
+func (q *Query) checkComplete() error {
 	missing := slices.Index(q.supplied, false)
 	if missing < 0 {
 		return nil
@@ -260,14 +260,14 @@ func (q *Question) checkComplete() error {
 		name = model.FeaturesInput
 	}
 	if len(q.unknownInputs) > 0 {
-		return Refuse(codeBadRequest, "input %q is missing, and %q is unknown; the model expects %s", name, q.unknownInputs[0].name, m.describeInputs())
+		return Errorf(codeBadRequest, "input %q is missing, and %q is unknown; the model expects %s", name, q.unknownInputs[0].name, m.describeInputs())
 	}
-	return Refuse(codeBadRequest, "input %q is missing; the model expects %s", name, m.describeInputs())
+	return Errorf(codeBadRequest, "input %q is missing; the model expects %s", name, m.describeInputs())
 }
 
 // WrapError converts a *model.RecordError to a client error that uses the request's input names. It returns other
 // errors unchanged.
-func (q *Question) Explain(err error) error {
+func (q *Query) WrapError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -276,16 +276,16 @@ func (q *Question) Explain(err error) error {
 		return err
 	}
 	if !recordErr.IsNumber {
-		return Refuse(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
+		return Errorf(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
 	}
 	for _, t := range q.inputs {
 		if !t.isString && t.width == 1 && t.name == recordErr.Column {
-			return Refuse(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
+			return Errorf(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
 		}
 	}
 	if errors.Is(recordErr.Err, model.ErrInfinite) {
-		return Refuse(codeBadRequest, "input %q, record %d: the value of %s is infinite", model.FeaturesInput, recordErr.Record+1, recordErr.Column)
+		return Errorf(codeBadRequest, "input %q, record %d: the value of %s is infinite", model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 	}
-	return Refuse(codeBadRequest, "input %q, record %d: %s is missing, and the model has no value to impute; see the 'missing' setting of the split operator",
+	return Errorf(codeBadRequest, "input %q, record %d: %s is missing, and the model has no value to impute; see the 'missing' setting of the split operator",
 		model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 }

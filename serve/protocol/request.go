@@ -90,7 +90,7 @@ func (r *Request) CheckPlace() *Answer {
 	case PathInfer, PathPredictV1, PathClassifyV1, PathRegressV1, PathFeedback:
 		return r.CheckMethod(methodPost)
 	}
-	return RefusePlace(r.Place()).Answer()
+	return NoEndpoint(r.Place()).Response()
 }
 
 // IsPrediction reports whether the request must be handled with Model.Decode and Model.Encode.

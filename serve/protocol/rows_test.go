@@ -13,7 +13,7 @@ func TestOutputWithoutARowPerInstanceNeedsTheColumnarFormat(t *testing.T) {
 	m := New(&model.Signature{Inputs: port("x"), Outputs: port("state")}, nil)
 	for key, want := range map[string]string{"instances": `send "inputs"`, "inputs": `{"outputs":[0,0]}`} {
 		r := &Request{Method: http.MethodPost, Path: PathPredictV1, Header: Header{JSONBytes: -1}, Body: []byte(`{"` + key + `":[1,2,3]}`)}
-		var q Question
+		var q Query
 		if err := m.Decode(r, 1<<20, &q); err != nil {
 			t.Fatal(err)
 		}

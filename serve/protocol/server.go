@@ -39,9 +39,9 @@ const (
 var extensions = []string{"binary_tensor_data", "classification", "model_configuration", "statistics"}
 
 // Handle responds to a request without a deployment. Any error is either from Ready or a *StatusError.
-func (s *Server) Answer(r *Request) (*Answer, error) {
+func (s *Server) Handle(r *Request) (*Answer, error) {
 	if isModelControl(r) {
-		return nil, Refuse(codeNotImplemented,
+		return nil, Errorf(codeNotImplemented,
 			"model repository: load and unload are not supported; use 'weir deploy' and 'weir deployment rm'")
 	}
 	if r.Protocol == GRPC {
@@ -73,12 +73,12 @@ func (s *Server) Answer(r *Request) (*Answer, error) {
 		}
 		value = map[string][]string{"models": slices.Compact(names)}
 	default:
-		return nil, RefusePlace(r.Place())
+		return nil, NoEndpoint(r.Place())
 	}
 	if statusErr := r.CheckMethod(want); statusErr != nil {
 		return statusErr, nil
 	}
-	return JSONAnswer(value), nil
+	return JSONResponse(value), nil
 }
 
 // isModelControl reports whether r asks to load or unload a model.
@@ -92,23 +92,23 @@ func isModelControl(r *Request) bool {
 func (s *Server) handleGRPC(r *Request) (*Answer, error) {
 	switch r.Path {
 	case "ServerLive":
-		return MessageAnswer(&inferencev2.ServerLiveResponse{Live: true}), nil
+		return ProtoResponse(&inferencev2.ServerLiveResponse{Live: true}), nil
 	case "ServerReady":
-		return MessageAnswer(&inferencev2.ServerReadyResponse{Ready: s.Ready() == nil}), nil
+		return ProtoResponse(&inferencev2.ServerReadyResponse{Ready: s.Ready() == nil}), nil
 	case "ServerMetadata":
-		return MessageAnswer(&inferencev2.ServerMetadataResponse{Name: Platform, Version: s.Version, Extensions: extensions}), nil
+		return ProtoResponse(&inferencev2.ServerMetadataResponse{Name: Platform, Version: s.Version, Extensions: extensions}), nil
 	case "RepositoryIndex":
 		request := new(inferencev2.RepositoryIndexRequest)
 		if err := proto.Unmarshal(r.Body, request); err != nil {
-			return nil, Refuse(codeBadRequest, "invalid message: %v", err)
+			return nil, Errorf(codeBadRequest, "invalid message: %v", err)
 		}
 		list := new(inferencev2.RepositoryIndexResponse)
 		for _, m := range s.index(request.GetReady()) {
 			list.Models = append(list.Models, &inferencev2.RepositoryIndexResponse_ModelIndex{Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason})
 		}
-		return MessageAnswer(list), nil
+		return ProtoResponse(list), nil
 	}
-	return nil, Refuse(codeNotImplemented, "unknown method %s", r.Path)
+	return nil, Errorf(codeNotImplemented, "unknown method %s", r.Path)
 }
 
 // index lists all versions, or only the ready ones.
@@ -133,7 +133,7 @@ func (r *Request) CheckMethod(want string) *Answer {
 	if r.Method == want || r.Method == methodHead && want == methodGet {
 		return nil
 	}
-	response := Refuse(codeMethodNotAllowed, "%s requires %s, got %s", r.Place(), want, r.Method).Answer()
+	response := Errorf(codeMethodNotAllowed, "%s requires %s, got %s", r.Place(), want, r.Method).Response()
 	response.Allow = want
 	return response
 }

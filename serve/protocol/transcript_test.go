@@ -108,20 +108,20 @@ func respond(t *testing.T, m *Model, r *Request) *Answer {
 	if a := m.Describe(r, []string{"1"}); a != nil {
 		return a
 	}
-	q, result := new(Question), &Result{}
+	q, result := new(Query), &Result{}
 	err := m.Decode(r, 1<<20, q)
 	if err == nil && m.predictor != nil {
 		result.Values = make([]float32, q.Records.Count*m.predictor.Model.NumOutputs())
-		err = q.Explain(m.predictor.Predict(t.Context(), q.Records, result.Values, nil))
+		err = q.WrapError(m.predictor.Predict(t.Context(), q.Records, result.Values, nil))
 	}
 	result.Tensors = q.Tensors
 	var a *Answer
 	if err == nil {
 		a, err = m.Encode(r, q, result)
 	}
-	var statusErr *Refusal
+	var statusErr *StatusError
 	if errors.As(err, &statusErr) {
-		return statusErr.Answer()
+		return statusErr.Response()
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import "slices"
 // of the model's inputs, or a bare value if the model has one input.
 
 // decodeV1 reads a V1 predict request.
-func (q *Question) decodeV1(body []byte) error {
+func (q *Query) decodeV1(body []byte) error {
 	r := &q.reader
 	r.text, r.at, r.depth = body, 0, 0
 	if r.peek() != '{' {
@@ -49,7 +49,7 @@ func (q *Question) decodeV1(body []byte) error {
 }
 
 // readColumn reads one input's values for all records.
-func (q *Question) readColumn(name []byte) error {
+func (q *Query) readColumn(name []byte) error {
 	r := &q.reader
 	g := q.model.find(string(name), r.peekWidth())
 	if g == nil {
@@ -79,11 +79,11 @@ func (r *reader) peekWidth() int64 {
 
 // decodeExamples reads a classify or regress request: {"examples": […], "context": {…}}, where the context has the
 // values that all examples share.
-func (q *Question) decodeExamples(body []byte) error {
+func (q *Query) decodeExamples(body []byte) error {
 	r, examples, context := &q.reader, -1, -1
 	r.text, r.at, r.depth = body, 0, 0
 	if m := q.model; m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses) {
-		return Refuse(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
+		return Errorf(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
 	}
 	err := r.object(func(name []byte) error {
 		next := r.peek()
@@ -102,14 +102,14 @@ func (q *Question) decodeExamples(body []byte) error {
 		return err
 	}
 	if examples < 0 {
-		return Refuse(codeBadRequest, `the request needs "examples", a list of objects`)
+		return Errorf(codeBadRequest, `the request needs "examples", a list of objects`)
 	}
 	r.at = examples
 	return q.readRows(context)
 }
 
 // readRows reads a list of records. context is the offset of an object whose members are added to each record, or -1.
-func (q *Question) readRows(context int) error {
+func (q *Query) readRows(context int) error {
 	r, rows := &q.reader, 0
 	named := make(map[string]*inputTensor) // nil for names that the model lacks
 	var inOrder []*inputTensor
@@ -134,14 +134,14 @@ func (q *Question) readRows(context int) error {
 			return err
 		}
 		if i := slices.IndexFunc(q.inputs, func(t *inputTensor) bool { return t.count != rows }); i >= 0 {
-			return Refuse(codeBadRequest, "invalid request: every record must have %q exactly once; use null for a missing value", q.inputs[i].name)
+			return Errorf(codeBadRequest, "invalid request: every record must have %q exactly once; use null for a missing value", q.inputs[i].name)
 		}
 		return nil
 	})
 }
 
 // readMember reads one member of a record. named caches the tensors by name.
-func (q *Question) readMember(named map[string]*inputTensor, name []byte) (err error) {
+func (q *Query) readMember(named map[string]*inputTensor, name []byte) (err error) {
 	r := &q.reader
 	t, isKnown := named[string(name)]
 	if !isKnown {
@@ -160,14 +160,14 @@ func (q *Question) readMember(named map[string]*inputTensor, name []byte) (err e
 	case t != nil:
 		return q.readRecord(t)
 	case string(name) == "datatype":
-		return Refuse(codeBadRequest, "this is a V2 protocol request, with datatypes and shapes; send it to /v2/models/NAME/infer")
+		return Errorf(codeBadRequest, "this is a V2 protocol request, with datatypes and shapes; send it to /v2/models/NAME/infer")
 	}
 	return r.skip()
 }
 
 // addPositionalInputs returns buffers for all inputs: one for the numeric features, followed by one for each other
 // input.
-func (q *Question) addPositionalInputs() (all []*inputTensor, err error) {
+func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 	m := q.model
 	if m.packed != nil {
 		t, err := q.addInput(m.packed)
@@ -187,7 +187,7 @@ func (q *Question) addPositionalInputs() (all []*inputTensor, err error) {
 }
 
 // readRow reads a record whose values are positional.
-func (q *Question) readRow(inOrder []*inputTensor, row int) error {
+func (q *Query) readRow(inOrder []*inputTensor, row int) error {
 	r, n, want := &q.reader, 0, len(q.model.signature.Inputs)
 	if want == 1 || len(inOrder) == 1 {
 		return q.readRecord(inOrder[0])
@@ -209,7 +209,7 @@ func (q *Question) readRow(inOrder []*inputTensor, row int) error {
 		return q.readValue(inOrder[0], (row-1)*numbers+n-1)
 	})
 	if err == nil && n != want {
-		err = Refuse(codeBadRequest, "invalid request: record %d has %d values, but the model expects %s", row, n, q.model.describeInputs())
+		err = Errorf(codeBadRequest, "invalid request: record %d has %d values, but the model expects %s", row, n, q.model.describeInputs())
 	}
 	return err
 }

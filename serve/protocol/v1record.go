@@ -7,7 +7,7 @@ import (
 )
 
 // readRecord reads the next record's value for one input.
-func (q *Question) readRecord(t *inputTensor) error {
+func (q *Query) readRecord(t *inputTensor) error {
 	r, before := &q.reader, t.count*t.width
 	t.count++
 	isList := r.peek() == '['
@@ -25,13 +25,13 @@ func (q *Question) readRecord(t *inputTensor) error {
 	}
 	n, err := q.readValues(t, before)
 	if err == nil && n != t.width {
-		err = Refuse(codeBadRequest, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
+		err = Errorf(codeBadRequest, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
 	}
 	return err
 }
 
 // readJoined reads a list of strings and joins them with "|", as in a data file.
-func (q *Question) readJoined(t *inputTensor) error {
+func (q *Query) readJoined(t *inputTensor) error {
 	const separator = '|'
 	r, begin := &q.reader, len(q.stringData)
 	err := r.list(func() error {
@@ -64,7 +64,7 @@ func (r *reader) isBase64() bool {
 }
 
 // readBase64 reads {"b64": "…"}, which is TensorFlow Serving's encoding of binary strings.
-func (q *Question) readBase64(t *inputTensor) error {
+func (q *Query) readBase64(t *inputTensor) error {
 	r := &q.reader
 	if !r.isBase64() {
 		return r.mustBe("each "+t.name, "a single value")
@@ -76,7 +76,7 @@ func (q *Question) readBase64(t *inputTensor) error {
 		}
 		content, err := base64.StdEncoding.DecodeString(word)
 		if err != nil {
-			return Refuse(codeBadRequest, "input %q, record %d: the value of b64 is not valid base64", t.name, t.count)
+			return Errorf(codeBadRequest, "input %q, record %d: the value of b64 is not valid base64", t.name, t.count)
 		}
 		if err := q.add(t, &value{kind: kindString, text: content}); err != nil {
 			return t.valueError(t.count-1, err)
@@ -86,7 +86,7 @@ func (q *Question) readBase64(t *inputTensor) error {
 }
 
 // readImported reads the next record's value for an input of an imported model. The first record determines the shape.
-func (q *Question) readImported(t *inputTensor) error {
+func (q *Query) readImported(t *inputTensor) error {
 	r := &q.reader
 	if r.peek() == '{' {
 		return q.readBase64(t)

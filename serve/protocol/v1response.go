@@ -8,7 +8,7 @@ import (
 
 // encodeV1 encodes the response in the row or column format of the request. A single output is unnamed, and several
 // form an object.
-func (q *Question) encodeV1(outputs []output) []byte {
+func (q *Query) encodeV1(outputs []output) []byte {
 	b := []byte(`{"predictions":[`)
 	if q.options.format == asColumns {
 		b = []byte(`{"outputs":`)
@@ -71,7 +71,7 @@ func (o *output) appendNested(b []byte, shape []int64, next *int) []byte {
 }
 
 // encodeResults encodes a classify or regress response: each record's classes with their probabilities, or its number.
-func (q *Question) encodeResults(result *Result) []byte {
+func (q *Query) encodeResults(result *Result) []byte {
 	b, classes := []byte(`{"results":[`), q.model.classes
 	for i, x := range result.Values {
 		if i > 0 {

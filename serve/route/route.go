@@ -21,7 +21,7 @@ import (
 const Shared = "shared"
 
 // DedicatedPool returns the name of the pool that serves only the given deployment.
-func OwnPool(deployment string) string { return dedicatedPrefix + deployment }
+func DedicatedPool(deployment string) string { return dedicatedPrefix + deployment }
 
 const dedicatedPrefix = "deployment/"
 
@@ -53,7 +53,7 @@ type Target struct {
 	// Unverified is set for a checkpoint that is in no route. Only the process that loads it finds out whether it
 	// exists. If Version.Model is empty, no model has this name, which must then be the name of the training job's
 	// workflow.
-	Unsure bool
+	Unverified bool
 	// Teams lists who has access: the deployment's team or, without a deployment, the model's teams. It is noTeam for a
 	// checkpoint of an unregistered model.
 	Teams []string
@@ -107,7 +107,7 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		return target, nil
 	}
 	if point, ok := models.ParsePoint(version); ok {
-		target.Version, target.Unsure = &weirv1.ServedVersion{Version: point.Version, Point: version}, true
+		target.Version, target.Unverified = &weirv1.ServedVersion{Version: point.Version, Point: version}, true
 		if registered != nil || target.Route != nil {
 			target.Version.Model = model
 		} else {
@@ -194,4 +194,4 @@ func find[E entry](list []E, name string) (found E) {
 }
 
 // RequestLogDir returns the blob store directory of a deployment's request log.
-func KeptRequests(deployment string) string { return "requests/" + deployment }
+func RequestLogDir(deployment string) string { return "requests/" + deployment }

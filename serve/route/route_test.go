@@ -20,11 +20,11 @@ func table() *weirv1.Routes {
 	return &weirv1.Routes{
 		Index: 7,
 		Routes: []*weirv1.Route{
-			{Name: "alone", Version: served("digits", 1), Pool: OwnPool("alone")},
+			{Name: "alone", Version: served("digits", 1), Pool: DedicatedPool("alone")},
 			{Name: "digits", Version: served("digits", 2), Trial: &weirv1.Trial{Version: served("other", 9)}, Pool: Shared},
 			{Name: "loading", Pool: Shared},
 		},
-		Pools: []*weirv1.Pool{{Name: OwnPool("alone")}, {Name: Shared, Processes: []*weirv1.ServingProcess{{TaskId: "pool/shared/1/serve/0/1"}}}},
+		Pools: []*weirv1.Pool{{Name: DedicatedPool("alone")}, {Name: Shared, Processes: []*weirv1.ServingProcess{{TaskId: "pool/shared/1/serve/0/1"}}}},
 		Models: []*weirv1.ServedModel{
 			{Name: "digits", Versions: []*weirv1.ServedVersion{served("digits", 1), served("digits", 2), served("digits", 3)}, Aliases: map[string]uint64{"champion": 1}},
 			{Name: "kept", Versions: []*weirv1.ServedVersion{served("kept", 4)}},
@@ -40,15 +40,15 @@ func TestFindResolvesNameAndVersion(t *testing.T) {
 		pool, problem string
 	}{
 		{name: "digits", pool: Shared},
-		{name: "alone", pool: OwnPool("alone")},
+		{name: "alone", pool: DedicatedPool("alone")},
 		{name: "digits", version: "3", model: "digits", number: 3, pool: Shared},
 		{name: "digits", version: "latest", model: "digits", number: 3, pool: Shared},
 		{name: "digits", version: "champion", model: "digits", number: 1, pool: Shared},
 		{name: "digits", version: "sha256-digits1", model: "digits", number: 1, pool: Shared},
 		{name: "digits", version: "9", model: "other", number: 9, pool: Shared}, // the candidate
-		{name: "alone", version: "2", model: "digits", number: 2, pool: OwnPool("alone")},
+		{name: "alone", version: "2", model: "digits", number: 2, pool: DedicatedPool("alone")},
 		{name: "kept", version: "4", model: "kept", number: 4, pool: Shared},
-		{name: "alone", version: "17.1.400", model: "digits", number: 400, pool: OwnPool("alone")}, // a checkpoint
+		{name: "alone", version: "17.1.400", model: "digits", number: 400, pool: DedicatedPool("alone")}, // a checkpoint
 		{name: "nobody", version: "17.1.400", number: 400, pool: Shared},
 		{name: "kept", problem: "model kept is not deployed"},
 		{name: "loading", problem: "no version of loading is serving yet"},

@@ -19,10 +19,10 @@ const (
 )
 
 // FullShare is the number of buckets into which keys are hashed. A rollout's share is a number of buckets.
-const Whole = 10_000
+const FullShare = 10_000
 
 // Share converts a fraction from 0 to 1 to a number of buckets out of FullShare.
-func Share(share float64) uint32 { return uint32(math.Round(min(max(share, 0), 1) * Whole)) }
+func Share(share float64) uint32 { return uint32(math.Round(min(max(share, 0), 1) * FullShare)) }
 
 // Key is the hashed routing key of a request, such as a user or session. Equal keys get the same version.
 type Key struct {
@@ -52,7 +52,7 @@ func RandomKey(random uint64) Key { return Key{Hash: random, Random: true} }
 // Assign returns the arm of a key (J1). Raising the rollout's share only moves keys to the candidate, and lowering it
 // moves the same keys back.
 func Assign(trial *weirv1.Trial, key Key) Arm {
-	if key.Hash%Whole < uint64(trial.GetShare()) {
+	if key.Hash%FullShare < uint64(trial.GetShare()) {
 		return Treatment
 	}
 	return Control

@@ -21,8 +21,8 @@ func trial(id string, share uint32) *weirv1.Trial {
 // Raising the share never moves a key from the candidate to the current version.
 func TestRaisingShareOnlyMovesKeysToCandidate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		small := rapid.Uint32Range(0, Whole).Draw(t, "small")
-		large := rapid.Uint32Range(small, Whole).Draw(t, "large")
+		small := rapid.Uint32Range(0, FullShare).Draw(t, "small")
+		large := rapid.Uint32Range(small, FullShare).Draw(t, "large")
 		key := NewKey(trial("a", 0), rapid.String().Draw(t, "key"))
 		before, after := Assign(trial("a", small), key), Assign(trial("a", large), key)
 		if before == Treatment && after == Control {
@@ -33,7 +33,7 @@ func TestRaisingShareOnlyMovesKeysToCandidate(t *testing.T) {
 
 func TestKeysAreDistributedUniformly(t *testing.T) {
 	const users = 100_000
-	for _, share := range []uint32{0, 100, 5000, Whole} {
+	for _, share := range []uint32{0, 100, 5000, FullShare} {
 		here, both := 0, 0
 		for i := range users {
 			name := fmt.Sprintf("user-%d", i)
@@ -45,7 +45,7 @@ func TestKeysAreDistributedUniformly(t *testing.T) {
 				}
 			}
 		}
-		part := float64(share) / Whole
+		part := float64(share) / FullShare
 		// Allow five standard deviations of the binomial distribution.
 		if d := float64(here) - part*users; d*d > 25*users*part*(1-part) {
 			t.Errorf("a share of %v got %d of %d users", part, here, users)

@@ -8,15 +8,15 @@ import (
 )
 
 func TestRolloutGetsExactlyItsShare(t *testing.T) {
-	for _, share := range []uint32{0, 1, Whole / 2, Whole} {
+	for _, share := range []uint32{0, 1, FullShare / 2, FullShare} {
 		var got uint32
-		for hash := range uint64(Whole) {
+		for hash := range uint64(FullShare) {
 			if Assign(&weirv1.Trial{Share: share}, Key{Hash: hash}) == Treatment {
 				got++
 			}
 		}
 		if got != share {
-			t.Errorf("a share of %d gets %d of %d keys", share, got, Whole)
+			t.Errorf("a share of %d gets %d of %d keys", share, got, FullShare)
 		}
 	}
 }

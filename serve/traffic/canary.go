@@ -90,7 +90,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	case elapsed < c.Pause.Duration():
 		waitReason = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - elapsed).Round(time.Second))
 	}
-	share := percent(float64(s.Share) / Whole)
+	share := percent(float64(s.Share) / FullShare)
 	if waitReason != "" {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate gets %s of requests: %s.", share, waitReason)}
 	}
@@ -100,7 +100,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 		next = c.Steps[i]
 	}
 	// The next stage leaves no control group, so this is the last chance to compare feedback.
-	if c.Metric != "" && Share(next) == Whole && s.Share < Whole && !s.Verdict.Interval {
+	if c.Metric != "" && Share(next) == FullShare && s.Share < FullShare && !s.Verdict.Interval {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate stays at %s of requests until there is enough feedback on %s.", share, c.Metric)}
 	}
 	good := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.total()), share)

@@ -34,7 +34,7 @@ func runCanary(seed uint64, c Canary, old, new version, persecond int) (steps []
 	s := CanaryState{Share: Share(c.Steps[0]), Since: begin}
 	for now := begin; ; now = now.Add(time.Second) {
 		for range persecond {
-			if r.IntN(Whole) < int(s.Share) {
+			if r.IntN(FullShare) < int(s.Share) {
 				new.serve(r, &s.Treatment)
 			} else {
 				old.serve(r, &s.Control)
@@ -128,7 +128,7 @@ func TestCanaryEvaluatesFeedback(t *testing.T) {
 		ones uint64
 		want Action
 	}{{2000, Advance}, {1900, Advance}, {1500, Rollback}} {
-		v := Judge(c.Test(), 5000, Sums{Control: side(20000, 2000), Treatment: side(20000, q.ones)})
+		v := Evaluate(c.Test(), 5000, Sums{Control: side(20000, 2000), Treatment: side(20000, q.ones)})
 		s.Verdict = &v
 		s.Share = 1000
 		if d := DecideCanary(c, s, s.Since.Add(time.Hour)); d.Action != q.want {
@@ -155,7 +155,7 @@ func TestCanaryWaitsForFeedback(t *testing.T) {
 	} {
 		c := DefaultCanary()
 		c.Metric, c.Steps = "clicked", q.steps
-		v := Judge(c.Test(), Share(q.share), q.sums)
+		v := Evaluate(c.Test(), Share(q.share), q.sums)
 		s := CanaryState{Share: Share(q.share), Since: begin, Treatment: Observed{Answered: 1000}, Verdict: &v}
 		if d := DecideCanary(c, s, begin.Add(time.Hour)); d.Action != q.want {
 			t.Errorf("steps %v at %v with %d keys: %+v", q.steps, q.share, q.sums.Control.Keys, d)

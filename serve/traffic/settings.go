@@ -187,7 +187,7 @@ func (c Canary) Validate() error {
 			return fmt.Errorf("canary.steps must be shares that grow, from above 0 to at most 1, got %v", c.Steps)
 		}
 		if Share(share) == 0 {
-			return fmt.Errorf("canary.steps: the least share is %v, got %v", 1.0/Whole, share)
+			return fmt.Errorf("canary.steps: the least share is %v, got %v", 1.0/FullShare, share)
 		}
 		before = share
 	}
@@ -219,7 +219,7 @@ func (t Test) Validate() error {
 	switch {
 	case t.Metric == "":
 		return errors.New("test.metric must name a value of the feedback")
-	case !(t.Share < 1) || Share(t.Share) == 0 || Share(t.Share) == Whole:
+	case !(t.Share < 1) || Share(t.Share) == 0 || Share(t.Share) == FullShare:
 		return fmt.Errorf("test.share must be above 0 and below 1, got %v", t.Share)
 	case t.Window <= 0:
 		return errors.New("test.window must be longer than 0")

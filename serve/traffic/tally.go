@@ -71,7 +71,7 @@ func NewTally(t Test, share uint32, since time.Time) *Tally {
 }
 
 // Fingerprint identifies the tally's settings. Stored sums can be restored only into a tally with the same fingerprint.
-func (t *Tally) Purpose() string {
+func (t *Tally) Fingerprint() string {
 	return fmt.Sprintf("1 %q %d %v %d %d", t.test.Metric, t.test.Window, t.test.Otherwise, t.share, t.since)
 }
 
@@ -108,7 +108,7 @@ func (t *Tally) addMetricName(name string) {
 }
 
 // AddDamaged counts a segment that could not be read.
-func (t *Tally) Lose() { t.sums.Damaged++ }
+func (t *Tally) AddDamaged() { t.sums.Damaged++ }
 
 func (t *Tally) addServed(a *weirv1.KeysAnswered) {
 	t.sample(a.Every)

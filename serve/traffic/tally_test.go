@@ -149,7 +149,7 @@ func TestSilentNodesAreNamed(t *testing.T) {
 
 func TestRestoreRejectsOtherSettings(t *testing.T) {
 	tally := NewTally(DefaultTest(), 5000, noon)
-	if err := NewTally(DefaultTest(), 1000, noon).Restore(tally.State()); err != ErrPurpose {
+	if err := NewTally(DefaultTest(), 1000, noon).Restore(tally.State()); err != ErrFingerprint {
 		t.Error(err)
 	}
 }
@@ -159,7 +159,7 @@ func TestMisspelledMetricsAreNamed(t *testing.T) {
 	test := DefaultTest()
 	test.Metric = "sold"
 	tally := NewTally(test, 5000, time.Time{})
-	notes := func() string { return strings.Join(Judge(test, 5000, tally.Sums(time.Now())).Notes, "\n") }
+	notes := func() string { return strings.Join(Evaluate(test, 5000, tally.Sums(time.Now())).Notes, "\n") }
 	sendFeedback := func(name string) {
 		tally.Add(&weirv1.TrialNews{Feedback: []*weirv1.KeyFeedback{{Key: 1, Predicted: 1, Values: map[string]float64{name: 1}}}})
 	}

@@ -12,7 +12,7 @@ import (
 // State returns a snapshot of the tally for Restore.
 func (t *Tally) State() *weirv1.TrialSums {
 	s := &weirv1.TrialSums{
-		Purpose: t.Purpose(), Control: sideToProto(t.sums.Control), Treatment: sideToProto(t.sums.Treatment),
+		Purpose: t.Fingerprint(), Control: sideToProto(t.sums.Control), Treatment: sideToProto(t.sums.Treatment),
 		Random: t.sums.Random, Late: t.sums.Late, Every: t.every, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.metricNames,
 	}
 	s.Keys = slices.Sorted(maps.Keys(t.keys))
@@ -36,12 +36,12 @@ func (t *Tally) State() *weirv1.TrialSums {
 }
 
 // ErrFingerprint is returned by Restore for a snapshot with different test settings.
-var ErrPurpose = errors.New("the saved statistics belong to a different test")
+var ErrFingerprint = errors.New("the saved statistics belong to a different test")
 
 // Restore loads a snapshot into an empty tally.
 func (t *Tally) Restore(s *weirv1.TrialSums) error {
-	if s.Purpose != t.Purpose() {
-		return ErrPurpose
+	if s.Purpose != t.Fingerprint() {
+		return ErrFingerprint
 	}
 	if len(s.Keys) != len(s.Marks) {
 		return errors.New("the saved test statistics are damaged")

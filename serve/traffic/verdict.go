@@ -100,12 +100,12 @@ const (
 )
 
 // Evaluate computes the verdict of a test from its sums. share is the rollout's share out of FullShare.
-func Judge(t Test, share uint32, s Sums) Verdict {
+func Evaluate(t Test, share uint32, s Sums) Verdict {
 	v := Verdict{Outcome: NotYet, Sums: s, Difference: s.Treatment.Mean - s.Control.Mean}
 	v.Notes = s.notes(t)
-	part := float64(share) / Whole
+	part := float64(share) / FullShare
 	seen := s.Control.Seen + s.Treatment.Seen
-	if share > 0 && share < Whole && splitEvidence(s.Control.Seen, s.Treatment.Seen, part) > 1/splitAlpha {
+	if share > 0 && share < FullShare && splitEvidence(s.Control.Seen, s.Treatment.Seen, part) > 1/splitAlpha {
 		v.Outcome = WrongSplit
 		v.Text = fmt.Sprintf("No verdict: sample ratio mismatch. The candidate has %s of %s keys, but its share "+
 			"should be %s. Assignment is not random, for example because requests fail or are retried.",

@@ -60,7 +60,7 @@ func simulate(seed uint64, t Test, a, b population, most int) (Outcome, int) {
 		side.Replied++
 		side.add(users.value(r, users.rate))
 		if i%100 == 0 {
-			if v := Judge(t, Share(t.Share), s); v.Outcome != NotYet {
+			if v := Evaluate(t, Share(t.Share), s); v.Outcome != NotYet {
 				return v.Outcome, i / 2
 			}
 		}
@@ -144,7 +144,7 @@ func TestSampleRatioMismatchIsDetected(t *testing.T) {
 					} else {
 						s.Control.Seen++
 					}
-					if i%200 == 0 && Judge(test, Share(c.share), s).Outcome == WrongSplit {
+					if i%200 == 0 && Evaluate(test, Share(c.share), s).Outcome == WrongSplit {
 						wrong++
 						break
 					}
@@ -195,7 +195,7 @@ func TestVerdictText(t *testing.T) {
 			if err := test.Validate(); err != nil {
 				t.Fatal(err)
 			}
-			v := Judge(test, Share(test.Share), c.sums)
+			v := Evaluate(test, Share(test.Share), c.sums)
 			if v.Outcome != c.want || !strings.HasPrefix(v.Text, c.text) {
 				t.Errorf("got %s: %s", v.Outcome, v.Text)
 			}

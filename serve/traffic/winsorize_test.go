@@ -47,7 +47,7 @@ func firstDecision(seed int, share float64, control, treatment draw, users int) 
 			s.Control.observe(control(r))
 		}
 		if i%100 == 0 {
-			if d := DecideTest(test, Judge(test, Share(share), s)); d.Action != Continue {
+			if d := DecideTest(test, Evaluate(test, Share(share), s)); d.Action != Continue {
 				return d.Action, i
 			}
 		}
@@ -135,7 +135,7 @@ func TestExtremeValuesDoNotBlockAVerdict(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s, _ := sample(1, 20_000, c.control, c.treatment)
 			s.Treatment.observe(c.outlier)
-			v := Judge(DefaultTest(), Share(0.5), s)
+			v := Evaluate(DefaultTest(), Share(0.5), s)
 			if v.Outcome != c.want || (v.Winsorized != nil) != (c.caps != "") || !strings.Contains(v.Text, c.caps) {
 				t.Errorf("got %s: %s", v.Outcome, v.Text)
 			}
@@ -188,7 +188,7 @@ func TestContradictedVerdictIsWithheld(t *testing.T) {
 			test.Promote, test.Margin = PromoteEqual, c.margin
 			s, _ := sample(1, 8000, c.control, c.treatment)
 			s.Control.observe(c.outlier)
-			v := Judge(test, Share(0.5), s)
+			v := Evaluate(test, Share(0.5), s)
 			if DecideTest(test, v).Action != Continue || !strings.HasPrefix(v.Text, "No verdict") || !strings.Contains(v.Text, "capped at") {
 				t.Errorf("got %s: %s", v.Outcome, v.Text)
 			}
@@ -196,7 +196,7 @@ func TestContradictedVerdictIsWithheld(t *testing.T) {
 				t.Errorf("summary: %s", brief)
 			}
 			if c.margin > 0 { // A canary has no margin, so its capped means are merely undecided.
-				v = Judge(DefaultTest(), Share(0.5), s)
+				v = Evaluate(DefaultTest(), Share(0.5), s)
 			}
 			if broken, waiting := checkQuality(Canary{Metric: "value"}, CanaryState{Verdict: &v}); broken != "" || waiting == "" {
 				t.Errorf("a canary does not wait: %q", broken)
@@ -206,7 +206,7 @@ func TestContradictedVerdictIsWithheld(t *testing.T) {
 }
 
 func TestMeansAreShownWithoutAnInterval(t *testing.T) {
-	v := Judge(DefaultTest(), Share(0.5), Sums{Control: side(100, 10), Treatment: side(100, 25)})
+	v := Evaluate(DefaultTest(), Share(0.5), Sums{Control: side(100, 10), Treatment: side(100, 25)})
 	if want := "So far, the mean of value is 0.250 for the candidate and 0.100 for the current version."; !strings.HasSuffix(v.Text, want) {
 		t.Errorf("got %q, want it to end with %q", v.Text, want)
 	}
@@ -225,7 +225,7 @@ func TestRevenueVerdictFromStoredSums(t *testing.T) {
 				tally.Add(feedbackEvent(key, 0, 0, revenue(map[Arm]float64{Control: 0.1, Treatment: 0.04}[arm], 1)(r)))
 			}
 		}
-		return Judge(test, 5000, tally.Sums(noon.Add(time.Hour)))
+		return Evaluate(test, 5000, tally.Sums(noon.Add(time.Hour)))
 	}
 	restore := func(stored *weirv1.TrialSums) {
 		tally = tally.Empty()
@@ -286,7 +286,7 @@ func TestPythonVerdictsAgreeWithSciPy(t *testing.T) {
 		}
 		test := DefaultTest()
 		test.Confidence = []float64{0.9, 0.95, 0.99}[seed%3]
-		v := Judge(test, Share(0.5), s)
+		v := Evaluate(test, Share(0.5), s)
 		examples = append(examples, example{values, test.Confidence, v, v.Winsorized})
 	}
 	input, err := json.Marshal(examples)

@@ -79,7 +79,7 @@ func TestGPUsAreNeverDoubleAllocated(t *testing.T) {
 		var nodes []*launcher
 		for i := range 3 {
 			nodes = append(nodes, c.startNode(fmt.Sprint("n", i), func(cfg *agent.Config) {
-				cfg.Host, cfg.Devices = "127.0.0.1", agent.StatedDevices(agent.KindGPU, gpus)
+				cfg.Host, cfg.Devices = "127.0.0.1", agent.NumberedDevices(agent.KindGPU, gpus)
 			}))
 		}
 		client := c.client(secret)

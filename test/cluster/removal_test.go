@@ -158,7 +158,7 @@ func TestRemovalAndQuotasNeedPermissions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
-		admin, ctx := c.client(secret), control.Whole(t.Context())
+		admin, ctx := c.client(secret), control.WithFullValues(t.Context())
 		if _, err := admin.Control().ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision"}); err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func newSharingCluster(t *testing.T) sharingCluster {
 	c.startNode("n1")
 	s := sharingCluster{cluster: c, admin: c.client(secret)}
 	member := func(team string) *control.Client {
-		if _, err := s.admin.Control().ChangeTeam(control.Whole(t.Context()), &weirv1.ChangeTeamRequest{Team: team}); err != nil {
+		if _, err := s.admin.Control().ChangeTeam(control.WithFullValues(t.Context()), &weirv1.ChangeTeamRequest{Team: team}); err != nil {
 			t.Fatal(err)
 		}
 		response, err := s.admin.Control().CreateToken(t.Context(), &weirv1.CreateTokenRequest{Person: team, Team: team, Right: weirv1.Right_RIGHT_ADMIN})

@@ -71,7 +71,7 @@ func TestWarmStartFromVersionOfExpiredRun(t *testing.T) {
 		first, _ := runNightly("clicks@latest or none")
 		objects, err := c.blobs.List(t.Context(), cas.Prefix)
 		if err != nil || !slices.ContainsFunc(objects, func(o blob.Object) bool {
-			content, _ := cas.In(c.blobs).Get(t.Context(), strings.TrimPrefix(o.Key, cas.Prefix), 1<<20)
+			content, _ := cas.New(c.blobs).Get(t.Context(), strings.TrimPrefix(o.Key, cas.Prefix), 1<<20)
 			var history model.History
 			return json.Unmarshal(content, &history) == nil && len(history.Data) == files
 		}) {

@@ -97,7 +97,7 @@ func TestProbe(t *testing.T) {
 	}
 	connections := map[string]*tls.Config{"plaintext": nil, "without a certificate": {InsecureSkipVerify: true}}
 	for _, role := range []pki.Role{pki.Coordinator, pki.Node} {
-		own, err := authority.Own(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
+		own, err := authority.IssueWithKey(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,7 +23,7 @@ type Image struct {
 	// Files maps paths in the container to files and directories on the host.
 	Files map[string]string
 	// Dirs are empty, world-writable directories.
-	Folders []string
+	Dirs []string
 	// Entrypoint is the command of containers that do not specify one.
 	Entrypoint []string
 	// Environment holds the default variables, as "NAME=value".
@@ -40,13 +40,13 @@ func System() Image {
 			files[dir] = dir
 		}
 	}
-	return Image{Files: files, Folders: []string{"/tmp"}, Environment: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "HOME=/"}}
+	return Image{Files: files, Dirs: []string{"/tmp"}, Environment: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "HOME=/"}}
 }
 
 // Weir returns an image equivalent to the one that `make package` builds.
 func Weir() Image {
 	return Image{
-		Files: map[string]string{"/usr/bin/weir": os.Getenv(binaryVariable)}, Folders: []string{"/tmp", "/data"}, Entrypoint: []string{"/usr/bin/weir"},
+		Files: map[string]string{"/usr/bin/weir": os.Getenv(binaryVariable)}, Dirs: []string{"/tmp", "/data"}, Entrypoint: []string{"/usr/bin/weir"},
 		Environment: []string{"HOME=/data", "PATH=/usr/bin"}, User: 65532,
 	}
 }
@@ -55,7 +55,7 @@ func Weir() Image {
 type container struct {
 	Root        string            `json:"root"` // an empty directory
 	Files       map[string]string `json:"files"`
-	Folders     []string          `json:"folders"`
+	Dirs        []string          `json:"folders"`
 	Volumes     []bindMount       `json:"volumes"`
 	Command     []string          `json:"command"`
 	Environment []string          `json:"environment"`
@@ -137,7 +137,7 @@ func (c container) mount() error {
 			return err
 		}
 	}
-	for _, dir := range c.Folders {
+	for _, dir := range c.Dirs {
 		if err := os.MkdirAll(filepath.Join(c.Root, dir), 0o755); err != nil {
 			return err
 		}

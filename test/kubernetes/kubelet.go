@@ -48,10 +48,10 @@ func (k *kubelet) hosts() string { return filepath.Join(k.dir, "hosts") }
 func (k *kubelet) run(ctx context.Context) {
 	var following sync.WaitGroup
 	following.Go(func() {
-		apiserver.Follow(ctx, k.client, "/api/v1/pods", nil, k.logger, func(pods map[string]Pod) { k.syncPods(ctx, pods) })
+		apiserver.ListAndWatch(ctx, k.client, "/api/v1/pods", nil, k.logger, func(pods map[string]Pod) { k.syncPods(ctx, pods) })
 	})
 	following.Go(func() {
-		apiserver.Follow(ctx, k.client, "/api/v1/services", nil, k.logger, func(services map[string]Service) {
+		apiserver.ListAndWatch(ctx, k.client, "/api/v1/services", nil, k.logger, func(services map[string]Service) {
 			k.mu.Lock()
 			defer k.mu.Unlock()
 			k.services = services
@@ -59,7 +59,7 @@ func (k *kubelet) run(ctx context.Context) {
 		})
 	})
 	following.Go(func() {
-		apiserver.Follow(ctx, k.client, "/api/v1/persistentvolumeclaims", nil, k.logger, func(claims map[string]Claim) { k.provision(ctx, claims) })
+		apiserver.ListAndWatch(ctx, k.client, "/api/v1/persistentvolumeclaims", nil, k.logger, func(claims map[string]Claim) { k.provision(ctx, claims) })
 	})
 	following.Wait()
 	k.mu.Lock()
@@ -149,7 +149,7 @@ func (k *kubelet) provision(ctx context.Context, claims map[string]Claim) {
 				},
 			},
 		}, nil)
-		if err != nil && !apiserver.Refused(err, http.StatusConflict) && !errors.Is(err, context.Canceled) {
+		if err != nil && !apiserver.HasStatus(err, http.StatusConflict) && !errors.Is(err, context.Canceled) {
 			k.logf("provision a volume for claim %s: %v", claim.Metadata.Name, err)
 		}
 	}

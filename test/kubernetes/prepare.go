@@ -36,7 +36,7 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 		return container{}, reasonConfigError, errors.New("container has runAsNonRoot and image will run as root")
 	}
 	ready = container{
-		Root: filepath.Join(s.dir, "root"), Files: image.Files, Folders: image.Folders, Directory: cmp.Or(c.WorkingDir, "/"),
+		Root: filepath.Join(s.dir, "root"), Files: image.Files, Dirs: image.Dirs, Directory: cmp.Or(c.WorkingDir, "/"),
 		Hostname: cmp.Or(s.pod.Spec.Hostname, s.pod.Metadata.Name), User: user, Group: lastSet(0, pod.RunAsGroup, c.SecurityContext.RunAsGroup),
 		ReadOnly: c.SecurityContext.ReadOnlyRootFilesystem != nil && *c.SecurityContext.ReadOnlyRootFilesystem,
 	}
@@ -186,7 +186,7 @@ func (s *sandbox) values(ctx context.Context, resource, name string, optional bo
 		err = s.kubelet.client.Get(ctx, path, nil, &object)
 		maps.Copy(values, object.Data)
 	}
-	if optional && apiserver.Refused(err, http.StatusNotFound) {
+	if optional && apiserver.HasStatus(err, http.StatusNotFound) {
 		return nil, nil
 	}
 	return values, err

@@ -73,24 +73,24 @@ func blocks(n int) int { return (n + blockValues - 1) / blockValues }
 // Encoded holds values in a codec other than None. On the wire the fields are concatenated, little-endian; each codec
 // leaves some of them empty. The buffers are reused between calls.
 type Encoded struct {
-	Halves []uint16
-	Scales []float32 // one per Int8 block, or the values of TopK
-	Steps  []uint8   // multiples of the block's scale, plus 128
-	Places []uint32  // positions of the values of TopK
+	Halves  []uint16
+	Scales  []float32 // one per Int8 block, or the values of TopK
+	Steps   []uint8   // multiples of the block's scale, plus 128
+	Indices []uint32  // positions of the values of TopK
 
 	noise []float32
 }
 
 // Resize sizes the buffers for n values.
 func (e *Encoded) Resize(c Codec, n int) {
-	e.Halves, e.Scales, e.Steps, e.Places = e.Halves[:0], e.Scales[:0], e.Steps[:0], e.Places[:0]
+	e.Halves, e.Scales, e.Steps, e.Indices = e.Halves[:0], e.Scales[:0], e.Steps[:0], e.Indices[:0]
 	switch c {
 	case Float16, BFloat16:
 		e.Halves = sparse.Resize(e.Halves, n)
 	case Int8:
 		e.Scales, e.Steps = sparse.Resize(e.Scales, blocks(n)), sparse.Resize(e.Steps, n)
 	case TopK:
-		e.Scales, e.Places = sparse.Resize(e.Scales, topKCount(n)), sparse.Resize(e.Places, topKCount(n))
+		e.Scales, e.Indices = sparse.Resize(e.Scales, topKCount(n)), sparse.Resize(e.Indices, topKCount(n))
 	}
 }
 

@@ -15,7 +15,7 @@ func roundTrip(t *testing.T, c Codec, values []float32, first uint64) []float32 
 	t.Helper()
 	var e Encoded
 	e.Encode(c, values, key, first)
-	if size := 2*len(e.Halves) + 4*len(e.Scales) + len(e.Steps) + 4*len(e.Places); size != c.Bytes(len(values)) {
+	if size := 2*len(e.Halves) + 4*len(e.Scales) + len(e.Steps) + 4*len(e.Indices); size != c.Bytes(len(values)) {
 		t.Fatalf("%v: %d values take %d bytes, want %d", c, len(values), size, c.Bytes(len(values)))
 	}
 	decoded := make([]float32, len(values))
@@ -99,7 +99,7 @@ func TestParse(t *testing.T) {
 // The sent values plus the residual must equal the sum of all gradients.
 func TestTopKResidualConservesGradient(t *testing.T) {
 	const n, rounds = 1050, 40
-	var sparsifier Thinner
+	var sparsifier Sparsifier
 	values, residual := make([]float32, n), make([]float32, n)
 	sent, total := make([]float64, n), make([]float64, n)
 	for round := range uint64(rounds) {
@@ -107,7 +107,7 @@ func TestTopKResidualConservesGradient(t *testing.T) {
 		for i, x := range values {
 			total[i] += float64(x)
 		}
-		sparsifier.Thin(values, residual)
+		sparsifier.Sparsify(values, residual)
 		count := 0
 		smallest := math.Inf(1)
 		for i, x := range roundTrip(t, TopK, values, 0) {
@@ -135,9 +135,9 @@ func TestTopKResidualConservesGradient(t *testing.T) {
 }
 
 func TestSparsifyShortAndEmptyGradients(t *testing.T) {
-	var sparsifier Thinner
+	var sparsifier Sparsifier
 	for _, values := range [][]float32{{}, {0}, {3}, {0, 0, 0}, {1, float32(math.NaN())}} {
-		sparsifier.Thin(values, make([]float32, len(values)))
+		sparsifier.Sparsify(values, make([]float32, len(values)))
 		if got := roundTrip(t, TopK, values, 0); len(values) == 2 && got[1] == got[1] {
 			t.Error("NaN was held back")
 		}

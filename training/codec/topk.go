@@ -15,12 +15,12 @@ func topKCount(n int) int { return (n + topKRatio - 1) / topKRatio }
 // Sparsifier prepares gradients for TopK with error feedback: the values that it drops are added to the next gradient,
 // so they are delayed but not lost. Source: Lin et al. 2018, "Deep Gradient Compression", without its momentum
 // correction.
-type Thinner struct{ histogram []uint32 }
+type Sparsifier struct{ histogram []uint32 }
 
 // Sparsify adds residual to values, keeps as many of the largest magnitudes as TopK sends, and moves the rest to
 // residual. The slices have equal length. Magnitudes are compared by their upper 16 bits, and the first value wins a
 // tie.
-func (t *Thinner) Thin(values, residual []float32) {
+func (t *Sparsifier) Sparsify(values, residual []float32) {
 	const buckets = 1 << 15
 	t.histogram = sparse.Resize(t.histogram, buckets)
 	clear(t.histogram)
@@ -55,19 +55,19 @@ func magnitude(x float32) int { return int(math.Float32bits(x) << 1 >> 17) }
 func (e *Encoded) gatherNonzero(values []float32) {
 	n := 0
 	for i, x := range values {
-		if x != 0 && n < len(e.Places) {
-			e.Places[n], e.Scales[n] = uint32(i), x
+		if x != 0 && n < len(e.Indices) {
+			e.Indices[n], e.Scales[n] = uint32(i), x
 			n++
 		}
 	}
-	clear(e.Places[n:])
+	clear(e.Indices[n:])
 	clear(e.Scales[n:])
 }
 
 // scatter clears dst and adds the encoded values to it. It ignores indices that are out of range.
 func (e *Encoded) scatter(dst []float32) {
 	clear(dst)
-	for i, index := range e.Places {
+	for i, index := range e.Indices {
 		if int(index) < len(dst) {
 			dst[index] += e.Scales[i]
 		}

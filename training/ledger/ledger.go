@@ -112,7 +112,7 @@ func (l *Ledger) Resume(preemptions uint32) {
 
 // Assign records an assignment. A process that no longer has work becomes the cause of excess time in the current or
 // the previous interval. A new lineage rolls Version back.
-func (l *Ledger) Follow(a *weirv1.Assignment) {
+func (l *Ledger) Assign(a *weirv1.Assignment) {
 	tasks := activeTasks(a)
 	for _, task := range l.Tasks {
 		switch {
@@ -151,7 +151,7 @@ func activeTasks(a *weirv1.Assignment) (tasks []string) {
 }
 
 // NoteCheckpoint records that a checkpoint is being written.
-func (l *Ledger) Save() {
+func (l *Ledger) NoteCheckpoint() {
 	if l.Next.Part == Productive {
 		l.Next.Part, l.Next.Reason = Checkpoint, "a checkpoint was written"
 	}
@@ -274,7 +274,7 @@ func (l *Ledger) addCause(i Interval, lost time.Duration) {
 }
 
 // Finalized returns a copy of the ledger in which the open intervals are classified too.
-func (l *Ledger) Judged() *Ledger {
+func (l *Ledger) Finalized() *Ledger {
 	all := l.clone()
 	for len(all.Open) > 0 {
 		all.closeOldest()

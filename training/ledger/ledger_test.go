@@ -24,7 +24,7 @@ const pace = 100 * time.Millisecond
 func startJob() *fakeJob {
 	t := &fakeJob{Ledger: new(Ledger), now: noon}
 	t.Begin(noon)
-	t.Follow(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1"))
+	t.Assign(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1"))
 	return t
 }
 
@@ -57,7 +57,7 @@ func (t *fakeJob) steps(n int) {
 func (t *fakeJob) want(test *testing.T, productive, repeated, waiting, checkpoint, recovery time.Duration) {
 	test.Helper()
 	want := [NumParts]time.Duration{productive, repeated, waiting, checkpoint, recovery}
-	if got := t.Judged().Parts; got != want {
+	if got := t.Finalized().Parts; got != want {
 		test.Errorf("parts are %v, want %v", got, want)
 	}
 }
@@ -76,7 +76,7 @@ func TestShortStepsAreMerged(t *testing.T) {
 	run.step(time.Millisecond)
 	for version := range 20_000 {
 		if version/100%3 == 0 {
-			run.Save()
+			run.NoteCheckpoint()
 		}
 		run.step(time.Duration(random.ExpFloat64() * float64(time.Millisecond)))
 	}
@@ -92,7 +92,7 @@ func TestStartupAndSlowStepsAreWaiting(t *testing.T) {
 	run.step(time.Second)
 	run.steps(3)
 	run.want(t, 35*pace, 0, 3*time.Second+time.Second-2*pace, 0, 0)
-	if causes := run.Judged().Causes; len(causes) != 2 || causes[0].Reason != "training started" {
+	if causes := run.Finalized().Causes; len(causes) != 2 || causes[0].Reason != "training started" {
 		t.Errorf("causes are %+v", causes)
 	}
 }
@@ -100,12 +100,12 @@ func TestStartupAndSlowStepsAreWaiting(t *testing.T) {
 func TestLostServerIsRecovery(t *testing.T) {
 	run := startJob()
 	run.steps(20)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
+	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(pace + 250*time.Millisecond)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/2")) // The replacement causes no delay.
+	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/2")) // The replacement causes no delay.
 	run.steps(20)
 	run.want(t, 41*pace, 0, 0, 0, 250*time.Millisecond)
-	causes := run.Judged().Causes
+	causes := run.Finalized().Causes
 	if len(causes) != 1 || causes[0].Reason != "server 1 dropped out" || causes[0].Task != "R/train/1/ps/1/1" {
 		t.Errorf("causes are %+v", causes)
 	}
@@ -116,7 +116,7 @@ func TestScaleDownIsNotRecovery(t *testing.T) {
 	run.steps(20)
 	fewer := assignment(0, 0, "worker/0/1", "ps/0/1")
 	fewer.Copies = []*weirv1.Copies{{Listed: []uint32{0}}}
-	run.Follow(fewer)
+	run.Assign(fewer)
 	run.step(2 * pace)
 	run.steps(5)
 	run.want(t, 26*pace, 0, pace, 0, 0)
@@ -127,9 +127,9 @@ func TestLostBackupIsRecovery(t *testing.T) {
 	run := startJob()
 	with := assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1")
 	with.Servers[1].Indices, with.Copies = nil, []*weirv1.Copies{{Listed: []uint32{0, 1}}}
-	run.Follow(with)
+	run.Assign(with)
 	run.steps(20)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
+	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(2 * pace)
 	run.steps(5)
 	run.want(t, 26*pace, 0, 0, 0, pace)
@@ -140,11 +140,11 @@ func TestLateAssignmentExplainsPreviousInterval(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	run.step(time.Second)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
+	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(2 * pace)
 	run.steps(19)
 	run.want(t, 41*pace, 0, 0, 0, time.Second)
-	if causes := run.Judged().Causes; len(causes) != 1 || causes[0].Times != 1 {
+	if causes := run.Finalized().Causes; len(causes) != 1 || causes[0].Times != 1 {
 		t.Errorf("causes are %+v", causes)
 	}
 }
@@ -152,7 +152,7 @@ func TestLateAssignmentExplainsPreviousInterval(t *testing.T) {
 func TestStepsAfterRollbackAreRepeated(t *testing.T) {
 	run := startJob()
 	run.steps(20)
-	run.Follow(assignment(1, 15, "worker/0/1"))
+	run.Assign(assignment(1, 15, "worker/0/1"))
 	run.step(time.Second + pace)
 	run.steps(14)
 	run.want(t, 30*pace, 5*pace, 0, 0, time.Second)
@@ -162,7 +162,7 @@ func TestCheckpointsSlowStepsDown(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	for range 4 {
-		run.Save()
+		run.NoteCheckpoint()
 		run.step(pace + 20*time.Millisecond)
 	}
 	run.steps(10)
@@ -190,7 +190,7 @@ func TestReplacementWorkerResumesLedger(t *testing.T) {
 	if run.Ledger, err = Decode(content); err != nil {
 		t.Fatal(err)
 	}
-	run.Follow(assignment(0, 0, "worker/0/2", "ps/0/1", "ps/1/1"))
+	run.Assign(assignment(0, 0, "worker/0/2", "ps/0/1", "ps/1/1"))
 	run.Publish(81, run.now.Add(pace))
 	run.now = run.now.Add(pace)
 	run.steps(10)
@@ -220,11 +220,11 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 			}
 			switch random.IntN(12) {
 			case 0:
-				run.Follow(assignment(run.Lineage, 0, "worker/0/1", []string{"ps/0/1", "ps/1/7", "x"}[random.IntN(3)]))
+				run.Assign(assignment(run.Lineage, 0, "worker/0/1", []string{"ps/0/1", "ps/1/7", "x"}[random.IntN(3)]))
 			case 1:
-				run.Follow(assignment(run.Lineage+1, run.Version-min(run.Version, random.Uint64N(10)), "worker/0/1"))
+				run.Assign(assignment(run.Lineage+1, run.Version-min(run.Version, random.Uint64N(10)), "worker/0/1"))
 			case 2:
-				run.Save()
+				run.NoteCheckpoint()
 			case 3:
 				run.Work(time.Duration(random.IntN(int(time.Second))))
 			case 4:
@@ -233,7 +233,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 					t.Fatal(err)
 				}
 				again, err := Decode(content)
-				if err != nil || !reflect.DeepEqual(again.Judged(), run.Judged()) {
+				if err != nil || !reflect.DeepEqual(again.Finalized(), run.Finalized()) {
 					t.Fatalf("seed %d: %+v was written, %+v read: %v", seed, run.Ledger, again, err)
 				}
 				run.Ledger = again
@@ -243,7 +243,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 				run.Publish(run.Version+1+random.Uint64N(2)*random.Uint64N(50), run.now)
 			}
 			sum, lost := time.Duration(0), time.Duration(0)
-			finalized := run.Judged()
+			finalized := run.Finalized()
 			for part, took := range finalized.Parts {
 				if took < 0 {
 					t.Fatalf("seed %d: %v of %v", seed, took, Part(part))
@@ -266,7 +266,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 func TestReport(t *testing.T) {
 	run := startJob()
 	run.steps(20)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
+	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(pace + 400*time.Millisecond)
 	run.steps(75)
 	r := run.Report()

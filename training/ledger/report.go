@@ -13,7 +13,7 @@ import (
 
 // Report returns the breakdown of wall time in its API form.
 func (l *Ledger) Report() *weirv1.Ledger {
-	all := l.Judged()
+	all := l.Finalized()
 	r := &weirv1.Ledger{
 		ProductiveSeconds: all.Parts[Productive].Seconds(), RepeatedSeconds: all.Parts[Repeated].Seconds(), WaitingSeconds: all.Parts[Waiting].Seconds(),
 		CheckpointSeconds: all.Parts[Checkpoint].Seconds(), RecoverySeconds: all.Parts[Recovery].Seconds(),

@@ -101,7 +101,7 @@ func (s Spec) Validate() error {
 		_, accepts := known[name]
 		switch {
 		case !accepts && *value != 0:
-			return fmt.Errorf("optimizer: %s is %g, but %s", name, *value, Refuse(s.Name, name))
+			return fmt.Errorf("optimizer: %s is %g, but %s", name, *value, UnsupportedSetting(s.Name, name))
 		case name == "beta":
 			if accepts && (!(*value > 0) || math.IsInf(float64(*value), 0)) {
 				return fmt.Errorf("optimizer: beta must be a number greater than 0, got %g", *value)
@@ -132,7 +132,7 @@ func (s *Spec) validatePenalties() error {
 }
 
 // UnsupportedSetting returns a message that an optimizer does not accept a setting, and lists those that do.
-func Refuse(optimizer, setting string) string {
+func UnsupportedSetting(optimizer, setting string) string {
 	var supporters []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if _, accepts := settings[name][setting]; accepts {

@@ -47,7 +47,7 @@ func NewActivations() *Activations { return &Activations{parts: make(map[partKey
 func (a *Activations) Assign(fence wire.Fence, out *Out) {
 	a.fence = fence
 	a.dropWaiting(func(r *request) bool {
-		out.Answers = append(out.Answers, Answer{
+		out.Responses = append(out.Responses, Response{
 			To: r.from, Refused: true, Header: wire.Header{Type: training.FrameRefused, Request: r.header.Request, Partition: r.header.Partition},
 		})
 		return true
@@ -60,7 +60,7 @@ func (a *Activations) Handle(f *Frame, out *Out) error {
 	r := request{from: f.From, header: *h}
 	switch {
 	case h.Fence.Less(a.fence):
-		out.Answers = append(out.Answers, Answer{
+		out.Responses = append(out.Responses, Response{
 			To: f.From, Refused: true, Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Partition: h.Partition},
 		})
 		return nil
@@ -132,7 +132,7 @@ func (a *Activations) store(f *Frame, out *Out) error {
 }
 
 func (r *request) replyPart(p *part, out *Out) {
-	r.reply(out, wire.Header{Type: training.FrameTaken, Digest: p.digest}, p.values)
+	r.reply(out, wire.Header{Type: training.FrameFetched, Digest: p.digest}, p.values)
 }
 
 // dropWaiting removes the waiting requests for which unwanted returns true.
@@ -150,6 +150,6 @@ func (a *Activations) dropWaiting(unwanted func(r *request) bool) {
 }
 
 // Disconnect drops the requests of a closed connection.
-func (a *Activations) Forget(peer training.Peer) {
+func (a *Activations) Disconnect(peer training.Peer) {
 	a.dropWaiting(func(r *request) bool { return r.from == peer })
 }

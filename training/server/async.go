@@ -9,7 +9,7 @@ import (
 
 // pushAsync applies a gradient immediately (M1). Followers receive the same gradients in the same order.
 func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
-	if !p.state.Takes(&c) && !planted.Is(planted.CountsTwice) {
+	if !p.state.Accepts(&c) && !planted.Is(planted.CountsTwice) {
 		_, _, err := p.state.Push(c) // The push is a duplicate or invalid; Push determines which.
 		return err
 	}

@@ -33,7 +33,7 @@ func appendNorms(b []byte, part, total float64) []byte {
 
 // UpdateBuffer returns the memory into which to read the payload of a FrameSum, FrameRowSums or FrameSlot from the
 // primary. values is the number of float32 values in the payload.
-func (p *Partition) PlaceUpdate(h *wire.Header, values int) (payload Payload, err error) {
+func (p *Partition) UpdateBuffer(h *wire.Header, values int) (payload Payload, err error) {
 	if h.Digest != p.session && !planted.Is(planted.AnySession) { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
 		return p.discardBuffer(h, values)
 	}
@@ -104,7 +104,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			return fmt.Errorf("%w: %w", errProtocol, err)
 		}
 		p.incomingUpdate(h.Version).control = control
-	case training.FrameVouch:
+	case training.FrameInSync:
 		p.inSyncFence = h.Fence
 	case training.FrameFollow:
 		p.incoming = nil
@@ -131,7 +131,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			p.sendAck(f, true, out)
 			out.Behind = true
 		}
-	case training.FrameSnapshot, training.FrameTable, training.FrameWhole:
+	case training.FrameSnapshot, training.FrameTable, training.FrameSnapshotEnd:
 		return p.receiveSnapshot(f, out)
 	default:
 		return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.Type)
@@ -169,30 +169,30 @@ func (p *Partition) canFollow(position, origin uint64) bool {
 }
 
 // deterministic reports whether recomputing an update yields the same bits.
-func (p *Partition) deterministic() bool { return !p.async() && !p.cfg.Shard.Unrepeatable }
+func (p *Partition) deterministic() bool { return !p.async() && !p.cfg.Shard.Nondeterministic }
 
 // sendAck reports to the primary which updates this copy holds or, if ok is false, that it needs a snapshot.
 func (p *Partition) sendAck(f *Frame, ok bool, out *Out) {
-	h := wire.Header{Type: training.FrameUnfit, Request: p.session, Partition: p.index(), Fence: p.copies.Fence}
+	h := wire.Header{Type: training.FrameNeedSnapshot, Request: p.session, Partition: p.index(), Fence: p.copies.Fence}
 	if ok {
-		h.Type, h.Version, h.Digest = training.FrameHeld, p.position(), p.since
+		h.Type, h.Version, h.Digest = training.FrameAck, p.position(), p.since
 		if n := len(p.held); n > 0 {
 			h.Version = max(h.Version, p.held[n-1].header.Version)
 		}
 	}
-	out.Answers = append(out.Answers, Answer{To: f.From, Header: h})
+	out.Responses = append(out.Responses, Response{To: f.From, Header: h})
 }
 
 // DropBackup frees a backup copy so that the server has memory for its primaries (B8). It returns false if there is
 // none to free.
-func (p *Partition) GiveUp(out *Out) bool {
+func (p *Partition) DropBackup(out *Out) bool {
 	if p.isFirst() || p.state == nil && p.snapshot == nil || p.source == 0 {
 		return false
 	}
 	p.clear()
 	p.needsSnapshot = true
-	out.Answers = append(out.Answers, Answer{To: p.source, Header: wire.Header{
-		Type: training.FrameUnfit, Flags: training.FlagFull, Request: p.session, Partition: p.index(), Fence: p.copies.Fence,
+	out.Responses = append(out.Responses, Response{To: p.source, Header: wire.Header{
+		Type: training.FrameNeedSnapshot, Flags: training.FlagFull, Request: p.session, Partition: p.index(), Fence: p.copies.Fence,
 	}})
 	return true
 }

@@ -43,7 +43,7 @@ func (p *Partition) Committed(version uint64) {
 func (p *Partition) respondFrozen(r *request, out *Out) bool {
 	h := &r.header
 	if p.frozen != nil && p.frozen.Version == h.Version {
-		out.Answers = append(out.Answers, Answer{
+		out.Responses = append(out.Responses, Response{
 			To: r.from, Header: wire.Header{Type: training.FrameValues, Request: h.Request, Version: h.Version, Partition: p.index()},
 			Values: p.frozen.Parameters(), Bytes: p.frozen.digests,
 		})

@@ -58,7 +58,7 @@ var firstPush = wire.Header{Type: training.FramePush, Hi: 1, Records: 1}
 // The worker may die while the update waits for the norm, which unmaps its memory.
 func TestBorrowedRowsAreNotReadAfterHandle(t *testing.T) {
 	p := withRows(t, shard.Guard{ClipNorm: 100}, 7)
-	payload, borrowed := p.Place(true), []float32{2}
+	payload, borrowed := p.PushBuffer(true), []float32{2}
 	rows := &payload.Rows[0]
 	rows.Resize(1, 1)
 	rows.Keys[0], rows.Counts[0] = 7, 1
@@ -82,8 +82,8 @@ func TestSnapshotInvalidatesCachedRowLocations(t *testing.T) {
 	p.state = withRows(t, shard.Guard{}, 8, 7).state
 	assign(t, p, 7, false, me)
 
-	payload := p.Place(true)
-	payload.Named = pulled
+	payload := p.PushBuffer(true)
+	payload.Pulled = pulled
 	rows := &payload.Rows[0]
 	rows.Take(&pulled.Names[0], 1)
 	rows.Counts[0], rows.Values[0] = 1, 2
@@ -95,7 +95,7 @@ func TestSnapshotInvalidatesCachedRowLocations(t *testing.T) {
 
 func TestDroppedCopyReleasesGradients(t *testing.T) {
 	p, borrowed := primary(t, false, false), true
-	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Lent: true, GiveBack: func() { borrowed = false }})
+	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Borrowed: true, Release: func() { borrowed = false }})
 	if !borrowed {
 		t.Fatal("gradient was released before the training step was complete")
 	}
@@ -107,7 +107,7 @@ func TestDroppedCopyReleasesGradients(t *testing.T) {
 
 func TestDroppedCopyIgnoresALateNorm(t *testing.T) {
 	p := withRows(t, shard.Guard{ClipNorm: 100})
-	handle(t, p, firstPush, p.Place(true))
+	handle(t, p, firstPush, p.PushBuffer(true))
 	assign(t, p, 6, false, other)
 	if err := p.Settle(1, 0, new(Out)); err != nil {
 		t.Error(err)
@@ -122,7 +122,7 @@ func TestBackupFreesQueuedUpdateBuffers(t *testing.T) {
 	c.assign(t, c.second, new(Out), 6, me, other)
 	const steps = 50
 	for step := range uint64(steps) {
-		f := Frame{From: 1, Header: wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2}, Payload: c.first.Place(true)}
+		f := Frame{From: 1, Header: wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2}, Payload: c.first.PushBuffer(true)}
 		if err := c.first.Handle(&f, c.out()); err != nil {
 			t.Fatal(err)
 		}

@@ -99,6 +99,6 @@ func (n *Norms) respond(out *Out) {
 }
 
 // Disconnect drops the requests of a closed connection.
-func (n *Norms) Forget(peer training.Peer) {
+func (n *Norms) Disconnect(peer training.Peer) {
 	n.waiting = slices.DeleteFunc(n.waiting, func(r request) bool { return r.from == peer })
 }

@@ -104,12 +104,12 @@ type Payload struct {
 	Rows []shard.RowGradients
 	// Borrowed means that the sender owns the gradient. It is valid until Handle returns or, if Release is set, until
 	// Release is called.
-	Lent     bool
-	GiveBack func()
+	Borrowed bool
+	Release  func()
 	// Lookup has the rows that a pull requests; nil for a model without tables.
 	Lookup *Lookup
 	// Pulled is the pull whose keys a push reuses (training.FlagReuseKeys), or nil if the push has its own keys.
-	Named *Lookup
+	Pulled *Lookup
 	// Control accompanies a push. It may be nil.
 	Control *optim.Control
 	// Bytes is the raw payload of other frames.
@@ -121,7 +121,7 @@ type Lookup struct {
 	Names []shard.Names
 	Into  [][]float32
 	// Shared means that Into is the worker's shared memory, so the response omits the rows.
-	Placed bool
+	Shared bool
 	// Free, if not nil, is called when the response has been sent or dropped, and the memory can be reused.
 	Free func()
 
@@ -134,8 +134,8 @@ type layout struct{ _ byte }
 
 // Out collects the results of a call. The caller owns and reuses it, so that a training step does not allocate.
 type Out struct {
-	Answers []Answer
-	Events  []Event
+	Responses []Response
+	Events    []Event
 	// Send queues a frame for another server, in order. It must copy the data that it retains, and must not block.
 	Send func(task string, h *wire.Header, parts ...[]byte)
 	// Behind reports that this copy has unapplied updates. The caller should send the responses first and then call
@@ -145,13 +145,13 @@ type Out struct {
 
 // Reset empties o for the next call.
 func (o *Out) Reset() {
-	clear(o.Answers)
+	clear(o.Responses)
 	clear(o.Events)
-	o.Answers, o.Events, o.Behind = o.Answers[:0], o.Events[:0], false
+	o.Responses, o.Events, o.Behind = o.Responses[:0], o.Events[:0], false
 }
 
 // Response is a frame to send in reply to a request.
-type Answer struct {
+type Response struct {
 	To     training.Peer
 	Header wire.Header
 	// Refused means that the payload must be the current assignment.
@@ -173,13 +173,13 @@ const (
 	// Froze means that the latest version must be checkpointed; see Partition.Frozen.
 	Froze
 	// NormReady means that an update waits for the global norm. Norm is this partition's term.
-	Measured
+	NormReady
 	// Joined means that Task is in sync, and responses now wait for it.
 	Joined
 	// Lost means that Task can no longer follow. Nothing is published until an assignment unlists it.
 	Lost
 	// SnapshotNeeded means that Task needs a snapshot; see Partition.SnapshotFor.
-	Sends
+	SnapshotNeeded
 )
 
 // Event is a state change that the caller must act on or report.
@@ -190,7 +190,7 @@ type Event struct {
 	Task    string
 	Reason  string
 	// SelfReported means that Task reported the loss, so it is alive. Full means that it has no memory for backups.
-	Said, Full bool
+	SelfReported, Full bool
 }
 
 // request is a frame that waits for its response.
@@ -232,7 +232,7 @@ var errProtocol = errors.New("unexpected frame")
 
 // PushBuffer returns the memory into which to read a push. dense is false if the dense gradient stays in the sender's
 // memory.
-func (p *Partition) Place(dense bool) (payload Payload) {
+func (p *Partition) PushBuffer(dense bool) (payload Payload) {
 	if p.state == nil {
 		return Payload{Dense: make([]float32, p.length()), Rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}
 	}
@@ -248,12 +248,12 @@ func (p *Partition) length() int { return p.cfg.Shard.End - p.cfg.Shard.First }
 // drop releases the memory of a rejected push.
 func (p *Partition) drop(f *Frame) {
 	if p.state == nil {
-		if f.Payload.GiveBack != nil {
-			f.Payload.GiveBack()
+		if f.Payload.Release != nil {
+			f.Payload.Release()
 		}
 		return
 	}
-	p.state.Drop(&shard.Contribution{Gradient: f.Payload.Dense, Lent: f.Payload.Lent, GiveBack: f.Payload.GiveBack, Tables: f.Payload.Rows})
+	p.state.Drop(&shard.Contribution{Gradient: f.Payload.Dense, Borrowed: f.Payload.Borrowed, Release: f.Payload.Release, Tables: f.Payload.Rows})
 }
 
 // Handle processes a frame from a worker. After an error the connection must be closed; shard.ErrMismatch, ErrNotFinite
@@ -294,13 +294,13 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 		}
 	case training.FrameMissing:
-		p.reply(f, out, wire.Header{Type: training.FrameLacking}, wire.Bytes(p.state.Missing(h.Version)))
+		p.reply(f, out, wire.Header{Type: training.FrameMissingReply}, wire.Bytes(p.state.Missing(h.Version)))
 	case training.FrameRead:
 		return p.read(f, out)
 	case training.FrameCounts:
-		p.reply(f, out, wire.Header{Type: training.FrameCounted}, p.counts.Encode())
+		p.reply(f, out, wire.Header{Type: training.FrameCountsReply}, p.counts.Encode())
 	case training.FramePoints:
-		p.reply(f, out, wire.Header{Type: training.FramePointed}, EncodePoints(p.points, h.Version))
+		p.reply(f, out, wire.Header{Type: training.FramePointsReply}, EncodePoints(p.points, h.Version))
 	default:
 		return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.Type)
 	}
@@ -320,20 +320,20 @@ func (p *Partition) acceptsFence(fence wire.Fence) bool {
 // reply responds to a frame with a byte payload.
 func (p *Partition) reply(f *Frame, out *Out, h wire.Header, payload []byte) {
 	h.Request, h.Partition = f.Header.Request, f.Header.Partition
-	out.Answers = append(out.Answers, Answer{To: f.From, Header: h, Bytes: payload})
+	out.Responses = append(out.Responses, Response{To: f.From, Header: h, Bytes: payload})
 }
 
 // refuse rejects a frame and returns the current assignment to its sender.
 func (p *Partition) refuse(to training.Peer, h *wire.Header, lookup *Lookup, out *Out) {
 	lookup.free()
-	out.Answers = append(out.Answers, Answer{
+	out.Responses = append(out.Responses, Response{
 		To: to, Refused: true, Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Partition: h.Partition},
 	})
 }
 
 // Sent returns the rows to include in the response. l may be nil.
 func (l *Lookup) Sent() [][]float32 {
-	if l == nil || l.Placed {
+	if l == nil || l.Shared {
 		return nil
 	}
 	return l.Into
@@ -349,7 +349,7 @@ func (l *Lookup) free() {
 // the global norm.
 func (p *Partition) push(f *Frame, out *Out) error {
 	h, payload := &f.Header, &f.Payload
-	if payload.Named != nil && payload.Named.readIn != p.layout {
+	if payload.Pulled != nil && payload.Pulled.readIn != p.layout {
 		for i := range payload.Rows {
 			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].Dimension) // Resize keeps the contents and drops the stale row locations.
 		}
@@ -359,11 +359,11 @@ func (p *Partition) push(f *Frame, out *Out) error {
 			Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest, Source: f.Task,
 		},
 		Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
-		Gradient: payload.Dense, Lent: payload.Lent, GiveBack: payload.GiveBack, Tables: payload.Rows, Control: payload.Control,
+		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
 	}
 	if p.async() {
 		err := p.pushAsync(c, out)
-		if errors.Is(err, shard.ErrPartlyIn) { // The worker rejoins, rereads the marks, and pushes its replicas separately.
+		if errors.Is(err, shard.ErrPartlyApplied) { // The worker rejoins, rereads the marks, and pushes its replicas separately.
 			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 			return nil
 		}
@@ -381,7 +381,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		}
 		p.reduced, p.awaitingNorm = u, true
 		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
-		out.Events = append(out.Events, Event{Kind: Measured, Version: u.Version, Norm: p.norm.part})
+		out.Events = append(out.Events, Event{Kind: NormReady, Version: u.Version, Norm: p.norm.part})
 		return nil
 	}
 	return p.apply(&u, out)
@@ -439,13 +439,13 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 	if follows {
 		p.broadcastControl(u.Version, u.Control, out)
 		p.broadcastRows(u.Version, u.Tables, out)
-		p.blocks.version, p.blocks.out, u.Piece = u.Version, out, p.blocks.send
+		p.blocks.version, p.blocks.out, u.OnBlock = u.Version, out, p.blocks.send
 	}
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
 	if p.origin = p.copies.Fence.Index; follows {
-		u.Piece, p.blocks.out = nil, nil
+		u.OnBlock, p.blocks.out = nil, nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {
 			p.frame.Flags = training.FlagFreeze
@@ -453,7 +453,7 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 		p.broadcastUpdate(p.norm.part, u.Norm, work, out)
 	}
 	p.recordPoint()
-	if p.state.Wished() {
+	if p.state.CheckpointDue() {
 		p.freeze(out)
 	}
 	p.flushWaiting(out)
@@ -480,7 +480,7 @@ func (p *Partition) flushWaiting(out *Out) {
 }
 
 // Done releases the memory of a response after it was sent or its connection closed.
-func (p *Partition) Done(a *Answer) {
+func (p *Partition) Done(a *Response) {
 	if a.Values != nil && p.state != nil {
 		p.state.Release(a.Values)
 	}
@@ -489,7 +489,7 @@ func (p *Partition) Done(a *Answer) {
 
 // Disconnect drops the requests of a closed connection. If that was the former primary's stream, it finishes the
 // handover.
-func (p *Partition) Forget(peer training.Peer, out *Out) error {
+func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	kept := p.waiting[:0]
 	for _, r := range p.waiting {
 		if r.from == peer {

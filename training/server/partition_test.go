@@ -53,7 +53,7 @@ func push(t *testing.T, p *Partition, fence uint64, lo, hi uint32, flags uint16)
 	t.Helper()
 	out := new(Out)
 	h := wire.Header{Type: training.FramePush, Fence: wire.Fence{Index: fence}, Lo: lo, Hi: hi, Records: hi - lo, Flags: flags}
-	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: h, Payload: p.Place(true)}
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: h, Payload: p.PushBuffer(true)}
 	clear(f.Payload.Dense)
 	if err := p.Handle(&f, out); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestPushFencing(t *testing.T) {
 			assign(t, p, 6+uint64(i), c.strict, listed...)
 		}
 		out := push(t, p, c.fence, 0, 2, 0)
-		refused := slices.ContainsFunc(out.Answers, func(a Answer) bool { return a.Refused })
+		refused := slices.ContainsFunc(out.Responses, func(a Response) bool { return a.Refused })
 		if refused != c.refused || (p.State().Version() == 0) != c.refused {
 			t.Errorf("%s: refused is %v, and the partition has version %d", name, refused, p.State().Version())
 		}
@@ -106,8 +106,8 @@ func TestPartlyAppliedSumGetsFrameGone(t *testing.T) {
 	p := primary(t, true, false)
 	push(t, p, 5, 1, 2, 0)
 	out := push(t, p, 5, 0, 2, 0)
-	if len(out.Answers) != 1 || out.Answers[0].Header.Type != training.FrameGone || !slices.Equal(p.State().Marks(), []uint64{0, 1}) {
-		t.Errorf("got responses %+v and marks %v", out.Answers, p.State().Marks())
+	if len(out.Responses) != 1 || out.Responses[0].Header.Type != training.FrameGone || !slices.Equal(p.State().Marks(), []uint64{0, 1}) {
+		t.Errorf("got responses %+v and marks %v", out.Responses, p.State().Marks())
 	}
 }
 
@@ -151,7 +151,7 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 	c.deliver(t)
 
 	c.assign(t, c.second, new(Out), 7, other, me)
-	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 1, Records: 1}, Payload: c.first.Place(true)}
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 1, Records: 1}, Payload: c.first.PushBuffer(true)}
 	if err := c.first.Handle(&f, c.out()); err != nil { // The old primary has not learned of the move yet.
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestSessionEndsWhenPartitionMovesAwayAndBack(t *testing.T) {
 	c.assign(t, c.first, c.out(), 6, me, other)
 	c.assign(t, c.second, new(Out), 6, me, other)
 	c.deliver(t)
-	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 2, Records: 2}, Payload: c.first.Place(true)}
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 2, Records: 2}, Payload: c.first.PushBuffer(true)}
 	if err := c.first.Handle(&f, c.out()); err != nil {
 		t.Fatal(err)
 	}

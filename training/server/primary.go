@@ -124,7 +124,7 @@ func (p *Partition) promote(out *Out) error {
 		copy(p.state.Newest().Data, p.incoming.dense)
 	}
 	p.incoming, p.snapshot, p.followers, p.nextPublished, p.needsSnapshot, p.session = nil, nil, p.followers[:0], 0, false, 0
-	if p.state.Wished() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
+	if p.state.CheckpointDue() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
 		p.freeze(out) // The old primary may not have finished this checkpoint (B5).
 	}
 	return nil
@@ -159,9 +159,9 @@ func (p *Partition) syncFollowers(out *Out) {
 		}
 		switch {
 		case f.lost != "":
-			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, Said: f.selfReported, Full: f.full})
+			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, SelfReported: f.selfReported, Full: f.full})
 		case joins && isNew:
-			out.Events = append(out.Events, Event{Kind: Sends, Task: f.task})
+			out.Events = append(out.Events, Event{Kind: SnapshotNeeded, Task: f.task})
 		case joins && f.joined: // The coordinators may have rejected the earlier report for its stale fence.
 			p.reportInSync(f, out)
 		case isNew:
@@ -199,19 +199,19 @@ func (p *Partition) clear() {
 }
 
 // HandleAck processes a follower's FrameAck or FrameNeedSnapshot.
-func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
+func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 	for i := range p.followers {
 		f := &p.followers[i]
 		if f.task != task || f.session != h.Request && !planted.Is(planted.AnySession) || f.lost != "" || !p.Leads() {
 			continue
 		}
-		if h.Type == training.FrameUnfit {
+		if h.Type == training.FrameNeedSnapshot {
 			reason, full := "it cannot resume from its current state", h.Flags&training.FlagFull != 0
 			if full {
 				reason = "its server needs the memory for primary partitions"
 			}
 			f.selfReported, f.full = true, full
-			p.Lose(task, reason, out)
+			p.FailFollower(task, reason, out)
 			return
 		}
 		f.known, f.held, f.since = true, max(f.held, h.Version), h.Digest
@@ -229,7 +229,7 @@ func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
 // reportInSync reports to the coordinators that a copy has joined. It also notifies the copy, because this server may
 // fail before an entry lists it (B9).
 func (p *Partition) reportInSync(f *follower, out *Out) {
-	p.send(f.task, &wire.Header{Type: training.FrameVouch, Version: f.held}, out)
+	p.send(f.task, &wire.Header{Type: training.FrameInSync, Version: f.held}, out)
 	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.held})
 }
 
@@ -263,11 +263,11 @@ func (f *follower) isStuck(position uint64) bool {
 
 // FailFollower records that a follower no longer receives the stream. Responses stay blocked until an assignment
 // unlists it. Otherwise it could be promoted while it lacks published updates.
-func (p *Partition) Lose(task, reason string, out *Out) {
+func (p *Partition) FailFollower(task, reason string, out *Out) {
 	for i := range p.followers {
 		if f := &p.followers[i]; f.task == task && f.lost == "" {
 			f.lost, f.known = reason, false
-			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, Said: f.selfReported, Full: f.full})
+			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, SelfReported: f.selfReported, Full: f.full})
 		}
 	}
 }

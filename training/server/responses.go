@@ -38,7 +38,7 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		if !p.replicated(r.position) {
 			return false
 		}
-		r.reply(out, wire.Header{Type: training.FrameMarked}, p.encodeMarks())
+		r.reply(out, wire.Header{Type: training.FrameMarksReply}, p.encodeMarks())
 		return true
 	case training.FrameFrozen:
 		return p.respondFrozen(r, out)
@@ -95,8 +95,8 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 			}
 		}
 	}
-	a := Answer{
-		To: r.from, Values: values, Lookup: r.lookup, Room: h.Room,
+	a := Response{
+		To: r.from, Values: values, Lookup: r.lookup, Room: h.ResponseOffset,
 		Header: wire.Header{
 			Type: training.FrameValues, Request: h.Request, Version: values.Version, Partition: p.index(),
 			Records: uint32(values.Records), Loss: values.Loss,
@@ -109,12 +109,12 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 		p.state.Release(values)
 		a.Values = nil
 	}
-	out.Answers = append(out.Answers, a)
+	out.Responses = append(out.Responses, a)
 }
 
 func (r *request) reply(out *Out, h wire.Header, payload []byte) {
 	h.Request, h.Partition = r.header.Request, r.header.Partition
-	out.Answers = append(out.Answers, Answer{To: r.from, Header: h, Bytes: payload})
+	out.Responses = append(out.Responses, Response{To: r.from, Header: h, Bytes: payload})
 }
 
 func (r *request) replyGone(out *Out) {

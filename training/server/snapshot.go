@@ -40,7 +40,7 @@ type snapshotHead struct {
 	Origin        uint64   `json:"origin,omitempty"`
 
 	Missed  map[int]uint64 `json:"missed,omitempty"`
-	Partial shard.Learned  `json:"begun,omitzero"`
+	Partial shard.Totals   `json:"begun,omitzero"`
 	// NormVersion and NormPart are the results of Partition.Norm, which the copy resends if it is promoted (P4).
 	NormVersion uint64 `json:"norm_version,omitempty"`
 	NormPart    uint64 `json:"norm_part,omitempty"` // float64 bits, because JSON cannot represent NaN
@@ -58,8 +58,8 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
 	head, err := json.Marshal(snapshotHead{
-		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Begun, Missed: f.Missed,
-		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Partial, Missed: f.Missed,
+		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 		}
 		p.sendRows(s.task, f, table, &s.rows, out)
 	default:
-		p.send(s.task, &wire.Header{Type: training.FrameWhole, Version: f.Version}, out)
+		p.send(s.task, &wire.Header{Type: training.FrameSnapshotEnd, Version: f.Version}, out)
 		s.end()
 	}
 	return true, nil
@@ -177,7 +177,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.needsSnapshot, p.session = false, f.Header.Digest
 	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
 	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	initial.Skipped, initial.Chain, initial.Marks, initial.Begun, initial.Wished = head.Skipped, head.Chain, head.Marks, head.Partial, head.CheckpointDue
+	initial.Skipped, initial.Chain, initial.Marks, initial.Partial, initial.CheckpointDue = head.Skipped, head.Chain, head.Marks, head.Partial, head.CheckpointDue
 	initial.Missed = head.Missed
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}

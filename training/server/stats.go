@@ -71,7 +71,7 @@ type Point struct {
 func (p *Partition) recordPoint() {
 	version, every := p.state.Version(), p.cfg.PointEvery
 	if p.index() == 0 && every > 0 && version%every == 0 {
-		records, loss := p.state.Learned()
+		records, loss := p.state.Totals()
 		p.points = append(p.points, Point{Version: version, Records: uint64(records), Loss: loss, Time: p.cfg.Now()})
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // ErrPartlyApplied reports that a step was already applied for only some replicas of a contribution, for example by a
 // delayed push from their previous worker.
-var ErrPartlyIn = errors.New("the update was already applied for some of these replicas, but not for all")
+var ErrPartlyApplied = errors.New("the update was already applied for some of these replicas, but not for all")
 
 // Push applies the contribution of a subtree of replicas, and reports whether that produced a new version. A duplicate
 // step is dropped without an error. A step that would leave a gap is an error.
@@ -33,7 +33,7 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	case c.Step < lowest && !planted.Is(planted.CountsTwice):
 		return false, false, nil
 	case c.Step == lowest && lowest != highest && !planted.Is(planted.CountsTwice):
-		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyIn)
+		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyApplied)
 	case c.Step > lowest:
 		return false, false, fmt.Errorf("partition %d: received training step %d of %v, but expected a step between %d and %d", p.cfg.Partition, c.Step, c.Subtree, lowest, highest)
 	case !p.finite(&c):
@@ -49,7 +49,7 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	p.partial.Loss += c.Loss
 	if version := slices.Min(p.marks); version > p.current.Version {
 		p.current.Version, p.current.Records, p.current.Loss = version, p.partial.Records, p.partial.Loss
-		p.partial = Learned{}
+		p.partial = Totals{}
 		p.expireRows(version)
 		return true, true, nil
 	}
@@ -57,7 +57,7 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 }
 
 // Accepts reports whether c is valid and is the next step of all its replicas.
-func (p *Partition) Takes(c *Contribution) bool {
+func (p *Partition) Accepts(c *Contribution) bool {
 	if p.check(c) != nil {
 		return false
 	}
@@ -104,7 +104,7 @@ func (p *Partition) updateDense(c *Contribution, scale float32) {
 			end = min(end, trained)
 		}
 		gradient := c.Gradient[first:end]
-		if c.Lent && !planted.Is(planted.ScalesLent) {
+		if c.Borrowed && !planted.Is(planted.ScalesLent) {
 			gradient = append(p.adder.block(0, end-first)[:0], gradient...)
 		}
 		kernel.Scale(scale, gradient)

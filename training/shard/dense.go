@@ -38,8 +38,8 @@ func (p *Partition) advance(u *Update, next []float32, scale float32) {
 	for first, end := 0, 0; first < trained; first = end {
 		end = min(first+blockValues, trained)
 		gradient := p.gradient(u, first, end)
-		if u.Piece != nil {
-			u.Piece(first, gradient)
+		if u.OnBlock != nil {
+			u.OnBlock(first, gradient)
 		}
 		kernel.Scale(scale, gradient)
 		copy(next[first:end], before[first:end])
@@ -48,8 +48,8 @@ func (p *Partition) advance(u *Update, next []float32, scale float32) {
 	for first, end := trained, 0; first < len(next); first = end {
 		end = min(first+blockValues, len(next))
 		distances := p.gradient(u, first, end)
-		if u.Piece != nil {
-			u.Piece(first, distances)
+		if u.OnBlock != nil {
+			u.OnBlock(first, distances)
 		}
 		kernel.Scale(1/float32(u.Records), distances)
 		copy(next[first:end], before[first:end])

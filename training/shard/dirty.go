@@ -44,7 +44,7 @@ func (f *Frozen) Changed(table, from, size int) bool {
 }
 
 // MarkSaved records that all rows of this snapshot were persisted. It must be called before Thaw.
-func (f *Frozen) Saved() {
+func (f *Frozen) MarkSaved() {
 	for _, snapshot := range f.tables {
 		if snapshot.view != nil {
 			snapshot.records.changes.saved = snapshot.view.number

@@ -46,7 +46,7 @@ func TestDirtyTrackingMissesNoChange(t *testing.T) {
 				}
 			}
 			if random.IntN(3) > 0 {
-				f.Saved()
+				f.MarkSaved()
 				saved = pieces
 			}
 			f.Close()

@@ -31,7 +31,7 @@ func (p *Partition) Freeze() *Frozen {
 	f := &Frozen{
 		State: State{
 			Version: p.current.Version, Records: p.current.Records, Loss: p.current.Loss, Chain: p.chain, Skipped: p.skipped, Marks: slices.Clone(p.marks),
-			Begun: p.partial, Missed: maps.Clone(p.tensors.Missed),
+			Partial: p.partial, Missed: maps.Clone(p.tensors.Missed),
 		},
 		partition: p, values: p.current, view: p.history.snapshot(len(p.state) * p.numBlocks()),
 	}

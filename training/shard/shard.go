@@ -57,7 +57,7 @@ type Config struct {
 	// Async selects ssp or async mode, in which Push replaces Add, Reduce and Apply.
 	Async bool
 	// Nondeterministic means that a recomputed gradient may differ. Duplicates are then dropped without comparison.
-	Unrepeatable bool
+	Nondeterministic bool
 	// VerifyVersions maintains a hash chain over all versions.
 	VerifyVersions bool
 }
@@ -76,7 +76,7 @@ type State struct {
 	Records int
 	Loss    float64
 	// CheckpointDue means that the version must be checkpointed. It is set only in snapshots for a joining copy.
-	Wished bool
+	CheckpointDue bool
 	// Skipped is the number of skipped training steps so far; see Guard.
 	Skipped uint64
 	// Missed counts the updates that left a tensor unchanged, see optim.Tensors.
@@ -85,11 +85,11 @@ type State struct {
 	Marks []uint64
 	// Partial covers the updates since the version was produced, if Config.Async is set. It affects only the metrics of
 	// the next version.
-	Begun Learned
+	Partial Totals
 }
 
 // Totals holds the record count and the summed loss of some updates. The field names are part of the snapshot format.
-type Learned struct {
+type Totals struct {
 	Records int
 	Loss    float64
 }
@@ -118,8 +118,8 @@ type Contribution struct {
 	Gradient []float32
 	// Borrowed means that the caller keeps ownership of Gradient. The partition uses it until Add returns or, if that
 	// completes the step, until Apply returns. If Release is set, the partition uses it until it calls Release.
-	Lent     bool
-	GiveBack func()
+	Borrowed bool
+	Release  func()
 	// Tables has one entry per table, from TableBuffer. Ownership is as for Gradient.
 	Tables []RowGradients
 	// Control may be nil. The positions of its writes are relative to the partition.
@@ -129,8 +129,8 @@ type Contribution struct {
 // reject releases the borrowed gradient of an invalid contribution. Its buffers have the wrong shape and are not
 // recycled.
 func (c *Contribution) reject() {
-	if c.Lent && c.GiveBack != nil {
-		c.GiveBack()
+	if c.Borrowed && c.Release != nil {
+		c.Release()
 	}
 }
 
@@ -152,7 +152,7 @@ type Update struct {
 	// Freeze requests a checkpoint of this version.
 	Freeze bool
 	// OnBlock, if not nil, is called by Apply with each block of the summed gradient before it is scaled.
-	Piece func(first int, sum []float32)
+	OnBlock func(first int, sum []float32)
 	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
 	Contributions []Name
 
@@ -196,8 +196,8 @@ type Partition struct {
 
 	// State for ssp and async, see Push.
 	marks   []uint64
-	updates uint64  // sum of marks
-	partial Learned // since the latest version
+	updates uint64 // sum of marks
+	partial Totals // since the latest version
 
 	freeTables [][]RowGradients // buffers for row gradients
 	merged     [][]RowGradients // intermediate sums of the current update
@@ -237,8 +237,8 @@ func New(cfg Config, s State) (*Partition, error) {
 		}
 	}
 	p := &Partition{
-		cfg: cfg, chain: s.Chain, skipped: s.Skipped, partial: s.Begun, tensors: optim.Tensors{Ends: cfg.Ends, Missed: s.Missed},
-		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss, Frozen: s.Wished},
+		cfg: cfg, chain: s.Chain, skipped: s.Skipped, partial: s.Partial, tensors: optim.Tensors{Ends: cfg.Ends, Missed: s.Missed},
+		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss, Frozen: s.CheckpointDue},
 	}
 	for _, slot := range s.Slots[1:] {
 		p.state = append(p.state, cutBlocks(slot))
@@ -264,13 +264,13 @@ func (p *Partition) Oldest() uint64 {
 }
 
 // CheckpointDue reports whether the latest version must be checkpointed.
-func (p *Partition) Wished() bool { return p.current.Frozen }
+func (p *Partition) CheckpointDue() bool { return p.current.Frozen }
 
 // Skipped returns the number of skipped training steps; see Guard.
 func (p *Partition) Skipped() uint64 { return p.skipped }
 
 // Totals returns the record count and the summed loss of the step that produced the latest version.
-func (p *Partition) Learned() (records int, loss float64) { return p.current.Records, p.current.Loss }
+func (p *Partition) Totals() (records int, loss float64) { return p.current.Records, p.current.Loss }
 
 // Len returns the number of parameters.
 func (p *Partition) Len() int { return p.cfg.End - p.cfg.First }
@@ -388,7 +388,7 @@ func notFinite(c *Contribution, partition int) error {
 
 // compare returns ErrMismatch if an accepted contribution has the same subtree as c but different contents.
 func (p *Partition) compare(c Contribution, accepted ...Name) error {
-	if p.cfg.Unrepeatable {
+	if p.cfg.Nondeterministic {
 		return nil
 	}
 	for _, a := range accepted {

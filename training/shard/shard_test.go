@@ -181,7 +181,7 @@ func TestInvalidContributionsAreRejected(t *testing.T) {
 // Nondeterministic gradients are not compared, and the first one wins.
 func TestNondeterministicGradientsAreNotCompared(t *testing.T) {
 	cfg := testConfig(t, 4, 8)
-	cfg.Unrepeatable = true
+	cfg.Nondeterministic = true
 	p := newPartition(t, cfg)
 	mustPush(t, p, 0, 0, 2, 1)
 	if _, err := push(p, 0, 0, 2, 5, 8); err != nil {
@@ -230,7 +230,7 @@ func TestBorrowedGradientsAreNotModified(t *testing.T) {
 			copy(tables[i].Counts, []uint32{1, 1})
 			tables[i].Lend(lend(2 * table.Dimension))
 		}
-		c := Contribution{Name: Name{Subtree: Subtree{0, 1}, Records: 4}, Gradient: lend(8), Lent: true, Tables: tables}
+		c := Contribution{Name: Name{Subtree: Subtree{0, 1}, Records: 4}, Gradient: lend(8), Borrowed: true, Tables: tables}
 		if async {
 			if applied, _, err := p.Push(c); !applied || err != nil {
 				t.Fatal(applied, err)

@@ -125,8 +125,8 @@ func (p *Partition) RecycleTables(buffer []RowGradients) {
 
 // copyBorrowed copies the borrowed memory of a contribution that must outlive the call.
 func (p *Partition) copyBorrowed(c *Contribution) {
-	if c.Lent && c.GiveBack == nil {
-		c.Gradient, c.Lent = append(p.Buffer()[:0], c.Gradient...), false
+	if c.Borrowed && c.Release == nil {
+		c.Gradient, c.Borrowed = append(p.Buffer()[:0], c.Gradient...), false
 	}
 	for i := range c.Tables {
 		c.Tables[i].copyBorrowed()
@@ -135,10 +135,10 @@ func (p *Partition) copyBorrowed(c *Contribution) {
 
 // Drop releases all memory of a contribution.
 func (p *Partition) Drop(c *Contribution) {
-	if !c.Lent {
+	if !c.Borrowed {
 		p.Recycle(c.Gradient)
-	} else if c.GiveBack != nil {
-		c.GiveBack()
+	} else if c.Release != nil {
+		c.Release()
 	}
 	p.RecycleTables(c.Tables)
 }

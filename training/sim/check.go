@@ -258,8 +258,8 @@ func sameBits(a, b []float32) bool {
 }
 
 // recordAck records a follower's acknowledgment.
-func (w *world) recordAck(s *simServer, a *server.Answer) {
-	if a.Header.Type == training.FrameHeld {
+func (w *world) recordAck(s *simServer, a *server.Response) {
+	if a.Header.Type == training.FrameAck {
 		key := copyKey{s.id, int(a.Header.Partition), s.gang.GetLineage()}
 		w.holds[key] = max(w.holds[key], a.Header.Version)
 	}

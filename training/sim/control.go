@@ -178,7 +178,7 @@ func describe(c *training.Copies) string {
 // place schedules pending tasks, and replacements for tasks on drained nodes.
 func (c *control) place() {
 	gangs, later := c.machine.Waiting(c.time())
-	deserted, again := c.machine.Deserted(c.time(), func(string) bool { return true })
+	deserted, again := c.machine.Evacuations(c.time(), func(string) bool { return true })
 	if later.IsZero() || !again.IsZero() && again.Before(later) {
 		later = again
 	}
@@ -190,7 +190,7 @@ func (c *control) place() {
 	if len(gangs) == 0 {
 		return
 	}
-	plan := schedule.Make(c.machine.Room(), gangs)
+	plan := schedule.PlaceOnFree(c.machine.SchedulableNodes(), gangs)
 	if len(plan.Placements) == 0 {
 		return
 	}

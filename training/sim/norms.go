@@ -27,8 +27,8 @@ func (s *simServer) addRemoteNorm(from *link, h wire.Header) {
 
 // sendNormResponses sends the responses of server.Norms.
 func (s *simServer) sendNormResponses(out *server.Out) {
-	for i := range out.Answers {
-		a := out.Answers[i]
+	for i := range out.Responses {
+		a := out.Responses[i]
 		for _, l := range s.links {
 			if l.number == uint64(a.To) {
 				s.respond(l, &reply{header: a.Header})

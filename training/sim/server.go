@@ -92,9 +92,9 @@ func (s *simServer) handleError(p int, err error) {
 
 // dispatch sends the responses and handles the events in out.
 func (s *simServer) dispatch(p int, out *server.Out) {
-	for i := range out.Answers {
+	for i := range out.Responses {
 		s.reach(beforeRespond, s.process)
-		s.writeResponse(p, out.Answers[i])
+		s.writeResponse(p, out.Responses[i])
 	}
 	part := s.partitions[p]
 	for _, e := range out.Events {
@@ -105,7 +105,7 @@ func (s *simServer) dispatch(p int, out *server.Out) {
 			s.checkPublished(s, p, e.Version)
 		case server.Froze:
 			s.writeCheckpoint(p, part.Frozen())
-		case server.Measured:
+		case server.NormReady:
 			s.addLocalNorm(e.Version, uint32(p), e.Norm)
 		case server.Joined:
 			s.tracef("%s says that %s has joined partition %d with version %d", s.id, e.Task, p, e.Version)
@@ -117,7 +117,7 @@ func (s *simServer) dispatch(p int, out *server.Out) {
 			s.reach(beforeReport, s.process)
 			s.do(func() { s.control.deliver(func() { s.control.report(p, fence, e) }) })
 			s.reach(afterReport, s.process)
-		case server.Sends:
+		case server.SnapshotNeeded:
 			s.sendSnapshot(p, e.Task)
 		}
 	}
@@ -163,7 +163,7 @@ func (s *simServer) assign(g *training.Gang) {
 	for p := range g.Partitions {
 		copies := g.Partitions[p]
 		if s.partitions[p] != nil {
-			s.call(p, afterAssign, func(part *server.Partition, out *server.Out) error { return part.Assign(copies, !g.Followed, out) })
+			s.call(p, afterAssign, func(part *server.Partition, out *server.Out) error { return part.Assign(copies, !g.Replicated, out) })
 		}
 		if !copies.Has(s.id) {
 			s.partitions[p] = nil
@@ -256,7 +256,7 @@ func (s *simServer) respond(to *link, r *reply) {
 }
 
 // writeResponse queues a response on its connection. The values stay borrowed until it is written.
-func (s *simServer) writeResponse(p int, a server.Answer) {
+func (s *simServer) writeResponse(p int, a server.Response) {
 	var to *link
 	for _, l := range s.links {
 		if l.number == uint64(a.To) {
@@ -292,7 +292,7 @@ func (s *simServer) writeResponse(p int, a server.Answer) {
 }
 
 // writeShared writes the values to the worker's shared memory, which already has the rows, and then sends the header.
-func (s *simServer) writeShared(m *memory, to *link, r *reply, part *server.Partition, a *server.Answer) {
+func (s *simServer) writeShared(m *memory, to *link, r *reply, part *server.Partition, a *server.Response) {
 	delete(to.rooms, a.Room)
 	first, end := s.model.span(int(a.Header.Partition))
 	half := (first + end) / 2
@@ -326,7 +326,7 @@ func (s *simServer) sendTo(task string, h wire.Header, parts [][]byte) {
 	}
 	payload := slices.Concat(parts...)
 	h.Lineage = s.gang.GetLineage()
-	if h.Type == training.FrameVouch {
+	if h.Type == training.FrameInSync {
 		s.noticeSent[syncNotice{task, int(h.Partition), h.Fence}] = true
 	}
 	l.send(s.process, func() { other.handleServerFrame(l, s.id, h, payload) })
@@ -355,19 +355,19 @@ func (s *simServer) handleServerFrame(from *link, task string, h wire.Header, pa
 		switch h.Type {
 		case training.FrameSum, training.FrameSlot:
 			values := wire.Floats(payload)
-			if f.Payload, err = part.PlaceUpdate(&h, len(values)); err != nil {
+			if f.Payload, err = part.UpdateBuffer(&h, len(values)); err != nil {
 				return err
 			}
 			copy(f.Payload.Dense, values)
 		case training.FrameRowSums:
-			if f.Payload, err = part.PlaceUpdate(&h, 0); err != nil {
+			if f.Payload, err = part.UpdateBuffer(&h, 0); err != nil {
 				return err
 			}
 			decodeRowSums(s.model, payload, f.Payload.Rows)
 		default:
 			f.Payload.Bytes = payload
 		}
-		if h.Type == training.FrameVouch && s.isListed(task, p) {
+		if h.Type == training.FrameInSync && s.isListed(task, p) {
 			s.noticeReceived[syncNotice{s.id, p, h.Fence}] = true
 		}
 		s.reach(beforeFollow, s.process)
@@ -385,18 +385,18 @@ func (s *simServer) handleServerResponse(from *link, task string, r *reply) {
 	case training.FrameRefused: // The follower's stream now has a gap.
 		if s.followers[task] == from && s.partitions[h.Partition] != nil {
 			s.call(int(h.Partition), afterLose, func(part *server.Partition, out *server.Out) error {
-				part.Lose(task, "it refuses the stream", out)
+				part.FailFollower(task, "it refuses the stream", out)
 				return nil
 			})
 		}
 	case training.FrameNormTotal:
 		s.settle(h.Version, h.Loss)
-	case training.FrameHeld, training.FrameUnfit:
+	case training.FrameAck, training.FrameNeedSnapshot:
 		if s.followers[task] != from || s.partitions[h.Partition] == nil {
 			return
 		}
 		s.call(int(h.Partition), afterAck, func(part *server.Partition, out *server.Out) error {
-			part.Heard(task, &h, out)
+			part.HandleAck(task, &h, out)
 			return nil
 		})
 	}
@@ -433,7 +433,7 @@ func (s *simServer) dropBackup() {
 	for p := range s.partitions {
 		gone := false
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
-			if gone = part.GiveUp(out); gone {
+			if gone = part.DropBackup(out); gone {
 				s.tracef("%s gives up its copy of partition %d", s.id, p)
 			}
 			return nil
@@ -448,10 +448,10 @@ func (s *simServer) dropBackup() {
 func (s *simServer) disconnected(l *link) {
 	peer := training.Peer(l.number)
 	for p := range s.partitions {
-		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error { return part.Forget(peer, out) })
+		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error { return part.Disconnect(peer, out) })
 	}
 	if s.norms != nil {
-		s.norms.Forget(peer)
+		s.norms.Disconnect(peer)
 	}
 	other := l.other(s.process).id
 	if s.collector == l {
@@ -464,7 +464,7 @@ func (s *simServer) disconnected(l *link) {
 	delete(s.followers, other)
 	for p := range s.partitions {
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
-			part.Lose(other, "its connection ended", out)
+			part.FailFollower(other, "its connection ended", out)
 			return nil
 		})
 	}

@@ -182,10 +182,10 @@ func frameName(t wire.Type) string {
 
 var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
-	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarked: "marks",
+	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
 	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow", training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
-	training.FrameUpdate: "update", training.FrameHeld: "held", training.FrameUnfit: "unfit", training.FrameVouch: "vouch", training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
-	training.FrameTable: "rows of snapshot", training.FrameWhole: "end of snapshot",
+	training.FrameUpdate: "update", training.FrameAck: "held", training.FrameNeedSnapshot: "unfit", training.FrameInSync: "vouch", training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
+	training.FrameTable: "rows of snapshot", training.FrameSnapshotEnd: "end of snapshot",
 }
 
 // jitter returns a random duration in [base, base+spread), or the midpoint with noJitter.

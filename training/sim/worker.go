@@ -120,13 +120,13 @@ func (s *simWorker) assign(g *training.Gang) {
 
 // idle reports whether the worker has been given replicas but has not joined yet.
 func (s *simWorker) idle() bool {
-	return !s.clients[0].joined && len(worker.Carried(s.gang, s.id)) > 0
+	return !s.clients[0].joined && len(worker.Replicas(s.gang, s.id)) > 0
 }
 
 // hasPending reports whether any partition has yet to respond.
 func (c *client) hasPending() bool {
 	for p := range c.model.partitions {
-		if c.machine.Open(p) {
+		if c.machine.Pending(p) {
 			return true
 		}
 	}
@@ -141,7 +141,7 @@ func (c *client) begin() {
 	}
 	c.paused = false
 	c.epoch++
-	if c.joined = len(worker.Carried(c.gang, c.id)) > 0; !c.joined {
+	if c.joined = len(worker.Replicas(c.gang, c.id)) > 0; !c.joined {
 		return
 	}
 	c.ended, c.repeatFinal, c.sent = false, false, 0
@@ -199,7 +199,7 @@ func (c *client) move() {
 		c.memory.pushes = append(c.memory.pushes, push)
 	}
 	for p := range c.model.partitions {
-		if !c.machine.Open(p) {
+		if !c.machine.Pending(p) {
 			first, end := c.model.span(p)
 			copy(c.memory.values[first:end], old.values[first:end])
 			c.memory.rows[p], c.memory.keys[p] = old.rows[p], old.keys[p]
@@ -244,9 +244,9 @@ func (c *client) request(r *worker.Request) {
 			}
 			l.send(c.process, func() {
 				to.serve(l, c.id, h, func(part *server.Partition, payload *server.Payload) {
-					*payload = part.Place(!l.unix())
+					*payload = part.PushBuffer(!l.unix())
 					if l.unix() {
-						payload.Dense, payload.Lent, payload.GiveBack = dense, true, func() {}
+						payload.Dense, payload.Borrowed, payload.Release = dense, true, func() {}
 					} else {
 						copy(payload.Dense, dense)
 					}
@@ -264,8 +264,8 @@ func (c *client) request(r *worker.Request) {
 		poison(m.rows[p])
 	}
 	if h.Type == training.FramePull && l.unix() {
-		h.Room = h.Request
-		l.rooms[h.Room] = m
+		h.ResponseOffset = h.Request
+		l.rooms[h.ResponseOffset] = m
 	}
 	l.queue(c.process, func() {
 		l.send(c.process, func() {
@@ -305,7 +305,7 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 		return
 	}
 	p := int(r.header.Partition)
-	e := worker.Event{Kind: worker.Answered, From: l.other(s.process).id, Header: r.header}
+	e := worker.Event{Kind: worker.Responded, From: l.other(s.process).id, Header: r.header}
 	switch r.header.Type {
 	case training.FrameValues:
 		if !l.unix() {
@@ -324,7 +324,7 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 				}
 			}
 		}
-	case training.FrameMarked:
+	case training.FrameMarksReply:
 		for b := r.bytes; len(b) > 0; b = b[8:] {
 			e.Marks = append(e.Marks, binary.LittleEndian.Uint64(b))
 		}
@@ -347,13 +347,13 @@ func (c *client) complete() {
 		return
 	}
 	c.version = c.machine.Version()
-	replicas := worker.Carried(c.gang, c.id)
+	replicas := worker.Replicas(c.gang, c.id)
 	c.recordAcked()
 	c.checkFrozen()
 	c.checkRead(c, c.version)
 	if c.version >= c.steps {
 		if c.ended = true; c.model.async && slices.Contains(replicas, 0) {
-			c.next(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FramePull, Flags: training.FlagLast, Version: c.steps}})
+			c.next(&worker.Event{Kind: worker.Queried, Query: worker.Query{Type: training.FramePull, Flags: training.FlagLast, Version: c.steps}})
 		}
 		return
 	}
@@ -393,7 +393,7 @@ func (c *client) recordAcked() {
 // worker's contribution without the request may have arrived first.
 func (c *client) checkFrozen() {
 	for p := range c.model.partitions {
-		if !c.model.async && c.requested == c.version && c.machine.Answer(p).Flags&training.FlagFreeze == 0 {
+		if !c.model.async && c.requested == c.version && c.machine.Response(p).Flags&training.FlagFreeze == 0 {
 			c.requested = 0
 		}
 	}
@@ -459,7 +459,7 @@ func (c *client) startHelper(replicas []uint32) {
 	h.version = c.machine.Version()
 	c.clients = append(c.clients, h)
 	h.next(&worker.Event{Kind: worker.Assigned, Gang: c.gang})
-	h.next(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FramePull, Version: h.version}})
+	h.next(&worker.Event{Kind: worker.Queried, Query: worker.Query{Type: training.FramePull, Version: h.version}})
 }
 
 // continueHelper advances a temporary client: it computes after the pull, and exits after the push.
@@ -475,8 +475,8 @@ func (c *client) continueHelper() {
 		}
 		c.compute(version, c.help)
 		c.next(&worker.Event{
-			Kind: worker.Asked, Contributions: c.contributions(), Freeze: slices.Contains(c.help, 0) && c.wantsCheckpoint(version+1),
-			Question: worker.Question{Type: training.FramePull, Flags: training.FlagEmpty, Version: version + 1},
+			Kind: worker.Queried, Contributions: c.contributions(), Freeze: slices.Contains(c.help, 0) && c.wantsCheckpoint(version+1),
+			Query: worker.Query{Type: training.FramePull, Flags: training.FlagEmpty, Version: version + 1},
 		})
 	})
 }
@@ -485,7 +485,7 @@ func (c *client) continueHelper() {
 func (c *client) keysOf(version uint64, p int) (keys []uint64) {
 	replicas := c.help
 	if replicas == nil {
-		replicas = worker.Carried(c.gang, c.id)
+		replicas = worker.Replicas(c.gang, c.id)
 	}
 	for _, r := range replicas {
 		for _, key := range c.reference.at(version).leaves[r].keys {

@@ -39,13 +39,13 @@ const (
 	Computed
 	// Queried sends Query. A training.FramePull with Contributions to the preceding step is the general form of
 	// Computed.
-	Asked
+	Queried
 	// Connected reports that the server From now reads gradients from, and writes parameters to, the worker's shared
 	// memory.
 	Connected
 	// Responded delivers the response Header from the server From. The caller has checked Expects and stored the
 	// payload. For a refusal, it has first delivered the enclosed assignment as Assigned.
-	Answered
+	Responded
 	// Broken reports that the connection to From has closed and its frames in flight are lost.
 	Broken
 )
@@ -54,7 +54,7 @@ const (
 type Event struct {
 	Kind          Kind
 	Gang          *training.Gang
-	Question      Question
+	Query         Query
 	Contributions []Contribution // unchanged until Out.Done or Out.Join
 	Freeze        bool           // requests a checkpoint of the version that the contributions produce (H1)
 	From          string
@@ -63,7 +63,7 @@ type Event struct {
 }
 
 // Query is a request that is sent to a range of partitions.
-type Question struct {
+type Query struct {
 	Type    wire.Type
 	Flags   uint16
 	Version uint64
@@ -119,7 +119,7 @@ type Worker struct {
 
 	phase         phase
 	version       uint64 // last version that was pulled completely
-	query         Question
+	query         Query
 	contributions []Contribution
 	freeze        bool
 	parts         []part
@@ -157,20 +157,20 @@ func (w *Worker) Gang() *training.Gang { return w.gang }
 func (w *Worker) Version() uint64 { return w.version }
 
 // Query returns the latest query.
-func (w *Worker) Question() *Question { return &w.query }
+func (w *Worker) Query() *Query { return &w.query }
 
 // Pending reports whether a partition has yet to respond.
-func (w *Worker) Open(partition int) bool { return w.parts[partition].pending }
+func (w *Worker) Pending(partition int) bool { return w.parts[partition].pending }
 
 // Response returns the header of a partition's latest response.
-func (w *Worker) Answer(partition int) *wire.Header { return &w.parts[partition].response }
+func (w *Worker) Response(partition int) *wire.Header { return &w.parts[partition].response }
 
 // Marks returns each replica's lowest and highest mark across the partitions, as of the latest Begin or marks query.
 // Marks exist only in ssp and async (M1).
 func (w *Worker) Marks() (lowest, highest []uint64) { return w.lowest, w.highest }
 
 // Replicas returns the replica indices that an assignment gives to a task, in ascending order.
-func Carried(g *training.Gang, task string) []uint32 {
+func Replicas(g *training.Gang, task string) []uint32 {
 	if g != nil {
 		for _, member := range g.GetWorkers() {
 			if member.GetTaskId() == task {
@@ -183,8 +183,8 @@ func Carried(g *training.Gang, task string) []uint32 {
 
 // Gained returns the replica indices that a task has in after but not in before.
 func Gained(before, after *training.Gang, task string) []uint32 {
-	had := Carried(before, task)
-	return slices.DeleteFunc(slices.Clone(Carried(after, task)), func(index uint32) bool { return slices.Contains(had, index) })
+	had := Replicas(before, task)
+	return slices.DeleteFunc(slices.Clone(Replicas(after, task)), func(index uint32) bool { return slices.Contains(had, index) })
 }
 
 // Next processes an event and overwrites out with the resulting actions.
@@ -194,25 +194,25 @@ func (w *Worker) Next(e *Event, out *Out) {
 	case Assigned:
 		w.assign(e.Gang, out)
 	case Begin:
-		w.replicas = Carried(w.gang, w.cfg.Task)
+		w.replicas = Replicas(w.gang, w.cfg.Task)
 		w.phase, w.contributions = joining, nil
 		if w.cfg.Async {
-			w.startQuery(Question{Type: training.FrameMarks, Records: e.Question.Records}, out)
+			w.startQuery(Query{Type: training.FrameMarks, Records: e.Query.Records}, out)
 		} else {
-			w.startQuery(Question{Type: training.FrameNewest}, out)
+			w.startQuery(Query{Type: training.FrameNewest}, out)
 		}
 	case Computed:
 		w.phase, w.contributions, w.freeze = reading, e.Contributions, e.Freeze
-		w.startQuery(Question{Type: training.FramePull, Version: w.version + 1}, out)
-	case Asked:
+		w.startQuery(Query{Type: training.FramePull, Version: w.version + 1}, out)
+	case Queried:
 		w.phase, w.contributions, w.freeze = querying, e.Contributions, e.Freeze
-		if e.Question.Type == training.FramePull {
+		if e.Query.Type == training.FramePull {
 			w.phase = reading
 		}
-		w.startQuery(e.Question, out)
+		w.startQuery(e.Query, out)
 	case Connected:
 		w.sharesMemory[e.From] = true
-	case Answered:
+	case Responded:
 		w.handleResponse(e, out)
 	case Broken:
 		w.handleDisconnect(e.From, out)
@@ -220,7 +220,7 @@ func (w *Worker) Next(e *Event, out *Out) {
 }
 
 // startQuery sends q to each partition in its range.
-func (w *Worker) startQuery(q Question, out *Out) {
+func (w *Worker) startQuery(q Query, out *Out) {
 	if q.End == 0 {
 		q.End = len(w.parts)
 	}
@@ -283,7 +283,7 @@ func (w *Worker) handleResponse(e *Event, out *Out) {
 		w.abort(out)
 		out.Join = true
 		return
-	case training.FrameMarked:
+	case training.FrameMarksReply:
 		w.mergeMarks(e.Marks)
 	}
 	part := &w.parts[h.Partition]
@@ -298,11 +298,11 @@ func (w *Worker) complete(out *Out) {
 	switch w.phase {
 	case joining:
 		w.phase = reading
-		w.startQuery(Question{Type: training.FramePull, Version: w.commonVersion()}, out)
+		w.startQuery(Query{Type: training.FramePull, Version: w.commonVersion()}, out)
 		return
 	case reading:
 		w.version = w.query.Version
-		out.Join = !slices.Equal(w.replicas, Carried(w.gang, w.cfg.Task))
+		out.Join = !slices.Equal(w.replicas, Replicas(w.gang, w.cfg.Task))
 	}
 	w.phase, out.Done = idle, true
 }
@@ -352,7 +352,7 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		out.Join = true
 		return
 	}
-	if w.cfg.Async && !slices.Equal(Carried(old, w.cfg.Task), Carried(next, w.cfg.Task)) {
+	if w.cfg.Async && !slices.Equal(Replicas(old, w.cfg.Task), Replicas(next, w.cfg.Task)) {
 		w.abort(out) // A pending pull may be waiting for the very replicas that this worker gains, which would deadlock.
 		out.Join = true
 		return

@@ -60,7 +60,7 @@ func respondAll(t *testing.T, w *Worker, out *Out, kind wire.Type, version uint6
 		if r.Contribution < 0 {
 			h := r.Header
 			h.Type, h.Version = kind, version
-			w.Next(&Event{Kind: Answered, From: r.To, Header: h}, out)
+			w.Next(&Event{Kind: Responded, From: r.To, Header: h}, out)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func respond(w *Worker, out *Out, requests []Request, partition uint32, kind wir
 		if r.Contribution < 0 && r.Header.Partition == partition {
 			h := r.Header
 			h.Type = kind
-			w.Next(&Event{Kind: Answered, From: r.To, Header: h}, out)
+			w.Next(&Event{Kind: Responded, From: r.To, Header: h}, out)
 		}
 	}
 }
@@ -146,13 +146,13 @@ func TestStaleResponsesAreIgnored(t *testing.T) {
 	refused := requests[0].Header
 	refused.Type = training.FrameRefused
 	for i, want := range []string{"b:push2 b:pull2", ""} {
-		w.Next(&Event{Kind: Answered, From: "b", Header: refused}, out)
+		w.Next(&Event{Kind: Responded, From: "b", Header: refused}, out)
 		if got := formatRequests(out); got != want {
 			t.Errorf("after refusal %d: got requests %q, want %q", i, got, want)
 		}
 	}
 	respond(w, out, requests, 2, training.FrameValues)
-	if !w.Open(2) {
+	if !w.Pending(2) {
 		t.Error("the response to a refused request was accepted")
 	}
 }
@@ -201,8 +201,8 @@ func TestAsyncWorkerResumesFromLowestMark(t *testing.T) {
 	w.Next(&Event{Kind: Begin}, out)
 	for p, r := range slices.Clone(out.Requests) {
 		h := r.Header
-		h.Type = training.FrameMarked
-		w.Next(&Event{Kind: Answered, From: r.To, Header: h, Marks: []uint64{1, 2, 9 - uint64(p), 8, 0}}, out)
+		h.Type = training.FrameMarksReply
+		w.Next(&Event{Kind: Responded, From: r.To, Header: h, Marks: []uint64{1, 2, 9 - uint64(p), 8, 0}}, out)
 	}
 	if version := out.Requests[0].Header.Version; version != 6 {
 		t.Errorf("pulled version %d, want 6", version)

@@ -104,17 +104,17 @@ func leavesGaps(label dataloader.Column) bool {
 }
 
 // Baseline is the condition under which a model is deployed: it must beat a prediction that ignores all features.
-type Bar struct {
+type Baseline struct {
 	Condition, Why string
 }
 
-func (p *Proposal) baseline(label dataloader.Column, records int) Bar {
+func (p *Proposal) baseline(label dataloader.Column, records int) Baseline {
 	if p.Deviation > 0 {
 		deviation := humanize.ThreeDigits(p.Deviation)
-		return Bar{"steps.evaluate.rmse < " + deviation, "Baseline: always predicting the mean has an RMSE of " + deviation + "."}
+		return Baseline{"steps.evaluate.rmse < " + deviation, "Baseline: always predicting the mean has an RMSE of " + deviation + "."}
 	}
 	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
-	return Bar{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
+	return Baseline{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
 }
 
 // baselineLogLoss returns the log loss of predicting the class frequencies, which is their entropy. A profile lists

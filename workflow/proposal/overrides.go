@@ -11,7 +11,7 @@ import (
 )
 
 // Overrides are the user's choices that take precedence over a proposal.
-type Wishes struct {
+type Overrides struct {
 	// Name is the name of the workflow and of its model.
 	Name string
 	// Class is a PyTorch module to use instead of the proposed model, such as net:Net; empty for none.
@@ -24,7 +24,7 @@ type Wishes struct {
 }
 
 // WorkflowFor returns the YAML of the proposed workflow with overrides applied.
-func (p *Proposal) WorkflowFor(w Wishes) (string, error) {
+func (p *Proposal) WorkflowFor(w Overrides) (string, error) {
 	changed := *p
 	p = &changed
 	if w.Class != "" {
@@ -54,7 +54,7 @@ func (p *Proposal) WorkflowFor(w Wishes) (string, error) {
 	}
 	text := execute("workflow", struct {
 		*Proposal
-		Wishes
+		Overrides
 	}{p, w})
 	text, _, err := workflow.WriteSettings(text, w.Settings)
 	if err != nil {

@@ -62,7 +62,7 @@ type Proposal struct {
 	Warnings []string
 
 	Training Training
-	Bar      Bar
+	Bar      Baseline
 }
 
 // Decision is an entry of the split's "ignore" or "categories", with its reason unless that is obvious.

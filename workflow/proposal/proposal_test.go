@@ -249,7 +249,7 @@ func TestOverrides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := p.WorkflowFor(Wishes{Name: "orders", Class: "net:Net", Deploy: &name, Settings: map[string]string{
+	text, err := p.WorkflowFor(Overrides{Name: "orders", Class: "net:Net", Deploy: &name, Settings: map[string]string{
 		"train.model.arguments": `{"hidden":128}`, "train.epochs": "3", "split.categories": `["each(city)"]`, "train.optimizer": `{"name":"sgd"}`, "train.optimizer.rate": "0.5",
 	}})
 	if err != nil {
@@ -265,10 +265,10 @@ func TestOverrides(t *testing.T) {
 		}
 	}
 	none := ""
-	if text, err := p.WorkflowFor(Wishes{Name: "orders", Deploy: &none}); err != nil || strings.Contains(text, "deploy") {
+	if text, err := p.WorkflowFor(Overrides{Name: "orders", Deploy: &none}); err != nil || strings.Contains(text, "deploy") {
 		t.Errorf("%v in\n%s", err, text)
 	}
-	if _, err := p.WorkflowFor(Wishes{Name: "orders", Settings: map[string]string{"train.epoch": "3"}}); err == nil || !strings.Contains(err.Error(), `did you mean "epochs"?`) {
+	if _, err := p.WorkflowFor(Overrides{Name: "orders", Settings: map[string]string{"train.epoch": "3"}}); err == nil || !strings.Contains(err.Error(), `did you mean "epochs"?`) {
 		t.Errorf("a setting that does not exist: %v", err)
 	}
 }

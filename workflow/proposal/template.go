@@ -190,8 +190,8 @@ func (p *Proposal) Split() string { return execute("split", p) }
 func (p *Proposal) Workflow(name string) string {
 	return execute("workflow", struct {
 		*Proposal
-		Wishes
-	}{p, Wishes{Name: name}})
+		Overrides
+	}{p, Overrides{Name: name}})
 }
 
 func execute(name string, data any) string {
@@ -235,7 +235,7 @@ func yamlNames(values []string) string {
 
 // HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because
 // column names can be numbers.
-func Doubt(p *dataloader.Profile) string {
+func HeaderWarning(p *dataloader.Profile) string {
 	numbers, named, counted := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
 	for i, c := range p.Columns {
 		if i > 0 && c.Name == "" && c.Type != "" {

@@ -41,7 +41,7 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	var machines struct{ Items []machine }
 	err := e.client.Get(ctx, "/api/v1/nodes", nil, &machines)
 	limited := e.cfg.Limit.GetCpuMillis() > 0 && e.cfg.Limit.GetMemoryBytes() > 0
-	if err != nil && limited && apiserver.Refused(err, http.StatusForbidden) {
+	if err != nil && limited && apiserver.HasStatus(err, http.StatusForbidden) {
 		return engine.Capacity{Total: e.cfg.Limit}, nil
 	}
 	if err != nil {

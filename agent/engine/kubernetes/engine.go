@@ -144,7 +144,7 @@ func (e *Engine) deletePod(ctx context.Context, name, uid string, options object
 	e.removed[uid] = true
 	e.mu.Unlock()
 	err := e.client.Delete(ctx, e.path("pods/"+name), merge(object{"preconditions": object{"uid": uid}}, options))
-	if apiserver.Refused(err, http.StatusConflict) { // another pod has the name now
+	if apiserver.HasStatus(err, http.StatusConflict) { // another pod has the name now
 		return nil
 	}
 	return err
@@ -181,7 +181,7 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 	defer watching.Wait()
 	watching.Go(func() {
 		query := url.Values{"labelSelector": {nodeLabel + "=" + labelValue(e.cfg.Node)}}
-		apiserver.Follow(ctx, e.client, e.path("pods"), query, e.cfg.Logger, func(pods map[string]pod) {
+		apiserver.ListAndWatch(ctx, e.client, e.path("pods"), query, e.cfg.Logger, func(pods map[string]pod) {
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			e.setPods(pods)

@@ -22,7 +22,7 @@ func (e *Engine) createPods(ctx context.Context, g *gang) error {
 		m := &g.members[i]
 		var created pod
 		err := e.client.Create(ctx, e.path("pods"), m.manifest, &created)
-		if apiserver.Refused(err, http.StatusConflict) { // an earlier request succeeded, but its response was lost
+		if apiserver.HasStatus(err, http.StatusConflict) { // an earlier request succeeded, but its response was lost
 			err = e.client.Get(ctx, e.path("pods/"+m.name), nil, &created)
 		}
 		if err == nil {
@@ -42,8 +42,8 @@ func (e *Engine) createPods(ctx context.Context, g *gang) error {
 
 // isPermanent reports whether the API server would reject the pod again. An exhausted quota may be freed later.
 func isPermanent(err error) bool {
-	return apiserver.Refused(err, http.StatusBadRequest, http.StatusUnprocessableEntity) ||
-		apiserver.Refused(err, http.StatusForbidden) && !waitsForQuota(err.Error())
+	return apiserver.HasStatus(err, http.StatusBadRequest, http.StatusUnprocessableEntity) ||
+		apiserver.HasStatus(err, http.StatusForbidden) && !waitsForQuota(err.Error())
 }
 
 // startPods creates the Secrets with the orders, which lets the pods start. Each Secret is owned by its pod, and so is
@@ -57,7 +57,7 @@ func (e *Engine) startPods(ctx context.Context, g *gang) error {
 				"ownerReferences": []any{object{"apiVersion": "v1", "kind": "Pod", "name": m.name, "uid": m.uid}},
 			},
 		}, nil)
-		if err != nil && !apiserver.Refused(err, http.StatusConflict) {
+		if err != nil && !apiserver.HasStatus(err, http.StatusConflict) {
 			return fmt.Errorf("create the task secret for pod %s: %w", m.name, err)
 		}
 	}
@@ -132,7 +132,7 @@ func (e *Engine) deleteOrphans(ctx context.Context) {
 	}
 	e.mu.Unlock()
 	for _, p := range waiting {
-		if err := e.client.Get(ctx, e.path("secrets/"+p.Metadata.Name), nil, nil); !apiserver.Refused(err, http.StatusNotFound) {
+		if err := e.client.Get(ctx, e.path("secrets/"+p.Metadata.Name), nil, nil); !apiserver.HasStatus(err, http.StatusNotFound) {
 			continue
 		}
 		if err := e.client.Delete(ctx, e.path("pods/"+p.Metadata.Name), object{"preconditions": object{"uid": p.Metadata.UID}}); err != nil {

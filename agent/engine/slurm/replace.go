@@ -44,7 +44,7 @@ func (e *Engine) messagesOf(ctx context.Context, j job) *engine.Messages {
 		e.keys[j.id] = key
 		e.mu.Unlock()
 	}
-	messages, err := engine.OpenLetters(e.cfg.Store, mailboxName(e.cfg.Node, j.id), key)
+	messages, err := engine.OpenMessages(e.cfg.Store, mailboxName(e.cfg.Node, j.id), key)
 	if err != nil {
 		return nil // the script has been modified
 	}

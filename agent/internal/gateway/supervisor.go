@@ -75,7 +75,7 @@ const (
 )
 
 // info returns what the most recent gateway published about itself, or the zero value.
-func (g *Supervisor) info() discovery.Place {
+func (g *Supervisor) info() discovery.GatewayInfo {
 	found, _ := discovery.Find(g.cfg.Dir) // a corrupt file counts as absent
 	return found
 }

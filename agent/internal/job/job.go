@@ -279,7 +279,7 @@ func (j *Job) Signal(signal syscall.Signal) {
 	} else {
 		j.announcing.Go(func() {
 			defer close(announced)
-			fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatMoment(time.Now()), dueTo[ending])
+			fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatTime(time.Now()), dueTo[ending])
 		})
 	}
 	j.closed, j.terminating = true, true

@@ -177,7 +177,7 @@ func (j *Job) loadExported(ctx context.Context) (batch.Environment, error) {
 	if digest == "" {
 		return make(batch.Environment), nil
 	}
-	content, err := cas.In(j.host.Store).Get(ctx, digest, maxVariablesBytes)
+	content, err := cas.New(j.host.Store).Get(ctx, digest, maxVariablesBytes)
 	if err == nil {
 		content, err = vault.Unwrap(j.place.EnvironmentKey, content)
 	}
@@ -194,7 +194,7 @@ func (j *Job) loadExported(ctx context.Context) (batch.Environment, error) {
 func (j *Job) writeScript(ctx context.Context) (command []string, err error) {
 	script := j.place.Spec.Script
 	if digest := j.place.Spec.ScriptDigest; digest != "" {
-		if script, err = cas.In(j.host.Store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
+		if script, err = cas.New(j.host.Store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
 			return nil, fmt.Errorf("read the script: %w", err)
 		}
 	}
@@ -239,7 +239,7 @@ func (j *Job) environment(given batch.Environment, dir string) []string {
 	if e["USER"] == "" && j.place.User != "" {
 		e["USER"] = j.place.User
 	}
-	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.User.Number()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.User.Number()), os.Getgid()))
+	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.User.UID()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.User.UID()), os.Getgid()))
 	list := j.w.User.Environment(e.List())
 	if strings.Contains(e[taskenv.PythonPath], j.host.PythonDir) {
 		return list

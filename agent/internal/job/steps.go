@@ -199,7 +199,7 @@ func (j *Job) tryStartStep(request *weirv1.StepRequest) (grant *batch.Grant, ste
 	if j.closed {
 		return nil, nil, nil, errJobEnding
 	}
-	if grant, err = j.steps.usage.Take(request); err != nil {
+	if grant, err = j.steps.usage.Acquire(request); err != nil {
 		return nil, nil, nil, status.Error(codes.InvalidArgument, err.Error())
 	} else if grant == nil {
 		return nil, nil, j.steps.freed, nil
@@ -220,7 +220,7 @@ func (j *Job) tryStartStep(request *weirv1.StepRequest) (grant *batch.Grant, ste
 func (j *Job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.steps.usage.Give(grant)
+	j.steps.usage.Release(grant)
 	close(j.steps.freed)
 	j.steps.freed = make(chan struct{})
 	step = proto.CloneOf(step)

@@ -314,7 +314,7 @@ func (p *localStep) outputWriter(task *stepTask, pattern string, isStderr bool) 
 	case !p.start.Label:
 		return file, nil
 	}
-	lines := launch.NewLines(file, launch.Label(task.rank, p.start.Step))
+	lines := launch.NewLineWriter(file, launch.Label(task.rank, p.start.Step))
 	task.cleanups = append(task.cleanups, lines.Flush)
 	return lines, nil
 }
@@ -332,7 +332,7 @@ func (p *localStep) streamWriter(task *stepTask, isStderr bool) io.Writer {
 	if p.place.Spec.Kind != weirv1.JobKind_JOB_KIND_INTERACTIVE || task.terminal {
 		return stream
 	}
-	lines := launch.NewLines(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isStderr], "")
+	lines := launch.NewLineWriter(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isStderr], "")
 	log := p.redactor.Writer(lines)
 	task.cleanups = append(task.cleanups, func() { _ = log.Close(); lines.Flush() }) // the log never fails
 	return io.MultiWriter(stream, log)
@@ -362,7 +362,7 @@ func (p *localStep) attachTerminal(task *stepTask, l *process.Launch) (inherited
 	task.resize(p.start.Terminal)
 	l.Stdin, l.Stdout, l.Stderr, l.Terminal = tty, tty, tty, true
 	task.cleanups = append(task.cleanups, copyFrom(task.input, p.streamWriter(task, false)))
-	return []*os.File{tty}, errors.Join(err, p.w.User.Own(tty.Name()))
+	return []*os.File{tty}, errors.Join(err, p.w.User.Chown(tty.Name()))
 }
 
 func (t *stepTask) resize(size *weirv1.TerminalSize) {

@@ -36,7 +36,7 @@ type Launch struct {
 	// Output, if set, makes the process outlive the agent. It is the file that replaces Stdout and Stderr.
 	Output string
 	// ForkServer, if not nil, forks programs into the process's group. Their usage is charged to the process.
-	ForkServer *plugin.Parent
+	ForkServer *plugin.ForkServer
 	// User is the user to run as; nil means the agent's user.
 	User *uid.User
 	// KeepChildren lets the children of a detached process keep running after it exits.

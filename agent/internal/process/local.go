@@ -120,11 +120,11 @@ func (p Local) command(l Launch) (*exec.Cmd, error) {
 
 // child is a supervised process and its process group.
 type child struct {
-	command    *exec.Cmd       // nil if it was adopted
-	group      cgroup.Group    // nil if it has no cgroup
-	groups     *cgroup.Manager // may be nil
-	memory     atomic.Uint64   // limit in bytes; 0 for none
-	forkServer *plugin.Parent  // see Launch
+	command    *exec.Cmd          // nil if it was adopted
+	group      cgroup.Group       // nil if it has no cgroup
+	groups     *cgroup.Manager    // may be nil
+	memory     atomic.Uint64      // limit in bytes; 0 for none
+	forkServer *plugin.ForkServer // see Launch
 	exit       *weirv1.Exit
 	done       chan struct{} // closed when exit is set or the process is detached
 	identity   Identity      // set only for a detached process

@@ -136,7 +136,7 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 		}
 		values["notes"] = string(notes)
 	}
-	objects := cas.In(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do)
+	objects := cas.New(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do)
 	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
 		objects = objects.FollowingLinks()
 	}

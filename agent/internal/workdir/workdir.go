@@ -86,8 +86,8 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	}
 	spec = proto.CloneOf(spec)
 	store := scope.ForTask(m.Store, spec)
-	objects := cas.In(store)
-	if err := store.CompleteTask(ctx, spec); err != nil {
+	objects := cas.New(store)
+	if err := store.ResolveTask(ctx, spec); err != nil {
 		return nil, err
 	}
 	stage := func(f cas.File) (string, error) {

@@ -25,7 +25,7 @@ func newManager(t *testing.T) *Manager {
 	dir := t.TempDir()
 	return &Manager{
 		Root: dir, Store: store, Private: func() scope.Private { return scope.NewPrivate("", dir) },
-		Cache: &Cache{Dir: filepath.Join(dir, "files"), MaxBytes: 1 << 30, Objects: cas.In(store)},
+		Cache: &Cache{Dir: filepath.Join(dir, "files"), MaxBytes: 1 << 30, Objects: cas.New(store)},
 	}
 }
 
@@ -60,7 +60,7 @@ func TestCommandsSeeInputsAsSubmitted(t *testing.T) {
 	changed := writeInput(t, filepath.Join(dir, "parts/1.csv"), "as submitted")
 	gone := writeInput(t, filepath.Join(dir, "parts/2.csv"), "gone")
 	for _, content := range []string{"as submitted", "gone"} {
-		if _, err := cas.In(m.Store).Put(t.Context(), []byte(content)); err != nil {
+		if _, err := cas.New(m.Store).Put(t.Context(), []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -196,11 +196,11 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 	if err := os.Symlink("t.csv", filepath.Join(source, "out/link")); err != nil {
 		t.Fatal(err)
 	}
-	dir, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(source, "out"))
+	dir, err := cas.New(m.Store).PutFile(t.Context(), filepath.Join(source, "out"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := cas.In(m.Store).PutFile(t.Context(), filepath.Join(source, "out/t.csv"))
+	file, err := cas.New(m.Store).PutFile(t.Context(), filepath.Join(source, "out/t.csv"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func TestCacheEvictsUnpinnedEntries(t *testing.T) {
 	m.Cache.MaxBytes = 100_000
 	take := func(content string) (path string, release func(), err error) {
 		t.Helper()
-		ref, err := cas.In(m.Store).Put(t.Context(), []byte(content))
+		ref, err := cas.New(m.Store).Put(t.Context(), []byte(content))
 		if err != nil {
 			t.Fatal(err)
 		}

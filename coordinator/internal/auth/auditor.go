@@ -182,7 +182,7 @@ func subjectOf(request, response any) string {
 			parts = append(parts, fmt.Sprintf("%s %v", strings.TrimSuffix(string(name), "_id"), m.Get(field)))
 		}
 		if field := m.Descriptor().Fields().ByName("right"); field != nil && m.Has(field) {
-			parts = append(parts, "right "+rbac.Right(m.Get(field).Enum()).String())
+			parts = append(parts, "right "+rbac.Role(m.Get(field).Enum()).String())
 		}
 	}
 	switch request := request.(type) {
@@ -256,7 +256,7 @@ func jobSubject(request, response any) string {
 // ChangeAccess commits a change of users, teams, tokens or the audit mark.
 func ChangeAccess(ctx context.Context, t *leader.Term, change *weirv1.AccessChange) error {
 	if user := change.GetGrant().GetPerson(); user != nil {
-		if problem := state.PersonProblem(user.Name); problem != "" {
+		if problem := state.CheckUserName(user.Name); problem != "" {
 			return status.Error(codes.InvalidArgument, problem)
 		}
 	}

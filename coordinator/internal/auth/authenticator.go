@@ -78,7 +78,7 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	equal := func(want string) bool { return hmac.Equal([]byte(token), []byte(want)) }
 	for _, secret := range a.ring.Accepted() {
 		if equal(secret) {
-			return Identity{Role: RoleUser, Caller: rbac.Caller{Everywhere: rbac.Admin}, HasClusterSecret: true}, true
+			return Identity{Role: RoleUser, Caller: rbac.Caller{ClusterRole: rbac.Admin}, HasClusterSecret: true}, true
 		}
 		if equal(keyring.NodeToken(secret)) {
 			return Identity{Role: RoleNode}, true
@@ -223,7 +223,7 @@ func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *we
 // team must exist only where it scopes the call: they can still list and create teams, and a coordinator that inherits
 // WEIR_TEAM can still call its peers.
 func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) (rbac.Caller, error) {
-	caller, denied := caller.For(team)
+	caller, denied := caller.ForTeam(team)
 	scoped := r.scope == scopeCallerTeam || r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName
 	var missing bool
 	var nearest, hint string
@@ -301,7 +301,7 @@ func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, 
 					cancel(ErrPermissionsChanged)
 					return
 				}
-				if now, err := m.Bearer(token).For(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, id.Caller) {
+				if now, err := m.Bearer(token).ForTeam(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, id.Caller) {
 					cancel(ErrPermissionsChanged)
 				}
 				if token.ExpiresAt != nil {

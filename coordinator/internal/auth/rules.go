@@ -41,13 +41,13 @@ const (
 type Rule struct {
 	roles       []Role
 	NeedsLeader bool
-	right       rbac.Right
+	right       rbac.Role
 	scope       scope
 	// Audited is set for mutating methods, which the audit log records.
 	Audited bool
 }
 
-func userRule(right rbac.Right, of scope, audited bool) Rule {
+func userRule(right rbac.Role, of scope, audited bool) Rule {
 	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, right: right, scope: of, Audited: audited}
 }
 
@@ -57,11 +57,11 @@ var (
 	prepareRule = userRule(rbac.Submitter, scopeCallerTeam, false)
 )
 
-func createRule(right rbac.Right) Rule { return userRule(right, scopeCallerTeam, true) }
+func createRule(right rbac.Role) Rule { return userRule(right, scopeCallerTeam, true) }
 
-func changeRule(right rbac.Right) Rule { return userRule(right, scopeOwnerTeam, true) }
+func changeRule(right rbac.Role) Rule { return userRule(right, scopeOwnerTeam, true) }
 
-func clusterRule(right rbac.Right) Rule { return userRule(right, scopeCluster, right > rbac.Viewer) }
+func clusterRule(right rbac.Role) Rule { return userRule(right, scopeCluster, right > rbac.Viewer) }
 
 // selfRule admits every user, regardless of role.
 var selfRule = userRule(rbac.None, scopeNone, false)
@@ -76,11 +76,11 @@ func (r Rule) and(other Role) Rule { r.roles = append(slices.Clip(r.roles), othe
 func (r Rule) allows(id rbac.Caller) error {
 	switch r.scope {
 	case scopeCallerTeam:
-		return id.Lacks(r.right, id.Team)
+		return id.Require(r.right, id.Team)
 	case scopeOwnerTeam:
-		return id.LacksEverywhere(r.right)
+		return id.RequireInAnyTeam(r.right)
 	case scopeCluster:
-		return id.LacksOverCluster(r.right)
+		return id.RequireClusterRole(r.right)
 	default:
 		return nil
 	}

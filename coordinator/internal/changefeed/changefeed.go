@@ -93,7 +93,7 @@ func (f *Feed) AddEntry(entry *weirv1.Entry, changes state.Changes, didChange fu
 			n.models[name] = true
 		}
 		n.schedules = n.schedules || changes.Schedules
-		n.queue = n.queue || changes.Room
+		n.queue = n.queue || changes.Capacity
 		switch entry.GetCommand().(type) {
 		case *weirv1.Entry_AddVersion, *weirv1.Entry_RemoveVersion, *weirv1.Entry_SetAlias:
 			n.versions = true

@@ -264,7 +264,7 @@ func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, 
 		if member.Id == l.node.cfg.Self.ID {
 			continue
 		}
-		if supported, err := client.KnowsFormat(ctx, member.Address, format); err != nil {
+		if supported, err := client.SupportsFormat(ctx, member.Address, format); err != nil {
 			return fmt.Sprintf("coordinator %s is not responding", member.Id)
 		} else if !supported {
 			return fmt.Sprintf("coordinator %s runs an older release", member.Id)

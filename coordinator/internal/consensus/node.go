@@ -100,7 +100,7 @@ func (n *Node) DiskError() error { return n.disk.lastError() }
 
 // NewClient returns a client that calls other coordinators with this one's credentials.
 func (n *Node) NewClient(addresses ...string) (*control.Client, error) {
-	return control.New(control.Config{Addresses: addresses, Token: n.ring.Current(), Keys: n.certs.Keys, Older: n.MayHaveOlderPeers, Dial: n.cfg.Dial})
+	return control.New(control.Config{Addresses: addresses, Token: n.ring.Current(), Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial})
 }
 
 // VerifyLeader returns nil if a quorum confirms that the node still leads.
@@ -299,7 +299,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 			return nil, fmt.Errorf("%w: the entry has %d bytes, but the Raft log limit is %d", state.ErrInvalid, len(contents[i]), maxEntryBytes)
 		}
 	}
-	n.cfg.Faults.At(fault.EntryProposed, fault.Whenever)
+	n.cfg.Faults.At(fault.EntryProposed, fault.LatestVersion)
 	start := time.Now()
 	results := make([]state.Result, len(entries))
 	err := n.await(ctx, func() error {
@@ -324,8 +324,8 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	}
 	n.metrics.ApplySeconds.Observe(time.Since(start).Seconds())
 	for _, result := range results {
-		n.metrics.CountEvents(result.News)
-		n.logEvents(result.News)
+		n.metrics.CountEvents(result.Events)
+		n.logEvents(result.Events)
 	}
 	return results, nil
 }
@@ -356,7 +356,7 @@ func (n *Node) HasServer(id string) bool {
 }
 
 // logEvents logs run events: lost tasks and finished runs at info level, and the rest at debug level.
-func (n *Node) logEvents(events []state.News) {
+func (n *Node) logEvents(events []state.RunEvent) {
 	for _, item := range events {
 		level := slog.LevelDebug
 		if item.Ended != 0 || item.Event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {

@@ -89,7 +89,7 @@ func (n *Node) latchTLS() error {
 // dialRaft connects to the Raft port of another coordinator.
 func (n *Node) dialRaft(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := pki.Dialer{
-		Keys: n.certs.Keys, Protocols: []string{raftProtocol}, Everywhere: true, Older: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
+		Keys: n.certs.Keys, Protocols: []string{raftProtocol}, AlwaysTLS: true, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
 	}.Connect(ctx, address)
 	if err != nil {
 		return nil, err
@@ -124,11 +124,11 @@ func (n *Node) newRaftListener(listener net.Listener) net.Listener {
 // authenticatePeer returns an error unless the peer has a valid coordinator certificate of this cluster, or uses
 // plaintext while the latch is open.
 func (n *Node) authenticatePeer(conn *pki.Conn) error {
-	err := pki.ErrStranger
+	err := pki.ErrUntrusted
 	if state := conn.State(); state != nil {
 		var peer pki.Identity
 		if peer, err = n.certs.Pins().Identify(*state, time.Now()); err == nil && (peer.Role != pki.Coordinator || peer.Expired) {
-			err = pki.ErrStranger
+			err = pki.ErrUntrusted
 		}
 	} else if n.latch.admitPlaintext(conn.Conn) {
 		err = nil

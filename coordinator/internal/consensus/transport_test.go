@@ -60,7 +60,7 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cert, err := authority.Own(pki.Identity{Role: role, Name: "b"}, nil, time.Now())
+			cert, err := authority.IssueWithKey(pki.Identity{Role: role, Name: "b"}, nil, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}

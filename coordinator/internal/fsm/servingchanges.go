@@ -45,7 +45,7 @@ func (c *ServingChanges) reset() {
 }
 
 // Add records the changes and events of one entry. It does nothing on a nil receiver.
-func (c *ServingChanges) Add(changes state.Changes, events []state.News) {
+func (c *ServingChanges) Add(changes state.Changes, events []state.RunEvent) {
 	if c == nil {
 		return
 	}

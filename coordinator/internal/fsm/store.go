@@ -105,7 +105,7 @@ func (s *Store) Watch(topic Topic, f func(m *state.Machine)) (changed <-chan str
 }
 
 // notify wakes the watchers that the last entry affects. The caller holds mu.
-func (s *Store) notify(entry *weirv1.Entry, events []state.News) {
+func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 	changes := s.machine.Changes()
 	s.watchMu.Lock()
 	defer s.watchMu.Unlock()
@@ -134,9 +134,9 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.News) {
 	_, added := entry.GetCommand().(*weirv1.Entry_Coordinators)
 	_, removed := entry.GetCommand().(*weirv1.Entry_RemoveCoordinator)
 	for topic, changed := range map[Topic]bool{
-		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Room,
+		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Capacity,
 		TopicServing:  changes.Access || len(changes.Deployments)+len(changes.Pools)+len(changes.Models) > 0,
-		TopicChildren: changes.Children, TopicTimeouts: changes.Times, TopicDeploySteps: changes.Questions || len(changes.Models) > 0, TopicMembers: added || removed,
+		TopicChildren: changes.Children, TopicTimeouts: changes.Deadlines, TopicDeploySteps: changes.DeployChecks || len(changes.Models) > 0, TopicMembers: added || removed,
 		TopicAccess: changes.Access,
 	} {
 		if changed {
@@ -169,7 +169,7 @@ func (s *Store) Apply(log *raft.Log) any {
 	before := s.machine.Format()
 	result := s.machine.Apply(log.Index, entry)
 	s.checkFormat(before, result.Err)
-	s.notify(entry, result.News)
+	s.notify(entry, result.Events)
 	return result
 }
 
@@ -239,7 +239,7 @@ func (s Snapshot) Persist(sink raft.SnapshotSink) error {
 		_ = sink.Cancel() // the write has failed already
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	s.faults.At(fault.SnapshotTaken, fault.Whenever)
+	s.faults.At(fault.SnapshotTaken, fault.LatestVersion)
 	return sink.Close()
 }
 

@@ -101,7 +101,7 @@ func (w *fakeCluster) put(seed byte, size int, needs ...string) string {
 }
 
 func (w *fakeCluster) putContent(content []byte, needs ...string) string {
-	ref, err := cas.In(w.store).Put(w.t.Context(), content, needs...)
+	ref, err := cas.New(w.store).Put(w.t.Context(), content, needs...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func (w *fakeCluster) has(key string) bool {
 func (w *fakeCluster) checkKept(kept bool, digests map[string]string) {
 	w.t.Helper()
 	for name, digest := range digests {
-		if err := cas.In(w.store).Verify(w.t.Context(), digest); kept && err != nil {
+		if err := cas.New(w.store).Verify(w.t.Context(), digest); kept && err != nil {
 			w.t.Errorf("%s: %v", name, err)
 		} else if !kept && w.has(cas.Prefix+digest) {
 			w.t.Errorf("%s was not deleted", name)
@@ -223,7 +223,7 @@ func TestObjectsStayWhileReferenced(t *testing.T) {
 		time.Sleep(keep + day)
 		w.state.Archive = &weirv1.RunArchive{SweptUntil: timestamppb.New(time.Now().Add(-keep)), Spared: []string{runID(3)}}
 		w.archive(runOf(4, "b", kept["archived run"]))
-		if _, err := cas.In(w.store).Missing(t.Context(), []string{kept["uploaded again"]}); err != nil {
+		if _, err := cas.New(w.store).Missing(t.Context(), []string{kept["uploaded again"]}); err != nil {
 			t.Fatal(err)
 		}
 		w.run(Measure) // The later passes use what the earlier ones have read.

@@ -83,7 +83,7 @@ type union struct {
 
 func newGraph(store blob.Store, previous *graph, mode Mode) *graph {
 	return &graph{
-		objects: cas.In(store), nodes: make(map[id]node), links: make(map[id][]string), previous: previous, mode: mode,
+		objects: cas.New(store), nodes: make(map[id]node), links: make(map[id][]string), previous: previous, mode: mode,
 		sets: [][]label{nil}, unions: make(map[union]uint32),
 	}
 }

@@ -69,7 +69,7 @@ var checkpointDirPattern = regexp.MustCompile(`checkpoints/([A-Za-z0-9]+)/`)
 // CheckpointOwners returns the ids of the runs whose checkpoints a stored value references. It skips large values,
 // because the large fields of a model are stored as separate objects.
 func CheckpointOwners(ctx context.Context, store blob.Store, digest string) (ids []string, err error) {
-	content, err := cas.In(store).Get(ctx, digest, smallBytes)
+	content, err := cas.New(store).Get(ctx, digest, smallBytes)
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
 		return nil, nil
 	}

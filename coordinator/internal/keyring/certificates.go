@@ -72,7 +72,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 	}
 	now, last := time.Now(), p.issued[authority.Digest()]
 	if last == nil || last.hosts < len(p.hosts) || now.Sub(last.at) > pki.RenewAfter {
-		cert, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
+		cert, err := authority.IssueWithKey(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
 		if err != nil {
 			return nil, err
 		}
@@ -81,7 +81,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 		if err != nil {
 			return nil, err
 		}
-		if cert.Certificate, err = authority.Vouch(cert.Certificate, others); err != nil {
+		if cert.Certificate, err = authority.CrossSign(cert.Certificate, others); err != nil {
 			return nil, err
 		}
 		last = &certificate{cert, now, len(p.hosts)}
@@ -94,7 +94,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 // name, and otherwise a cluster certificate that covers the local address of the connection. Weir clients get one from
 // an authority that they trust, if there is any.
 func (p *Certificates) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	trusted, isWeirClient := pki.Expected(hello)
+	trusted, isWeirClient := pki.ClientPins(hello)
 	if !isWeirClient && p.public != nil {
 		if certificate := p.public.forHost(hello.ServerName); certificate != nil {
 			return certificate, nil

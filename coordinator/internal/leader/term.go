@@ -69,7 +69,7 @@ type Term struct {
 	archive *runs.Archive // limited to teams
 	team    string
 	caller  *rbac.Caller
-	right   rbac.Right // the role that the call requires in the team whose resources it changes
+	right   rbac.Role // the role that the call requires in the team whose resources it changes
 }
 
 // shared is common to all views of a term.
@@ -90,8 +90,8 @@ func New(ctx context.Context, cfg Config, deps Deps) *Term {
 func (t *Term) Unscoped() *Term { return &Term{shared: t.shared, archive: t.deps.Archive} }
 
 // For returns the view of a caller whose call requires the given role.
-func (t *Term) For(caller rbac.Caller, right rbac.Right) *Term {
-	view := t.Unscoped().WithTeams(caller.Seen())
+func (t *Term) For(caller rbac.Caller, right rbac.Role) *Term {
+	view := t.Unscoped().WithTeams(caller.VisibleTeams())
 	view.team, view.caller, view.right = caller.Team, &caller, right
 	return view
 }
@@ -348,7 +348,7 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 		return nil
 	}
 	team := ""
-	for _, resource := range state.Things(entry) {
+	for _, resource := range state.Objects(entry) {
 		owner, err := t.ownerOf(resource, entry)
 		if err != nil {
 			return err
@@ -365,39 +365,39 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 		team = owner.Team
 	}
 	_, isSubmit := entry.GetCommand().(*weirv1.Entry_Submit)
-	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(state.Things(entry)) > 0) {
-		return status.Error(codes.PermissionDenied, t.caller.Lacks(rbac.Submitter, "").Error())
+	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(state.Objects(entry)) > 0) {
+		return status.Error(codes.PermissionDenied, t.caller.Require(rbac.Submitter, "").Error())
 	}
 	return nil
 }
 
 // ownerOf returns the owner of a resource that an entry names. It returns an error if the owner is a team that the
 // caller cannot see: the resource is then read-only if shared, and otherwise hidden, although its name stays reserved.
-func (t *Term) ownerOf(resource state.Thing, entry *weirv1.Entry) (owner state.Owner, err error) {
+func (t *Term) ownerOf(resource state.Object, entry *weirv1.Entry) (owner state.Owner, err error) {
 	t.ViewAll(func(m *state.Machine) {
 		owner = m.Owner(resource, entry)
 		switch {
 		case owner.Team == "" || t.teams.Has(owner.Team):
-		case t.Scope(m).Sees(resource.Kind, resource.Name):
+		case t.Scope(m).IsVisible(resource.Kind, resource.Name):
 			err = status.Errorf(codes.PermissionDenied, "%s belongs to team %s, which shares it read-only", resource.Name, owner.Team)
 		default:
-			err = state.Foreign(resource)
+			err = state.CrossTeamError(resource)
 		}
 	})
 	return owner, err
 }
 
 // MayChange returns an error if the caller may not change a resource with this owner.
-func (t *Term) MayChange(resource state.Thing, owner state.Owner) error {
-	if t.right == rbac.Submitter && !resource.Made && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
-		if t.caller.MayChange(owner.Team, owner.User) {
+func (t *Term) MayChange(resource state.Object, owner state.Owner) error {
+	if t.right == rbac.Submitter && !resource.Create && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
+		if t.caller.CanModify(owner.Team, owner.User) {
 			return nil
 		}
-		if t.caller.May(rbac.Submitter, owner.Team) {
+		if t.caller.HasRole(rbac.Submitter, owner.Team) {
 			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), resource.Kind, owner.Team)
 		}
 	}
-	return t.caller.Lacks(t.right, owner.Team)
+	return t.caller.Require(t.right, owner.Team)
 }
 
 // SuggestTeam adds the nearest name that the caller may see to the error for an unknown team. Other errors are unchanged.

@@ -55,7 +55,7 @@ func (s *suspicions) penalized(training, task string, now time.Time) (peerNode s
 
 // ReportLinkFailure records that a process gets no response from a peer, and has the liveness loop probe the whole job.
 func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation) {
-	mon.term.Config().Faults.At(fault.AccusationHeard, fault.Whenever)
+	mon.term.Config().Faults.At(fault.AccusationHeard, fault.LatestVersion)
 	var assignment *weirv1.Assignment
 	mon.term.View(func(m *state.Machine) {
 		if task, err := m.Task(reporter); err == nil {
@@ -73,7 +73,7 @@ func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation
 
 // routeAround applies the next verdict on the failed links of a job. It returns true if it has proposed an entry, after
 // which w is out of date.
-func (mon *Monitor) routeAround(ctx context.Context, w state.Watched, now time.Time) (proposed bool) {
+func (mon *Monitor) routeAround(ctx context.Context, w state.TrainingStatus, now time.Time) (proposed bool) {
 	processes := w.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
 	var v linkfail.Verdict
 	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
@@ -122,7 +122,7 @@ func (mon *Monitor) replaceAtLink(ctx context.Context, task, reason string, node
 }
 
 // replaceLate replaces a process that has been set aside for replaceLateAfter.
-func (mon *Monitor) replaceLate(ctx context.Context, training string, task state.WatchedTask, now time.Time) {
+func (mon *Monitor) replaceLate(ctx context.Context, training string, task state.TrainingTask, now time.Time) {
 	peerNode, penalized := mon.suspicions.penalized(training, task.ID, now)
 	if !penalized {
 		mon.replaceSilent(ctx, task.ID, now.Sub(task.LateSince))

@@ -29,7 +29,7 @@ import (
 type Monitor struct {
 	term      *leader.Term
 	progress  *progress.Tracker
-	obstacles *progress.Obstacles
+	obstacles *progress.BlockedReasons
 	feed      *changefeed.Feed
 	metrics   *metrics.Metrics
 
@@ -40,7 +40,7 @@ type Monitor struct {
 }
 
 // New returns a monitor whose leases start now.
-func New(t *leader.Term, tracker *progress.Tracker, obstacles *progress.Obstacles, feed *changefeed.Feed, m *metrics.Metrics) *Monitor {
+func New(t *leader.Term, tracker *progress.Tracker, obstacles *progress.BlockedReasons, feed *changefeed.Feed, m *metrics.Metrics) *Monitor {
 	return &Monitor{
 		term: t, progress: tracker, obstacles: obstacles, feed: feed, metrics: m,
 		heartbeats: newHeartbeats(), sessions: newSessions(), prober: newProber(), suspicions: newSuspicions(),
@@ -99,7 +99,7 @@ func (mon *Monitor) removeOldNodes(ctx context.Context) {
 	var old []string
 	mon.term.View(func(m *state.Machine) {
 		if m.Has(state.RuleNodesReturn) {
-			old = m.Forgettable(time.Now())
+			old = m.ExpiredNodes(time.Now())
 		}
 	})
 	if len(old) > 0 { // One entry removes all of them.
@@ -118,7 +118,7 @@ func (mon *Monitor) IsSilent(node schedule.Node) bool {
 // MayLive returns a predicate for the tasks that may be alive although their node is away: those that are connected to
 // this leader. At the start of a term it accepts all tasks, since they may still be looking for the leader (L2).
 func (mon *Monitor) MayLive() func(taskID string) bool {
-	if mon.heartbeats.uptime() < control.SearchTime {
+	if mon.heartbeats.uptime() < control.FailoverTime {
 		return func(string) bool { return true }
 	}
 	return mon.sessions.isConnected
@@ -144,8 +144,8 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		var tasks map[string]state.Speaker
-		mon.term.View(func(m *state.Machine) { tasks = m.Speakers() })
+		var tasks map[string]state.SessionTask
+		mon.term.View(func(m *state.Machine) { tasks = m.SessionTasks() })
 		mon.sessions.keepOnly(tasks)
 		for id, task := range tasks {
 			start, ok := mon.heartbeats.aliveSince(task.Node)

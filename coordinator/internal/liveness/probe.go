@@ -72,7 +72,7 @@ func (l *probeLog) extendDeadlines(pause time.Duration) {
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
 // usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
 // machine that runs all of them is (L6).
-func (l *probeLog) unresponsive(w state.Watched, stepTime time.Duration, now time.Time) map[string]time.Duration {
+func (l *probeLog) unresponsive(w state.TrainingStatus, stepTime time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range w.Tasks {
 		probedAt, open := l.probed[task.ID]
@@ -91,12 +91,12 @@ func (l *probeLog) unresponsive(w state.Watched, stepTime time.Duration, now tim
 }
 
 // timeoutFor returns the probe timeout of a process, which is roughly the cost of continuing without it.
-func timeoutFor(task state.WatchedTask, w state.Watched, stepTime time.Duration, now time.Time) time.Duration {
+func timeoutFor(task state.TrainingTask, w state.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
 	timeout := max(probeTimeout<<min(task.Lapses, maxLapses), stepTime/2)
-	if !task.Spared { // No other process can take over, so it would be replaced.
+	if !task.Redundant { // No other process can take over, so it would be replaced.
 		timeout *= 2
 	}
-	if task.Costly {
+	if task.LastCopy {
 		timeout = max(timeout, min(now.Sub(w.Saved)/4, maxCostlyTimeout))
 	}
 	return timeout
@@ -104,8 +104,8 @@ func timeoutFor(task state.WatchedTask, w state.Watched, stepTime time.Duration,
 
 // timeoutAfterDisconnect is timeoutFor for a process that has closed its stream together with its agent. If it lived it would be back at once, however
 // long its training steps are. So it gets more time only if its state would be lost.
-func timeoutAfterDisconnect(task state.WatchedTask, w state.Watched, stepTime time.Duration, now time.Time) time.Duration {
-	if task.Costly {
+func timeoutAfterDisconnect(task state.TrainingTask, w state.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
+	if task.LastCopy {
 		return timeoutFor(task, w, stepTime, now)
 	}
 	return probeTimeout << min(task.Lapses, maxLapses)
@@ -209,7 +209,7 @@ func (p *Prober) isOverdue(task string, now time.Time) bool {
 
 // probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
 // that have responded again.
-func (p *Prober) probe(w state.Watched, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
+func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	late = p.log.unresponsive(w, stepTime, now)
@@ -288,7 +288,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		mon.setLinkReason(training, "")
 		return job
 	}
-	var w state.Watched
+	var w state.TrainingStatus
 	var running bool
 	mon.term.View(func(m *state.Machine) { w, running = m.Watch(training) })
 	if !running {
@@ -312,9 +312,9 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 			working[task.Role]++
 		}
 	}
-	setAside := func(task state.WatchedTask, exit *weirv1.Exit) {
+	setAside := func(task state.TrainingTask, exit *weirv1.Exit) {
 		job.late = true
-		if task.Spared && working[task.Role] == 1 {
+		if task.Redundant && working[task.Role] == 1 {
 			return // Its substitutes were just set aside. The next check sees the updated state.
 		}
 		working[task.Role]--
@@ -335,7 +335,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
 		case away:
 			gone, withNode := now.Sub(absent), mon.leftWithNode(task, w, absent)
-			if gone >= control.SearchTime && (stalled || w.Async) || withNode && gone >= timeoutAfterDisconnect(task, w, stepTime, now) {
+			if gone >= control.FailoverTime && (stalled || w.Async) || withNode && gone >= timeoutAfterDisconnect(task, w, stepTime, now) {
 				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", gone.Round(100*time.Millisecond)), WithNode: withNode})
 			}
 		}
@@ -356,18 +356,18 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 // leftWithNode reports whether a process and its agent have both closed their streams while other processes of the job
 // are still connected. That indicates a dead machine or agent rather than a search for the leader. It returns false
 // just after the leader started listening, when the two cannot be distinguished.
-func (mon *Monitor) leftWithNode(task state.WatchedTask, w state.Watched, left time.Time) bool {
+func (mon *Monitor) leftWithNode(task state.TrainingTask, w state.TrainingStatus, left time.Time) bool {
 	if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive || left.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
 		return false
 	}
-	return slices.ContainsFunc(w.Tasks, func(other state.WatchedTask) bool { return mon.sessions.isConnected(other.ID) })
+	return slices.ContainsFunc(w.Tasks, func(other state.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
 }
 
 // setAside marks a process as late, so that others take over its work. If none can, it has the process replaced.
-func (mon *Monitor) setAside(ctx context.Context, task state.WatchedTask, exit *weirv1.Exit) {
+func (mon *Monitor) setAside(ctx context.Context, task state.TrainingTask, exit *weirv1.Exit) {
 	mon.heartbeats.suspect(task.Node)
-	if task.Spared {
-		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.Costly && mon.term.Has(state.RuleLinks)})
+	if task.Redundant {
+		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.LastCopy && mon.term.Has(state.RuleLinks)})
 		return
 	}
 	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", exit.Message)

@@ -15,7 +15,7 @@ func TestUnresponsiveTasks(t *testing.T) {
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	for _, c := range []struct {
 		name         string
-		tasks        []state.WatchedTask
+		tasks        []state.TrainingTask
 		saved        time.Time
 		stepTime     time.Duration
 		probed       []string // at the start
@@ -32,23 +32,23 @@ func TestUnresponsiveTasks(t *testing.T) {
 		{name: "no responses means that the leader is partitioned", probed: []string{"w0", "w1", "ps0"}, at: 60000},
 		{name: "an unprobed process is not late", probed: []string{"w1"}, responded: []string{"w1"}, at: 5000},
 		{name: "the leader itself stalled", probed: []string{"w0", "w1"}, responded: []string{"w1"}, leaderStall: 5 * time.Second, at: 5300},
-		{name: "earlier lapses extend the timeout", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 1999},
-		{name: "the extended timeout expires", tasks: []state.WatchedTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 2000, want: "w0"},
+		{name: "earlier lapses extend the timeout", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 1999},
+		{name: "the extended timeout expires", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 2000, want: "w0"},
 		{name: "long training steps extend the timeout", stepTime: 20 * time.Second, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
 		{
-			name: "the last copy of a partition gets longer", tasks: []state.WatchedTask{{ID: "ps0", Costly: true}, {ID: "w0"}, {ID: "w1"}},
+			name: "the last copy of a partition gets longer", tasks: []state.TrainingTask{{ID: "ps0", LastCopy: true}, {ID: "w0"}, {ID: "w1"}},
 			saved: start.Add(-20 * time.Second), probed: []string{"ps0", "w0", "w1"}, responded: []string{"w1"}, at: 5000, want: "w0",
 		},
-		{name: "already late", tasks: []state.WatchedTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
+		{name: "already late", tasks: []state.TrainingTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newProbeLog()
-			w := state.Watched{Tasks: c.tasks, Saved: c.saved}
+			w := state.TrainingStatus{Tasks: c.tasks, Saved: c.saved}
 			if c.tasks == nil {
-				w.Tasks = []state.WatchedTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
+				w.Tasks = []state.TrainingTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
 			}
 			for i := range w.Tasks {
-				w.Tasks[i].Spared = !c.noSubstitute
+				w.Tasks[i].Redundant = !c.noSubstitute
 			}
 			for _, id := range c.probed {
 				r.recordProbe(id, start)

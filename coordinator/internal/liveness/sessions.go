@@ -79,7 +79,7 @@ func (s *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
 }
 
 // keepOnly drops the disconnect times of all other tasks.
-func (s *Sessions) keepOnly(tasks map[string]state.Speaker) {
+func (s *Sessions) keepOnly(tasks map[string]state.SessionTask) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.disconnected, func(id string, _ time.Time) bool { _, kept := tasks[id]; return !kept })

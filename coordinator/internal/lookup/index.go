@@ -40,7 +40,7 @@ func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
 	for start := time.Now(); ; {
 		changed := 0
 		var indexed []*weirv1.Run
-		err := v.term.Archive().Reflect(ctx, func(seen map[string]uint64) (live runs.Live) {
+		err := v.term.Archive().SyncLive(ctx, func(seen map[string]uint64) (live runs.Live) {
 			v.term.View(func(m *state.Machine) {
 				live.Changed, live.Revisions, live.Gone = m.ChangedRuns(seen, unindexed, syncBatch)
 				live.Head = ArchiveHead(m)

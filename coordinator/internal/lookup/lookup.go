@@ -37,9 +37,9 @@ import (
 
 // Finder holds what all lookups of a term share. It is safe for concurrent use.
 type Finder struct {
-	blocked     *progress.Obstacles
-	stepMetrics *series.Shelf
-	histories   *history.Shelf
+	blocked     *progress.BlockedReasons
+	stepMetrics *series.Cache
+	histories   *history.Store
 
 	mu sync.Mutex // guards the fields below
 	// unsettled holds the runs whose latest logged values are missing from the state, and unindexed those whose values
@@ -48,7 +48,7 @@ type Finder struct {
 }
 
 // NewFinder returns the finder for a term. shelf caches the metrics of steps, and histories those that programs log.
-func NewFinder(t *leader.Term, blocked *progress.Obstacles, stepMetrics *series.Shelf, histories *history.Shelf) *Finder {
+func NewFinder(t *leader.Term, blocked *progress.BlockedReasons, stepMetrics *series.Cache, histories *history.Store) *Finder {
 	f := &Finder{blocked: blocked, stepMetrics: stepMetrics, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
 	t.View(func(m *state.Machine) { // An earlier leader may have received values that it did not commit.
 		for _, id := range m.LoggedRuns() {
@@ -165,7 +165,7 @@ func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 	run, err := m.FindRun(id)
 	if err == nil {
 		blocked := v.finder.blocked.Current()
-		blocked.Store = v.term.Blobs().Obstacle()
+		blocked.Store = v.term.Blobs().BlockedReason()
 		m.Explain(run, blocked)
 	}
 	return run, err
@@ -199,12 +199,12 @@ func (v View) AwaitIndex(ctx context.Context, head runs.Head) error {
 
 // resolve returns the id of the run that name refers to. See Find.
 func (v View) resolve(ctx context.Context, name, user string) (string, error) {
-	name = mlflow.ReadID(name) // Users copy ids from the output of the MLflow client.
+	name = mlflow.ParseID(name) // Users copy ids from the output of the MLflow client.
 	var live []string
 	var newest uint64
 	var head runs.Head
 	v.term.View(func(m *state.Machine) {
-		live, newest = m.Named(name, user)
+		live, newest = m.MatchRuns(name, user)
 		head.Number, head.Digest = m.Archive()
 	})
 	if newest > 0 && name != "last" { // An exact id or number; a prefix could also match archived runs.
@@ -233,7 +233,7 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 			return id, err
 		}
 	}
-	ended, err := v.term.Archive().Beginning(ctx, strings.ToUpper(name), 2)
+	ended, err := v.term.Archive().IDsWithPrefix(ctx, strings.ToUpper(name), 2)
 	if err != nil {
 		return "", err
 	}
@@ -364,7 +364,7 @@ func (v View) ByRequestID(ctx context.Context, requestID string) (*weirv1.Run, e
 	if requestID == "" {
 		return nil, nil
 	}
-	id, err := v.term.Archive().Requested(requestID)
+	id, err := v.term.Archive().IDByRequest(requestID)
 	if errors.Is(err, runs.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {
@@ -414,7 +414,7 @@ func (v View) LoadBare(ctx context.Context, id string) (*weirv1.Run, error) {
 func (v View) VisitNumber(ctx context.Context, number uint64, f func(*state.Machine, *weirv1.Run)) (found bool, err error) {
 	var head runs.Head
 	v.term.View(func(m *state.Machine) {
-		if run := m.Numbered(number); run != nil {
+		if run := m.RunByNumber(number); run != nil {
 			f(m, run)
 			found = true
 		}
@@ -442,7 +442,7 @@ func (v View) Visit(ctx context.Context, ids []string, f func(*state.Machine, *w
 		var head runs.Head
 		v.term.View(func(m *state.Machine) {
 			for _, id := range batch {
-				if run := m.Identified(id); run != nil {
+				if run := m.RunByID(id); run != nil {
 					f(m, run)
 				} else {
 					archived = append(archived, id)

@@ -87,7 +87,7 @@ func New(registry prometheus.Registerer) *Metrics {
 }
 
 // CountEvents counts the events of a committed entry.
-func (m *Metrics) CountEvents(events []state.News) {
+func (m *Metrics) CountEvents(events []state.RunEvent) {
 	for _, n := range events {
 		if n.Ended != 0 {
 			m.runsEnded.WithLabelValues(Label(n.Ended.String(), "RUN_STATE_")).Inc()

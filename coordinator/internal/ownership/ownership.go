@@ -140,7 +140,7 @@ func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	if !slices.ContainsFunc(markers, func(marker blob.Object) bool { return path.Base(marker.Key) == inChunks }) {
 		return false, nil
 	}
-	chunks, _, err := cas.In(v.term.Blobs()).Needs(ctx, digest)
+	chunks, _, err := cas.New(v.term.Blobs()).Needs(ctx, digest)
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
 		return false, nil
 	}
@@ -219,7 +219,7 @@ func unescapeASCII(text []byte) []byte {
 
 // checkMentions checks the ownership of every digest in text, and recursively in the stored values that it references.
 func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
-	objects := cas.In(v.term.Blobs())
+	objects := cas.New(v.term.Blobs())
 	text = unescapeASCII(text)
 	mentioned := cas.Mentions(text)
 	unowned, err := v.Unowned(ctx, mentioned)
@@ -263,7 +263,7 @@ func (v View) RecordOutputs(ctx context.Context, taskID string, outputs map[stri
 		return
 	}
 	var owner state.Owner
-	v.term.View(func(m *state.Machine) { owner = m.Owner(state.Thing{Kind: state.KindRun, Name: id.Run}, nil) })
+	v.term.View(func(m *state.Machine) { owner = m.Owner(state.Object{Kind: state.KindRun, Name: id.Run}, nil) })
 	for _, value := range outputs {
 		digests, _ := cas.References(value) // An unparsable value references nothing.
 		for _, digest := range digests {
@@ -279,7 +279,7 @@ const maxConcurrentStores = 8
 
 // Store writes uploaded content without recording an owner. See StoreOwned.
 func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
-	objects := cas.In(v.term.Blobs())
+	objects := cas.New(v.term.Blobs())
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentStores)
 	for _, content := range request.GetContents() {
@@ -319,7 +319,7 @@ func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsReques
 		joined = append(joined, large.GetContent().GetDigest())
 	}
 	all := slices.Concat(uploaded, joined)
-	missing, err := cas.In(v.term.Blobs()).Missing(ctx, all)
+	missing, err := cas.New(v.term.Blobs()).Missing(ctx, all)
 	if err != nil {
 		return err
 	}
@@ -362,7 +362,7 @@ func CompleteRuns(ctx context.Context, t *leader.Term, runs []*weirv1.Run, limit
 	several := false
 	t.ViewAll(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
 	if !several {
-		return cas.In(t.Blobs()).CompleteRuns(ctx, runs, limit)
+		return cas.New(t.Blobs()).ResolveRuns(ctx, runs, limit)
 	}
 	for _, run := range runs {
 		limit -= proto.Size(run)
@@ -371,7 +371,7 @@ func CompleteRuns(ctx context.Context, t *leader.Term, runs []*weirv1.Run, limit
 		store := StoreOfRun(t, run)
 		store.Allow(run.GetFileList().GetDigest())
 		limit += proto.Size(run)
-		if err := cas.In(store).CompleteRuns(ctx, []*weirv1.Run{run}, limit); err != nil {
+		if err := cas.New(store).ResolveRuns(ctx, []*weirv1.Run{run}, limit); err != nil {
 			return err
 		}
 		limit -= proto.Size(run)

@@ -34,7 +34,7 @@ func (r accessFixture) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r accessFixture) team(name, member string, right rbac.Right) {
+func (r accessFixture) team(name, member string, right rbac.Role) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},

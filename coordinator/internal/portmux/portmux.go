@@ -85,13 +85,13 @@ func (m *Mux) dispatch(conn net.Conn) {
 
 // sniff terminates TLS if the client uses it, and selects the listener for the connection's protocol.
 func (m *Mux) sniff(conn net.Conn) (*muxConn, *protocolListener, error) {
-	info := ConnInfo{Local: pki.ThisMachine(conn)}
+	info := ConnInfo{Local: pki.IsLocal(conn)}
 	peeked := pki.NewPeeked(conn)
 	first, err := peeked.Peek(1)
 	if err != nil {
 		return nil, nil, err
 	}
-	if first[0] == pki.StartsTLS {
+	if first[0] == pki.HandshakeRecordType {
 		secured := tls.Server(peeked, m.tlsConfig)
 		if err := secured.Handshake(); err != nil {
 			return nil, nil, err

@@ -180,7 +180,7 @@ func (p *Tracker) Watch(runID string) (steps []*weirv1.Progress, changed <-chan 
 
 // BlockedReasons records why work is blocked: gangs without capacity, as of the scheduler's last pass, and tasks that
 // have reported what they wait for. state.Machine.Explain adds the reasons to a run.
-type Obstacles struct {
+type BlockedReasons struct {
 	progress *Tracker
 	feed     *changefeed.Feed
 
@@ -190,26 +190,26 @@ type Obstacles struct {
 }
 
 // NewBlockedReasons returns an empty set that reports changes to the watchers of progress and to feed.
-func NewObstacles(progress *Tracker, feed *changefeed.Feed) *Obstacles {
-	return &Obstacles{progress: progress, feed: feed, queue: func(string) string { return "" }, tasks: make(map[string]string)}
+func NewBlockedReasons(progress *Tracker, feed *changefeed.Feed) *BlockedReasons {
+	return &BlockedReasons{progress: progress, feed: feed, queue: func(string) string { return "" }, tasks: make(map[string]string)}
 }
 
 // SetQueue sets the function that returns why a step or deployment waits in the queue.
-func (o *Obstacles) SetQueue(reason func(work string) string) {
+func (o *BlockedReasons) SetQueue(reason func(work string) string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.queue = reason
 }
 
 // Current returns a copy of the reasons.
-func (o *Obstacles) Current() state.Obstacles {
+func (o *BlockedReasons) Current() state.WaitReasons {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return state.Obstacles{Room: o.queue, Tasks: maps.Clone(o.tasks)}
+	return state.WaitReasons{Capacity: o.queue, Tasks: maps.Clone(o.tasks)}
 }
 
 // SetTask records why a task is blocked. An empty reason clears it.
-func (o *Obstacles) SetTask(taskID, reason string) {
+func (o *BlockedReasons) SetTask(taskID, reason string) {
 	o.mu.Lock()
 	before := o.tasks[taskID]
 	if reason == "" {
@@ -225,7 +225,7 @@ func (o *Obstacles) SetTask(taskID, reason string) {
 
 // Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run
 // may be waiting for it.
-func (o *Obstacles) Notify(name string) {
+func (o *BlockedReasons) Notify(name string) {
 	o.feed.NoteQueue()
 	if state.OfDeployment(name) {
 		o.progress.notifyAll()

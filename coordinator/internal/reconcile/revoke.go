@@ -141,7 +141,7 @@ func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
 	if held == 0 || !change.Removed && change.Right >= held || r.userIsNewer(change.Member) {
 		return
 	}
-	description := fmt.Sprintf("role %s of %s in team %s", rbac.Right(held), change.Member, change.Team)
+	description := fmt.Sprintf("role %s of %s in team %s", rbac.Role(held), change.Member, change.Team)
 	if !r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, description) {
 		r.revokeTokensOf(change.Member)
 	}

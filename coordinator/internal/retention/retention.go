@@ -142,7 +142,7 @@ func (mgr *Manager) archiveRuns(ctx context.Context) {
 		var head runs.Head
 		mgr.term.View(func(m *state.Machine) {
 			if m.Has(state.RuleArchive) {
-				records = m.Leaving(time.Now())
+				records = m.ArchivableRuns(time.Now())
 			}
 			head.Number, head.Digest = m.Archive()
 		})

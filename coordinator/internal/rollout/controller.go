@@ -63,7 +63,7 @@ func (ctl *Controller) controlTraffic(ctx context.Context) {
 
 func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 	var rollouts []*weirv1.Deployment
-	ctl.term.View(func(m *state.Machine) { rollouts = m.Trials() })
+	ctl.term.View(func(m *state.Machine) { rollouts = m.Rollouts() })
 	changes := new(weirv1.DeploymentChanges)
 	active := make(map[string]bool)
 	for _, d := range rollouts {
@@ -72,7 +72,7 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 		change := &weirv1.ChangeDeploymentRequest{Name: d.Name, Reason: recordedReason(decision, verdict), Trial: d.Trial.Id, TrialShare: d.Trial.Share}
 		switch decision.Action {
 		case traffic.Advance:
-			change.Action, change.Share = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC, float64(decision.Share)/traffic.Whole
+			change.Action, change.Share = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC, float64(decision.Share)/traffic.FullShare
 		case traffic.Promote:
 			change.Action = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
 		case traffic.Rollback:
@@ -108,7 +108,7 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 	if err != nil {
 		return traffic.Decision{Why: err.Error()}, nil
 	}
-	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.InPlace(d), d.Trial, now)
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.CurrentVersion(d), d.Trial, now)
 	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if plan.Canary == nil && !d.Trial.Shadow {
 		if decision := traffic.Guard(canary); decision.Action != traffic.Continue {
@@ -133,8 +133,8 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 
 // autoscale adjusts replica counts to the load.
 func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
-	var ranges []state.Elastic
-	ctl.term.View(func(m *state.Machine) { ranges = m.Elastic() })
+	var ranges []state.Autoscaled
+	ctl.term.View(func(m *state.Machine) { ranges = m.Autoscaled() })
 	scales := new(weirv1.DeploymentScales)
 	for _, e := range ranges {
 		wanted, reason := ctl.loads.scale(e.Name, traffic.Range{Min: e.Least, Max: e.Most}, e.Replicas, now)
@@ -161,7 +161,7 @@ func (ctl *Controller) RecordLoad(node string, load *weirv1.ServingLoad) {
 }
 
 // verdictInterval is the time between reads of a rollout's feedback, which matches how often feedback is written.
-const verdictInterval = feedback.Every
+const verdictInterval = feedback.UploadInterval
 
 // verdictCache caches the feedback results by rollout id. They are refreshed in the background, so that a slow store
 // does not block the decision loop.
@@ -256,8 +256,8 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 			return
 		}
 		var active []string
-		ctl.term.View(func(m *state.Machine) { active = m.TrialIDs() })
-		if err := ctl.feedback.Forget(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
+		ctl.term.View(func(m *state.Machine) { active = m.RolloutIDs() })
+		if err := ctl.feedback.Prune(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot delete the feedback of finished rollouts", "error", err)
 		}
 	}
@@ -268,7 +268,7 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 	response := &weirv1.ShowDeploymentResponse{Deployment: d, Summary: routing.Summarize(d)}
 	share := 1.0
 	if trial := d.Trial; trial.GetReady() {
-		share = float64(trial.Share) / traffic.Whole
+		share = float64(trial.Share) / traffic.FullShare
 		candidate := ctl.loads.stats(d.Name, trial.Version, trial.Shadow, now)
 		candidate.Share = share
 		response.Versions = append(response.Versions, candidate)
@@ -280,7 +280,7 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 			response.Summary = strings.TrimSuffix(response.Summary, ".") + ": " + traffic.Brief(c) + "."
 		}
 	}
-	if version := state.InPlace(d); version != nil {
+	if version := state.CurrentVersion(d); version != nil {
 		stats := ctl.loads.stats(d.Name, version, false, now)
 		stats.Share = share
 		response.Versions = append([]*weirv1.VersionFigures{stats}, response.Versions...)
@@ -294,7 +294,7 @@ const feedbackTimeout = 2 * time.Second
 // describeRollout returns the state of a rollout and its pending decision, as text and as structured data.
 func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment, now time.Time) (string, *weirv1.TrialStatus) {
 	plan, _ := traffic.ParsePlan(d.Trial.Plan) // decideRollout reports an invalid plan.
-	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.InPlace(d), d.Trial, now)
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.CurrentVersion(d), d.Trial, now)
 	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if d.Trial.Shadow {
 		result := ctl.latestFeedback(ctx, d, now, feedbackTimeout)

@@ -100,11 +100,11 @@ const followInterval = 10 * time.Second
 // startDeploySteps validates and starts pending deploy steps and alias updates until ctx is canceled.
 func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	for ctx.Err() == nil {
-		var checks, followers []state.Question
+		var checks, followers []state.DeployCheck
 		var later bool
 		changed := ctl.term.Watch(fsm.TopicDeploySteps, func(m *state.Machine) {
-			checks = m.Questions()
-			followers, later = m.Followers()
+			checks = m.DeployChecks()
+			followers, later = m.FollowerUpdates()
 		})
 		if len(checks)+len(followers) == 0 {
 			var retryAt time.Time
@@ -132,7 +132,7 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 
 // CheckDeployments runs the checks that need the blob store, which the state machine cannot read, such as whether a new
 // version accepts the inputs of the current one. It records the result of checks[i] in deploys[i].
-func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Question, deploys []*weirv1.Deploying) {
+func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.DeployCheck, deploys []*weirv1.Deploying) {
 	var readers errgroup.Group
 	readers.SetLimit(maxComparisons)
 	for i, q := range checks {
@@ -140,7 +140,7 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Questi
 		var rejection error
 		t.View(func(m *state.Machine) { rejection = m.CheckDeployedModel(q.RunID, &q.Config) })
 		if rejection != nil {
-			d.Problem, d.Compared = rejection.Error(), q.Before.GetDigest()
+			d.Problem, d.Compared = rejection.Error(), q.Current.GetDigest()
 			continue
 		}
 		if q.Config.Model.Runtime == foreign.Kept {
@@ -151,8 +151,8 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Questi
 			d.Secret = make([]byte, 16)
 			_, _ = rand.Read(d.Secret) // never fails
 		}
-		d.Compared = q.Before.GetDigest()
-		compares := q.Before != nil && !q.Config.ChangeInputs && q.Before.Digest != q.Config.Model.Digest
+		d.Compared = q.Current.GetDigest()
+		compares := q.Current != nil && !q.Config.ChangeInputs && q.Current.Digest != q.Config.Model.Digest
 		if !compares && q.Config.Measures() == nil {
 			continue
 		}
@@ -184,8 +184,8 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 
 // compareSignatures returns why the new version is incompatible with clients of the current one, or "". An unreadable
 // signature passes, because loading the version reports that error later.
-func compareSignatures(ctx context.Context, t *leader.Term, q state.Question) string {
-	before, err := readSignature(ctx, t, q.Before.Prefix)
+func compareSignatures(ctx context.Context, t *leader.Term, q state.DeployCheck) string {
+	before, err := readSignature(ctx, t, q.Current.Prefix)
 	if err != nil {
 		t.Logger().Warn("cannot compare model versions", "deployment", q.Config.Name, "error", err)
 		return ""
@@ -199,7 +199,7 @@ func compareSignatures(ctx context.Context, t *leader.Term, q state.Question) st
 		return ""
 	}
 	return fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
-		q.Before.Version, q.Config.Model.Version, difference)
+		q.Current.Version, q.Config.Model.Version, difference)
 }
 
 // checkMeasures returns a problem if the metrics or slices settings name a column that the version lacks, or "".

@@ -313,7 +313,7 @@ func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 
 // modelOf returns the model name of a deployed version. Gateways report only its number and digest.
 func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) string {
-	for _, v := range append([]*weirv1.ServedVersion{state.InPlace(d), d.GetTrial().GetVersion()}, d.Earlier...) {
+	for _, v := range append([]*weirv1.ServedVersion{state.CurrentVersion(d), d.GetTrial().GetVersion()}, d.Earlier...) {
 		if v.GetVersion() == curve.Version && v.GetDigest() == curve.Digest {
 			return v.GetModel()
 		}
@@ -334,7 +334,7 @@ func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1
 		curve.Model = modelOf(d, curve)
 		response.Versions = append(response.Versions, curve)
 	}
-	current := state.InPlace(d)
+	current := state.CurrentVersion(d)
 	slices.SortFunc(response.Versions, func(a, b *weirv1.VersionLoads) int {
 		isOther := func(v *weirv1.VersionLoads) int {
 			if v.Version == current.GetVersion() && v.Digest == current.GetDigest() && !v.Shadow {

@@ -38,7 +38,7 @@ type Manager struct {
 	routes routeTable
 	pools  map[string]*state.ServingPool // by name
 	// holds has the load requests of each deployment, and placed the task ids of the processes assigned to them.
-	holds       map[string][]state.Hold
+	holds       map[string][]state.LoadRequest
 	placed      map[string][]string
 	processes   map[string]*process      // by task id
 	moved       map[string]bool          // pools whose processes have changed, for rebalance
@@ -53,7 +53,7 @@ type Manager struct {
 func New(t *leader.Term, store *fsm.Store) *Manager {
 	return &Manager{
 		term: t, store: store, reported: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*state.ServingPool),
-		holds: make(map[string][]state.Hold), placed: make(map[string][]string), processes: make(map[string]*process),
+		holds: make(map[string][]state.LoadRequest), placed: make(map[string][]string), processes: make(map[string]*process),
 		moved: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
 	}
 }
@@ -73,7 +73,7 @@ func (s *Manager) Run(ctx context.Context) {
 		changed := s.term.Watch(fsm.TopicServing, func(m *state.Machine) {
 			if has = m.Has(state.RulePools); has {
 				s.applyChanges(m, changes.Take())
-				needed = m.Needed()
+				needed = m.MinSharedPoolSize()
 			}
 		})
 		if s.accessChanged() {
@@ -139,7 +139,7 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		part.Doors = AccessRules(m, s.term.Keyring().ServingSecrets(), time.Now())
 	}
 	for name := range changes.Deployments {
-		changes.Pools[route.OwnPool(name)] = true
+		changes.Pools[route.DedicatedPool(name)] = true
 	}
 	for name := range changes.Pools {
 		before, now := s.pools[name], m.Pool(name)
@@ -163,7 +163,7 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	for name := range changes.Deployments {
 		served, _ := m.Served(name)
 		s.routes.putRoute(part, name, served.Route)
-		if s.holds[name] = served.Holds; len(served.Holds) == 0 {
+		if s.holds[name] = served.Loads; len(served.Loads) == 0 {
 			delete(s.holds, name)
 		}
 		if !changes.All {
@@ -343,7 +343,7 @@ func (s *Manager) rebalance() {
 		return
 	}
 	for name, holds := range s.holds {
-		if slices.ContainsFunc(holds, func(proc state.Hold) bool { return s.moved[proc.Pool] }) {
+		if slices.ContainsFunc(holds, func(proc state.LoadRequest) bool { return s.moved[proc.Pool] }) {
 			s.place(name)
 		}
 	}

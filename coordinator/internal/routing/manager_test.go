@@ -45,7 +45,7 @@ func (s *harness) apply(entry *weirv1.Entry) error {
 	s.index++
 	entry.Format, entry.Time = state.Format, timestamppb.New(time.Unix(int64(s.index), 0))
 	result := s.machine.Apply(s.index, entry)
-	s.changes.Add(s.machine.Changes(), result.News)
+	s.changes.Add(s.machine.Changes(), result.Events)
 	s.applyChanges(s.machine, s.changes.Take())
 	s.rebalance()
 	parts, _ := s.RoutesAfter(s.table.GetIndex())
@@ -62,7 +62,7 @@ func (s *harness) apply(entry *weirv1.Entry) error {
 // settle commits the manager's decisions and starts the requested processes until nothing changes.
 func (s *harness) settle() {
 	for range 10 {
-		sizes, outcomes := s.sizes(s.machine.Needed()), s.outcomes()
+		sizes, outcomes := s.sizes(s.machine.MinSharedPoolSize()), s.outcomes()
 		for _, size := range sizes {
 			err := s.apply(sizeEntry(size.PoolSize))
 			if err != nil && size.dedicated != nil {
@@ -77,7 +77,7 @@ func (s *harness) settle() {
 		}
 		gangs, _ := s.machine.Waiting(time.Unix(int64(s.index)+1000, 0))
 		for _, gang := range gangs {
-			id := gang.Places[0].TaskID
+			id := gang.Tasks[0].TaskID
 			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: []*weirv1.Placement{{TaskId: id, Node: "n1"}}}}})
 			s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskJoined{TaskJoined: &weirv1.TaskHello{TaskId: id, Pid: 1, Address: id, CpuClass: "avx2", Frames: true}}})
 		}
@@ -172,7 +172,7 @@ func TestProcessGrowsForItsModels(t *testing.T) {
 		s.apply(sizeEntry(size.dedicated))
 	}
 	gangs, _ := s.machine.Waiting(time.Unix(1000, 0))
-	if len(gangs) != 1 || gangs[0].Places[0].TaskID != "deployment/b/1/serve/0/1" || gangs[0].Places[0].Resources.MemoryBytes < 700<<20 {
+	if len(gangs) != 1 || gangs[0].Tasks[0].TaskID != "deployment/b/1/serve/0/1" || gangs[0].Tasks[0].Resources.MemoryBytes < 700<<20 {
 		t.Errorf("waiting gangs = %+v", gangs)
 	}
 	if route.Route(s.table, "a") == nil {
@@ -209,12 +209,12 @@ func TestDedicatedProcessGrowsAfterOOM(t *testing.T) {
 	s := newHarness(t, 4<<30)
 	s.deploy("large", 1, `, "isolated": true`)
 	s.settle()
-	before := s.machine.Pool(route.OwnPool("large")).Resources.MemoryBytes
+	before := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
 		TaskId: "deployment/large/1/serve/0/1", State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{OutOfMemory: true},
 	}}})
 	s.settle()
-	if after := s.machine.Pool(route.OwnPool("large")).Resources.MemoryBytes; after != 2*before {
+	if after := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes; after != 2*before {
 		t.Errorf("the next process has %d MiB, want twice %d", after>>20, before>>20)
 	}
 	s.report("deployment/large/1/serve/0/2", "large", 1, 1<<20, "")

@@ -59,7 +59,7 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 
 // readiness returns how many processes of a pool have loaded a version of a deployment, and any load error. A lack of
 // memory is not an error here; see sizes.
-func (s *Manager) readiness(deployment string, hold state.Hold, version *weirv1.ServedVersion) (ready int, problem string) {
+func (s *Manager) readiness(deployment string, hold state.LoadRequest, version *weirv1.ServedVersion) (ready int, problem string) {
 	pool := s.pools[hold.Pool]
 	if pool == nil {
 		return 0, ""
@@ -69,7 +69,7 @@ func (s *Manager) readiness(deployment string, hold state.Hold, version *weirv1.
 	}
 	for _, process := range pool.Processes {
 		if !process.Frames {
-			if pool.Answers[process.TaskId] == version.Version {
+			if pool.ReadyVersions[process.TaskId] == version.Version {
 				ready++
 			}
 			continue
@@ -144,7 +144,7 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if shared := s.pools[route.Shared]; needed > 0 || shared != nil {
-		if shared == nil || shared.Wished != needed {
+		if shared == nil || shared.Desired != needed {
 			sizes = append(sizes, poolSize{PoolSize: &weirv1.PoolSize{Pool: route.Shared, Processes: uint32(needed)}})
 		}
 	}
@@ -172,7 +172,7 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 }
 
 // grow returns the resize for a process that has reported too little memory for an awaited version.
-func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
+func (s *Manager) grow(deployment string, hold state.LoadRequest, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
 	proc := s.processes[process.TaskId]
 	if proc == nil {
 		return size, false
@@ -186,9 +186,9 @@ func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPo
 		if memory <= pool.Resources.GetMemoryBytes() {
 			continue // already resized; the process will retry
 		}
-		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Wished), Resources: resized(pool.Resources, memory)}
+		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Desired), Resources: resized(pool.Resources, memory)}
 		if hold.Pool == route.Shared {
-			size.dedicated = &weirv1.PoolSize{Pool: route.OwnPool(deployment), Resources: resized(nil, memoryFor(status.MemoryBytes))}
+			size.dedicated = &weirv1.PoolSize{Pool: route.DedicatedPool(deployment), Resources: resized(nil, memoryFor(status.MemoryBytes))}
 			if status.MemoryBytes > maxSharedModel {
 				size.PoolSize, size.dedicated = size.dedicated, nil
 			}
@@ -202,13 +202,13 @@ func (s *Manager) grow(deployment string, hold state.Hold, pool *state.ServingPo
 
 // growAfterCrash returns the resize for a pool whose process ran out of memory while loading a version. The memory use
 // of third-party runtimes is not known in advance.
-func (s *Manager) growAfterCrash(deployment string, hold state.Hold, pool *state.ServingPool) (size poolSize, needsResize bool) {
+func (s *Manager) growAfterCrash(deployment string, hold state.LoadRequest, pool *state.ServingPool) (size poolSize, needsResize bool) {
 	for _, version := range hold.Awaited {
 		d := s.crashes[modelKeyOf(deployment, version)]
 		if d.count >= maxCrashes || d.memory <= pool.Resources.GetMemoryBytes() {
 			continue
 		}
-		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Wished), Resources: resized(pool.Resources, d.memory)}
+		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Desired), Resources: resized(pool.Resources, d.memory)}
 		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
 			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process", state.DescribeExit(d.last), d.memory>>20)}
 		return size, true

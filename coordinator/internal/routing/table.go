@@ -140,7 +140,7 @@ func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Door
 			continue
 		}
 		identity := m.Bearer(token)
-		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: identity.Governs(rbac.Viewer)}
+		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: identity.HasClusterRole(rbac.Viewer)}
 		if !visitor.Everywhere {
 			visitor.Teams = identity.Teams()
 		}
@@ -162,7 +162,7 @@ func Summarize(d *weirv1.Deployment) string {
 		}
 		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
 	}
-	current, next, trial := state.InPlace(d), d.Next.GetVersion(), d.Trial
+	current, next, trial := state.CurrentVersion(d), d.Next.GetVersion(), d.Trial
 	switch {
 	case current == nil && next != nil:
 		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))
@@ -181,7 +181,7 @@ func Summarize(d *weirv1.Deployment) string {
 	case !trial.Ready:
 		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(current), version(trial.Version))
 	}
-	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'f', -1, 64) + "%"
+	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.FullShare, 'f', -1, 64) + "%"
 	if trial.Shadow {
 		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(current), version(trial.Version), share)
 	}

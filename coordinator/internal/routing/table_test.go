@@ -34,7 +34,7 @@ func (r accessFixture) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r accessFixture) team(name, member string, right rbac.Right) {
+func (r accessFixture) team(name, member string, right rbac.Role) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
@@ -93,7 +93,7 @@ func TestSummary(t *testing.T) {
 	trial := func(share uint32, plan string) *weirv1.Trial {
 		return &weirv1.Trial{Version: version(2), Ready: true, Share: share, Plan: plan}
 	}
-	shadow := trial(traffic.Whole, "")
+	shadow := trial(traffic.FullShare, "")
 	shadow.Shadow = true
 	serving := func(change func(d *weirv1.Deployment)) *weirv1.Deployment {
 		d := &weirv1.Deployment{Name: "price", Model: "price", Version: 1}

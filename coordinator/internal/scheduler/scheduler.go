@@ -45,7 +45,7 @@ type Scheduler struct {
 	store     *fsm.Store
 	liveness  *liveness.Monitor
 	progress  *progress.Tracker
-	blocked   *progress.Obstacles
+	blocked   *progress.BlockedReasons
 	metrics   *metrics.Metrics
 	snapshots *snapshotHolder
 
@@ -72,7 +72,7 @@ type Scheduler struct {
 }
 
 // New returns a scheduler with an empty queue.
-func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.Obstacles, m *metrics.Metrics) *Scheduler {
+func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.BlockedReasons, m *metrics.Metrics) *Scheduler {
 	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blocked: blocked, metrics: m, snapshots: newSnapshotHolder(), queue: schedule.New()}
 }
 
@@ -98,7 +98,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 // round computes and commits one plan, and reports whether that changed the state. If not, the channel is closed when
 // the next round is due.
 func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan struct{}, acted bool) {
-	var update state.Demand
+	var update state.QueueUpdate
 	var lost []*weirv1.TaskStatus
 	var cacheCandidates []state.StepResult
 	mayLive := s.liveness.MayLive()
@@ -112,7 +112,7 @@ func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 		s.wakeAt(now)
 	}
 	s.wakeAt(update.Later)
-	update.Tell(s.queue)
+	update.Apply(s.queue)
 	s.offerNodes(update, now)
 	if len(lost) > 0 {
 		if err := liveness.RecordStatuses(ctx, s.term, lost...); err != nil {
@@ -136,12 +136,12 @@ func (s *Scheduler) wakeAt(at time.Time) {
 }
 
 // offerNodes updates the queue's nodes, and marks those whose agents are unresponsive.
-func (s *Scheduler) offerNodes(update state.Demand, now time.Time) {
+func (s *Scheduler) offerNodes(update state.QueueUpdate, now time.Time) {
 	if update.NewNodes {
 		s.nodes = update.Nodes
 		s.queue.SetNodes(s.nodes)
 	}
-	if !s.queue.Wants() {
+	if !s.queue.HasWaiting() {
 		return
 	}
 	var silent []string
@@ -150,7 +150,7 @@ func (s *Scheduler) offerNodes(update state.Demand, now time.Time) {
 			silent = append(silent, node.Name)
 		}
 	}
-	if s.queue.SetSilent(silent); len(silent) > 0 {
+	if s.queue.SetUnresponsive(silent); len(silent) > 0 {
 		s.wakeAt(now.Add(liveness.ShortSilence))
 	}
 }
@@ -170,11 +170,11 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	if !plan.Partial {
 		s.metrics.SetWaitingGangs(plan.Waiting)
 	}
-	s.needsFullPass = plan.Unsure && (depth == schedule.Quick || plan.Partial)
+	s.needsFullPass = plan.Inconclusive && (depth == schedule.Quick || plan.Partial)
 	if s.needsFullPass {
 		s.wakeAt(wait.Later(s.lastFull.Add(pause), now))
 	}
-	s.wakeAt(plan.Later)
+	s.wakeAt(plan.WakeAt)
 	if plan.Partial && depth == schedule.Quick { // Waiters need the whole queue.
 		s.publish(plan, nil)
 	} else {
@@ -187,7 +187,7 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 // commit proposes a plan, and reports whether it placed any gangs.
 func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Time) (started bool) {
 	if len(plan.Placements) > 0 {
-		s.term.Config().Faults.At(fault.StepPlaced, fault.Whenever)
+		s.term.Config().Faults.At(fault.StepPlaced, fault.LatestVersion)
 		_, err := s.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}})
 		if err != nil { // The plan is stale; compute a new one.
 			s.term.Logger().Debug("placements rejected", "error", err)
@@ -252,7 +252,7 @@ type snapshotHolder struct {
 // Snapshot is an immutable view of the queue.
 type Snapshot struct {
 	// newest is the latest plan, and Full the latest that covers all waiting gangs.
-	newest, Whole *IndexedPlan
+	newest, Full *IndexedPlan
 	// Shares is set only in the results of FreshSnapshot.
 	Shares []*weirv1.Share
 }
@@ -275,7 +275,7 @@ func indexed(plan *schedule.Plan) *IndexedPlan {
 
 // find returns the first waiting gang of a step or deployment and its plan, or nil.
 func (v *Snapshot) find(work string) (*schedule.Plan, *schedule.Waiting) {
-	for _, plan := range []*IndexedPlan{v.newest, v.Whole} {
+	for _, plan := range []*IndexedPlan{v.newest, v.Full} {
 		if i, found := plan.index()[work]; found {
 			return plan.Plan, &plan.Waiting[i]
 		}
@@ -293,7 +293,7 @@ func (v *Snapshot) reason(work string) string {
 
 func newSnapshotHolder() *snapshotHolder {
 	empty := indexed(new(schedule.Plan))
-	return &snapshotHolder{snapshot: &Snapshot{newest: empty, Whole: empty}}
+	return &snapshotHolder{snapshot: &Snapshot{newest: empty, Full: empty}}
 }
 
 func (b *snapshotHolder) current() *Snapshot {
@@ -324,9 +324,9 @@ func (b *snapshotHolder) takeWaiters() (waiters []chan<- *Snapshot) {
 // publish stores a new snapshot, sends it to waiters, and wakes the watchers of runs whose wait reason changed.
 func (s *Scheduler) publish(plan *schedule.Plan, waiters []chan<- *Snapshot) {
 	b := s.snapshots
-	snapshot := &Snapshot{newest: indexed(plan), Whole: b.current().Whole}
+	snapshot := &Snapshot{newest: indexed(plan), Full: b.current().Full}
 	if !plan.Partial {
-		snapshot.Whole = snapshot.newest
+		snapshot.Full = snapshot.newest
 	}
 	if len(waiters) > 0 {
 		snapshot.Shares = s.queue.Shares()
@@ -358,8 +358,8 @@ func (s *Scheduler) FreshSnapshot(ctx context.Context) (*Snapshot, error) {
 
 // ProbableEnd returns a function that extrapolates the end of a training job from its progress. It returns the zero
 // time for other allocations.
-func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Holder) time.Time {
-	return func(h *schedule.Holder) time.Time {
+func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Allocation) time.Time {
+	return func(h *schedule.Allocation) time.Time {
 		run, step, _ := strings.Cut(h.Key, "/")
 		for _, p := range s.progress.Reports(run) {
 			if p.Step == step && p.Version > 0 && p.TotalVersions >= p.Version {
@@ -380,7 +380,7 @@ const MaxExpected = 2000
 // GrantedPriority returns the effective priority of a run in the queue. See TeamOf for runs not yet submitted.
 func GrantedPriority(t *leader.Term, run *weirv1.Run) (priority weirv1.Priority) {
 	t.View(func(m *state.Machine) {
-		priority = schedule.Granted(m.QueueSettings(), TeamOf(t, run), run.User, run.Priority)
+		priority = schedule.EffectivePriority(m.QueueSettings(), TeamOf(t, run), run.User, run.Priority)
 	})
 	return priority
 }
@@ -394,4 +394,4 @@ func TeamOf(t *leader.Term, run *weirv1.Run) string {
 }
 
 // LastFullPlan returns the most recent plan that covers all waiting gangs.
-func (s *Scheduler) LastFullPlan() *schedule.Plan { return s.snapshots.current().Whole.Plan }
+func (s *Scheduler) LastFullPlan() *schedule.Plan { return s.snapshots.current().Full.Plan }

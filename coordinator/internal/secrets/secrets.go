@@ -267,7 +267,7 @@ func (r *Rotator) ResealBlockers() []string {
 	var secrets []*weirv1.Secret
 	r.term.View(func(m *state.Machine) { secrets = m.Secrets("") })
 	for _, s := range secrets {
-		if _, err := v.Open(s.Team, s.Name, s.Sealed); err == nil && !v.Newest(s.Sealed) {
+		if _, err := v.Open(s.Team, s.Name, s.Sealed); err == nil && !v.UsesNewestKey(s.Sealed) {
 			return []string{"stored secrets are being re-encrypted with the new key"}
 		}
 	}
@@ -322,7 +322,7 @@ func (r *Rotator) reseal(ctx context.Context) error {
 	}
 	change := new(weirv1.SecretsChange)
 	for _, secret := range secrets {
-		if secret.Lost || v.Newest(secret.Sealed) {
+		if secret.Lost || v.UsesNewestKey(secret.Sealed) {
 			continue
 		}
 		before := secret.Sealed

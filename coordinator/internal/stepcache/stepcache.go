@@ -65,7 +65,7 @@ func (r *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []stat
 		r.checked = make(map[string]map[string]bool)
 	}
 	for _, run := range runs {
-		waiting, steps := m.Unbegun(run.Gangs, r.checked[run.Name])
+		waiting, steps := m.CacheCandidates(run.Gangs, r.checked[run.Name])
 		if r.checked[run.Name] = waiting; len(waiting) == 0 {
 			delete(r.checked, run.Name)
 		}
@@ -179,7 +179,7 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 	if err != nil {
 		return false, nil
 	}
-	objects := cas.In(t.Blobs())
+	objects := cas.New(t.Blobs())
 	for len(digests) > 0 {
 		if missing, err := objects.Missing(ctx, digests); err != nil || len(missing) > 0 {
 			return false, err
@@ -207,7 +207,7 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 	var entry cacheEntry
 	var key string
 	t.View(func(m *state.Machine) {
-		if result, ok := m.Made(id.Run, id.Step); ok {
+		if result, ok := m.CacheableResult(id.Run, id.Step); ok {
 			key = result.Key
 			entry = cacheEntry{From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software}
 		}

@@ -21,7 +21,7 @@ func TestEntryRequiresReferencedObjects(t *testing.T) {
 	}
 	defer blobs.Close()
 	term := leader.New(t.Context(), leader.Config{Keep: time.Hour}, leader.Deps{Store: fsm.New(changefeed.New(), nil), Blobs: &blob.Watched{Store: blobs}})
-	ref, err := cas.In(blobs).Put(t.Context(), make([]byte, cas.ChunkBytes+1))
+	ref, err := cas.New(blobs).Put(t.Context(), make([]byte, cas.ChunkBytes+1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestEntryRequiresReferencedObjects(t *testing.T) {
 	if !find("young") || find("old") || find("unknown") {
 		t.Errorf("young: %v, old: %v, unknown: %v", find("young"), find("old"), find("unknown"))
 	}
-	chunks, _, err := cas.In(blobs).Needs(t.Context(), ref.Digest)
+	chunks, _, err := cas.New(blobs).Needs(t.Context(), ref.Digest)
 	if err != nil || len(chunks) == 0 {
 		t.Fatal(chunks, err)
 	}

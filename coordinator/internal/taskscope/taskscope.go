@@ -46,7 +46,7 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 		return nil, nil
 	}
 	run, _, _ := strings.Cut(task.Spec.GetTaskId(), "/")
-	limits.Writable = []string{checkpoints + run + "/", series.Folder(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
+	limits.Writable = []string{checkpoints + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
 	if limits.OnlyTeam {
@@ -84,7 +84,7 @@ func (g grants) allowExport(setting json.RawMessage) {
 	if json.Unmarshal(setting, &name) != nil || name == "" {
 		return
 	}
-	g.View(func(m *state.Machine) { owner = m.Owner(state.Thing{Kind: state.KindModel, Name: name}, nil).Team })
+	g.View(func(m *state.Machine) { owner = m.Owner(state.Object{Kind: state.KindModel, Name: name}, nil).Team })
 	if owner == "" || owner == g.limits.Team {
 		g.limits.Writable = append(g.limits.Writable, models+name+"/")
 	}
@@ -102,7 +102,7 @@ func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
 	var ref reference
 	_ = json.Unmarshal(value, &ref) // A value that is not a model gets nothing.
 	if cas.CheckDigest(ref.Object) == nil {
-		content, err := cas.In(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
+		content, err := cas.New(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {
 			return ignorePermanent(err)
 		}
@@ -115,7 +115,7 @@ func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
 	var usable bool
 	var owner string
 	g.View(func(m *state.Machine) {
-		usable, owner = m.RunMayUseModel(g.run, name), m.Owner(state.Thing{Kind: state.KindModel, Name: name}, nil).Team
+		usable, owner = m.RunMayUseModel(g.run, name), m.Owner(state.Object{Kind: state.KindModel, Name: name}, nil).Team
 	})
 	if !usable || blob.CheckKey(path.Join(ref.Prefix, model.DescriptionFile)) != nil {
 		return nil

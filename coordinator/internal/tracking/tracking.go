@@ -57,7 +57,7 @@ const (
 type Tracker struct {
 	term      *leader.Term
 	finder    *lookup.Finder
-	histories *history.Shelf
+	histories *history.Store
 	feed      *changefeed.Feed
 	started   time.Time
 	service   *mlflow.Service // of the default team
@@ -69,7 +69,7 @@ type Tracker struct {
 }
 
 // New returns the tracker for a term.
-func New(t *leader.Term, finder *lookup.Finder, histories *history.Shelf, feed *changefeed.Feed) *Tracker {
+func New(t *leader.Term, finder *lookup.Finder, histories *history.Store, feed *changefeed.Feed) *Tracker {
 	tr := &Tracker{
 		term: t, finder: finder, histories: histories, feed: feed, started: time.Now(),
 		services: make(map[string]*mlflow.Service), lastActive: make(map[string]time.Time),
@@ -83,22 +83,22 @@ func (tr *Tracker) Serve(ctx context.Context, request *weirv1.TrackRequest) (*we
 	call := auth.CallOf(ctx)
 	caller := call.Caller
 	// An unknown endpoint needs no role; the service responds that it does not exist.
-	_, need := tr.service.Needs(request.GetMethod(), request.GetPath())
+	_, need := tr.service.PermissionFor(request.GetMethod(), request.GetPath())
 	if need.Right > rbac.None {
-		err := caller.LacksEverywhere(need.Right)
-		if need.Makes {
-			err = caller.Lacks(need.Right, caller.Team)
+		err := caller.RequireInAnyTeam(need.Right)
+		if need.Creates {
+			err = caller.Require(need.Right, caller.Team)
 		}
 		if err != nil {
 			return nil, status.Error(codes.PermissionDenied, err.Error())
 		}
 	}
 	if caller.Team == "" {
-		return nil, status.Error(codes.PermissionDenied, caller.Lacks(need.Right, "").Error())
+		return nil, status.Error(codes.PermissionDenied, caller.Require(need.Right, "").Error())
 	}
-	caller.Named = true
+	caller.TeamSelected = true
 	call.Term = call.Term.For(caller, need.Right)
-	return tr.serviceOf(caller.Team).Answer(auth.WithCall(ctx, call), request)
+	return tr.serviceOf(caller.Team).Handle(auth.WithCall(ctx, call), request)
 }
 
 func (tr *Tracker) serviceOf(team string) *mlflow.Service {
@@ -145,7 +145,7 @@ func (tr *Tracker) Run(ctx context.Context, id string) (*weirv1.Run, error) {
 
 // RunForLogging returns a run without verifying leadership, which is safe because logged values go to the blob store
 // whichever coordinator accepts them.
-func (tr *Tracker) Known(ctx context.Context, id string) (*weirv1.Run, error) {
+func (tr *Tracker) RunForLogging(ctx context.Context, id string) (*weirv1.Run, error) {
 	run, err := tr.finder.For(tr.termOf(ctx)).LoadBare(ctx, id)
 	if errors.Is(err, state.ErrNotFound) { // id may be a run number or a prefix.
 		return tr.finder.For(tr.termOf(ctx)).Find(ctx, id)
@@ -187,7 +187,7 @@ func (tr *Tracker) Workflows(ctx context.Context) ([]string, error) {
 }
 
 // CreateRun creates a run that an external program logs. request is an idempotency key.
-func (tr *Tracker) Begin(ctx context.Context, run *weirv1.Run, request string) (*weirv1.Run, error) {
+func (tr *Tracker) CreateRun(ctx context.Context, run *weirv1.Run, request string) (*weirv1.Run, error) {
 	var err error
 	if run.Id, err = lookup.NewRunID(); err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (tr *Tracker) Log(ctx context.Context, log *weirv1.RunLog) error {
 }
 
 // LogMetrics stores metric values.
-func (tr *Tracker) Tell(ctx context.Context, run *weirv1.Run, values []history.Told) error {
+func (tr *Tracker) LogMetrics(ctx context.Context, run *weirv1.Run, values []history.Sample) error {
 	if run.GetLogged() == nil || run.Logged.Lost { // Mark the run as logged to, or revive it.
 		log := &weirv1.RunLog{RunId: run.Id}
 		if run.GetLogged().GetLost() {
@@ -308,7 +308,7 @@ func (tr *Tracker) settleRun(ctx context.Context, id string) error {
 // failLostRuns fails the runs whose programs have been inactive for lostAfter.
 func (tr *Tracker) failLostRuns(ctx context.Context, now time.Time) {
 	var active []string
-	tr.term.View(func(m *state.Machine) { active = m.GoingLoggedRuns() })
+	tr.term.View(func(m *state.Machine) { active = m.ActiveLoggedRuns() })
 	for _, id := range active {
 		tr.mu.Lock()
 		lastActive, known := tr.lastActive[id]

@@ -27,19 +27,19 @@ type Draft struct {
 	// Operator precedes the expected value.
 	Operator Operator
 	// Finished is the text before the current token. Prefix is the typed part of that token, without quotes.
-	Finished, Begun string
+	Finished, Prefix string
 }
 
 // ParseDraft determines what may follow text. It accepts any input; after a syntax error it expects a field.
-func ReadDraft(text string) Draft {
+func ParseDraft(text string) Draft {
 	tokens, rest := tokenize(text)
 	d := Draft{Finished: text}
 	switch {
 	case rest >= 0: // an unterminated quote
-		d.Finished, d.Begun = text[:rest], strings.ReplaceAll(text[rest+1:], text[rest:rest+1]+text[rest:rest+1], text[rest:rest+1])
+		d.Finished, d.Prefix = text[:rest], strings.ReplaceAll(text[rest+1:], text[rest:rest+1]+text[rest:rest+1], text[rest:rest+1])
 	case len(tokens) > 0 && tokens[len(tokens)-1].kind == word && tokens[len(tokens)-1].after == len(text):
 		last := tokens[len(tokens)-1]
-		d.Finished, d.Begun, tokens = text[:last.at], last.text, tokens[:len(tokens)-1]
+		d.Finished, d.Prefix, tokens = text[:last.at], last.text, tokens[:len(tokens)-1]
 	}
 	listed := false // inside (…)
 	for _, t := range tokens {
@@ -88,7 +88,7 @@ func ReadDraft(text string) Draft {
 	if d.Field.Name == "" && (d.Expected == ExpectOperator || d.Expected == ExpectAfterOrder) { // The cursor is inside a name in backticks.
 		kind := string(d.Field.Kind) + "."
 		d.Finished = strings.TrimSuffix(d.Finished, kind)
-		d.Begun, d.Expected = kind+d.Begun, map[Expected]Expected{ExpectOperator: ExpectField, ExpectAfterOrder: ExpectOrder}[d.Expected]
+		d.Prefix, d.Expected = kind+d.Prefix, map[Expected]Expected{ExpectOperator: ExpectField, ExpectAfterOrder: ExpectOrder}[d.Expected]
 	}
 	return d
 }
@@ -127,7 +127,7 @@ func tokenize(text string) (tokens []token, open int) {
 }
 
 // ParsePartial returns the conditions that precede the first error in text, and that error.
-func Understood(text string) (f Filter, parseErr error) {
+func ParsePartial(text string) (f Filter, parseErr error) {
 	if f, parseErr = Parse(text); parseErr == nil {
 		return f, nil
 	}

@@ -6,16 +6,16 @@ func TestParseDraft(t *testing.T) {
 	rate, auc := Field{Param, "rate"}, Field{Metric, "auc"}
 	for text, want := range map[string]Draft{
 		"":                                     {},
-		"ra":                                   {Begun: "ra"},
-		"params.ra":                            {Begun: "params.ra"},
+		"ra":                                   {Prefix: "ra"},
+		"params.ra":                            {Prefix: "params.ra"},
 		"params.rate ":                         {Expected: ExpectOperator, Field: rate, Finished: "params.rate "},
 		"params.rate =":                        {Expected: ExpectValue, Field: rate, Operator: Equal, Finished: "params.rate ="},
-		"params.rate = 0.":                     {Expected: ExpectValue, Field: rate, Operator: Equal, Finished: "params.rate = ", Begun: "0."},
-		"state = 'fai":                         {Expected: ExpectValue, Field: Field{Attribute, State}, Operator: Equal, Finished: "state = ", Begun: "fai"},
+		"params.rate = 0.":                     {Expected: ExpectValue, Field: rate, Operator: Equal, Finished: "params.rate = ", Prefix: "0."},
+		"state = 'fai":                         {Expected: ExpectValue, Field: Field{Attribute, State}, Operator: Equal, Finished: "state = ", Prefix: "fai"},
 		"state = 'failed' ":                    {Expected: ExpectMore, Field: Field{Attribute, State}, Operator: Equal, Finished: "state = 'failed' "},
 		"state in ('failed', ":                 {Expected: ExpectValue, Field: Field{Attribute, State}, Operator: In, Finished: "state in ('failed', "},
 		"params.rate is null and metrics.auc ": {Expected: ExpectOperator, Field: auc, Operator: "null", Finished: "params.rate is null and metrics.auc "},
-		"tags.`my te":                          {Field: Field{Kind: Tag}, Begun: "tags.my te"},
+		"tags.`my te":                          {Field: Field{Kind: Tag}, Prefix: "tags.my te"},
 		"tags.`my team` = ":                    {Expected: ExpectValue, Field: Field{Tag, "my team"}, Operator: Equal, Finished: "tags.`my team` = "},
 		"state 'failed' =":                     {Expected: ExpectValue, Field: Field{Attribute, State}, Operator: Equal, Finished: "state 'failed' ="},
 		"order by ":                            {Expected: ExpectOrder, Finished: "order by "},
@@ -23,7 +23,7 @@ func TestParseDraft(t *testing.T) {
 			Expected: ExpectAfterOrder, Field: auc, Operator: Equal, Finished: "state = 'failed' order by metrics.auc ",
 		},
 	} {
-		if got := ReadDraft(text); got != want {
+		if got := ParseDraft(text); got != want {
 			t.Errorf("%s:\n got %+v\nwant %+v", text, got, want)
 		}
 	}
@@ -36,12 +36,12 @@ func TestParsePartial(t *testing.T) {
 		"digits":                               "",
 		"metrics.auc > 0.5 and user = 'ann' x": "metrics.auc > 0.5",
 	} {
-		f, parseErr := Understood(text)
+		f, parseErr := ParsePartial(text)
 		if got := f.String(); got != want || parseErr == nil {
 			t.Errorf("%s: got %q, %v, want %q and an error", text, got, parseErr, want)
 		}
 	}
-	f, err := Understood("state = 'failed' and user = 'ann' order by number")
+	f, err := ParsePartial("state = 'failed' and user = 'ann' order by number")
 	if got := f.Without(0).String(); err != nil || got != "user = 'ann' order by number" {
 		t.Errorf("without its first condition: %q, %v", got, err)
 	}
@@ -50,10 +50,10 @@ func TestParsePartial(t *testing.T) {
 func FuzzDrafts(f *testing.F) {
 	f.Add("tags.`my team` in ('a', \"b")
 	f.Fuzz(func(t *testing.T, text string) {
-		d := ReadDraft(text)
+		d := ParseDraft(text)
 		if len(d.Finished) > len(text) || text[:len(d.Finished)] != d.Finished {
 			t.Errorf("%q: %q is not a prefix", text, d.Finished)
 		}
-		_, _ = Understood(text) // must not panic
+		_, _ = ParsePartial(text) // must not panic
 	})
 }

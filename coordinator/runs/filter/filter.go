@@ -118,7 +118,7 @@ func Since(attribute string, at time.Time) Condition {
 }
 
 // HasPrefix returns the condition that an attribute starts with text, which must not contain % or _.
-func Begins(attribute, text string) Condition {
+func HasPrefix(attribute, text string) Condition {
 	return Condition{Field{Attribute, attribute}, Like, []Value{{Text: text + "%", Quoted: true}}}
 }
 

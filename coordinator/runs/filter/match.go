@@ -45,7 +45,7 @@ func ParseMLflow(text, order string) (f Filter, err error) {
 }
 
 // Matches reports whether value satisfies the condition. value is a string, a float64, or nil if it is missing.
-func (c Condition) Holds(value any) bool {
+func (c Condition) Matches(value any) bool {
 	switch {
 	case c.Operator == IsNull, c.Operator == IsNotNull:
 		return (value == nil) == (c.Operator == IsNull)

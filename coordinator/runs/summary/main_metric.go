@@ -113,7 +113,7 @@ func sweepScore(step *weirv1.Step) (name string, value float64, ok bool) {
 
 // IsScoredBySweep reports whether a run's main metric is the score of its best child run rather than a metric of its
 // own.
-func OfLoop(run *weirv1.Run) bool {
+func IsScoredBySweep(run *weirv1.Run) bool {
 	main := Of(run).GetMainMetric()
 	return slices.ContainsFunc(run.GetSteps(), func(step *weirv1.Step) bool {
 		name, _, ok := sweepScore(step)

@@ -93,12 +93,12 @@ func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string
 		return fmt.Sprintf("All runs have the same %s.", name)
 	}
 	first := m.Best[0]
-	value := Digits(scores[first])
+	value := FormatMetric(scores[first])
 	switch {
 	case len(m.Best) > 1:
 		return fmt.Sprintf("%s the best %s, %s.", humanize.Plural(len(m.Best), "run has", "runs have"), name, value)
 	case len(c.Runs) == 2:
-		return fmt.Sprintf("Run %d is better: %s %s vs. %s.", c.Runs[first].GetNumber(), name, value, Digits(scores[1-first]))
+		return fmt.Sprintf("Run %d is better: %s %s vs. %s.", c.Runs[first].GetNumber(), name, value, FormatMetric(scores[1-first]))
 	}
 	return fmt.Sprintf("Run %d is the best of %d: %s %s.", c.Runs[first].GetNumber(), len(c.Runs), name, value)
 }
@@ -117,7 +117,7 @@ func NumericOutputs(run *weirv1.Run, step string) string {
 	var list []string
 	for _, name := range names {
 		if output, ok := strings.CutPrefix(name, step+"."); ok {
-			list = append(list, output+" "+Digits(s.Metrics[name]))
+			list = append(list, output+" "+FormatMetric(s.Metrics[name]))
 		}
 	}
 	return strings.Join(list, ", ")

@@ -150,7 +150,7 @@ func Text(value string) string {
 }
 
 // FormatMetric formats a metric with six significant digits, which is enough to distinguish runs.
-func Digits(x float64) string { return strconv.FormatFloat(x, 'g', 6, 64) }
+func FormatMetric(x float64) string { return strconv.FormatFloat(x, 'g', 6, 64) }
 
 // Attribute formats a run attribute (see package filter) for display. It returns "" if the run lacks it.
 func Attribute(run *weirv1.RunSummary, name string) string {

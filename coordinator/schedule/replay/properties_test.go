@@ -63,7 +63,7 @@ var teams = []string{"red", "green", "blue"}
 // job returns a random job that runs for up to an hour and needs up to a few nodes.
 func (w *scenario) job(submitted time.Duration) replay.Job {
 	j := replay.Job{
-		Team: teams[w.IntN(len(teams))], Person: fmt.Sprint("p", w.IntN(5)), Submitted: submitted, Runs: time.Duration(1+w.IntN(60)) * time.Minute,
+		Team: teams[w.IntN(len(teams))], User: fmt.Sprint("p", w.IntN(5)), Submitted: submitted, RunTime: time.Duration(1+w.IntN(60)) * time.Minute,
 		Groups: []replay.Group{{
 			Role: weirv1.Role_ROLE_COMMAND, Count: 1 + w.IntN(2)*w.IntN(5),
 			Each: schedule.Resources{CPUMillis: int64(1+w.IntN(4)) * 1000, MemoryBytes: int64(1+w.IntN(4)) * gib, GPUs: int64(w.IntN(2) * w.IntN(3))},
@@ -76,7 +76,7 @@ func (w *scenario) job(submitted time.Duration) replay.Job {
 		j.PerNode, j.WholeNodes = 1, w.IntN(2) == 0
 	}
 	if w.IntN(2) == 0 {
-		j.Limit = j.Runs * time.Duration(1+w.IntN(3))
+		j.Limit = j.RunTime * time.Duration(1+w.IntN(3))
 	}
 	return j
 }
@@ -95,7 +95,7 @@ func (w *scenario) anyPriority(j *replay.Job) { j.Priority = weirv1.Priority(w.I
 func (w *scenario) run(t *testing.T) []replay.Outcome {
 	t.Helper()
 	setup, preemptions := w.Setup, 0
-	setup.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
+	setup.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Allocation) {
 		if *oneSeed > 0 {
 			t.Log(now, describe(plan))
 		}
@@ -116,14 +116,14 @@ func (w *scenario) run(t *testing.T) []replay.Outcome {
 // describe lists the starts, preemptions and reservations of a plan.
 func describe(plan *schedule.Plan) (lines string) {
 	for _, g := range plan.Started {
-		lines += fmt.Sprintf("\n%s of %s/%s starts: %v, %v, for %v", g.Name, g.Team, g.Person, g.Priority, g.Needs(), g.Takes)
+		lines += fmt.Sprintf("\n%s of %s/%s starts: %v, %v, for %v", g.Name, g.Team, g.User, g.Priority, g.Needs(), g.TimeLimit)
 	}
 	for _, p := range plan.Preemptions {
-		lines += fmt.Sprintf("\n%s is preempted for %s: %s", p.Holder.Name, p.For.Name, p.Reason())
+		lines += fmt.Sprintf("\n%s is preempted for %s: %s", p.Victim.Name, p.For.Name, p.Reason())
 	}
 	for _, w := range plan.Waiting {
 		if r := w.Reservation; r != nil && r.For == w.Gang {
-			lines += fmt.Sprintf("\n%s of %s/%s (tier %d, %v, pinned %t) needs %v and has %v from %v", w.Name, w.Team, w.Person, w.Standing, w.Priority, w.Firm, w.Needs(), r.Nodes, r.Start.Sub(time.Unix(0, 0)))
+			lines += fmt.Sprintf("\n%s of %s/%s (tier %d, %v, pinned %t) needs %v and has %v from %v", w.Name, w.Team, w.User, w.Tier, w.Priority, w.Pinned, w.Needs(), r.Nodes, r.Start.Sub(time.Unix(0, 0)))
 		}
 	}
 	return lines
@@ -136,7 +136,7 @@ func (w *scenario) fitsAlone(t *testing.T, j replay.Job) bool {
 }
 
 // sum returns the total resources and the number of the allocations that satisfy counts.
-func sum(allocs map[int]*schedule.Holder, counts func(*schedule.Holder) bool) (all schedule.Resources, n int) {
+func sum(allocs map[int]*schedule.Allocation, counts func(*schedule.Allocation) bool) (all schedule.Resources, n int) {
 	for _, h := range allocs {
 		if counts(h) {
 			for _, held := range h.Held {
@@ -153,7 +153,7 @@ func TestAllJobsFinishWithoutOvercommit(t *testing.T) {
 		w.Handover, w.Restart = time.Duration(w.IntN(30))*time.Second, time.Duration(w.IntN(30))*time.Second
 		w.Settings.NoBackfill, w.Settings.ByArrival = w.IntN(5) == 0, w.IntN(5) == 0
 		w.fill(6, w.anyPriority)
-		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Allocation) {
 			used := make(map[string]schedule.Resources)
 			for i, h := range allocs {
 				for _, held := range h.Held {
@@ -164,13 +164,13 @@ func TestAllJobsFinishWithoutOvercommit(t *testing.T) {
 				}
 			}
 			for _, node := range w.Nodes {
-				if !node.Capacity.Hold(used[node.Name]) {
+				if !node.Capacity.Covers(used[node.Name]) {
 					t.Fatalf("at %v node %s with capacity %v has %v allocated", now, node.Name, node.Capacity, used[node.Name])
 				}
 			}
 			for _, p := range plan.Preemptions {
-				if !w.jobs[replay.Index(p.Holder.Key)].Preemptible {
-					t.Fatalf("at %v %s is preempted", now, p.Holder.Name)
+				if !w.jobs[replay.Index(p.Victim.Key)].Preemptible {
+					t.Fatalf("at %v %s is preempted", now, p.Victim.Name)
 				}
 			}
 			for i := range plan.Waiting {
@@ -195,7 +195,7 @@ func TestLargeJobDoesNotStarve(t *testing.T) {
 		w.Settings.Patience = durationpb.New(maxWait)
 		w.Nodes, w.capacity = w.Nodes[:2], w.Nodes[0].Capacity.Plus(w.Nodes[1].Capacity)
 		whole := replay.Job{
-			Team: "red", Person: "large", Runs: time.Hour, PerNode: 1,
+			Team: "red", User: "large", RunTime: time.Hour, PerNode: 1,
 			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: len(w.Nodes), Each: schedule.Resources{CPUMillis: 4000, MemoryBytes: 8 * gib}}},
 		}
 		w.jobs = append(w.jobs, whole, whole)
@@ -203,7 +203,7 @@ func TestLargeJobDoesNotStarve(t *testing.T) {
 		outranked := w.IntN(2) == 0
 		for at := time.Duration(0); at < 9*time.Hour; at += time.Duration(w.IntN(int(1800_000/w.capacity.CPUMillis)*3/2)) * time.Second {
 			j := w.job(at)
-			j.Team, j.Person, j.Groups, j.PerNode, j.WholeNodes = fmt.Sprint("t", at), "p", j.Groups[:1], 0, false
+			j.Team, j.User, j.Groups, j.PerNode, j.WholeNodes = fmt.Sprint("t", at), "p", j.Groups[:1], 0, false
 			j.Groups[0].Count, j.Groups[0].Each = 1, schedule.Resources{CPUMillis: 1000, MemoryBytes: gib}
 			if outranked {
 				j.Priority = weirv1.Priority_PRIORITY_HIGH
@@ -226,11 +226,11 @@ func TestBackfillNeverMovesAReservedStart(t *testing.T) {
 		w.fill(8, func(j *replay.Job) {
 			j.Groups[0].Each.GPUs = 0 // Put all jobs in one class.
 			if j.Limit == 0 && w.IntN(4) > 0 {
-				j.Limit = j.Runs
+				j.Limit = j.RunTime
 			}
 		})
 		promised := make(map[string]time.Duration)
-		w.Watch = func(now time.Duration, plan *schedule.Plan, _ map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, plan *schedule.Plan, _ map[int]*schedule.Allocation) {
 			for _, g := range plan.Started {
 				if at, has := promised[g.Key]; has && now > at {
 					t.Errorf("%s starts at %v, and was promised %v", g.Name, now, at)
@@ -238,7 +238,7 @@ func TestBackfillNeverMovesAReservedStart(t *testing.T) {
 				delete(promised, g.Key)
 			}
 			for _, g := range plan.Waiting[:min(1, len(plan.Waiting))] {
-				if _, has := promised[g.Key]; !has && g.Firm && g.Cause == weirv1.WaitCause_WAIT_CAUSE_RESERVATION && !g.Reservation.Start.IsZero() {
+				if _, has := promised[g.Key]; !has && g.Pinned && g.Cause == weirv1.WaitCause_WAIT_CAUSE_RESERVATION && !g.Reservation.Start.IsZero() {
 					promised[g.Key] = g.Reservation.Start.Sub(time.Unix(0, 0))
 				}
 			}
@@ -266,7 +266,7 @@ func TestLaterWorkDoesNotDelayTheHead(t *testing.T) {
 		}
 		head := len(w.jobs)
 		w.jobs = append(w.jobs, replay.Job{
-			Submitted: time.Second, Runs: time.Hour, PerNode: 1,
+			Submitted: time.Second, RunTime: time.Hour, PerNode: 1,
 			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: len(w.Nodes), Each: schedule.Resources{CPUMillis: 4000, MemoryBytes: 2 * gib}}},
 		})
 		alone := w.run(t)[head].Started
@@ -285,19 +285,19 @@ func TestLimitsAreEnforced(t *testing.T) {
 	forSeeds(t, func(t *testing.T, w *scenario) {
 		ofUser := &weirv1.Amount{CpuMillis: new(uint64(4+w.IntN(12)) * 1000), Steps: new(uint64(1 + w.IntN(3)))}
 		ofTeam := &weirv1.Amount{Gpus: new(uint64(w.IntN(5))), MemoryBytes: new(uint64(8+w.IntN(24)) * gib)}
-		w.Settings.People = map[string]*weirv1.Allowance{schedule.Everybody: {Limit: ofUser}}
+		w.Settings.People = map[string]*weirv1.Allowance{schedule.Wildcard: {Limit: ofUser}}
 		w.Settings.Teams = map[string]*weirv1.Allowance{"red": {Limit: ofTeam}}
 		w.Handover = time.Minute
 		w.fill(6, w.anyPriority)
-		w.Watch = func(now time.Duration, _ *schedule.Plan, allocs map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, _ *schedule.Plan, allocs map[int]*schedule.Allocation) {
 			for _, one := range allocs {
-				has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person })
-				_, steps := sum(allocs, func(h *schedule.Holder) bool { return h.Person == one.Person && h.Tenure != schedule.Leaving })
+				has, _ := sum(allocs, func(h *schedule.Allocation) bool { return h.User == one.User })
+				_, steps := sum(allocs, func(h *schedule.Allocation) bool { return h.User == one.User && h.Preemptibility != schedule.Leaving })
 				if has.CPUMillis > int64(*ofUser.CpuMillis) || steps > int(*ofUser.Steps) {
-					t.Fatalf("at %v %s has %v in %d steps, with a limit of %v", now, one.Person, has, steps, ofUser)
+					t.Fatalf("at %v %s has %v in %d steps, with a limit of %v", now, one.User, has, steps, ofUser)
 				}
 			}
-			if has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Team == "red" }); has.GPUs > int64(*ofTeam.Gpus) || has.MemoryBytes > int64(*ofTeam.MemoryBytes) {
+			if has, _ := sum(allocs, func(h *schedule.Allocation) bool { return h.Team == "red" }); has.GPUs > int64(*ofTeam.Gpus) || has.MemoryBytes > int64(*ofTeam.MemoryBytes) {
 				t.Fatalf("at %v the team has %v, with a limit of %v", now, has, ofTeam)
 			}
 		}
@@ -323,29 +323,29 @@ func TestQuotasAreGuaranteed(t *testing.T) {
 			j.Preemptible, j.Groups, j.PerNode, j.WholeNodes = w.IntN(2) == 0, j.Groups[:1], 0, false
 			j.Groups[0].Each = schedule.Resources{CPUMillis: 1000, MemoryBytes: gib}
 		})
-		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder) {
+		w.Watch = func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Allocation) {
 			used := func(team string) int64 {
-				has, _ := sum(allocs, func(h *schedule.Holder) bool { return h.Team == team && h.Tenure != schedule.Leaving })
+				has, _ := sum(allocs, func(h *schedule.Allocation) bool { return h.Team == team && h.Preemptibility != schedule.Leaving })
 				return has.CPUMillis
 			}
 			for _, p := range plan.Preemptions {
-				if team := p.Holder.Team; p.Why != schedule.WhyBackfilled && used(team) <= quotas[team] {
-					t.Errorf("at %v %s is preempted within the quota of its team", now, p.Holder.Name)
+				if team := p.Victim.Team; p.Why != schedule.WhyBackfilled && used(team) <= quotas[team] {
+					t.Errorf("at %v %s is preempted within the quota of its team", now, p.Victim.Name)
 				}
 				if p.Why == schedule.WhyQuota {
 					lent++
 				}
 			}
-			if _, leaving := sum(allocs, func(h *schedule.Holder) bool { return h.Tenure == schedule.Leaving }); leaving+len(plan.Started)+len(plan.Preemptions) > 0 {
+			if _, leaving := sum(allocs, func(h *schedule.Allocation) bool { return h.Preemptibility == schedule.Leaving }); leaving+len(plan.Started)+len(plan.Preemptions) > 0 {
 				return // The queue has not settled yet.
 			}
 			passed := make(map[string]bool) // lines whose first gang was checked
 			for _, g := range plan.Waiting {
-				line := fmt.Sprint(g.Team, g.Person, g.Priority)
-				if !passed[line] && !g.Firm && used(g.Team)+g.Needs().CPUMillis <= quotas[g.Team] && g.Standing != schedule.Guaranteed {
+				line := fmt.Sprint(g.Team, g.User, g.Priority)
+				if !passed[line] && !g.Pinned && used(g.Team)+g.Needs().CPUMillis <= quotas[g.Team] && g.Tier != schedule.Guaranteed {
 					t.Errorf("at %v %s of team %s is within the quota but not Guaranteed", now, g.Name, g.Team)
 				}
-				if passed[line] = true; g.Standing == schedule.Guaranteed {
+				if passed[line] = true; g.Tier == schedule.Guaranteed {
 					t.Fatalf("at %v %s waits within the quota of team %s: %s", now, g.Name, g.Team, plan.Reason(&g))
 				}
 			}
@@ -371,7 +371,7 @@ func TestSharesFollowWeights(t *testing.T) {
 			users := 1 + w.IntN(4)
 			for i := range 130 + w.IntN(30) {
 				w.jobs = append(w.jobs, replay.Job{
-					Team: team, Person: fmt.Sprint(team, i%users), Runs: time.Duration(50+w.IntN(40)) * time.Minute,
+					Team: team, User: fmt.Sprint(team, i%users), RunTime: time.Duration(50+w.IntN(40)) * time.Minute,
 					Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: 1, Each: schedule.Resources{CPUMillis: 1000, MemoryBytes: gib}}},
 				})
 			}

@@ -20,12 +20,12 @@ import (
 
 // Job describes a gang and its run time. Times are relative to the start of the replay.
 type Job struct {
-	Team, Person string
-	Priority     weirv1.Priority
-	Submitted    time.Duration
+	Team, User string
+	Priority   weirv1.Priority
+	Submitted  time.Duration
 	// RunTime is the time that the job needs to finish. Limit is the time limit at which it is killed, or 0 for none.
-	Runs, Limit time.Duration
-	Groups      []Group
+	RunTime, Limit time.Duration
+	Groups         []Group
 	// PerNode and WholeNodes are as in schedule.Gang.
 	PerNode    int
 	WholeNodes bool
@@ -48,7 +48,7 @@ type Setup struct {
 	// to resume. The job makes no progress during either.
 	Handover, Restart time.Duration
 	// Watch, if not nil, is called with each plan before it is applied, and with the allocations by job index.
-	Watch func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Holder)
+	Watch func(now time.Duration, plan *schedule.Plan, allocs map[int]*schedule.Allocation)
 }
 
 // Outcome is the result of a job.
@@ -74,7 +74,7 @@ func Index(key string) int {
 func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 	r := &replay{
 		Setup: setup, jobs: jobs, queue: schedule.New(), outcomes: make([]Outcome, len(jobs)), states: make([]jobState, len(jobs)),
-		allocs: make(map[int]*schedule.Holder),
+		allocs: make(map[int]*schedule.Allocation),
 	}
 	r.queue.SetNodes(setup.Nodes)
 	r.queue.Configure(setup.Settings)
@@ -84,9 +84,9 @@ func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 	}
 	slices.SortStableFunc(arrivals, func(a, b int) int { return cmp.Compare(jobs[a].Submitted, jobs[b].Submitted) })
 	for number, i := range arrivals {
-		r.states[i] = jobState{number: uint64(number), left: jobs[i].Runs}
+		r.states[i] = jobState{number: uint64(number), left: jobs[i].RunTime}
 		if jobs[i].Limit > 0 {
-			r.states[i].left = min(jobs[i].Runs, jobs[i].Limit)
+			r.states[i].left = min(jobs[i].RunTime, jobs[i].Limit)
 		}
 		r.events = append(r.events, event{at: jobs[i].Submitted, job: i}) // a sorted slice is a valid heap
 	}
@@ -112,7 +112,7 @@ type replay struct {
 	events   events
 	states   []jobState
 	outcomes []Outcome
-	allocs   map[int]*schedule.Holder
+	allocs   map[int]*schedule.Allocation
 }
 
 // jobState is the progress of a job.
@@ -151,7 +151,7 @@ func (r *replay) handle(e event) {
 	}
 	h := r.allocs[e.job]
 	delete(r.allocs, e.job)
-	if h == nil || h.Tenure == schedule.Leaving {
+	if h == nil || h.Preemptibility == schedule.Leaving {
 		r.enqueue(e.job)
 		return
 	}
@@ -163,15 +163,15 @@ func (r *replay) enqueue(i int) {
 	job, state, key := &r.jobs[i], &r.states[i], strconv.Itoa(i)
 	state.since = r.now
 	gang := schedule.Gang{
-		Key: key, Name: "job " + key, Team: job.Team, Person: job.Person, Priority: job.Priority, Arrival: schedule.Arrival{Run: state.number},
+		Key: key, Name: "job " + key, Team: job.Team, User: job.User, Priority: job.Priority, Arrival: schedule.Arrival{Run: state.number},
 		Since: epoch.Add(r.now), PerNode: job.PerNode, WholeNodes: job.WholeNodes, Preemptible: job.Preemptible,
 	}
 	if job.Limit > 0 {
-		gang.Takes = job.Limit - state.worked + r.restartOf(i)
+		gang.TimeLimit = job.Limit - state.worked + r.restartOf(i)
 	}
 	for g, group := range job.Groups {
 		for range group.Count {
-			gang.Places = append(gang.Places, schedule.Place{TaskID: strconv.Itoa(g), Role: group.Role, Resources: group.Each})
+			gang.Tasks = append(gang.Tasks, schedule.Task{TaskID: strconv.Itoa(g), Role: group.Role, Resources: group.Each})
 		}
 	}
 	r.queue.Put(key, []schedule.Gang{gang}, nil)
@@ -194,39 +194,39 @@ func (r *replay) schedule() (wakeAt time.Duration) {
 		}
 		placements := plan.Placements
 		for _, gang := range plan.Started {
-			r.start(gang, placements[:len(gang.Places)])
-			placements = placements[len(gang.Places):]
+			r.start(gang, placements[:len(gang.Tasks)])
+			placements = placements[len(gang.Tasks):]
 		}
 		for _, p := range plan.Preemptions {
-			r.preempt(*p.Holder)
+			r.preempt(*p.Victim)
 		}
 		switch {
 		case len(plan.Started)+len(plan.Preemptions) > 0:
-		case plan.Later.IsZero():
+		case plan.WakeAt.IsZero():
 			return -1
 		default:
-			return plan.Later.Sub(epoch)
+			return plan.WakeAt.Sub(epoch)
 		}
 	}
 }
 
 func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 	i, now := Index(gang.Key), epoch.Add(r.now)
-	h := schedule.Holder{
-		Key: gang.Key, Name: gang.Name, Team: gang.Team, Person: gang.Person, Priority: gang.Priority, Started: now, Saved: now,
+	h := schedule.Allocation{
+		Key: gang.Key, Name: gang.Name, Team: gang.Team, User: gang.User, Priority: gang.Priority, Started: now, Saved: now,
 	}
 	if gang.Preemptible {
-		h.Tenure = schedule.UntilPreempted
+		h.Preemptibility = schedule.UntilPreempted
 	}
-	if gang.Takes > 0 {
-		h.Ends = now.Add(gang.Takes)
+	if gang.TimeLimit > 0 {
+		h.Ends = now.Add(gang.TimeLimit)
 	}
 	at := make(map[string]int) // index in Held, by node
 	for _, p := range placements {
 		if _, known := at[p.Node]; !known {
-			at[p.Node], h.Held = len(h.Held), append(h.Held, schedule.Holding{Node: p.Node})
+			at[p.Node], h.Held = len(h.Held), append(h.Held, schedule.NodeUsage{Node: p.Node})
 		}
-		h.Note(p.BackfilledFor, p.Overdue, p.Guaranteed)
+		h.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
 		held := &h.Held[at[p.Node]].Resources
 		*held = held.Plus(r.jobs[i].Groups[Index(p.TaskId)].Each).Plus(schedule.FromProto(p.Rest))
 	}
@@ -238,18 +238,18 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 	r.hold(i, h, state.since+state.left)
 }
 
-func (r *replay) preempt(h schedule.Holder) {
+func (r *replay) preempt(h schedule.Allocation) {
 	i := Index(h.Key)
 	state, done := &r.states[i], max(r.now-r.states[i].since, 0)
 	state.left, state.worked = state.left-done, state.worked+done
 	r.outcomes[i].Preemptions++
-	h.Tenure = schedule.Leaving
+	h.Preemptibility = schedule.Leaving
 	r.hold(i, h, r.now+r.Handover)
 }
 
 // hold gives job i an allocation until the given time.
-func (r *replay) hold(i int, h schedule.Holder, until time.Duration) {
-	allocs := []schedule.Holder{h}
+func (r *replay) hold(i int, h schedule.Allocation, until time.Duration) {
+	allocs := []schedule.Allocation{h}
 	r.allocs[i] = &allocs[0]
 	r.queue.Put(h.Key, nil, allocs)
 	r.states[i].generation++

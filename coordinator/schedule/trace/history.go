@@ -50,8 +50,8 @@ func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Dura
 	}
 	before := milliseconds(step.WorkedMs)
 	job = replay.Job{
-		Team: cmp.Or(run.Team, rbac.DefaultTeam), Person: cmp.Or(run.User, anonymous), Priority: run.Priority,
-		Submitted: queued.Sub(time.Unix(0, 0)) - before, Runs: before + max(gone.Sub(placed), 0),
+		Team: cmp.Or(run.Team, rbac.DefaultTeam), User: cmp.Or(run.User, anonymous), Priority: run.Priority,
+		Submitted: queued.Sub(time.Unix(0, 0)) - before, RunTime: before + max(gone.Sub(placed), 0),
 		PerNode: int(step.PerNode), WholeNodes: step.WholeNodes,
 		Preemptible: !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND }),
 	}

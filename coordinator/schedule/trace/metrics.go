@@ -12,7 +12,7 @@ import (
 )
 
 // Metrics summarizes the outcomes of a trace's jobs. All fields except NeverRan cover only the jobs that ran.
-type Figures struct {
+type Metrics struct {
 	// Waits covers all jobs, Small the smaller half, and Large the largest tenth, by dominant share of the cluster.
 	// Jobs of equal size are in the same group, and no job is both small and large.
 	Waits Waits `json:"waits"`
@@ -30,9 +30,9 @@ type Figures struct {
 	GPUs float64 `json:"gpu_use"`
 	// UserFairness and TeamFairness are Jain's fairness index over Owner.Pace: 1 if all paces are equal, and 1/n if one
 	// of n owners is served far better than the rest. Source: Jain, Chiu and Hawe 1984.
-	AmongPeople float64 `json:"fairness_among_people"`
-	AmongTeams  float64 `json:"fairness_among_teams"`
-	Preemptions int     `json:"preemptions"`
+	UserFairness float64 `json:"fairness_among_people"`
+	TeamFairness float64 `json:"fairness_among_teams"`
+	Preemptions  int     `json:"preemptions"`
 	// NeverRan counts the jobs that exceed the nodes or their owners' limits.
 	NeverRan int `json:"never_ran"`
 	// People and Teams list all owners by descending demand, so their order is the same under every policy.
@@ -65,8 +65,8 @@ type Owner struct {
 const shortRun = 10 * time.Second
 
 // Measure computes the metrics of a replay. outcomes is parallel to t.Jobs.
-func Measure(t *Trace, outcomes []replay.Outcome) Figures {
-	var f Figures
+func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
+	var f Metrics
 	capacity := Capacity(t.Nodes)
 	sizes := make([]float64, len(t.Jobs))
 	for i, job := range t.Jobs {
@@ -78,7 +78,7 @@ func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 	users, teams := make(tallies), make(tallies)
 	for i, job := range t.Jobs {
 		outcome := outcomes[i]
-		users.add(job.Person, job, sizes[i], outcome)
+		users.add(job.User, job, sizes[i], outcome)
 		teams.add(job.Team, job, sizes[i], outcome)
 		if !outcome.Done {
 			f.NeverRan++
@@ -93,14 +93,14 @@ func Measure(t *Trace, outcomes []replay.Outcome) Figures {
 		runTime, turnaround := boundedTimes(job, outcome)
 		f.Slowdown += turnaround / runTime
 		f.Makespan = max(f.Makespan, outcome.Ended.Seconds())
-		f.CPU += shareOf(job, capacity, cpuOf) * job.Runs.Seconds()
-		f.GPUs += shareOf(job, capacity, gpusOf) * job.Runs.Seconds()
+		f.CPU += shareOf(job, capacity, cpuOf) * job.RunTime.Seconds()
+		f.GPUs += shareOf(job, capacity, gpusOf) * job.RunTime.Seconds()
 		f.Preemptions += outcome.Preemptions
 	}
 	f.Waits, f.Small, f.Large = waitsOf(all), waitsOf(small), waitsOf(large)
 	f.Slowdown, f.CPU, f.GPUs = ratio(f.Slowdown, float64(len(all))), ratio(f.CPU, f.Makespan), ratio(f.GPUs, f.Makespan)
 	f.People, f.Teams = users.owners(), teams.owners()
-	f.AmongPeople, f.AmongTeams = jain(f.People), jain(f.Teams)
+	f.UserFairness, f.TeamFairness = jain(f.People), jain(f.Teams)
 	return f
 }
 
@@ -119,7 +119,7 @@ func shareOf(job replay.Job, capacity schedule.Resources, resource func(schedule
 
 // boundedTimes returns a job's run time and turnaround time in seconds. Each is at least shortRun.
 func boundedTimes(job replay.Job, outcome replay.Outcome) (runTime, turnaround float64) {
-	return max(job.Runs, shortRun).Seconds(), max(outcome.Ended-job.Submitted, shortRun).Seconds()
+	return max(job.RunTime, shortRun).Seconds(), max(outcome.Ended-job.Submitted, shortRun).Seconds()
 }
 
 func ratio(a, b float64) float64 {
@@ -160,7 +160,7 @@ func (all tallies) add(name string, job replay.Job, size float64, outcome replay
 		all[name] = new(tally)
 	}
 	t := all[name]
-	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.Runs.Seconds(); outcome.Done {
+	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.RunTime.Seconds(); outcome.Done {
 		runTime, turnaround := boundedTimes(job, outcome)
 		t.runTime, t.turnaround, t.waits = t.runTime+runTime, t.turnaround+turnaround, append(t.waits, outcome.Waited.Seconds())
 	}

@@ -51,7 +51,7 @@ func (p Policy) Replay(ctx context.Context, t *Trace, costs Costs, progress func
 	defer stop(nil)
 	outcomes, err := replay.Run(ctx, replay.Setup{
 		Nodes: t.Nodes, Settings: p.Settings, Handover: costs.Handover, Restart: costs.Restart,
-		Watch: func(now time.Duration, plan *schedule.Plan, _ map[int]*schedule.Holder) {
+		Watch: func(now time.Duration, plan *schedule.Plan, _ map[int]*schedule.Allocation) {
 			if progress(len(plan.Started) - len(plan.Preemptions)); now > horizon {
 				stop(errHorizon)
 			}

@@ -25,7 +25,7 @@ func mustNodes(t *testing.T, kind string) []schedule.Node {
 // job returns a job with one CPU per process, whose time limit equals its run time.
 func job(user string, processes int, submitted, runs time.Duration) replay.Job {
 	return replay.Job{
-		Team: "all", Person: user, Submitted: submitted, Runs: runs, Limit: runs,
+		Team: "all", User: user, Submitted: submitted, RunTime: runs, Limit: runs,
 		Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: processes, Each: schedule.Resources{CPUMillis: 1000}}},
 	}
 }
@@ -82,7 +82,7 @@ func TestMeasure(t *testing.T) {
 	for name, pair := range map[string][2]float64{
 		"small": {f.Small.Mean, 400. / 3}, "large": {f.Large.Mean, 100}, "slowdown": {f.Slowdown, (1 + 2 + 20.5 + 5) / 4},
 		"makespan": {f.Makespan, 250}, "CPU": {f.CPU, 355. / 500}, "GPUs": {f.GPUs, 0}, "demand of a": {f.People[0].Demand, 300. / 356},
-		"people": {f.AmongPeople, (a + b) * (a + b) / (2 * (a*a + b*b))}, "teams": {f.AmongTeams, 1},
+		"people": {f.UserFairness, (a + b) * (a + b) / (2 * (a*a + b*b))}, "teams": {f.TeamFairness, 1},
 	} {
 		if !(math.Abs(pair[0]-pair[1]) < 1e-9) { // allow for rounding errors
 			t.Errorf("%s: %g, want %g", name, pair[0], pair[1])
@@ -93,7 +93,7 @@ func TestMeasure(t *testing.T) {
 func TestMultiNodeJobNeedsDistinctNodes(t *testing.T) {
 	trace := mustRead(t, "JobID|Submit|Elapsed|AllocTRES\n1|0|01:00|cpu=4,mem=1G,node=2")
 	for kind, fits := range map[string]bool{"1x8cpu": false, "2x2cpu": true} { // The nodes specify no memory, so memory is ignored.
-		if trace.MoveTo(mustNodes(t, kind)); mustReplay(t, Policy{}, trace)[0].Done != fits {
+		if trace.SetNodes(mustNodes(t, kind)); mustReplay(t, Policy{}, trace)[0].Done != fits {
 			t.Errorf("on %s the job should run: %t", kind, fits)
 		}
 	}

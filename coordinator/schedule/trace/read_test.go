@@ -43,7 +43,7 @@ const sacctSample = `JobID|JobName|User|Account|QOS|Submit|Eligible|Start|End|El
 // describe formats each job as one line.
 func describe(t *Trace) (lines []string) {
 	for i, job := range t.Jobs {
-		line := fmt.Sprintf("%s/%s at %s runs %s of %s", job.Team, job.Person, job.Submitted, job.Runs, job.Limit)
+		line := fmt.Sprintf("%s/%s at %s runs %s of %s", job.Team, job.User, job.Submitted, job.RunTime, job.Limit)
 		if t.Recorded != nil {
 			line += fmt.Sprint(" waited ", t.Recorded[i].Waited)
 		}
@@ -78,8 +78,8 @@ func expectJobs(t *testing.T, trace *Trace, jobs []string, skipped map[Omission]
 	if got := describe(trace); !slices.Equal(got, jobs) {
 		t.Errorf("jobs:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(jobs, "\n"))
 	}
-	if !maps.Equal(trace.LeftOut, skipped) {
-		t.Errorf("left out %v, want %v", trace.LeftOut, skipped)
+	if !maps.Equal(trace.Skipped, skipped) {
+		t.Errorf("left out %v, want %v", trace.Skipped, skipped)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestFormatsAreRead(t *testing.T) {
 			"3/8 at 50s runs 1m0s of 1m0s waited 2s; 1 x 1 CPU and 0 bytes",
 			"3/8 at 1m0s runs 30s of 1m0s waited 1s; 1 x 1 CPU and 0 bytes",
 			"3/8 at 1m10s runs 40s of 1m0s waited 1s; 1 x 1 CPU and 0 bytes",
-		}, map[Omission]int{NeverStarted: 1, NoTimes: 1, NoProcessors: 1}},
+		}, map[Omission]int{NeverStarted: 1, NoTimes: 1, NoCPUs: 1}},
 		{"swf of a model has no waits", "1 5 -1 9 1 -1 -1 -1 -1 -1 -1 -1 -1 -1 -1 -1 -1 -1", []string{"unknown/unknown at 0s runs 9s of 0s; 1 x 1 CPU and 0 bytes"}, nil},
 		{"sacct", sacctSample, []string{
 			"ads/nightly at 0s runs 25h0m0s of 48h0m0s waited 5s; 1 x 2 CPU, 1.5 GiB and 1 GPU; 1 x 1 CPU, 1.5 GiB and 1 GPU; apart; PRIORITY_HIGH",
@@ -227,7 +227,7 @@ func FuzzRead(f *testing.F) {
 		}
 		processes := 0
 		for _, job := range trace.Jobs {
-			if job.Submitted < 0 || job.Runs < 0 || job.Limit < 0 || job.Limit > 0 && job.Runs > job.Limit || len(job.Groups) == 0 {
+			if job.Submitted < 0 || job.RunTime < 0 || job.Limit < 0 || job.Limit > 0 && job.RunTime > job.Limit || len(job.Groups) == 0 {
 				t.Fatalf("job %+v", job)
 			}
 			for _, g := range job.Groups {
@@ -239,13 +239,13 @@ func FuzzRead(f *testing.F) {
 		if processes > 10_000 {
 			return
 		}
-		trace.MoveTo(mustNodes(t, "4x4cpu,64GiB,2gpu"))
+		trace.SetNodes(mustNodes(t, "4x4cpu,64GiB,2gpu"))
 		outcomes, err := Policy{}.Replay(t.Context(), trace, Costs{}, func(int) {})
 		if err != nil {
 			return
 		}
 		m := Measure(trace, outcomes)
-		for _, part := range []float64{m.CPU, m.GPUs, m.AmongPeople, m.AmongTeams} {
+		for _, part := range []float64{m.CPU, m.GPUs, m.UserFairness, m.TeamFairness} {
 			if !(part >= 0 && part <= 1+1e-9) {
 				t.Fatalf("figures %+v", m)
 			}

@@ -132,7 +132,7 @@ func (s *sacct) parseLine(text string) error {
 	case submitted == unknown || runs == unknown:
 		s.skip(NoTimes)
 	case resources.cpus == 0:
-		s.skip(NoProcessors)
+		s.skip(NoCPUs)
 	case s.seen[key]:
 		s.skip(Repeated)
 	default:
@@ -140,8 +140,8 @@ func (s *sacct) parseLine(text string) error {
 		s.seen[key] = true
 		job := replay.Job{
 			Team:     s.names.intern(cmp.Or(r.value("Account"), r.value("Group"), anonymous)),
-			Person:   s.names.intern(cmp.Or(r.value("User"), r.value("UID"), anonymous)),
-			Priority: priorities[strings.ToLower(r.value("QOS"))], Submitted: submitted, Runs: runs, Limit: limit,
+			User:     s.names.intern(cmp.Or(r.value("User"), r.value("UID"), anonymous)),
+			Priority: priorities[strings.ToLower(r.value("QOS"))], Submitted: submitted, RunTime: runs, Limit: limit,
 		}
 		job.Groups, job.PerNode = resources.groups()
 		if started == unknown {

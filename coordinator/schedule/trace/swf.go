@@ -105,7 +105,7 @@ func (s *swf) job(f *[swfFields]float64) error {
 	isPart := f[swfStatus] >= swfContinued && f[swfStatus] <= swfLastFailed
 	if i, known := s.seen[f[swfJob]]; known && isPart {
 		if i >= 0 { // Otherwise an earlier line has the job's totals.
-			s.trace.Jobs[i].Runs = min(s.trace.Jobs[i].Runs+max(seconds(f[swfRun]), 0), maxTime)
+			s.trace.Jobs[i].RunTime = min(s.trace.Jobs[i].RunTime+max(seconds(f[swfRun]), 0), maxTime)
 		}
 		return nil
 	}
@@ -120,14 +120,14 @@ func (s *swf) job(f *[swfFields]float64) error {
 	case f[swfSubmit] < 0 || f[swfRun] < 0:
 		s.skip(NoTimes)
 	case processors < 1:
-		s.skip(NoProcessors)
+		s.skip(NoCPUs)
 	default:
 		if isPart {
 			s.seen[f[swfJob]] = len(s.trace.Jobs)
 		}
 		each := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfRequestedMemory], 0)) << 10}
 		return s.add(replay.Job{
-			Team: s.owner(f[swfGroup]), Person: s.owner(f[swfUser]), Submitted: seconds(f[swfSubmit]), Runs: seconds(f[swfRun]),
+			Team: s.owner(f[swfGroup]), User: s.owner(f[swfUser]), Submitted: seconds(f[swfSubmit]), RunTime: seconds(f[swfRun]),
 			Limit:  max(seconds(min(f[swfRequestedTime], horizon.Seconds())), 0),
 			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: int(math.Ceil(processors)), Each: each}},
 		}, seconds(f[swfWait]))

@@ -40,7 +40,7 @@ type Trace struct {
 	// Nodes is nil if the source does not describe its cluster.
 	Nodes []schedule.Node
 	// Skipped counts the jobs in the source that are not in Jobs, by reason.
-	LeftOut map[Omission]int
+	Skipped map[Omission]int
 	// Overran counts the jobs that exceeded their time limits. The trace truncates them to the limit.
 	Overran int
 }
@@ -53,7 +53,7 @@ const (
 	NeverStarted Omission = "never started"
 	NotEnded     Omission = "not ended"
 	NoTimes      Omission = "without times"
-	NoProcessors Omission = "without processors"
+	NoCPUs       Omission = "without processors"
 	Repeated     Omission = "listed twice"
 )
 
@@ -81,10 +81,10 @@ func (c *collector) add(job replay.Job, waited time.Duration) error {
 }
 
 func (c *collector) skip(why Omission) {
-	if c.trace.LeftOut == nil {
-		c.trace.LeftOut = make(map[Omission]int)
+	if c.trace.Skipped == nil {
+		c.trace.Skipped = make(map[Omission]int)
 	}
-	c.trace.LeftOut[why]++
+	c.trace.Skipped[why]++
 }
 
 func (c *collector) finish(format string) *Trace {
@@ -96,12 +96,12 @@ func (c *collector) finish(format string) *Trace {
 	hasWaits := !slices.Contains(c.waits, unknown)
 	for i := range t.Jobs {
 		job := &t.Jobs[i]
-		if job.Submitted -= first; job.Limit > 0 && job.Runs > job.Limit {
-			job.Runs = job.Limit
+		if job.Submitted -= first; job.Limit > 0 && job.RunTime > job.Limit {
+			job.RunTime = job.Limit
 			t.Overran++
 		}
 		if started := job.Submitted + c.waits[i]; hasWaits {
-			t.Recorded = append(t.Recorded, replay.Outcome{Done: true, Started: started, Ended: started + job.Runs, Waited: c.waits[i]})
+			t.Recorded = append(t.Recorded, replay.Outcome{Done: true, Started: started, Ended: started + job.RunTime, Waited: c.waits[i]})
 		}
 	}
 	return t
@@ -123,7 +123,7 @@ func (t *Trace) DropLimits() {
 }
 
 // SetNodes sets the trace's cluster. If no node specifies memory, it also removes the jobs' memory requirements.
-func (t *Trace) MoveTo(nodes []schedule.Node) {
+func (t *Trace) SetNodes(nodes []schedule.Node) {
 	if t.Nodes = nodes; Capacity(nodes).MemoryBytes > 0 {
 		return
 	}

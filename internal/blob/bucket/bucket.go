@@ -141,7 +141,7 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 			return fmt.Errorf("%w: got %d bytes, the limit is %d", weirblob.ErrTooLarge, size, limit)
 		}
 		extend(size)
-		content = weirblob.Room(size)
+		content = weirblob.GetBuffer(size)
 		_, err = io.ReadFull(reader, content)
 		return err
 	})

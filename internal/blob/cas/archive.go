@@ -38,13 +38,13 @@ const maxFollowedEntries = 1_000_000
 
 // archiveFollowing archives a whole directory, replacing the symbolic links that escape it with their targets.
 func archiveFollowing(w io.Writer, dir string) error {
-	names, err := Below(dir)
+	names, err := ListTree(dir)
 	if err != nil {
 		return err
 	}
 	var linked, followed []string
 	for _, name := range names {
-		if !Leaves(dir, name) {
+		if !IsExternalLink(dir, name) {
 			continue
 		}
 		target, err := Follow(dir, name, Limits{Entries: maxFollowedEntries, Bytes: math.MaxInt64})
@@ -59,7 +59,7 @@ func archiveFollowing(w io.Writer, dir string) error {
 func writeArchive(w io.Writer, dir string, names, followed []string, mayVanish bool) error {
 	if names == nil {
 		var err error
-		if names, err = Below(dir); err != nil {
+		if names, err = ListTree(dir); err != nil {
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func writeArchive(w io.Writer, dir string, names, followed []string, mayVanish b
 }
 
 // ListTree returns the slash-separated relative paths of all entries below dir.
-func Below(dir string) ([]string, error) {
+func ListTree(dir string) ([]string, error) {
 	names := []string{}
 	dir = filepath.Clean(dir) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
 	err := filepath.WalkDir(dir, func(found string, _ fs.DirEntry, err error) error {

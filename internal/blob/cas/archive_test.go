@@ -38,7 +38,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 			_ = os.Chmod(filepath.Join(dir, "locked"), 0o700)
 		}
 	})
-	names, err := cas.Below(from)
+	names, err := cas.ListTree(from)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func numChunks(size int64) int64 { return (size + ChunkBytes - 1) / ChunkBytes }
 // Store is a content-addressed view of a blob store. It is safe for concurrent use.
 type Store struct {
 	blobs blob.Store
-	as    As
+	as    RunAs
 	guard Guard // nil for none
 	// followLinks makes PutFile store the targets of symbolic links that escape a directory.
 	followLinks bool
@@ -90,10 +90,10 @@ type Guard interface {
 }
 
 // RunAs calls a function with another user's file system privileges, and returns its error.
-type As func(func() error) error
+type RunAs func(func() error) error
 
 // New returns a Store that keeps its objects in blobs.
-func In(blobs blob.Store) Store {
+func New(blobs blob.Store) Store {
 	if guard, ok := blobs.(Guard); ok {
 		return Store{blobs: guard.Unguarded(), guard: guard}
 	}
@@ -121,7 +121,7 @@ func (s Store) touch(ctx context.Context, digest string) (exists bool, err error
 
 // ReadingAs returns a copy of s whose PutFile reads local files through as. Writes to the store keep the privileges of
 // the process.
-func (s Store) ReadingAs(as As) Store {
+func (s Store) ReadingAs(as RunAs) Store {
 	s.as = as
 	return s
 }

@@ -35,7 +35,7 @@ func newStore(t testing.TB) (cas.Store, *countingStore) {
 		t.Fatal(err)
 	}
 	c := &countingStore{Store: blobs}
-	return cas.In(c), c
+	return cas.New(c), c
 }
 
 // content returns deterministic, incompressible bytes.

@@ -56,7 +56,7 @@ func (s Store) Files(ctx context.Context, owner interface {
 
 // ResolveTask loads the parts of a task spec that are stored outside the replicated state, large settings and a long
 // file list, and inlines them.
-func (s Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
+func (s Store) ResolveTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 	if !spec.GetPacks() {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs m
 // ResolveRuns inlines the packed values and file lists of runs, in order, for clients that do not support references. A
 // reference is left in place if inlining it would grow the total size beyond limit bytes, or if its object no longer
 // exists.
-func (s Store) CompleteRuns(ctx context.Context, runs []*weirv1.Run, limit int) error {
+func (s Store) ResolveRuns(ctx context.Context, runs []*weirv1.Run, limit int) error {
 	budget := limit
 	for _, run := range runs {
 		budget -= proto.Size(run)

@@ -17,7 +17,7 @@ var (
 
 // IsExternalLink reports whether the entry name in directory is a symbolic link whose target exists but would not
 // resolve in a copy of the directory. Internal and dangling links are archived as links.
-func Leaves(directory, name string) bool {
+func IsExternalLink(directory, name string) bool {
 	link := filepath.Join(directory, filepath.FromSlash(name))
 	target, err := os.Readlink(link)
 	if err != nil {
@@ -119,7 +119,7 @@ func (f *follower) walk(root, subdir string, parents []string) error {
 		case err != nil:
 		case entry.IsDir():
 			err = f.walk(root, name+"/", parents)
-		case entry.Type() == fs.ModeSymlink && Leaves(f.path(root), name):
+		case entry.Type() == fs.ModeSymlink && IsExternalLink(f.path(root), name):
 			err = f.link(root+"/"+name, parents)
 		}
 		if err != nil {

@@ -183,7 +183,7 @@ func TestRunValuesAreInlinedUpToLimit(t *testing.T) {
 	for range 5 {
 		runs = append(runs, &weirv1.Run{Packs: true, Steps: []*weirv1.Step{{Outputs: map[string]string{"a": outputs["a"]}, Config: `{"a":` + outputs["a"] + `}`}}})
 	}
-	if err := s.CompleteRuns(t.Context(), runs, 220_000); err != nil {
+	if err := s.ResolveRuns(t.Context(), runs, 220_000); err != nil {
 		t.Fatal(err)
 	}
 	whole := 0
@@ -201,7 +201,7 @@ func TestRunValuesAreInlinedUpToLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.CompleteRuns(t.Context(), runs[4:], 220_000); err != nil || runs[4].Steps[0].Outputs["a"] != outputs["a"] {
+	if err := s.ResolveRuns(t.Context(), runs[4:], 220_000); err != nil || runs[4].Steps[0].Outputs["a"] != outputs["a"] {
 		t.Errorf("%.100s, %v", runs[4].Steps[0].Outputs["a"], err)
 	}
 }

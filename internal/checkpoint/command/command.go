@@ -36,26 +36,26 @@ const (
 
 // Location identifies a checkpoint and the process that writes it, so that uncoordinated processes never write the same
 // keys.
-type Place struct {
+type Location struct {
 	// Step is "<run>/<step>".
 	Step         string
 	Version      uint64
 	Try, Started uint32
 }
 
-func (p Place) prefix() string {
+func (p Location) prefix() string {
 	return fmt.Sprintf("checkpoints/%s/%s%012d-%d-%d/", p.Step, savedDir, p.Version, p.Try, p.Started)
 }
 
 // Put stores a local file or directory as a checkpoint and returns the record to report to the coordinators.
-func Put(ctx context.Context, store blob.Store, p Place, file string) (*weirv1.Checkpoint, error) {
+func Put(ctx context.Context, store blob.Store, p Location, file string) (*weirv1.Checkpoint, error) {
 	return PutAs(ctx, store, p, file, nil)
 }
 
 // PutAs is like Put, but reads the file with the permissions of as.
-func PutAs(ctx context.Context, store blob.Store, p Place, file string, as cas.As) (*weirv1.Checkpoint, error) {
-	scoped := blob.Below(store, p.prefix())
-	stored, err := cas.In(scoped).ReadingAs(as).PutFile(ctx, file)
+func PutAs(ctx context.Context, store blob.Store, p Location, file string, as cas.RunAs) (*weirv1.Checkpoint, error) {
+	scoped := blob.WithPrefix(store, p.prefix())
+	stored, err := cas.New(scoped).ReadingAs(as).PutFile(ctx, file)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func PutAs(ctx context.Context, store blob.Store, p Place, file string, as cas.A
 }
 
 // MarkPartial records that the checkpoint to be stored at p lacks files that the command may need to resume.
-func MarkPartial(ctx context.Context, store blob.Store, p Place) error {
+func MarkPartial(ctx context.Context, store blob.Store, p Location) error {
 	return store.Put(ctx, p.prefix()+partialMarker, nil)
 }
 
@@ -109,7 +109,7 @@ func Fetch(ctx context.Context, store blob.Store, versions []*weirv1.Checkpoint,
 }
 
 func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) (string, error) {
-	scoped := blob.Below(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
+	scoped := blob.WithPrefix(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
 	content, err := scoped.Get(ctx, manifestFile, maxManifestBytes)
 	if err != nil {
 		return "", err
@@ -122,7 +122,7 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 		return "", fmt.Errorf("%w: invalid entry name %q", cas.ErrDamaged, f.Name)
 	}
 	target := path.Join(dir, f.Name)
-	if err := cas.In(scoped).Fetch(ctx, f, target); err != nil {
+	if err := cas.New(scoped).Fetch(ctx, f, target); err != nil {
 		return "", errors.Join(err, os.RemoveAll(target)) // The previous version usually has the same name.
 	}
 	return target, nil

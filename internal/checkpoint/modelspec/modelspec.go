@@ -112,7 +112,7 @@ func ReadStart(ctx context.Context, store blob.Store, l *model.Layout) ([]float3
 }
 
 // ApplyTo updates config with the layout and embeddings of the description.
-func (d Description) Take(config *workflow.TrainConfig) {
+func (d Description) ApplyTo(config *workflow.TrainConfig) {
 	program := *config.Model.Program
 	program.Layout = &d.Layout
 	config.Model.Program = &program

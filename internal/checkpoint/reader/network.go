@@ -35,7 +35,7 @@ func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle,
 // readFile reads and verifies a file of an exported version or, if dir is empty, the object with that digest.
 func readFile(ctx context.Context, store blob.Store, dir, file, digest string, limit int64) (content []byte, err error) {
 	if dir == "" {
-		content, err = cas.In(store).Get(ctx, digest, limit)
+		content, err = cas.New(store).Get(ctx, digest, limit)
 	} else {
 		content, err = store.Get(ctx, path.Join(dir, file), limit)
 	}

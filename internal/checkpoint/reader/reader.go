@@ -28,13 +28,13 @@ func Describe(ctx context.Context, store blob.Store, run uint64, lineage uint32,
 }
 
 // NotFoundError explains why a checkpoint name does not resolve to a checkpoint.
-type Absent struct{ Message string }
+type NotFoundError struct{ Message string }
 
-func (e *Absent) Error() string { return e.Message }
+func (e *NotFoundError) Error() string { return e.Message }
 
 // NoCheckpoint returns the *NotFoundError for a run that has no such training job.
 func NoCheckpoint(p model.Point) error {
-	return &Absent{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+	return &NotFoundError{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
 }
 
 // Find returns the directory that holds the model definition of a checkpoint. The error may be a *NotFoundError.
@@ -58,7 +58,7 @@ func Find(ctx context.Context, store blob.Store, p model.Point) (dir string, err
 	case len(steps) > 1:
 		slices.Sort(steps)
 		p.Step = steps[0]
-		return "", &Absent{fmt.Sprintf("run %d has several training jobs; specify one of %s, as in %s", p.Run, strings.Join(steps, ", "), p)}
+		return "", &NotFoundError{fmt.Sprintf("run %d has several training jobs; specify one of %s, as in %s", p.Run, strings.Join(steps, ", "), p)}
 	}
 	return model.TrainingFolder(p.Run, steps[0], p.Lineage), nil
 }
@@ -75,7 +75,7 @@ func Open(ctx context.Context, store blob.Store, dir string, p model.Point) (*ch
 	}
 	manifest, err := checkpoint.Read(ctx, store, checkpoint.Key(bundle.Training, p.Version, p.Lineage))
 	if errors.Is(err, blob.ErrNotFound) {
-		return nil, nil, nil, &Absent{fmt.Sprintf("checkpoint %s is not stored; list the stored checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+		return nil, nil, nil, &NotFoundError{fmt.Sprintf("checkpoint %s is not stored; list the stored checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
 	} else if err != nil {
 		return nil, nil, nil, err
 	}

@@ -89,7 +89,7 @@ func (opts *apiOptions) run(cmd *cobra.Command, args []string) error {
 
 // printCACertificate prints the cluster's CA certificate, as presented by the first reachable coordinator.
 func printCACertificate(ctx context.Context, c login.Cluster, out io.Writer) error {
-	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Everywhere: true}
+	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, AlwaysTLS: true}
 	err := login.UnreachableError(c)
 	for _, address := range c.Addresses {
 		var conn net.Conn
@@ -144,8 +144,8 @@ func callAPI(ctx context.Context, c login.Cluster, method, path, body string, ou
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if errors.Is(err, pki.ErrStranger) {
-				return exitcode.Wrap(exitcode.Unreachable, &control.AstrayError{Addresses: []string{address}})
+			if errors.Is(err, pki.ErrUntrusted) {
+				return exitcode.Wrap(exitcode.Unreachable, &control.WrongClusterError{Addresses: []string{address}})
 			}
 			continue
 		}

@@ -80,7 +80,7 @@ func browserLogin(cmd *cobra.Command, address string, authority pki.Digest) (tok
 		return "", err
 	}
 	hostname, _ := os.Hostname() // The name is only a label and may be empty.
-	var pending console.Waiting
+	var pending console.DeviceLogin
 	if err := post(ctx, console.OpenPath, map[string]string{"Host": hostname}, &pending); err != nil {
 		return "", err
 	}
@@ -113,14 +113,14 @@ func newAnonymousPoster(cmd *cobra.Command, address string, authority pki.Digest
 	if err != nil {
 		return nil, exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("cannot reach a coordinator at %s", address))
 	}
-	local := pki.ThisMachine(conn)
+	local := pki.IsLocal(conn)
 	conn.Close() // It was needed only to check the address.
 	if local {
 		scheme = "http"
 	} else {
 		trusted := false
 		if authority == "" {
-			if authority, trusted, err = pki.Meet(cmd.Context(), address); err != nil {
+			if authority, trusted, err = pki.FetchAuthority(cmd.Context(), address); err != nil {
 				return nil, err
 			}
 			if !trusted {

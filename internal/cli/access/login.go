@@ -244,10 +244,10 @@ func printCaller(w io.Writer, c login.Cluster, caller *weirv1.GetCallerResponse)
 		rows = append(rows, []string{"token", caller.Token + ", valid " + formatExpiry(caller.GetExpiresAt())})
 	}
 	if caller.GetEverywhere() > 0 {
-		rows = append(rows, []string{rbac.Cluster, rbac.Right(caller.Everywhere).String()})
+		rows = append(rows, []string{rbac.Cluster, rbac.Role(caller.Everywhere).String()})
 	}
 	for _, team := range slices.Sorted(maps.Keys(caller.GetRights())) {
-		rows = append(rows, []string{"team " + team, rbac.Right(caller.Rights[team]).String()})
+		rows = append(rows, []string{"team " + team, rbac.Role(caller.Rights[team]).String()})
 	}
 	if caller.GetEverywhere() == 0 && len(caller.GetRights()) == 0 {
 		rows = append(rows, []string{"teams", "none; ask an admin to run 'weir team add TEAM " + caller.GetUser() + "'"})

@@ -51,7 +51,7 @@ func listTeams(response *weirv1.ListTeamsResponse) output.List {
 	for _, team := range response.GetTeams() {
 		for _, member := range slices.Sorted(maps.Keys(team.GetMembers())) {
 			inTeam[member] = true
-			l.Rows = append(l.Rows, []string{team.GetName(), member, rbac.Right(team.Members[member]).String()})
+			l.Rows = append(l.Rows, []string{team.GetName(), member, rbac.Role(team.Members[member]).String()})
 		}
 		if len(team.GetMembers()) == 0 {
 			l.Rows = append(l.Rows, []string{team.GetName(), "-", "-"})
@@ -66,7 +66,7 @@ func listTeams(response *weirv1.ListTeamsResponse) output.List {
 }
 
 // changeMembers assigns a role in a team to each member and prints the result.
-func changeMembers(cmd *cobra.Command, team string, members []string, role rbac.Right) error {
+func changeMembers(cmd *cobra.Command, team string, members []string, role rbac.Role) error {
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		for _, member := range members {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(role)})
@@ -107,7 +107,7 @@ func newTeamAddCommand() *cobra.Command {
 type teamAddOptions struct{ role string }
 
 func (opts *teamAddOptions) run(cmd *cobra.Command, args []string) error {
-	parsed, err := rbac.ParseRight(opts.role)
+	parsed, err := rbac.ParseRole(opts.role)
 	if err != nil {
 		return exitcode.Usagef("--role: %w", err)
 	}
@@ -129,7 +129,7 @@ func newTeamSetCommand() *cobra.Command {
 		Example: "  weir team set vision anna operator\n  weir team set " + rbac.Cluster + " anna admin",
 		Args:    cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			role, err := rbac.ParseRight(args[2])
+			role, err := rbac.ParseRole(args[2])
 			if err != nil {
 				return exitcode.Usagef("%w", err)
 			}

@@ -85,7 +85,7 @@ func (opts *tokenCreateOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	if opts.role != "" {
-		parsed, err := rbac.ParseRight(opts.role)
+		parsed, err := rbac.ParseRole(opts.role)
 		if err != nil {
 			return exitcode.Usagef("--role: %w", err)
 		}
@@ -137,7 +137,7 @@ func listTokens(tokens []*weirv1.PersonToken, now time.Time) output.List {
 			expiresIn = output.Duration(token.ExpiresAt.AsTime().Sub(now))
 		}
 		if token.GetAtMost() > 0 {
-			scope = rbac.Right(token.GetAtMost()).String()
+			scope = rbac.Role(token.GetAtMost()).String()
 		}
 		if token.GetTeam() != "" {
 			scope += " in " + token.GetTeam()

@@ -92,7 +92,7 @@ func checkBinary() finding {
 }
 
 func checkResources() finding {
-	r, err := agent.Detect()
+	r, err := agent.DetectResources()
 	if err != nil {
 		return finding{"machine", "error", err.Error()}
 	}
@@ -163,7 +163,7 @@ func checkFsync(directory string) finding {
 
 // checkIsolation tests for cgroup support as an agent does, by creating a cgroup.
 func checkIsolation() finding {
-	groups, err := agent.OpenGroups(false)
+	groups, err := agent.OpenCgroups(false)
 	if err != nil {
 		return finding{"isolation", "warning", fmt.Sprintf("cgroups are unavailable (%v): %s", err, daemon.NoCgroupsWarning)}
 	}
@@ -175,7 +175,7 @@ func checkIsolation() finding {
 
 // checkSandbox reports whether an agent on this machine could give runs their own namespaces. The check requires root.
 func checkSandbox() []finding {
-	if !uid.Possible() {
+	if !uid.CanSwitch() {
 		return nil
 	}
 	if err := sandbox.Probe(); err != nil {

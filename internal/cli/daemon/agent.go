@@ -74,7 +74,7 @@ running while the agent is down, and the agent reattaches to them when it restar
 	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
 	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
 	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
-	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
+	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
 	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
 	flags.BoolVar(&opts.quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
@@ -114,7 +114,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
 		return err
 	}
-	var cgroups *agent.Groups
+	var cgroups *agent.Cgroups
 	if opts.engines.name == "" {
 		if cgroups, err = openCgroups(opts.quota, cfg.Logger); err != nil {
 			return err
@@ -122,7 +122,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		defer closeCgroups(cgroups, cfg.Logger)
 		// Detect resources only now: opening the cgroups kills a previous agent's leftover tasks, which frees their
 		// memory.
-		if cfg.Resources, err = agent.Detect(); err != nil {
+		if cfg.Resources, err = agent.DetectResources(); err != nil {
 			return err
 		}
 		if err := opts.devices.apply(&cfg); err != nil {
@@ -140,9 +140,9 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.Cache == "" {
 		cfg.Cache = defaultCacheDir(cfg.Logger)
 	}
-	cfg.GatewayApart, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	cfg.ExternalGateway, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
 	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
-	cfg.EndsAll = cfg.WhileLocked != ""
+	cfg.StopServingOnExit = cfg.WhileLocked != ""
 	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
 	controlConfig, renew, err := opts.identity.Configure(ctx, &cfg)
 	if err != nil {
@@ -181,7 +181,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
 	cfg.Admit = check.check
-	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.Processes{Groups: cgroups})
+	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.ProcessLauncher{Groups: cgroups})
 	if err != nil {
 		return err
 	}
@@ -204,8 +204,8 @@ func userIDs(flagValue string, joined bool, logger *slog.Logger) (uid.Range, err
 		if ids, err = uid.ParseRange(flagValue); err != nil {
 			return ids, exitcode.Usagef("--user-ids: %w", err)
 		}
-	case joined && uid.Possible():
-		ids = uid.Usual
+	case joined && uid.CanSwitch():
+		ids = uid.DefaultRange
 	}
 	if ids == uid.None && joined {
 		logger.Warn("commands run as the agent's user: any submitter can read that user's files, so only the API isolates teams from each other")
@@ -232,8 +232,8 @@ func defaultServingDir(node, storage string) string {
 
 // openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless quota
 // requires them.
-func openCgroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
-	cgroups, err := agent.OpenGroups(quota)
+func openCgroups(quota bool, logger *slog.Logger) (*agent.Cgroups, error) {
+	cgroups, err := agent.OpenCgroups(quota)
 	switch {
 	case err == nil:
 		logger.Info("each task runs in its own cgroup", "in", cgroups.String())
@@ -248,7 +248,7 @@ func openCgroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
 // NoCgroupsWarning describes the consequences of running an agent without cgroups.
 const NoCgroupsWarning = "CPU use is not limited, and a task is killed only if its measured memory use far exceeds its request"
 
-func closeCgroups(cgroups *agent.Groups, logger *slog.Logger) {
+func closeCgroups(cgroups *agent.Cgroups, logger *slog.Logger) {
 	if cgroups == nil {
 		return
 	}

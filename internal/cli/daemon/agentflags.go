@@ -91,7 +91,7 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 	case f.gpus <= len(found):
 		found = found[:f.gpus]
 	default:
-		found = agent.StatedDevices(agent.KindGPU, f.gpus)
+		found = agent.NumberedDevices(agent.KindGPU, f.gpus)
 	}
 	cfg.Labels = agent.NodeLabels(runtime.GOOS, runtime.GOARCH, found)
 	for _, text := range f.devices {

@@ -47,7 +47,7 @@ func NewEngineTaskCommand() *cobra.Command {
 type engineTaskOptions struct {
 	file, messageJob string
 	part             int
-	cfg              agent.Place
+	cfg              agent.Allocation
 }
 
 func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
@@ -77,7 +77,7 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		if err != nil {
 			return exitcode.Usagef("%s: %w", messageKeyVariable, err)
 		}
-		if opts.cfg.Letters, err = engine.OpenLetters(store, opts.messageJob, key); err != nil {
+		if opts.cfg.Messages, err = engine.OpenMessages(store, opts.messageJob, key); err != nil {
 			return err
 		}
 	}
@@ -90,7 +90,7 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 	opts.cfg.Environment, opts.cfg.Version = os.Environ(), cmdline.CurrentVersion().Version
 	lost, err := agent.RunOrders(cmd.Context(), orders, store, opts.cfg)
 	if err != nil {
-		agent.RefuseOrders(orders, store, err, opts.cfg.Logger)
+		agent.RejectOrders(orders, store, err, opts.cfg.Logger)
 		return err
 	}
 	if lost != nil && parts == 1 { // The cluster already has the reason. With several parts, a nonzero exit could make the engine kill the others.

@@ -60,7 +60,7 @@ func (opts *gatewayOptions) run(cmd *cobra.Command, _ []string) error {
 		return gateway.Supervise(cmd.Context(), opts.dir, opts.address, logger)
 	}
 	registry := telemetry.NewTaskRegistry()
-	cfg := gateway.Config{Folder: opts.dir, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
+	cfg := gateway.Config{Dir: opts.dir, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
 	return gateway.RunChild(cmd.Context(), cfg, func(ctx context.Context) {
 		telemetry.Record(ctx, filepath.Join(opts.dir, discovery.MetricsFile), registry, logger)
 	})

@@ -128,7 +128,7 @@ func (w *metricsAuthorizer) verify(ctx context.Context, token string) (err error
 	ctx, cancel := context.WithTimeout(ctx, login.ConnectTimeout)
 	defer cancel()
 	caller, err := client.Control().GetCaller(ctx, &weirv1.GetCallerRequest{})
-	if control.Refused(err) {
+	if control.IsAuthError(err) {
 		return errors.New(status.Convert(err).Message()), true
 	} else if err != nil {
 		return fmt.Errorf("cannot verify the token with the coordinators: %s", status.Convert(err).Message()), false

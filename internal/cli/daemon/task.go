@@ -95,9 +95,9 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		return exitcode.Usagef("WEIR_FAULT: %w", err)
 	}
 	if role == "ps" {
-		faults.At(fault.ServerStarted, fault.Whenever)
+		faults.At(fault.ServerStarted, fault.LatestVersion)
 	} else if role == "worker" {
-		faults.At(fault.WorkerStarted, fault.Whenever)
+		faults.At(fault.WorkerStarted, fault.LatestVersion)
 	}
 	opened, err := bucket.Open(ctx, os.Getenv("WEIR_STORAGE"))
 	if err != nil {
@@ -116,7 +116,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		hello.Address = listener.Addr().String()
 		if l, ok := listener.(*transport.Listener); ok {
 			hello.Certificate = l.Certificate()
-		} else if certificate, digest, err := pki.NewBare(); err != nil {
+		} else if certificate, digest, err := pki.NewSelfSigned(); err != nil {
 			return err
 		} else {
 			hello.Certificate, gatewayTLS = digest, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
@@ -130,8 +130,8 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	registry, stop := startTaskMetrics(ctx, logger)
 	defer stop()
 	session := client.Join(hello)
-	session.Pass = faults.Pass
-	session.Planned = func(text string) {
+	session.WaitNetwork = faults.Pass
+	session.OnFault = func(text string) {
 		if err := faults.Add(text); err != nil {
 			logger.Warn("cannot parse a planned fault", "err", err)
 		}
@@ -179,7 +179,7 @@ func newTaskClient() (*control.Client, error) {
 		}
 		cfg.Keys = pki.NewKeyring(pins, nil)
 	} else { // The agent runs a release without TLS, whose coordinators accept plaintext.
-		cfg.Keys, cfg.Older = pki.NewKeyring(nil, nil), func() bool { return true }
+		cfg.Keys, cfg.AllowPlaintext = pki.NewKeyring(nil, nil), func() bool { return true }
 	}
 	return control.New(cfg)
 }
@@ -247,7 +247,7 @@ func reportStoreErrors(ctx context.Context, store *blob.Watched, session *contro
 	ticks := time.Tick(pollInterval)
 	reported, at := "", time.Time{}
 	for wait.Tick(ctx, ticks) {
-		reason := store.Obstacle()
+		reason := store.BlockedReason()
 		if reason == reported && (reason == "" || time.Since(at) < repeat) {
 			continue
 		}

@@ -50,9 +50,9 @@ type drillPointsOptions struct {
 
 func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
 	list := output.List{Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, agent or coordinator"}
-	var points []fault.Place
-	for _, point := range fault.Places() {
-		if opts.role != "" && !point.In(fault.Role(opts.role)) {
+	var points []fault.PointInfo
+	for _, point := range fault.AllPoints() {
+		if opts.role != "" && !point.HasRole(fault.Role(opts.role)) {
 			continue
 		}
 		points = append(points, point)
@@ -60,7 +60,7 @@ func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
 		for _, r := range point.Roles {
 			roles = append(roles, string(r))
 		}
-		list.Rows = append(list.Rows, []string{string(point.Point), strings.Join(roles, ", "), point.Says, point.Only})
+		list.Rows = append(list.Rows, []string{string(point.Point), strings.Join(roles, ", "), point.Description, point.Only})
 	}
 	list.Value = points
 	return list.Write(cmd.OutOrStdout(), opts.format)

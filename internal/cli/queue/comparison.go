@@ -35,17 +35,17 @@ type comparison struct {
 
 type policyResult struct {
 	Policy string `json:"policy"`
-	trace.Figures
+	trace.Metrics
 }
 
-func newComparison(source string, t *trace.Trace, policies []trace.Policy, figures []trace.Figures, costs trace.Costs) *comparison {
+func newComparison(source string, t *trace.Trace, policies []trace.Policy, figures []trace.Metrics, costs trace.Costs) *comparison {
 	capacity := trace.Capacity(t.Nodes)
 	c := &comparison{
 		Trace: source, Format: t.Format, Jobs: len(t.Jobs), LeftOut: make(map[trace.Omission]int), Overran: t.Overran,
 		Handover: costs.Handover.Seconds(), Restart: costs.Restart.Seconds(), Warnings: []string{},
 		Nodes: len(t.Nodes), CPU: float64(capacity.CPUMillis) / 1000, Memory: uint64(capacity.MemoryBytes), GPUs: int(capacity.GPUs),
 	}
-	maps.Copy(c.LeftOut, t.LeftOut)
+	maps.Copy(c.LeftOut, t.Skipped)
 	for _, job := range t.Jobs {
 		if job.Preemptible {
 			c.Preemptible++
@@ -74,7 +74,7 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, figur
 // unusedAllowanceWarnings warns about teams or users that have settings but no jobs in the trace.
 func unusedAllowanceWarnings(owners []trace.Owner, allowances map[string]*weirv1.Allowance, kind string) []string {
 	left := maps.Clone(allowances)
-	delete(left, schedule.Everybody)
+	delete(left, schedule.Wildcard)
 	for _, owner := range owners {
 		delete(left, owner.Name)
 	}
@@ -161,10 +161,10 @@ func (c *comparison) figureRows() [][]string {
 	add(hasLarge, "mean wait, large jobs", func(r policyResult) string { return formatWait(r.Large, r.Large.Mean) })
 	add(true, "bounded slowdown", func(r policyResult) string { return fmt.Sprintf("%.1f", r.Slowdown) })
 	add(true, "makespan", func(r policyResult) string { return formatWait(r.Waits, r.Makespan) })
-	add(true, "CPU utilization", func(r policyResult) string { return fmt.Sprintf("%.1f %%", 100*r.Figures.CPU) })
-	add(c.GPUs > 0, "GPU utilization", func(r policyResult) string { return fmt.Sprintf("%.1f %%", 100*r.Figures.GPUs) })
-	add(len(first.People) > 1, "fairness among users", func(r policyResult) string { return fmt.Sprintf("%.2f", r.AmongPeople) })
-	add(len(first.Teams) > 1, "fairness among teams", func(r policyResult) string { return fmt.Sprintf("%.2f", r.AmongTeams) })
+	add(true, "CPU utilization", func(r policyResult) string { return fmt.Sprintf("%.1f %%", 100*r.Metrics.CPU) })
+	add(c.GPUs > 0, "GPU utilization", func(r policyResult) string { return fmt.Sprintf("%.1f %%", 100*r.Metrics.GPUs) })
+	add(len(first.People) > 1, "fairness among users", func(r policyResult) string { return fmt.Sprintf("%.2f", r.UserFairness) })
+	add(len(first.Teams) > 1, "fairness among teams", func(r policyResult) string { return fmt.Sprintf("%.2f", r.TeamFairness) })
 	add(c.Preemptible > 0, "preemptions", func(r policyResult) string { return humanize.Count(r.Preemptions) })
 	add(anyHas(func(r policyResult) int { return r.NeverRan }), "jobs that can never run", func(r policyResult) string { return humanize.Count(r.NeverRan) })
 	return rows

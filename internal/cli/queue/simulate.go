@@ -173,7 +173,7 @@ func (s *simulation) run(cmd *cobra.Command) error {
 	if err := s.checkTrace(t, nodes); err != nil {
 		return err
 	}
-	if t.MoveTo(nodes); s.preemptible != "" {
+	if t.SetNodes(nodes); s.preemptible != "" {
 		t.MakePreemptible(preemptible)
 	}
 	if s.noLimits {
@@ -194,8 +194,8 @@ func (s *simulation) run(cmd *cobra.Command) error {
 // checkTrace rejects a trace without jobs or nodes.
 func (s *simulation) checkTrace(t *trace.Trace, nodes []schedule.Node) error {
 	switch {
-	case len(t.Jobs) == 0 && len(t.LeftOut) > 0:
-		return fmt.Errorf("%s: no jobs to replay; skipped: %s", s.source, omissions(t.LeftOut))
+	case len(t.Jobs) == 0 && len(t.Skipped) > 0:
+		return fmt.Errorf("%s: no jobs to replay; skipped: %s", s.source, omissions(t.Skipped))
 	case len(t.Jobs) == 0 && s.source == historySource:
 		return errors.New("no runs to replay: none that ran tasks finished in this period; increase --since")
 	case len(t.Jobs) == 0:
@@ -296,9 +296,9 @@ func (r cancelableReader) Read(p []byte) (int, error) {
 
 // replayAll replays the trace under all policies in parallel and returns their results. It shows progress if status is
 // a terminal.
-func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Figures, error) {
+func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Metrics, error) {
 	var started atomic.Int64
-	figures, done := make([]trace.Figures, len(policies)), make(chan error)
+	figures, done := make([]trace.Metrics, len(policies)), make(chan error)
 	go func() {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(runtime.GOMAXPROCS(0))

@@ -101,7 +101,7 @@ var errAdminsOnly = errors.New("blob store: no access; this command reads the st
 
 // explainStoreAccess returns errAdminsOnly for a lack of access to the store, and other errors unchanged.
 func explainStoreAccess(err error) error {
-	if bucket.NoAccess(err) {
+	if bucket.IsAccessError(err) {
 		return errAdminsOnly
 	}
 	return err

@@ -74,7 +74,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 		data = found[0]
 	}
 	_, profile, err := inspectFiles(ctx, []string{data}, opts.readOptions, progress)
-	if bucket.NoAccess(err) {
+	if bucket.IsAccessError(err) {
 		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', which reads the bucket with the team's or the cluster's credentials", data, target)
 	}
 	if err != nil {
@@ -94,7 +94,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 			return err
 		}
 	}
-	text, err := p.WorkflowFor(proposal.Wishes{Name: proposal.NameOf(filepath.Base(absolute)), Class: opts.class})
+	text, err := p.WorkflowFor(proposal.Overrides{Name: proposal.NameOf(filepath.Base(absolute)), Class: opts.class})
 	if err != nil && opts.class != "" {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
@@ -130,7 +130,7 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	for _, warning := range p.Warnings {
 		fmt.Fprintln(out, warning)
 	}
-	if text := proposal.Doubt(profile); text != "" {
+	if text := proposal.HeaderWarning(profile); text != "" {
 		fmt.Fprintln(out, text)
 	}
 	return output.Printf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n", shell.Quote(target))

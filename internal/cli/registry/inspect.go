@@ -208,7 +208,7 @@ func (i inspection) print(w io.Writer) error {
 	}
 	i.printUnexpectedValues(w)
 	i.printSpellings(w)
-	if text := proposal.Doubt(i.Profile); text != "" {
+	if text := proposal.HeaderWarning(i.Profile); text != "" {
 		fmt.Fprintf(w, "\n%s\n", text)
 	}
 	if i.problem != nil {

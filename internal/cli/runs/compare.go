@@ -124,7 +124,7 @@ func comparisonCell(value string) string {
 // formatMetric formats the value of a metric for the run with the given index, or returns "" if the run has none.
 func formatMetric(m *weirv1.ComparedMetric, run int) string {
 	if x := m.GetValues()[run]; !math.IsNaN(x) {
-		return summary.Digits(x)
+		return summary.FormatMetric(x)
 	}
 	return ""
 }

@@ -32,7 +32,7 @@ func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total
 		rows := [][]string{}
 		for _, name := range slices.Sorted(maps.Keys(logged.Metrics)) {
 			m := logged.Metrics[name]
-			row := []string{"  " + output.OneLine(name), summary.Digits(m.GetValue())}
+			row := []string{"  " + output.OneLine(name), summary.FormatMetric(m.GetValue())}
 			if m.GetStep() != 0 {
 				row = append(row, fmt.Sprintf("at step %d", m.GetStep()))
 			}
@@ -63,7 +63,7 @@ func printNested(ctx context.Context, client weirv1.ControlClient, w io.Writer, 
 	if !run.GetLogged().GetAlone() {
 		return nil
 	}
-	nested := filter.Filter{Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/")}}
+	nested := filter.Filter{Conditions: []filter.Condition{filter.HasPrefix(filter.Parent, run.GetId()+"/")}}
 	list, err := client.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: nested.String(), Limit: 1})
 	if err != nil || list.GetTotal() == 0 {
 		return err

@@ -82,10 +82,10 @@ func withTeamOfRun(ctx context.Context, cmd *cobra.Command, api weirv1.ControlCl
 		return ctx, err
 	}
 	caller, err := api.GetCaller(ctx, &weirv1.GetCallerRequest{})
-	if err != nil || rbac.Right(max(caller.GetEverywhere(), caller.GetRights()[team])) < rbac.Submitter {
+	if err != nil || rbac.Role(max(caller.GetEverywhere(), caller.GetRights()[team])) < rbac.Submitter {
 		return ctx, err
 	}
-	return control.For(ctx, team), nil
+	return control.WithTeam(ctx, team), nil
 }
 
 func newRunReproduceCommand() *cobra.Command {

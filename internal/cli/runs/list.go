@@ -91,7 +91,7 @@ func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
 			if err != nil {
 				return err
 			}
-			query.Conditions = append(query.Conditions, filter.Begins(filter.Parent, response.GetRun().GetId()+"/"))
+			query.Conditions = append(query.Conditions, filter.HasPrefix(filter.Parent, response.GetRun().GetId()+"/"))
 		}
 		request.Filter = query.String()
 		list, err := findRuns(ctx, client, request, opts.limit)
@@ -189,7 +189,7 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 		for _, field := range fields {
 			value := output.OneLine(fieldOf(run, field))
 			if x, err := strconv.ParseFloat(value, 64); err == nil && field.Kind == filter.Metric {
-				value = summary.Digits(x)
+				value = summary.FormatMetric(x)
 			}
 			row = append(row, value)
 		}

@@ -280,10 +280,10 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	if err != nil || at == 0 {
 		return nil, formatErr
 	}
-	if found, known := fault.Find(fault.Point(point)); named && (!known || !found.In(fault.Role(parts[1]))) {
+	if found, known := fault.Find(fault.Point(point)); named && (!known || !found.HasRole(fault.Role(parts[1]))) {
 		var names []string
-		for _, p := range fault.Places() {
-			if p.In(fault.Role(parts[1])) {
+		for _, p := range fault.AllPoints() {
+			if p.HasRole(fault.Role(parts[1])) {
 				names = append(names, string(p.Point))
 			}
 		}

@@ -30,7 +30,7 @@ type httpClient struct {
 // requests with a token.
 func newHTTPClient(ctx context.Context, authRequired bool) *httpClient {
 	cluster := login.FromContext(ctx) // The zero Cluster works for local endpoints.
-	dialer := pki.Dialer{Keys: pki.KeyringOf(cluster.Token), Roles: []pki.Role{pki.Node}, Older: func() bool { return !authRequired }}
+	dialer := pki.Dialer{Keys: pki.KeyringOf(cluster.Token), Roles: []pki.Role{pki.Node}, AllowPlaintext: func() bool { return !authRequired }}
 	c := &httpClient{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },

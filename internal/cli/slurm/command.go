@@ -119,7 +119,7 @@ func findCommand(path string) (command, bool) {
 // the exit code.
 func (c command) execute(ctx context.Context, words []string) error {
 	call := &invocation{name: c.name, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
-	err := c.dispatch(control.For(control.Whole(ctx), os.Getenv("WEIR_TEAM")), call, words)
+	err := c.dispatch(control.WithTeam(control.WithFullValues(ctx), os.Getenv("WEIR_TEAM")), call, words)
 	var exit exitcode.Error
 	var optionErr slurm.OptionError
 	switch {

@@ -39,7 +39,7 @@ func currentTicket() (launch.Ticket, bool) {
 
 // withTicket connects to the coordinators with a job's ticket, as the job's owner, and calls f.
 func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), Older: func() bool { return ticket.Authority == "" }}
+	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), AllowPlaintext: func() bool { return ticket.Authority == "" }}
 	if ticket.Authority != "" {
 		pins, err := pki.ParsePins(ticket.Authority)
 		if err != nil {
@@ -75,7 +75,7 @@ func readRequest(call *invocation, options slurm.Options, script []slurm.Setting
 // reportOptionError prints an invalid option value as Slurm does, and returns an error with its exit code. Other errors
 // are returned unchanged.
 func reportOptionError(call *invocation, err error) error {
-	var optionErr batch.Mistake
+	var optionErr batch.UsageError
 	switch {
 	case !errors.As(err, &optionErr):
 		return err
@@ -134,7 +134,7 @@ func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClien
 	if job.ExpectedAt != nil {
 		start = job.ExpectedAt.AsTime().Local()
 	}
-	call.notef("Job %d to start at %s using %d processors on nodes %s in partition %s", job.Id, slurm.FormatMoment(start), job.Cpus,
+	call.notef("Job %d to start at %s using %d processors on nodes %s in partition %s", job.Id, slurm.FormatTime(start), job.Cpus,
 		cmp.Or(slurm.CompressHosts(job.Nodes), "(busy)"), cmp.Or(job.Spec.GetPartition(), slurm.DefaultPartition))
 	return nil, exitcode.Silent(0)
 }

@@ -142,10 +142,10 @@ func allocate(ctx context.Context, call *invocation, request *batch.Request, fai
 	}
 	timeoutSeconds, err := strconv.ParseUint(cmp.Or(request.Value("immediate"), "1"), 10, 31)
 	if err != nil {
-		return ticket, reportOptionError(call, batch.Mistake{Text: "Invalid --immediate specification", Code: 255})
+		return ticket, reportOptionError(call, batch.UsageError{Text: "Invalid --immediate specification", Code: 255})
 	}
 	notef := noteFunc(call, request)
-	err = withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+	err = withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(context.WithoutCancel(ctx), call, client, request, nil, failure)
 		if err != nil {
 			return err

@@ -67,7 +67,7 @@ func sbatch(ctx context.Context, call *invocation) error {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
 	}
 	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)
-	return withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+	return withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(ctx, call, client, request, variables, sbatchFailure)
 		if err != nil {
 			return err
@@ -157,7 +157,7 @@ func sbatchWorkflow(ctx context.Context, call *invocation) error {
 		call.notef("%s is valid", call.Args[0])
 		return nil
 	}
-	return withCluster(control.For(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
+	return withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
 		if err := submission.Store(ctx, cluster, transfer.UploadProgress()); err != nil {
 			return err
 		}

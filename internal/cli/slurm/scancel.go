@@ -61,11 +61,11 @@ func scancel(ctx context.Context, call *invocation) error {
 			return call.failf("Unknown job signal: %s", call.Value("signal"))
 		}
 	}
-	search := filter.Narrows() || call.Has("interactive")
+	search := filter.IsRestrictive() || call.Has("interactive")
 	if filter.IDs, err = slurm.ParseJobIDs(strings.Join(call.Args, " ")); err != nil {
 		return err
 	}
-	if !filter.Narrows() {
+	if !filter.IsRestrictive() {
 		return errors.New("No job identification provided") //lint:ignore ST1005 Slurm's words
 	}
 	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {

@@ -49,7 +49,7 @@ func srun(ctx context.Context, call *invocation) error {
 		return err
 	}
 	if len(call.Args) == 0 {
-		return reportOptionError(call, batch.Mistake{Text: "No command given to execute.", Code: exitcode.Failed, Fatal: true})
+		return reportOptionError(call, batch.UsageError{Text: "No command given to execute.", Code: exitcode.Failed, Fatal: true})
 	}
 	step, closeFiles, err := stepOf(call, request)
 	defer closeFiles()
@@ -102,7 +102,7 @@ var newJobOptions = []string{"dependency", "begin", "hold", "signal", "test-only
 func joinJob(ctx context.Context, call *invocation, request *batch.Request, step *launch.Step) (launch.Ticket, error) {
 	id, err := strconv.ParseUint(request.Value("jobid"), 10, 64)
 	if err != nil {
-		return launch.Ticket{}, reportOptionError(call, batch.Mistake{Text: "Invalid --jobid specification", Code: 255})
+		return launch.Ticket{}, reportOptionError(call, batch.UsageError{Text: "Invalid --jobid specification", Code: 255})
 	}
 	if at := slices.IndexFunc(newJobOptions, request.Has); at >= 0 {
 		return launch.Ticket{}, fmt.Errorf("--%s applies only to a new job, not to a step of job %d", newJobOptions[at], id)
@@ -152,13 +152,13 @@ func stepOf(call *invocation, request *batch.Request) (step launch.Step, closeFi
 	numbers := make(map[string]uint64)
 	for _, name := range []string{"wait", "relative"} {
 		if numbers[name], err = strconv.ParseUint(cmp.Or(request.Value(name), "0"), 10, 31); err != nil {
-			return step, closeFiles, batch.Mistake{Text: "Invalid --" + name + " specification", Code: 255}
+			return step, closeFiles, batch.UsageError{Text: "Invalid --" + name + " specification", Code: 255}
 		}
 	}
 	if err := setSubmitContext(spec); err != nil {
 		return step, closeFiles, err
 	}
-	variables := batch.ParseEnvironment(os.Environ()).Chosen()
+	variables := batch.ParseEnvironment(os.Environ()).WithoutThreadDefaults()
 	exported := variables.Export(spec.Export)
 	for name, value := range variables {
 		if request.Has("jobid") && strings.HasPrefix(name, "SLURM_") {

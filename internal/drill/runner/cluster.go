@@ -119,7 +119,7 @@ func (c *localCluster) hits(since time.Time) (hits []drill.Hit) {
 		}
 		name := strings.TrimSuffix(filepath.Base(path), ".log")
 		for lines := bufio.NewScanner(file); lines.Scan(); {
-			h, ok := fault.ParseHappened(lines.Text())
+			h, ok := fault.ParseEvent(lines.Text())
 			if !ok || h.At.Before(since) {
 				continue
 			}

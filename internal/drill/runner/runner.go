@@ -98,7 +98,7 @@ func (d *runner) run(ctx context.Context) (*drill.Result, error) {
 }
 
 // injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.
-func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections []drill.Blow) error {
+func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections []drill.Injection) error {
 	retried := map[*drill.Fault]bool{}
 	for len(injections) > 0 {
 		fmt.Fprintf(d.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(injections))
@@ -127,9 +127,9 @@ func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			return nil
 		}
-		injections = slices.DeleteFunc(slices.Clone(injections), func(b drill.Blow) bool {
+		injections = slices.DeleteFunc(slices.Clone(injections), func(b drill.Injection) bool {
 			name := &b.Faults[0]
-			if !slices.ContainsFunc(injected, func(done drill.Blow) bool { return &done.Faults[0] == name }) {
+			if !slices.ContainsFunc(injected, func(done drill.Injection) bool { return &done.Faults[0] == name }) {
 				return false
 			}
 			missed := job.observed.Missed(b)
@@ -158,11 +158,11 @@ func describeRecovery(r drill.Recovery) string {
 }
 
 // shrink searches for the smallest subset of injections that still fails, and prints it in plan syntax.
-func (d *runner) shrink(ctx context.Context, clean string, injections []drill.Blow) error {
+func (d *runner) shrink(ctx context.Context, clean string, injections []drill.Injection) error {
 	if d.MaxShrinkAttempts > 0 && len(injections) > 1 {
 		fmt.Fprintf(d.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(injections))
 	}
-	fewest, err := drill.Shrink(injections, d.MaxShrinkAttempts, func(some []drill.Blow) (bool, error) {
+	fewest, err := drill.Shrink(injections, d.MaxShrinkAttempts, func(some []drill.Injection) (bool, error) {
 		job, _, err := d.trainWithFaults(ctx, some)
 		failed := err == nil && len(drill.Judge(job.observed, clean, d.Plan.Expect).Violations) > 0
 		if err == nil {
@@ -176,7 +176,7 @@ func (d *runner) shrink(ctx context.Context, clean string, injections []drill.Bl
 	fmt.Fprintln(d.Log, "to reproduce the violation, put these faults in the plan:\nfaults:")
 	for _, injection := range fewest {
 		for _, f := range injection.Faults {
-			fmt.Fprintf(d.Log, "  - {at: %q, kind: %s", f.Place(), f.Kind)
+			fmt.Fprintf(d.Log, "  - {at: %q, kind: %s", f.Location(), f.Kind)
 			if f.Peer != "" {
 				fmt.Fprintf(d.Log, ", from: %s", f.Peer)
 			}

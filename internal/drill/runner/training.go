@@ -66,7 +66,7 @@ func (d *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 		}
 		request.Settings[name] = string(content)
 	}
-	request.Faults = append(faults, &weirv1.Fault{Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.Tell), ForMs: uint64(minReportedGap.Milliseconds())})
+	request.Faults = append(faults, &weirv1.Fault{Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.Trace), ForMs: uint64(minReportedGap.Milliseconds())})
 	for _, f := range request.Faults {
 		f.Step = step
 	}
@@ -111,10 +111,10 @@ func (d *runner) trainingStep(steps []*weirv1.Step) (string, error) {
 // trainBaseline trains without faults, with every process tracing the points that it reaches.
 func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape drill.Shape, err error) {
 	var traces []*weirv1.Fault
-	for _, info := range fault.Places() {
+	for _, info := range fault.AllPoints() {
 		for _, role := range info.Roles {
 			if r, ok := roles[role]; ok && (role != fault.Worker || info.Point != fault.Published) {
-				traces = append(traces, &weirv1.Fault{Role: r, Kind: string(fault.Tell), Point: string(info.Point)})
+				traces = append(traces, &weirv1.Fault{Role: r, Kind: string(fault.Trace), Point: string(info.Point)})
 			}
 		}
 	}
@@ -125,14 +125,14 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 	if job.observed.Digest == "" {
 		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s", job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
 	}
-	if n := len(job.observed.Told); n > 0 {
-		d.stepTime = job.observed.Told[n-1].At.Sub(job.observed.Told[0].At) / time.Duration(max(job.observed.Versions, 1))
+	if n := len(job.observed.Traces); n > 0 {
+		d.stepTime = job.observed.Traces[n-1].At.Sub(job.observed.Traces[0].At) / time.Duration(max(job.observed.Versions, 1))
 	}
 	if job.observed.CustomLoop {
 		fmt.Fprintln(d.Log, "  next_step does not apply to faults of workers and agents, because recovery then restarts your script")
 	}
 	shape = drill.Shape{
-		Versions: job.observed.Versions, Copies: job.copies(), Own: d.cluster != nil, Nodes: d.Plan.Nodes,
+		Versions: job.observed.Versions, Copies: job.copies(), OwnsCluster: d.cluster != nil, Nodes: d.Plan.Nodes,
 		Reached: map[fault.Role]map[fault.Point]uint64{
 			fault.Server: {}, fault.Worker: {fault.Published: 0}, fault.Agent: {}, fault.Coordinator: {},
 		},
@@ -155,16 +155,16 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 
 // trainWithFaults runs one job and applies as many injections as fit into it. It returns the job and the injections
 // that were sent.
-func (d *runner) trainWithFaults(ctx context.Context, injections []drill.Blow) (*trainingJob, []drill.Blow, error) {
-	var injected []drill.Blow
+func (d *runner) trainWithFaults(ctx context.Context, injections []drill.Injection) (*trainingJob, []drill.Injection, error) {
+	var injected []drill.Injection
 	var first []*weirv1.Fault
-	if i := slices.IndexFunc(injections, func(b drill.Blow) bool { return b.First }); i >= 0 {
+	if i := slices.IndexFunc(injections, func(b drill.Injection) bool { return b.AtStart }); i >= 0 {
 		for _, f := range injections[i].Faults {
 			first = append(first, faultProto(f, 1))
 		}
 		injected = append(injected, injections[i])
 	}
-	job, err := d.runJob(ctx, first, slices.DeleteFunc(slices.Clone(injections), func(b drill.Blow) bool { return b.First }))
+	job, err := d.runJob(ctx, first, slices.DeleteFunc(slices.Clone(injections), func(b drill.Injection) bool { return b.AtStart }))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -185,8 +185,8 @@ type trainingJob struct {
 	run      *weirv1.Run
 	step     string
 	observed drill.Observation
-	injected []drill.Blow
-	pending  []drill.Blow
+	injected []drill.Injection
+	pending  []drill.Injection
 	// since is when the job reached the version of the last injection; zero until then.
 	since   time.Time
 	due     time.Time       // earliest time of the next injection
@@ -237,7 +237,7 @@ type reachedPoint struct {
 }
 
 // runJob runs a training job to completion, applying each injection once the job has recovered from the previous one.
-func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Blow) (*trainingJob, error) {
+func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Injection) (*trainingJob, error) {
 	run, step, err := d.submit(ctx, faults)
 	if err != nil {
 		return nil, err
@@ -288,7 +288,7 @@ func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 		}
 	}
 	slices.SortStableFunc(job.observed.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
-	job.observed.Stalls, job.observed.Pace = d.stalls.since(began), d.stepTime
+	job.observed.Stalls, job.observed.StepTime = d.stalls.since(began), d.stepTime
 	return job, nil
 }
 
@@ -393,7 +393,7 @@ func (job *trainingJob) isReady() bool {
 			return false
 		}
 		job.since = time.Now()
-		job.due = job.since.Add(max(last.Lasts(), job.Plan.Every()))
+		job.due = job.since.Add(max(last.MinDuration(), job.Plan.Every()))
 	}
 	if !job.isHealthy() {
 		job.healthyAt = 0
@@ -427,7 +427,7 @@ func (job *trainingJob) injectNext(ctx context.Context) error {
 			if f.Process == drill.Next {
 				process++
 			}
-			if f.Kind.Ends() {
+			if f.Kind.IsFatal() {
 				victims[fmt.Sprintf("%s/%d", path.Dir(task.GetId()), process)] = true
 			}
 			planned := faultProto(f, process)
@@ -455,11 +455,11 @@ func (job *trainingJob) recordOutcome() {
 	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // The mode is always a string.
 	for _, event := range job.run.GetEvents() {
 		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == job.step {
-			job.observed.Ended = append(job.observed.Ended, drill.End{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
+			job.observed.LostTasks = append(job.observed.LostTasks, drill.TaskLoss{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
 		}
 	}
 	job.observed.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
-	job.observed.Repeatable = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
+	job.observed.Deterministic = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
 	if job.run.GetEndedAt() == nil {
 		job.observed.Failure = fmt.Sprintf("stalled at step %d for %v", job.version, stallTimeout)
 		return
@@ -469,7 +469,7 @@ func (job *trainingJob) recordOutcome() {
 		return
 	}
 	err := errors.Join(runview.DecodeOutput(step, "digest", &job.observed.Digest), runview.DecodeOutput(step, "versions", &job.observed.Versions))
-	if !job.observed.Repeatable { // Only the asynchronous modes lose updates, and a custom loop has no such output.
+	if !job.observed.Deterministic { // Only the asynchronous modes lose updates, and a custom loop has no such output.
 		err = errors.Join(err, runview.DecodeOutput(step, "lost", &job.observed.Undone))
 	}
 	if err != nil {
@@ -511,22 +511,22 @@ func (job *trainingJob) readLogs(ctx context.Context) error {
 		if count, ok := fault.ParseCount(line.GetText()); ok {
 			job.observed.Count = count
 		}
-		h, ok := fault.ParseHappened(line.GetText())
+		h, ok := fault.ParseEvent(line.GetText())
 		if !ok {
 			continue
 		}
 		role, index := parseTaskID(line.GetTaskId())
 		switch {
-		case h.Fault.Kind != fault.Tell:
+		case h.Fault.Kind != fault.Trace:
 			h.Fault.Version = h.Version // Record the actual version, so that users can reproduce the fault.
 			job.observed.Hits = append(job.observed.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
 		case h.Fault.For == 0:
 			job.reached = append(job.reached, reachedPoint{role, h.Fault.Point, h.Version})
 		default:
-			job.observed.Told = append(job.observed.Told, drill.Told{Task: line.GetTaskId(), Happened: h})
+			job.observed.Traces = append(job.observed.Traces, drill.Trace{Task: line.GetTaskId(), Event: h})
 		}
 	}
-	slices.SortStableFunc(job.observed.Told, func(a, b drill.Told) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(job.observed.Traces, func(a, b drill.Trace) int { return a.At.Compare(b.At) })
 	return nil
 }
 

@@ -29,7 +29,7 @@ const (
 )
 
 // Check returns one finding for each part of a cluster, worst first. nodes must list all nodes.
-func Judge(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time) []*weirv1.Finding {
+func Check(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time) []*weirv1.Finding {
 	findings := []*weirv1.Finding{checkCoordinators(cluster), checkNodes(nodes, now), checkStore(cluster.GetStore()), checkQueue(cluster)}
 	rank := func(f *weirv1.Finding) int { return slices.Index([]string{Error, Warning, OK}, f.State) }
 	slices.SortStableFunc(findings, func(a, b *weirv1.Finding) int { return cmp.Compare(rank(a), rank(b)) })

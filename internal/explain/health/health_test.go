@@ -14,7 +14,7 @@ var now = time.Unix(1000, 0)
 
 // findingAbout returns the finding for one part of a cluster.
 func findingAbout(part string, cluster *weirv1.ShowClusterResponse, nodes ...*weirv1.Node) *weirv1.Finding {
-	for _, f := range health.Judge(cluster, nodes, now) {
+	for _, f := range health.Check(cluster, nodes, now) {
 		if f.About == part {
 			return f
 		}
@@ -66,7 +66,7 @@ func TestWorstFindingComesFirst(t *testing.T) {
 		Coordinators: []*weirv1.Coordinator{{Id: "c1", Leader: true, Voter: true}},
 		Queue:        []*weirv1.WaitingWork{{Name: "run 7 train", Reason: "needs 8 CPU"}}, TotalWaiting: 1,
 	}
-	findings := health.Judge(cluster, []*weirv1.Node{node}, now)
+	findings := health.Check(cluster, []*weirv1.Node{node}, now)
 	if f := findings[0]; f.About != "work" || f.Text != "run 7 train is waiting: needs 8 CPU" {
 		t.Errorf("first: %v", f)
 	}
@@ -74,7 +74,7 @@ func TestWorstFindingComesFirst(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	cluster.Store = &weirv1.StoreStatus{Problem: "the store file:///srv is full"}
-	findings = health.Judge(cluster, []*weirv1.Node{node}, now)
+	findings = health.Check(cluster, []*weirv1.Node{node}, now)
 	if got, want := health.Summarize(findings, nil, 2, 1), "The store file:///srv is full."; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

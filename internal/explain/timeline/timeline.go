@@ -101,7 +101,7 @@ func (r *builder) add(event *weirv1.Event) {
 	case weirv1.EventKind_EVENT_KIND_PREEMPTED:
 		r.preempted[step.Step] = r.preempted[step.Step] || event.GetTaskId() == ""
 	case weirv1.EventKind_EVENT_KIND_STEP:
-		if state, reason, ok := state.Told(event); ok {
+		if state, reason, ok := state.ParseStepEvent(event); ok {
 			advance(step, state, reason, event.Time, r.preempted[step.Step])
 			delete(r.preempted, step.Step)
 		}

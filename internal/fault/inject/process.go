@@ -27,7 +27,7 @@ func (Process) Sleep(d time.Duration) { time.Sleep(d) }
 func (p Process) Write(line string) { fmt.Fprintln(p.Out, line) }
 
 // Inject kills or freezes the process, or exhausts its memory.
-func (p Process) Suffer(f fault.Fault) {
+func (p Process) Inject(f fault.Fault) {
 	switch f.Kind {
 	case fault.Kill:
 		killSelf()

@@ -43,7 +43,7 @@ func TestKill(t *testing.T) {
 	if string(out) != "alive at 71\n" {
 		t.Errorf("stdout = %q, want only the line for version 71", out)
 	}
-	if h, ok := fault.ParseHappened(stderr.String()); !ok || h.Version != 72 || time.Since(h.At) > time.Minute {
+	if h, ok := fault.ParseEvent(stderr.String()); !ok || h.Version != 72 || time.Since(h.At) > time.Minute {
 		t.Errorf("stderr = %q, want an event for version 72", &stderr)
 	}
 }

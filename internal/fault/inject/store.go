@@ -33,13 +33,13 @@ func (s Store) writeWithFaults(key string, write func() error) error {
 	if !strings.Contains(key, "/chunks/") {
 		return write()
 	}
-	if err := s.Faults.Err(fault.ChunkWritten, fault.Whenever); err != nil {
+	if err := s.Faults.Err(fault.ChunkWritten, fault.LatestVersion); err != nil {
 		return err
 	}
-	if s.Faults.Loses(fault.ChunkWritten, fault.Whenever) {
+	if s.Faults.Loses(fault.ChunkWritten, fault.LatestVersion) {
 		return nil
 	}
 	err := write()
-	s.Faults.At(fault.ChunkWritten, fault.Whenever)
+	s.Faults.At(fault.ChunkWritten, fault.LatestVersion)
 	return err
 }

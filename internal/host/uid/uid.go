@@ -65,7 +65,7 @@ func Current() *User {
 func (u *User) String() string { return fmt.Sprintf("%d:%s", u.ID, u.Home) }
 
 // UID returns u.ID, or 0 if u is nil.
-func (u *User) Number() uint32 {
+func (u *User) UID() uint32 {
 	if u == nil {
 		return 0
 	}
@@ -168,7 +168,7 @@ func (u *User) ReadFile(path string, maxBytes int64) ([]byte, error) {
 type Range struct{ First, Last uint32 }
 
 // DefaultRange is a range that systems leave unassigned (systemd.io/UIDS-GIDS).
-var Usual = Range{1_900_000_000, 1_900_065_535}
+var DefaultRange = Range{1_900_000_000, 1_900_065_535}
 
 // LockDir holds a lock file for every id that an agent has allocated to a run since boot. Anyone may look up a name in
 // it, but only root may open or list the files.
@@ -183,7 +183,7 @@ func InUse() bool {
 // IsRun reports whether id is a user id that agents on this machine allocate to runs.
 func IsRun(id uint32) bool {
 	_, err := os.Stat(filepath.Join(LockDir, strconv.FormatUint(uint64(id), 10)))
-	return err == nil || Usual.First <= id && id <= Usual.Last
+	return err == nil || DefaultRange.First <= id && id <= DefaultRange.Last
 }
 
 // None is the empty range, with which programs run as the agent's user.
@@ -199,7 +199,7 @@ func ParseRange(text string) (Range, error) {
 	high, highErr := strconv.ParseUint(last, 10, 31)
 	switch {
 	case !found || lowErr != nil || highErr != nil || high < low:
-		return None, fmt.Errorf("invalid user ID range %q: expected a range such as %s, or 'none'", text, Usual)
+		return None, fmt.Errorf("invalid user ID range %q: expected a range such as %s, or 'none'", text, DefaultRange)
 	case low < 1000:
 		return None, errors.New("user ids below 1000 are reserved for the system")
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // CanSwitch reports whether this process can start processes as another user.
-func Possible() bool { return os.Geteuid() == 0 }
+func CanSwitch() bool { return os.Geteuid() == 0 }
 
 // Attributes sets the credentials in attributes, which may be nil, so that a process starts as the user.
 func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr {
@@ -31,7 +31,7 @@ func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr 
 }
 
 // Chown recursively makes the user the owner of path, without following symbolic links.
-func (u *User) Own(path string) error {
+func (u *User) Chown(path string) error {
 	if u == nil {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (u *User) setThreadCredentials() error {
 }
 
 // KillAll kills all processes of the user.
-func (u *User) End() {
+func (u *User) KillAll() {
 	const maxAttempts = 100 // A process takes a moment to die, and may fork in the meantime.
 	for range maxAttempts {
 		found := false
@@ -122,7 +122,7 @@ func (u *User) ownsProcess(dir string) bool {
 var tempDirs = []string{"/tmp", "/var/tmp", "/dev/shm"}
 
 // RemoveTempFiles deletes the user's files from the world-writable directories, because the id will be reused.
-func (u *User) Sweep() {
+func (u *User) RemoveTempFiles() {
 	for _, dir := range tempDirs {
 		entries, _ := os.ReadDir(dir) // An unreadable directory is skipped.
 		for _, entry := range entries {

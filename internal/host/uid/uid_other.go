@@ -5,13 +5,13 @@ package uid
 import "syscall"
 
 // CanSwitch reports whether this process can start processes as another user, which is supported only on Linux.
-func Possible() bool { return false }
+func CanSwitch() bool { return false }
 
 // Attributes returns attributes unchanged.
 func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr { return attributes }
 
 // Chown does nothing.
-func (u *User) Own(string) error { return nil }
+func (u *User) Chown(string) error { return nil }
 
 // Owns returns false.
 func (u *User) Owns(string) bool { return false }
@@ -20,10 +20,10 @@ func (u *User) Owns(string) bool { return false }
 func (u *User) Do(f func() error) error { return f() }
 
 // KillAll does nothing.
-func (u *User) End() {}
+func (u *User) KillAll() {}
 
 // RemoveTempFiles does nothing.
-func (u *User) Sweep() {}
+func (u *User) RemoveTempFiles() {}
 
 // IsPublic returns true, because users are not isolated on this platform.
 func IsPublic(string) bool { return true }

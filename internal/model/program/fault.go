@@ -26,9 +26,9 @@ const (
 )
 
 // call sends a request and waits for the response.
-func (p *Program) call(request any, response plugin.Answer) error {
+func (p *Program) call(request any, response plugin.Response) error {
 	stop := p.watchSlowRequest()
-	err := p.process.Ask(request, response, p.cfg.Patience)
+	err := p.process.Call(request, response, p.cfg.Timeout)
 	stop()
 	var reported *plugin.Error
 	switch {
@@ -41,7 +41,7 @@ func (p *Program) call(request any, response plugin.Answer) error {
 		return &Fault{p.cfg.Program.Title(), reported.Reply.Error}
 	}
 	stack := p.stack()
-	if how := p.process.How(); how != "" && len(stack) > 0 { // The stack is more informative than the last line of output.
+	if how := p.process.ExitStatus(); how != "" && len(stack) > 0 { // The stack is more informative than the last line of output.
 		if !p.exitLogged {
 			fmt.Fprintf(p.cfg.Output, "%s\n%s\n", stack, how)
 		}
@@ -60,11 +60,11 @@ func (p *Program) watchSlowRequest() (stop func()) {
 		return func() {} // SIGUSR1 could kill other programs.
 	}
 	done, logged := make(chan struct{}), make(chan struct{})
-	timer := time.AfterFunc(min(slowRequestTime, p.cfg.Patience/2), func() {
+	timer := time.AfterFunc(min(slowRequestTime, p.cfg.Timeout/2), func() {
 		defer close(logged)
 		p.process.Signal(syscall.SIGUSR1)
 		select {
-		case <-time.After(min(time.Second, p.cfg.Patience/4)): // Give the program time to write its stack.
+		case <-time.After(min(time.Second, p.cfg.Timeout/4)): // Give the program time to write its stack.
 		case <-done:
 			return
 		}

@@ -50,7 +50,7 @@ func TestPythonModuleErrorsAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			if c.late {
-				p.SetPatience(2 * time.Second)
+				p.SetTimeout(2 * time.Second)
 				_, err = p.Gradient(d.Start, batch(5, schema(7, 3), 1), make([]float32, len(d.Start)))
 			}
 			if err == nil {

@@ -26,14 +26,14 @@ type Batch struct {
 
 type request struct {
 	Verb       string          `json:"verb"`
-	Parameters plugin.Place    `json:"parameters"`
-	Result     plugin.Place    `json:"result"` // where to write the gradient or outputs
+	Parameters plugin.Region   `json:"parameters"`
+	Result     plugin.Region   `json:"result"` // where to write the gradient or outputs
 	Inputs     []plugin.Tensor `json:"inputs"`
 	Target     *plugin.Tensor  `json:"target,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
-	InputGradients []*plugin.Place `json:"input_gradients,omitempty"`
-	Step           *uint64         `json:"step,omitempty"`
-	Seed           uint64          `json:"seed"` // Step and Seed come last: see python/weir/training/lines.py
+	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
+	Step           *uint64          `json:"step,omitempty"`
+	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/lines.py
 }
 
 // Gradient returns the loss and overwrites gradient with its gradient with respect to parameters. Both are summed over
@@ -59,9 +59,9 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	p.addInputs(r, b.Arrays)
 	target := plugin.Tensor{Datatype: "INT32", Shape: []int64{int64(b.Rows)}}
 	if len(b.Targets) > 0 {
-		target.Datatype, target.Place = "FP32", p.inputRegion(raw.Bytes(b.Targets))
+		target.Datatype, target.Region = "FP32", p.inputRegion(raw.Bytes(b.Targets))
 	} else {
-		target.Place = p.inputRegion(raw.Bytes(b.Labels))
+		target.Region = p.inputRegion(raw.Bytes(b.Labels))
 	}
 	r.Target, r.Step = &target, b.Step
 	r.Seed = random.Uint64(b.Draws, 0) >> 11 // 53 bits are exact in any language's JSON parser.
@@ -137,7 +137,7 @@ func (p *Program) newRequest(verb string, parameters, result []float32) (r *requ
 func (p *Program) addInputs(r *request, b model.Arrays) {
 	rows := int64(b.Rows)
 	add := func(values []float32, shape ...int64) {
-		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: "FP32", Shape: shape, Place: p.inputRegion(raw.Bytes(values))})
+		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: "FP32", Shape: shape, Region: p.inputRegion(raw.Bytes(values))})
 	}
 	add(b.Features, rows, int64(len(b.Features)/b.Rows))
 	for i, e := range b.Embedded {
@@ -154,7 +154,7 @@ func (p *Program) addInputs(r *request, b model.Arrays) {
 }
 
 // inputRegion makes values visible to the program, copying them only if they are not in shared memory.
-func (p *Program) inputRegion(values []byte) plugin.Place {
+func (p *Program) inputRegion(values []byte) plugin.Region {
 	if place, seen := p.findShared(values); seen {
 		return place
 	}
@@ -165,7 +165,7 @@ func (p *Program) inputRegion(values []byte) plugin.Place {
 
 // outputRegion returns a region for the program to write to. Afterward, copyBack moves the result into values if
 // necessary.
-func (p *Program) outputRegion(values []float32) (place plugin.Place, copyBack func()) {
+func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack func()) {
 	bytes := raw.Bytes(values)
 	if place, seen := p.findShared(bytes); seen {
 		return place, func() {}
@@ -174,16 +174,16 @@ func (p *Program) outputRegion(values []float32) (place plugin.Place, copyBack f
 	return place, func() { copy(bytes, buf) }
 }
 
-func (p *Program) findShared(values []byte) (place plugin.Place, seen bool) {
+func (p *Program) findShared(values []byte) (place plugin.Region, seen bool) {
 	at, seen := p.shared.Offset(values)
-	return plugin.Place{Offset: int64(at), Bytes: int64(len(values)), Shared: true}, seen
+	return plugin.Region{Offset: int64(at), Bytes: int64(len(values)), Shared: true}, seen
 }
 
 // allocate reserves 64-byte aligned memory for the current request.
-func (p *Program) allocate(size int) (plugin.Place, []byte) {
+func (p *Program) allocate(size int) (plugin.Region, []byte) {
 	at := p.used
 	p.used += (size + 63) &^ 63
-	return plugin.Place{Offset: int64(at), Bytes: int64(size)}, p.memory.Bytes()[at:][:size]
+	return plugin.Region{Offset: int64(at), Bytes: int64(size)}, p.memory.Bytes()[at:][:size]
 }
 
 // checkLength panics if a caller passes a slice that does not fit the model.

@@ -39,8 +39,8 @@ func openParent(t *testing.T, interpreter string) (address string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		opened, err := plugin.OpenParent(plugin.ParentConfig{
-			Folder: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
+		opened, err := plugin.OpenForkServer(plugin.ForkServerConfig{
+			Dir: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
 			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
 			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		})

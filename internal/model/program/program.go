@@ -44,7 +44,7 @@ type Config struct {
 	// Python is the interpreter for classes; default: $WEIR_PYTHON, or else python3.
 	Python string
 	// Timeout bounds one request, after which the program is killed; default 15 minutes.
-	Patience time.Duration
+	Timeout time.Duration
 	// Parent is the address of a fork server (plugin.Parent) that has imported PyTorch; default: $WEIR_PARENT.
 	Parent string
 }
@@ -71,7 +71,7 @@ const memoryBytes = 64 << 30
 
 // Start starts the program. It runs until Close is called or this process exits.
 func Start(_ context.Context, cfg Config) (*Program, error) {
-	cfg.Threads, cfg.Patience = max(cfg.Threads, 1), cmp.Or(cfg.Patience, defaultTimeout)
+	cfg.Threads, cfg.Timeout = max(cfg.Threads, 1), cmp.Or(cfg.Timeout, defaultTimeout)
 	if cfg.Output == nil {
 		cfg.Output = os.Stderr
 	}
@@ -87,7 +87,7 @@ func (p *Program) start() (err error) {
 		return fmt.Errorf("memory for %s: %w", p.cfg.Program.Title(), err)
 	}
 	capability := capabilityOf(p.cfg.Numerics)
-	cfg := plugin.Config{Command: p.cfg.Program.Command, Folder: p.cfg.Folder, Output: p.cfg.Output, Memory: p.memory.File()}
+	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Folder, Output: p.cfg.Output, Memory: p.memory.File()}
 	path := ""
 	if p.cfg.Program.Class != "" {
 		if p.source, err = plugin.PythonPackage(); err != nil {
@@ -95,11 +95,11 @@ func (p *Program) start() (err error) {
 		}
 		path = plugin.PackagePath(p.source)
 		cfg.Command = []string{cmp.Or(p.cfg.Python, plugin.Interpreter()), "-m", "weir.training"}
-		if cfg.Parent = p.cfg.Parent; p.cfg.Python == "" && cfg.Parent == "" {
-			cfg.Parent = os.Getenv("WEIR_PARENT")
+		if cfg.ForkServer = p.cfg.Parent; p.cfg.Python == "" && cfg.ForkServer == "" {
+			cfg.ForkServer = os.Getenv("WEIR_PARENT")
 		}
 		if capability != plugin.Capability() { // The fork server is fixed to this machine's default instruction set.
-			cfg.Parent = ""
+			cfg.ForkServer = ""
 		}
 	}
 	cfg.Environment = plugin.Environment(os.Environ(), path, capability)
@@ -113,7 +113,7 @@ func (p *Program) start() (err error) {
 // machine's default if it does not support that one.
 func capabilityOf(numerics string) string {
 	_, rest, _ := strings.Cut(numerics, " cpu ")
-	if capability, _, _ := strings.Cut(rest, " "); plugin.Has(capability) {
+	if capability, _, _ := strings.Cut(rest, " "); plugin.HasCapability(capability) {
 		return capability
 	}
 	return plugin.Capability()
@@ -139,7 +139,7 @@ func (p *Program) Share(memory *shm.Memory) error {
 }
 
 // SetTimeout changes Config.Timeout for subsequent requests.
-func (p *Program) SetPatience(timeout time.Duration) { p.cfg.Patience = timeout }
+func (p *Program) SetTimeout(timeout time.Duration) { p.cfg.Timeout = timeout }
 
 // PID returns the process ID.
 func (p *Program) PID() int { return p.process.PID() }
@@ -147,7 +147,7 @@ func (p *Program) PID() int { return p.process.PID() }
 // Close stops the program and releases its memory.
 func (p *Program) Close() (err error) {
 	if p.process != nil {
-		err = p.process.End()
+		err = p.process.Stop()
 	}
 	return errors.Join(err, p.memory.Close(), p.source.Close())
 }

@@ -16,7 +16,7 @@ import (
 
 // Runner is a model.Network that runs a trained model in its program, for models that have no ONNX graph. It restarts
 // the process if it exits.
-type Answering struct {
+type Runner struct {
 	bundle *model.Bundle
 	cfg    Config
 	lock   io.Closer // lock on the code directory
@@ -27,12 +27,12 @@ type Answering struct {
 
 // NewRunner unpacks b.Code, if any, and starts the model's program, whose output goes to output. The caller must close
 // the Runner.
-func Answer(ctx context.Context, b *model.Bundle, output io.Writer) (*Answering, error) {
-	dir, lock, err := plugin.NewFolder("", "weir-model-*")
+func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner, error) {
+	dir, lock, err := plugin.NewTempDir("", "weir-model-*")
 	if err != nil {
 		return nil, fmt.Errorf("create the directory for the model's code: %w", err)
 	}
-	a := &Answering{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
+	a := &Runner{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}
@@ -45,7 +45,7 @@ func Answer(ctx context.Context, b *model.Bundle, output io.Writer) (*Answering,
 	return a, nil
 }
 
-func (a *Answering) start(ctx context.Context) (*Program, error) {
+func (a *Runner) start(ctx context.Context) (*Program, error) {
 	p, err := Start(ctx, a.cfg)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (a *Answering) start(ctx context.Context) (*Program, error) {
 }
 
 // Outputs implements model.Network.
-func (a *Answering) Outputs(in model.Arrays, out []float32) (err error) {
+func (a *Runner) Outputs(in model.Arrays, out []float32) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	// Retry once, since the process may have exited for unrelated reasons. A second exit is blamed on the input.
@@ -85,7 +85,7 @@ func (a *Answering) Outputs(in model.Arrays, out []float32) (err error) {
 }
 
 // Close stops the program and removes its directory.
-func (a *Answering) Close() (err error) {
+func (a *Runner) Close() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.program != nil {

@@ -19,7 +19,7 @@ func TestRunnerRestartsExitedProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	layout := &model.Layout{Tensors: []model.TensorShape{{Name: "a", Shape: []int{1}}, {Name: "b"}}}
-	a, err := program.Answer(t.Context(), &model.Bundle{
+	a, err := program.NewRunner(t.Context(), &model.Bundle{
 		Spec:       model.Spec{Program: &model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`), Layout: layout}},
 		Schema:     model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
 		Parameters: []float32{3, 10},
@@ -47,7 +47,7 @@ func TestRunnerRestartsExitedProgram(t *testing.T) {
 	}
 
 	layout.Tensors[1].Name = "c"
-	_, err = program.Answer(t.Context(), &model.Bundle{
+	_, err = program.NewRunner(t.Context(), &model.Bundle{
 		Spec: model.Spec{Program: &model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`), Layout: layout}},
 	}, io.Discard)
 	if !errors.As(err, new(*program.Fault)) {

@@ -17,7 +17,7 @@ type coupled struct {
 
 func (c coupled) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 	if got := inputs[0].Shape[0]; c.size > 0 && got != int64(c.size) {
-		return nil, protocol.Refuse(http.StatusBadRequest,
+		return nil, protocol.Errorf(http.StatusBadRequest,
 			"input %q: the first axis must have size %d, got %d; the model combines values along it, so a request cannot be "+
 				"split or padded; export the model with a dynamic first axis to send other sizes",
 			c.Signature().Inputs[0].Name, c.size, got)

@@ -253,7 +253,7 @@ func checkStrictEncoder(t *testing.T, runtime string) {
 	if got, err := predict(t, m, []int64{20, 10}); err != nil || !reflect.DeepEqual(got, []float32{0, 1, 1, 0}) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if _, err := predict(t, m, []int64{20, 30}); !errors.As(err, new(*protocol.Refusal)) {
+	if _, err := predict(t, m, []int64{20, 30}); !errors.As(err, new(*protocol.StatusError)) {
 		t.Errorf("an unknown category: got %v, want a refusal", err)
 	}
 }

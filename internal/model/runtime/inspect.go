@@ -252,7 +252,7 @@ func syntheticInputs(s *model.Signature, count int, sample probe) (inputs []prot
 			}
 			shape = append(shape, int(n))
 		}
-		values := onnx.MakeUp(input.Datatype, shape, uint64(i))
+		values := onnx.Synthesize(input.Datatype, shape, uint64(i))
 		if sample.nonzero && values.Dtype() == tensor.Int64 && values.Size() > 0 {
 			integers, _ := values.Data().([]int64) // Data returns a slice because the tensor is not a scalar.
 			for j := range integers {

@@ -57,7 +57,7 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 	}
 	results, err := n.graph.Run(all)
 	if err != nil { // The model passed a test at registration, so blame the request's values or sizes.
-		return nil, protocol.Refuse(http.StatusBadRequest, "prediction failed: %v", err)
+		return nil, protocol.Errorf(http.StatusBadRequest, "prediction failed: %v", err)
 	}
 	outputs := make([]protocol.Tensor, len(results))
 	for i, t := range results {
@@ -69,5 +69,5 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 }
 
 func inputError(s *model.Signature, input int, err error) error {
-	return protocol.Refuse(http.StatusBadRequest, "input %q: %v", s.Inputs[input].Name, err)
+	return protocol.Errorf(http.StatusBadRequest, "input %q: %v", s.Inputs[input].Name, err)
 }

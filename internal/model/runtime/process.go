@@ -42,11 +42,11 @@ type response struct {
 // call sends a request and waits for the response.
 func (p process) call(r request, timeout time.Duration) (*response, error) {
 	resp := new(response)
-	err := p.Ask(r, resp, timeout)
+	err := p.Call(r, resp, timeout)
 	var broken *plugin.BrokenError
 	switch {
 	case resp.Refused:
-		return nil, protocol.Refuse(http.StatusBadRequest, "prediction failed: %s", resp.Error)
+		return nil, protocol.Errorf(http.StatusBadRequest, "prediction failed: %s", resp.Error)
 	case errors.As(err, &broken):
 		return nil, &brokenError{fmt.Errorf("the runtime %w", err)}
 	case err != nil:
@@ -56,7 +56,7 @@ func (p process) call(r request, timeout time.Duration) (*response, error) {
 }
 
 // exitError describes how the process exited.
-func (p process) exitError() error { return fmt.Errorf("the runtime %w", p.Obituary()) }
+func (p process) exitError() error { return fmt.Errorf("the runtime %w", p.ExitError()) }
 
 // brokenError indicates that a process is unusable and must be replaced.
 type brokenError struct{ error }
@@ -68,7 +68,7 @@ func (p process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
 		if _, err := memory.WriteAt(t.Data, offset); err != nil {
 			return nil, fmt.Errorf("shared memory: %w", err)
 		}
-		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: t.Datatype, Shape: t.Shape, Place: plugin.Place{Offset: offset, Bytes: int64(len(t.Data))}})
+		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: t.Datatype, Shape: t.Shape, Region: plugin.Region{Offset: offset, Bytes: int64(len(t.Data))}})
 		offset += (int64(len(t.Data)) + 63) &^ 63
 	}
 	resp, err := p.call(r, requestTimeout)

@@ -55,7 +55,7 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	if module == "" {
 		return nil, fmt.Errorf("unknown runtime %q", runtime)
 	}
-	dir, lock, err := plugin.NewFolder(cfg.Folder, dirPattern)
+	dir, lock, err := plugin.NewTempDir(cfg.Folder, dirPattern)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	p.closing, p.close = context.WithCancel(context.Background())
 	if err = os.Mkdir(filepath.Join(dir, modelDir), 0o755); err == nil {
 		err = errors.Join(fetch(filepath.Join(dir, modelDir)), os.CopyFS(filepath.Join(dir, sourceDir), python.Weir))
-		err = errors.Join(err, uid.Current().Own(dir))
+		err = errors.Join(err, uid.Current().Chown(dir))
 	}
 	var described *response
 	if err == nil {
@@ -91,7 +91,7 @@ func (p *program) start() (*response, error) {
 	}
 	started, err := plugin.Start(plugin.Config{
 		Command:     []string{plugin.Interpreter(), "-m", p.module},
-		Environment: append(plugin.OfMachine(os.Environ()), "PYTHONPATH="+paths, "PYTHONDONTWRITEBYTECODE=1"),
+		Environment: append(plugin.ModelEnvironment(os.Environ()), "PYTHONPATH="+paths, "PYTHONDONTWRITEBYTECODE=1"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start the runtime: %w", err)
@@ -101,7 +101,7 @@ func (p *program) start() (*response, error) {
 	defer stop()
 	loaded, err := proc.call(request{Verb: "load", Folder: filepath.Join(p.dir, modelDir), Settings: p.settings}, loadTimeout)
 	if err != nil {
-		return nil, errors.Join(err, proc.End())
+		return nil, errors.Join(err, proc.Stop())
 	}
 	p.proc, p.crashes.began = proc, time.Now()
 	return loaded, nil
@@ -120,7 +120,7 @@ func (p *program) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if p.proc != nil && p.proc.HasEnded() { // It exited while idle, so this request is not to blame.
+	if p.proc != nil && p.proc.HasExited() { // It exited while idle, so this request is not to blame.
 		p.recordCrash(p.proc.exitError())
 	}
 	if p.proc == nil {
@@ -148,7 +148,7 @@ func (e *EndedError) Error() string { return e.err.Error() }
 // recordCrash stops a broken process and updates the backoff. The caller holds p.sem.
 func (p *program) recordCrash(cause error) {
 	p.logger.Warn("runtime exited", "folder", p.dir, "error", cause)
-	_ = p.proc.End() // It has already exited or is hung.
+	_ = p.proc.Stop() // It has already exited or is hung.
 	p.proc = nil
 	p.crashes.add(time.Now(), cause)
 }
@@ -156,7 +156,7 @@ func (p *program) recordCrash(cause error) {
 // restart starts a new process, unless it is in crash backoff. The caller holds p.sem.
 func (p *program) restart() error {
 	if pause := time.Until(p.crashes.next); pause > 0 {
-		return protocol.Refuse(http.StatusServiceUnavailable, "the model's process keeps crashing and restarts in %s: %v",
+		return protocol.Errorf(http.StatusServiceUnavailable, "the model's process keeps crashing and restarts in %s: %v",
 			pause.Round(time.Second), p.crashes.cause)
 	}
 	if _, err := p.start(); err != nil {
@@ -235,7 +235,7 @@ func (p *program) Close() (err error) {
 	p.sem <- struct{}{}
 	defer func() { <-p.sem }()
 	if p.proc != nil {
-		err = p.proc.End()
+		err = p.proc.Stop()
 		p.proc = nil
 	}
 	return errors.Join(err, os.RemoveAll(p.dir), p.lock.Close())

@@ -80,7 +80,7 @@ func fakeRuntime() {
 			if _, err := memory.WriteAt(data, 0); err != nil {
 				panic(err)
 			}
-			described, err := json.Marshal(map[string]any{"outputs": []plugin.Tensor{{Datatype: "FP32", Shape: in.Shape, Place: plugin.Place{Bytes: in.Bytes}}}})
+			described, err := json.Marshal(map[string]any{"outputs": []plugin.Tensor{{Datatype: "FP32", Shape: in.Shape, Region: plugin.Region{Bytes: in.Bytes}}}})
 			if err != nil {
 				panic(err)
 			}
@@ -139,7 +139,7 @@ func TestProgramPredictsThroughSharedMemory(t *testing.T) {
 
 func TestProgramFailuresAreIsolated(t *testing.T) {
 	p := startFakeRuntime(t)
-	var refusal *protocol.Refusal
+	var refusal *protocol.StatusError
 	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -1, 0)}); !errors.As(err, &refusal) || refusal.Code != 400 {
 		t.Errorf("rejected input: got %v, want status 400", err)
 	}
@@ -167,7 +167,7 @@ func TestProgramFailuresAreIsolated(t *testing.T) {
 func TestIdleProgramIsRestarted(t *testing.T) {
 	p := startFakeRuntime(t)
 	p.proc.Kill()
-	<-p.proc.Ended()
+	<-p.proc.Exited()
 	if out, err := p.Run(t.Context(), []protocol.Tensor{floats(1, 5, 0)}); err != nil || len(out) != 1 {
 		t.Errorf("got %v, %v", out, err)
 	}
@@ -176,7 +176,7 @@ func TestIdleProgramIsRestarted(t *testing.T) {
 // During crash backoff, requests are rejected with the cause of the crash.
 func TestCrashLoopRejectsRequests(t *testing.T) {
 	p := startFakeRuntime(t)
-	var refusal *protocol.Refusal
+	var refusal *protocol.StatusError
 	crashes := 0
 	for ; crashes < 10; crashes++ {
 		if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -3, 0)}); errors.As(err, &refusal) {

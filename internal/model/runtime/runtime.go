@@ -55,7 +55,7 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 	case foreign.Kept:
 		return nil, errors.New(d.Unserved())
 	case foreign.ONNX:
-		objects := cas.In(cfg.Store)
+		objects := cas.New(cfg.Store)
 		n, err := openNative(func(name string) ([]byte, error) {
 			file, known := d.Files[name]
 			if !known {

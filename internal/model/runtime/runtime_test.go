@@ -22,7 +22,7 @@ func register(t *testing.T, store blob.Store, found *Found) *weirv1.ServedVersio
 	t.Helper()
 	found.Description.Files = make(map[string]cas.File)
 	for name, path := range found.Paths {
-		file, err := cas.In(store).PutFile(t.Context(), path)
+		file, err := cas.New(store).PutFile(t.Context(), path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func checkReachable(ctx context.Context, addresses []string, keys *pki.Keyring) 
 	results := make(chan error, len(addresses))
 	for _, address := range addresses {
 		go func() { // exits when ctx is done
-			conn, err := pki.Dialer{Keys: keys, Everywhere: true}.Connect(ctx, address)
+			conn, err := pki.Dialer{Keys: keys, AlwaysTLS: true}.Connect(ctx, address)
 			if err == nil {
 				_ = conn.Close() // only the handshake was needed
 			}
@@ -61,7 +61,7 @@ func explainHandshakeError(address string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, pki.ErrStranger):
+	case errors.Is(err, pki.ErrUntrusted):
 		return fmt.Errorf("the server at %s does not belong to the cluster that issued this token; check the address, or get a new join command from 'weir node token' (%w)", address, err)
 	case errors.As(err, &name):
 		return fmt.Errorf("cannot resolve the host name in %s: %w", address, name)
@@ -139,7 +139,7 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	request := &weirv1.EnterRequest{Role: string(pki.Coordinator), PublicKey: public, Ports: fmt.Sprintf("%d and %d", cfg.Ports[0], cfg.Ports[1]), Format: cfg.Format}
 	if cfg.Host != "" {
 		request.Hosts = []string{cfg.Host}
-	} else if hosts, err := HostsToward(cfg.Invitation.Addresses); err != nil {
+	} else if hosts, err := CandidateHosts(cfg.Invitation.Addresses); err != nil {
 		return nil, fmt.Errorf("%w (set it with --host)", err)
 	} else {
 		request.Hosts = hosts
@@ -155,9 +155,9 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 		}
 		listeners = append(listeners, listener)
 	}
-	server := OpenDoor(listeners...)
+	server := StartProbeServer(listeners...)
 	defer server.Close()
-	request.Doors, request.Number = server.Ports(), server.Number
+	request.Doors, request.Number = server.Ports(), server.Nonce
 	response, err := enter(ctx, enterTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
 	if err != nil {
 		return nil, rejectionError(err)

@@ -41,17 +41,17 @@ const (
 type Machine struct {
 	Store blob.Store
 	// Dirs are checked for free disk space.
-	Folders []string
+	Dirs []string
 	// Certificate is the machine's certificate, or nil.
 	Certificate *tls.Certificate
 }
 
 // Diagnose checks the machine's clock, blob store access, disk space and certificate. clock is the requester's time,
 // and received is the local time at which the request arrived.
-func (m Machine) Look(ctx context.Context, clock, received time.Time) []*weirv1.Examined {
-	findings := []*weirv1.Examined{LookAtClock(clock, received), m.checkStore(ctx)}
+func (m Machine) Diagnose(ctx context.Context, clock, received time.Time) []*weirv1.Examined {
+	findings := []*weirv1.Examined{CheckClock(clock, received), m.checkStore(ctx)}
 	devices := make(map[uint64]bool)
-	for _, dir := range m.Folders {
+	for _, dir := range m.Dirs {
 		if result := checkDisk(dir, devices); result != nil {
 			findings = append(findings, result)
 		}
@@ -63,7 +63,7 @@ func (m Machine) Look(ctx context.Context, clock, received time.Time) []*weirv1.
 }
 
 // CheckClock reports the skew of a machine's clock, ours, relative to the leader's clock, theirs.
-func LookAtClock(theirs, ours time.Time) *weirv1.Examined {
+func CheckClock(theirs, ours time.Time) *weirv1.Examined {
 	skew := ours.Sub(theirs).Round(time.Second)
 	if skew.Abs() <= warnSkew {
 		return &weirv1.Examined{Check: "clock", State: OK, Text: "in sync with the leader"}
@@ -135,12 +135,12 @@ func checkCertificate(expires, now time.Time) *weirv1.Examined {
 }
 
 // ProbeAll probes the addresses concurrently and returns the results in the same order.
-func KnockAll(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), addresses []string) []*weirv1.Knock {
+func ProbeAll(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), addresses []string) []*weirv1.Knock {
 	results := make([]*weirv1.Knock, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		wg.Go(func() {
-			nonce, err := Knock(ctx, dial, address)
+			nonce, err := Probe(ctx, dial, address)
 			results[i] = &weirv1.Knock{Number: nonce}
 			if err != nil {
 				results[i].Problem = err.Error()

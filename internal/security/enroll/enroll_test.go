@@ -90,16 +90,16 @@ func TestProbeReturnsNonce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := OpenDoor(listener)
+	server := StartProbeServer(listener)
 	address := listener.Addr().String()
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
-	if nonce, err := Knock(t.Context(), dial, address); err != nil || nonce != server.Number {
-		t.Errorf("Probe = %x, %v; want %x", nonce, err, server.Number)
+	if nonce, err := Probe(t.Context(), dial, address); err != nil || nonce != server.Nonce {
+		t.Errorf("Probe = %x, %v; want %x", nonce, err, server.Nonce)
 	}
 	server.Close()
-	if _, err := Knock(t.Context(), dial, address); err == nil || err.Error() != "the connection was refused" {
+	if _, err := Probe(t.Context(), dial, address); err == nil || err.Error() != "the connection was refused" {
 		t.Errorf("Probe after Close: %v", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // CandidateHosts returns the addresses that this machine could advertise. The source addresses of the routes to the
 // coordinators come first, because machines that reach the coordinators can reach those too. No packets are sent.
-func HostsToward(coordinators []string) (hosts []string, err error) {
+func CandidateHosts(coordinators []string) (hosts []string, err error) {
 	var failed error
 	loopback := ""
 	for _, address := range coordinators {

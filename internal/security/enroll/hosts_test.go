@@ -13,11 +13,11 @@ func TestCandidateHostsPreferRouteToCoordinators(t *testing.T) {
 		{[]string{"127.0.0.1:7070"}, "127.0.0.1"},
 		{[]string{"[::1]:7070", "127.0.0.1:7070"}, "127.0.0.1"},
 	} {
-		if got, err := HostsToward(c.coordinators); err != nil || got[0] != c.want {
+		if got, err := CandidateHosts(c.coordinators); err != nil || got[0] != c.want {
 			t.Errorf("%v: %s, %v, want %s", c.coordinators, got, err, c.want)
 		}
 	}
-	if got, err := HostsToward([]string{"nonsense"}); err == nil {
+	if got, err := CandidateHosts([]string{"nonsense"}); err == nil {
 		t.Errorf("invalid coordinator address: got %s, want an error", got)
 	}
 	// A non-loopback address, if this machine has one, takes precedence over loopback.
@@ -27,7 +27,7 @@ func TestCandidateHostsPreferRouteToCoordinators(t *testing.T) {
 	}
 	for _, address := range addresses {
 		if ip := address.(*net.IPNet).IP; ip.To4() != nil && ip.IsGlobalUnicast() {
-			got, err := HostsToward([]string{"127.0.0.1:7070", net.JoinHostPort(ip.String(), "7070")})
+			got, err := CandidateHosts([]string{"127.0.0.1:7070", net.JoinHostPort(ip.String(), "7070")})
 			if err != nil || got[0] != ip.String() {
 				t.Errorf("with a non-loopback coordinator: got %s, %v; want %s", got, err, ip)
 			}

@@ -22,8 +22,8 @@ type NodeConfig struct {
 	// Invitation is required for the first join. It may be nil afterward.
 	Invitation *Invitation
 	// Dir is the directory that stores the node's identity.
-	Folder string
-	Name   string
+	Dir  string
+	Name string
 	// Host is the address to advertise. Default: the machine's first address that the cluster can reach.
 	Host string
 	// Ports is the range that other machines must be able to reach.
@@ -51,12 +51,12 @@ type Node struct {
 }
 
 // ErrNotJoined is returned by Join if there is neither a stored identity nor an invitation.
-var ErrUnknown = errors.New("this machine has not joined a cluster yet")
+var ErrNotJoined = errors.New("this machine has not joined a cluster yet")
 
 // Join enrolls this machine in a cluster. An enrolled node calls it at every start to refresh its configuration, and
 // waits indefinitely for the cluster. A first join times out after some seconds.
 func Join(ctx context.Context, cfg NodeConfig) (*Node, error) {
-	stored, err := readIdentity(cfg.Folder)
+	stored, err := readIdentity(cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func Join(ctx context.Context, cfg NodeConfig) (*Node, error) {
 		cfg.Logger.Info("the cluster has no record of this node; rejoining", "node", stored.Name)
 	}
 	if cfg.Invitation == nil {
-		return nil, ErrUnknown
+		return nil, ErrNotJoined
 	}
 	return joinWithToken(ctx, cfg)
 }
@@ -93,7 +93,7 @@ func joinWithToken(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	if err != nil {
 		return nil, rejectionError(err)
 	}
-	cfg.Logger.Info("joined the cluster", "node", n.Name, "host", n.Host, "identity", cfg.Folder)
+	cfg.Logger.Info("joined the cluster", "node", n.Name, "host", n.Host, "identity", cfg.Dir)
 	return n, nil
 }
 
@@ -139,7 +139,7 @@ func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Con
 	} else {
 		request.Hosts = []string{n.cfg.Host}
 		if n.cfg.Host == "" {
-			if request.Hosts, err = HostsToward(cfg.Addresses); err != nil {
+			if request.Hosts, err = CandidateHosts(cfg.Addresses); err != nil {
 				return fmt.Errorf("%w (set it with --host)", err)
 			}
 		}
@@ -147,9 +147,9 @@ func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Con
 		if err != nil {
 			return ExplainListen(err, n.cfg.Host)
 		}
-		server := OpenDoor(listener)
+		server := StartProbeServer(listener)
 		defer server.Close()
-		request.Doors, request.Number = server.Ports(), server.Number
+		request.Doors, request.Number = server.Ports(), server.Nonce
 	}
 	response, err := enter(ctx, timeout, cfg, request)
 	if err != nil {
@@ -167,7 +167,7 @@ func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Con
 	if err != nil {
 		return fmt.Errorf("the cluster issued an unusable certificate to this node: %w", err)
 	}
-	if err := next.save(n.cfg.Folder); err != nil {
+	if err := next.save(n.cfg.Dir); err != nil {
 		return fmt.Errorf("save the node identity: %w (choose another directory with --identity)", err)
 	}
 	if n.Keys == nil {
@@ -195,13 +195,13 @@ func (n *Node) Renew(ctx context.Context) {
 			return
 		case <-n.Keys.Outdated():
 		case <-ticks:
-			if time.Now().Before(renewAt(n.Keys.Own())) {
+			if time.Now().Before(renewAt(n.Keys.Certificate())) {
 				continue
 			}
 		}
 		err := n.enter(ctx, enterTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
 		if err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Own().Leaf.NotAfter, "error", err)
+			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Certificate().Leaf.NotAfter, "error", err)
 		}
 	}
 }

@@ -16,9 +16,9 @@ import (
 
 // ProbeServer writes a random nonce to every connection. A peer that reads the nonce has proof that an address leads to
 // this machine.
-type Door struct {
+type ProbeServer struct {
 	// Nonce is the value written to each connection.
-	Number    uint64
+	Nonce     uint64
 	listeners []net.Listener
 	serving   sync.WaitGroup
 }
@@ -27,8 +27,8 @@ type Door struct {
 const probeTimeout = 1500 * time.Millisecond
 
 // StartProbeServer serves on the listeners until Close is called.
-func OpenDoor(listeners ...net.Listener) *Door {
-	d := &Door{Number: rand.Uint64() | 1, listeners: listeners} // nonzero, because 0 means no nonce
+func StartProbeServer(listeners ...net.Listener) *ProbeServer {
+	d := &ProbeServer{Nonce: rand.Uint64() | 1, listeners: listeners} // nonzero, because 0 means no nonce
 	for _, listener := range listeners {
 		d.serving.Go(func() {
 			for {
@@ -38,7 +38,7 @@ func OpenDoor(listeners ...net.Listener) *Door {
 				}
 				// A write this short does not block.
 				_ = conn.SetDeadline(time.Now().Add(probeTimeout))
-				_, _ = fmt.Fprintf(conn, "%016x\n", d.Number)
+				_, _ = fmt.Fprintf(conn, "%016x\n", d.Nonce)
 				_ = conn.Close()
 			}
 		})
@@ -47,7 +47,7 @@ func OpenDoor(listeners ...net.Listener) *Door {
 }
 
 // Ports returns the ports that the server listens on.
-func (d *Door) Ports() []uint32 {
+func (d *ProbeServer) Ports() []uint32 {
 	ports := make([]uint32, len(d.listeners))
 	for i, listener := range d.listeners {
 		ports[i] = uint32(listener.Addr().(*net.TCPAddr).Port)
@@ -56,7 +56,7 @@ func (d *Door) Ports() []uint32 {
 }
 
 // Close closes the listeners and waits for the server to stop.
-func (d *Door) Close() {
+func (d *ProbeServer) Close() {
 	for _, listener := range d.listeners {
 		_ = listener.Close()
 	}
@@ -64,7 +64,7 @@ func (d *Door) Close() {
 }
 
 // Probe connects to the ProbeServer at address (host:port) and returns its nonce.
-func Knock(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), address string) (uint64, error) {
+func Probe(ctx context.Context, dial func(ctx context.Context, address string) (net.Conn, error), address string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := dial(ctx, address)

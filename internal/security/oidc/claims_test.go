@@ -18,7 +18,7 @@ type claims = map[string]any
 func signIn(t *testing.T, token, userinfo claims) (oidc.Identity, error) {
 	t.Helper()
 	issuer := oidctest.New(t)
-	issuer.Claims, issuer.More = token, userinfo
+	issuer.Claims, issuer.UserInfo = token, userinfo
 	p := newProvider(t, issuer, "")
 	attempt, response := begin(t, issuer, p)
 	return p.Finish(t.Context(), redirect, attempt, response)
@@ -63,12 +63,12 @@ func TestEmailVerification(t *testing.T) {
 func TestAddressesOfRealProvidersAreValidUserNames(t *testing.T) {
 	for _, email := range []string{"O'Neil@example.com", "ada_example.org#EXT#@example.com", "a!b^c~d@example.com"} {
 		user, err := signIn(t, claims{"email": email}, nil)
-		if problem := state.PersonProblem(user.Name); err != nil || problem != "" {
+		if problem := state.CheckUserName(user.Name); err != nil || problem != "" {
 			t.Errorf("%s: %v %s", email, err, problem)
 		}
 	}
 	for _, name := range []string{"a/b@example.com", "a=b@example.com", `"a b"@example.com`, "a|b@example.com"} {
-		if state.PersonProblem(name) == "" {
+		if state.CheckUserName(name) == "" {
 			t.Errorf("%s is accepted", name)
 		}
 	}

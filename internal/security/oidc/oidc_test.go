@@ -47,7 +47,7 @@ func begin(t *testing.T, i *oidctest.Issuer, p *oidc.Provider) (oidc.Attempt, ur
 
 func TestSignIn(t *testing.T) {
 	i := oidctest.New(t)
-	i.More = map[string]any{"department": "vision", "email": "not this one"}
+	i.UserInfo = map[string]any{"department": "vision", "email": "not this one"}
 	p := newProvider(t, i, "")
 	attempt, response := begin(t, i, p)
 	user, err := p.Finish(t.Context(), redirect, attempt, response)

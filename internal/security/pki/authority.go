@@ -188,7 +188,7 @@ func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string
 
 // CrossSign extends a chain issued by a with a cross-certificate from each earlier CA, so that clients that still pin
 // an earlier CA accept the chain.
-func (a *Authority) Vouch(chain [][]byte, earlier []*Authority) ([][]byte, error) {
+func (a *Authority) CrossSign(chain [][]byte, earlier []*Authority) ([][]byte, error) {
 	extended := [][]byte{chain[0]}
 	var roots [][]byte
 	for _, e := range earlier {
@@ -209,7 +209,7 @@ func (a *Authority) Vouch(chain [][]byte, earlier []*Authority) ([][]byte, error
 }
 
 // IssueWithKey generates a key and issues a certificate for it, for processes that hold the CA themselves.
-func (a *Authority) Own(subject Identity, hosts []string, now time.Time) (*tls.Certificate, error) {
+func (a *Authority) IssueWithKey(subject Identity, hosts []string, now time.Time) (*tls.Certificate, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err

@@ -23,10 +23,10 @@ type Dialer struct {
 	// Protocols are offered to the peer through ALPN.
 	Protocols []string
 	// AlwaysTLS requires TLS for local connections too.
-	Everywhere bool
+	AlwaysTLS bool
 	// AllowPlaintext reports whether the peer may run a release without TLS. If so, a failed handshake falls back to
 	// plaintext. Default: never.
-	Older func() bool
+	AllowPlaintext func() bool
 	// Dial opens connections. Default: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -40,7 +40,7 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		}
 	}
 	conn, err := dial(ctx, address)
-	if err != nil || !d.Everywhere && !d.Keys.requiresTLS() && ThisMachine(conn) {
+	if err != nil || !d.AlwaysTLS && !d.Keys.requiresTLS() && IsLocal(conn) {
 		return conn, err
 	}
 	tlsConn, err := d.handshake(ctx, conn, address)
@@ -48,7 +48,7 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		return tlsConn, nil
 	}
 	_ = conn.Close() // the handshake error takes precedence
-	if errors.Is(err, ErrStranger) || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.Older == nil || !d.Older() {
+	if errors.Is(err, ErrUntrusted) || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.AllowPlaintext == nil || !d.AllowPlaintext() {
 		if isPlaintextPeer(err) {
 			err = errors.New("the peer does not use TLS; if it runs an earlier release of Weir, upgrade it first")
 		}
@@ -72,7 +72,7 @@ func (d Dialer) handshake(ctx context.Context, conn net.Conn, address string) (n
 	if roles == nil {
 		roles = []Role{Coordinator}
 	}
-	config := pins.Client(d.Keys.Own(), d.Protocols, roles...)
+	config := pins.Client(d.Keys.Certificate(), d.Protocols, roles...)
 	config.ServerName, _, _ = net.SplitHostPort(address) // for proxies that route by SNI
 	tlsConn := tls.Client(conn, config)
 	if err := tlsConn.HandshakeContext(ctx); err != nil {
@@ -82,7 +82,7 @@ func (d Dialer) handshake(ctx context.Context, conn net.Conn, address string) (n
 }
 
 // IsLocal reports whether both ends of a connection are on this machine.
-func ThisMachine(conn net.Conn) bool {
+func IsLocal(conn net.Conn) bool {
 	if conn.LocalAddr().Network() == "unix" {
 		return true
 	}
@@ -105,7 +105,7 @@ func hostOf(address net.Addr) string {
 // FetchAuthority connects to a coordinator of an unknown cluster and returns the digest of its CA. If the system's root
 // CAs verify the certificate, as for a public host name, it reports systemTrusted instead. Otherwise the user must
 // confirm the digest before anything is sent to that address (trust on first use).
-func Meet(ctx context.Context, address string) (authority Digest, systemTrusted bool, err error) {
+func FetchAuthority(ctx context.Context, address string) (authority Digest, systemTrusted bool, err error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", false, err
@@ -134,5 +134,5 @@ func Meet(ctx context.Context, address string) (authority Digest, systemTrusted 
 			return digest, false, nil
 		}
 	}
-	return "", false, fmt.Errorf("%s: %w", address, ErrStranger)
+	return "", false, fmt.Errorf("%s: %w", address, ErrUntrusted)
 }

@@ -30,7 +30,7 @@ func NewKeyring(pins Pins, own *tls.Certificate) *Keyring {
 }
 
 // ObserveAuthority records the newest CA as reported by a leader, and signals Outdated if it is not pinned.
-func (k *Keyring) Hear(newest Digest) {
+func (k *Keyring) ObserveAuthority(newest Digest) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.own == nil || newest == "" || slices.Contains(k.pins, newest) {
@@ -88,7 +88,7 @@ func (k *Keyring) Authority() string {
 }
 
 // Certificate returns the certificate that this process presents, or nil.
-func (k *Keyring) Own() *tls.Certificate {
+func (k *Keyring) Certificate() *tls.Certificate {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.own

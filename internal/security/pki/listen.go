@@ -9,7 +9,7 @@ import (
 )
 
 // HandshakeRecordType is the first byte of every TLS connection (RFC 8446, section 5.1).
-const StartsTLS = 22
+const HandshakeRecordType = 22
 
 // handshakeTimeout limits the wait for a connection's first byte and TLS handshake.
 const handshakeTimeout = 20 * time.Second
@@ -89,7 +89,7 @@ func (c *Conn) open() (opened net.Conn, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if first[0] == StartsTLS {
+	if first[0] == HandshakeRecordType {
 		tlsConn := tls.Server(peeked, c.listener.TLS)
 		if err := tlsConn.Handshake(); err != nil {
 			return nil, err

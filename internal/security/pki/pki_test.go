@@ -21,7 +21,7 @@ func authority(t *testing.T, secret string) *pki.Authority {
 
 func issueCert(t *testing.T, a *pki.Authority, role pki.Role, name string, at time.Time) *tls.Certificate {
 	t.Helper()
-	c, err := a.Own(pki.Identity{Role: role, Name: name}, []string{"10.0.0.1", "host1"}, at)
+	c, err := a.IssueWithKey(pki.Identity{Role: role, Name: name}, []string{"10.0.0.1", "host1"}, at)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,13 +79,13 @@ func TestIdentities(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			identity, err, clientErr := handshake(t, test.server, pins.Client(test.own, nil, pki.Coordinator), pins)
 			if test.rejected {
-				if !errors.Is(clientErr, pki.ErrStranger) {
+				if !errors.Is(clientErr, pki.ErrUntrusted) {
 					t.Errorf("client error: got %v, want ErrUntrusted", clientErr)
 				}
 				return
 			}
 			identity.Key, identity.Authority, identity.Issued = "", "", time.Time{}
-			if errors.Is(err, pki.ErrStranger) != test.untrusted || identity != test.want {
+			if errors.Is(err, pki.ErrUntrusted) != test.untrusted || identity != test.want {
 				t.Errorf("got identity %+v, %v", identity, err)
 			}
 		})
@@ -108,7 +108,7 @@ func TestTokens(t *testing.T) {
 func crossSignedCert(t *testing.T, before, after *pki.Authority) *tls.Certificate {
 	t.Helper()
 	c := issueCert(t, after, pki.Node, "host1", time.Now())
-	chain, err := after.Vouch(c.Certificate, []*pki.Authority{after, before})
+	chain, err := after.CrossSign(c.Certificate, []*pki.Authority{after, before})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 type Pins []Digest
 
 // ErrUntrusted is returned for a peer without a certificate from a trusted CA.
-var ErrStranger = errors.New("the peer has no certificate from this cluster")
+var ErrUntrusted = errors.New("the peer has no certificate from this cluster")
 
 // Client returns a client configuration that accepts only servers with one of the roles. own may be nil, since users
 // authenticate with tokens.
@@ -37,7 +37,7 @@ func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *t
 				return err
 			}
 			if peer.Expired || !slices.Contains(roles, peer.Role) {
-				return fmt.Errorf("%w that is valid for this connection: it identifies as %s %q", ErrStranger, peer.Role, peer.Name)
+				return fmt.Errorf("%w that is valid for this connection: it identifies as %s %q", ErrUntrusted, peer.Role, peer.Name)
 			}
 			return nil
 		},
@@ -53,7 +53,7 @@ func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *t
 const pinsALPNPrefix = "weir-authority="
 
 // ClientPins returns the pins that a client announced, and whether it is a Weir client.
-func Expected(hello *tls.ClientHelloInfo) (Pins, bool) {
+func ClientPins(hello *tls.ClientHelloInfo) (Pins, bool) {
 	for _, protocol := range hello.SupportedProtos {
 		if text, ok := strings.CutPrefix(protocol, pinsALPNPrefix); ok {
 			pins, err := ParsePins(text)
@@ -76,7 +76,7 @@ func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), pr
 	browserConfig := config.Clone()
 	browserConfig.ClientAuth = tls.NoClientCert
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if _, ours := Expected(hello); ours {
+		if _, ours := ClientPins(hello); ours {
 			return nil, nil
 		}
 		return browserConfig, nil
@@ -87,7 +87,7 @@ func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), pr
 // Identify verifies the peer's certificate chain and returns its identity. Errors wrap ErrUntrusted.
 func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, error) {
 	if len(state.PeerCertificates) == 0 {
-		return Identity{}, ErrStranger
+		return Identity{}, ErrUntrusted
 	}
 	leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
 	for _, certificate := range state.PeerCertificates[1:] {
@@ -102,10 +102,10 @@ func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, erro
 		// The validity period is checked below, because an expired certificate still identifies its holder.
 		options := x509.VerifyOptions{Roots: authorities, Intermediates: intermediates, CurrentTime: leaf.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 		if _, err := leaf.Verify(options); err != nil {
-			return Identity{}, fmt.Errorf("%w: %w", ErrStranger, err)
+			return Identity{}, fmt.Errorf("%w: %w", ErrUntrusted, err)
 		}
 		if len(leaf.Subject.OrganizationalUnit) != 1 || leaf.NotBefore.After(now.Add(maxClockSkew)) {
-			return Identity{}, ErrStranger
+			return Identity{}, ErrUntrusted
 		}
 		return Identity{
 			Role: Role(leaf.Subject.OrganizationalUnit[0]), Name: leaf.Subject.CommonName,
@@ -113,14 +113,14 @@ func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, erro
 			Issued: leaf.NotBefore.Add(maxClockSkew),
 		}, nil
 	}
-	return Identity{}, ErrStranger
+	return Identity{}, ErrUntrusted
 }
 
 // Task processes use self-signed certificates. Each generates one at startup, and the coordinators distribute its
 // digest to its peers along with its address.
 
 // NewSelfSigned returns a new self-signed certificate and its SHA-256.
-func NewBare() (*tls.Certificate, []byte, error) {
+func NewSelfSigned() (*tls.Certificate, []byte, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, nil, err
@@ -135,17 +135,17 @@ func NewBare() (*tls.Certificate, []byte, error) {
 }
 
 // ErrCertificateMismatch is returned if the peer's certificate does not have the pinned digest.
-var ErrAnother = errors.New("the process's certificate does not match the one that the coordinators reported")
+var ErrCertificateMismatch = errors.New("the process's certificate does not match the one that the coordinators reported")
 
 // PinnedClient returns a client configuration that accepts only the certificate with the given digest.
-func Bare(digest []byte, protocols ...string) *tls.Config {
+func PinnedClient(digest []byte, protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols,
 		// There is no host name or CA to verify; VerifyConnection pins the certificate instead.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if got := sha256.Sum256(state.PeerCertificates[0].Raw); !bytes.Equal(got[:], digest) {
-				return ErrAnother
+				return ErrCertificateMismatch
 			}
 			return nil
 		},

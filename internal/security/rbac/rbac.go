@@ -13,11 +13,11 @@ import (
 )
 
 // Role is a permission level within a team. Each role includes the lower ones.
-type Right int
+type Role int
 
 // Roles, in ascending order.
 const (
-	None Right = iota
+	None Role = iota
 	// Viewer can read everything except secrets.
 	Viewer
 	// Submitter can run workflows and modify their own work.
@@ -30,7 +30,7 @@ const (
 
 var roleNames = []string{"none", "viewer", "submitter", "operator", "admin"}
 
-func (r Right) String() string {
+func (r Role) String() string {
 	if r < None || r > Admin {
 		return fmt.Sprintf("right %d", int(r))
 	}
@@ -38,9 +38,9 @@ func (r Right) String() string {
 }
 
 // ParseRole parses a role name: viewer, submitter, operator or admin.
-func ParseRight(text string) (Right, error) {
+func ParseRole(text string) (Role, error) {
 	if i := slices.Index(roleNames, text); i > int(None) {
-		return Right(i), nil
+		return Role(i), nil
 	}
 	return None, fmt.Errorf("invalid role %q; use viewer, submitter, operator or admin", text)
 }
@@ -58,52 +58,52 @@ type Caller struct {
 	// Name is the user name. It is empty for a caller that authenticated with the cluster secret.
 	Name string
 	// ClusterRole applies to all teams, and to the administration of machines and users.
-	Everywhere Right
+	ClusterRole Role
 	// Roles holds the caller's role by team.
-	Rights map[string]Right
+	Roles map[string]Role
 	// Team owns the resources that the caller creates. It is empty if the caller has several teams and selected none.
 	Team string
 	// TeamSelected is set if the caller selected Team explicitly, which hides all other teams.
-	Named bool
+	TeamSelected bool
 }
 
 // RoleIn returns the caller's effective role in a team. An empty team means DefaultTeam.
-func (c Caller) In(team string) Right {
+func (c Caller) RoleIn(team string) Role {
 	team = cmp.Or(team, DefaultTeam)
-	return max(c.Everywhere, c.Rights[team])
+	return max(c.ClusterRole, c.Roles[team])
 }
 
 // HasRole reports whether the caller has at least the given role in a team. It is false for None.
-func (c Caller) May(role Right, team string) bool { return role > None && c.In(team) >= role }
+func (c Caller) HasRole(role Role, team string) bool { return role > None && c.RoleIn(team) >= role }
 
 // CanView reports whether the caller may read a team's resources.
-func (c Caller) Sees(team string) bool { return c.May(Viewer, team) }
+func (c Caller) CanView(team string) bool { return c.HasRole(Viewer, team) }
 
 // CanModify reports whether the caller may modify a resource that user created in a team.
-func (c Caller) MayChange(team, user string) bool {
-	return c.May(Operator, team) || c.Name != "" && c.Name == user && c.May(Submitter, team)
+func (c Caller) CanModify(team, user string) bool {
+	return c.HasRole(Operator, team) || c.Name != "" && c.Name == user && c.HasRole(Submitter, team)
 }
 
 // HasClusterRole reports whether the caller has at least the given cluster-wide role, which covers machines, users and
 // storage.
-func (c Caller) Governs(role Right) bool { return role > None && c.Everywhere >= role }
+func (c Caller) HasClusterRole(role Role) bool { return role > None && c.ClusterRole >= role }
 
 // Teams returns the sorted teams in which the caller has an explicit role.
 func (c Caller) Teams() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Rights)), func(team string) bool { return c.Rights[team] <= None })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Roles)), func(team string) bool { return c.Roles[team] <= None })
 }
 
 // ForTeam returns the caller acting for a team. If team is empty, it selects DefaultTeam if the caller can view that or
 // has no teams, and otherwise the caller's only team.
-func (c Caller) For(team string) (Caller, error) {
-	c.Team, c.Named = team, team != ""
+func (c Caller) ForTeam(team string) (Caller, error) {
+	c.Team, c.TeamSelected = team, team != ""
 	teams := c.Teams()
 	switch {
 	case team != "":
-		if !c.Sees(team) {
+		if !c.CanView(team) {
 			return c, fmt.Errorf("%s is not a member of team %q", c.name(), team)
 		}
-	case c.Sees(DefaultTeam) || len(teams) == 0:
+	case c.CanView(DefaultTeam) || len(teams) == 0:
 		c.Team = DefaultTeam
 	case len(teams) == 1:
 		c.Team = teams[0]
@@ -113,62 +113,62 @@ func (c Caller) For(team string) (Caller, error) {
 
 // Limited returns the caller with all roles capped at maxRole, unless that is None, and restricted to team, unless that
 // is empty.
-func (c Caller) Limited(maxRole Right, team string) Caller {
+func (c Caller) Limited(maxRole Role, team string) Caller {
 	if maxRole == None {
 		maxRole = Admin
 	}
-	limited := Caller{Name: c.Name, Team: c.Team, Rights: make(map[string]Right)}
+	limited := Caller{Name: c.Name, Team: c.Team, Roles: make(map[string]Role)}
 	if team != "" {
-		limited.Rights[team] = min(maxRole, c.In(team))
+		limited.Roles[team] = min(maxRole, c.RoleIn(team))
 		return limited
 	}
-	limited.Everywhere = min(maxRole, c.Everywhere)
-	for team, role := range c.Rights {
-		limited.Rights[team] = min(maxRole, role)
+	limited.ClusterRole = min(maxRole, c.ClusterRole)
+	for team, role := range c.Roles {
+		limited.Roles[team] = min(maxRole, role)
 	}
 	return limited
 }
 
 // Require returns an error if the caller lacks a role in a team. The error explains how to obtain the role.
-func (c Caller) Lacks(role Right, team string) error {
-	if c.May(role, team) {
+func (c Caller) Require(role Role, team string) error {
+	if c.HasRole(role, team) {
 		return nil
 	}
-	if teams := c.Teams(); len(teams) > 0 && c.In(team) == None {
+	if teams := c.Teams(); len(teams) > 0 && c.RoleIn(team) == None {
 		return fmt.Errorf("%s is not a member of team %s; use --team %s", c.name(), cmp.Or(team, DefaultTeam), strings.Join(teams, " or --team "))
 	}
-	if c.Name != "" && c.Everywhere == None && len(c.Teams()) == 0 {
+	if c.Name != "" && c.ClusterRole == None && len(c.Teams()) == 0 {
 		return fmt.Errorf("%s is not a member of any team; ask an admin to run 'weir team add TEAM %s'", c.Name, c.Name)
 	}
 	team = cmp.Or(team, DefaultTeam)
 	return fmt.Errorf("requires the role %s in team %s, but %s has %s; ask a team admin to run 'weir team set %s %s %s'",
-		role, team, c.name(), c.In(team), team, c.name(), role)
+		role, team, c.name(), c.RoleIn(team), team, c.name(), role)
 }
 
 // RequireInAnyTeam returns an error unless the caller has the role in at least one team.
-func (c Caller) LacksEverywhere(role Right) error {
-	if c.Governs(role) {
+func (c Caller) RequireInAnyTeam(role Role) error {
+	if c.HasClusterRole(role) {
 		return nil
 	}
 	highest, bestTeam := None, DefaultTeam
 	for _, team := range c.Teams() {
-		if c.Rights[team] > highest {
-			highest, bestTeam = c.Rights[team], team
+		if c.Roles[team] > highest {
+			highest, bestTeam = c.Roles[team], team
 		}
 	}
 	if role > None && highest >= role {
 		return nil
 	}
-	return c.Lacks(role, bestTeam)
+	return c.Require(role, bestTeam)
 }
 
 // RequireClusterRole returns an error if the caller lacks the cluster-wide role.
-func (c Caller) LacksOverCluster(role Right) error {
-	if c.Governs(role) {
+func (c Caller) RequireClusterRole(role Role) error {
+	if c.HasClusterRole(role) {
 		return nil
 	}
 	return fmt.Errorf("requires the cluster-wide role %s, but %s has %s; ask an admin to run 'weir team set %s %s %s'",
-		role, c.name(), c.Everywhere, Cluster, c.name(), role)
+		role, c.name(), c.ClusterRole, Cluster, c.name(), role)
 }
 
 func (c Caller) name() string {
@@ -184,18 +184,18 @@ func (t Teams) Has(team string) bool {
 }
 
 // VisibleTeams returns the teams whose resources are visible to a call.
-func (c Caller) Seen() Teams {
+func (c Caller) VisibleTeams() Teams {
 	visible := Teams{}
 	switch {
-	case c.Named && c.Sees(c.Team):
+	case c.TeamSelected && c.CanView(c.Team):
 		return append(visible, cmp.Or(c.Team, DefaultTeam))
-	case c.Named:
+	case c.TeamSelected:
 		return visible
-	case c.Governs(Viewer):
+	case c.HasClusterRole(Viewer):
 		return nil
 	}
-	for team := range c.Rights {
-		if c.Sees(team) {
+	for team := range c.Roles {
+		if c.CanView(team) {
 			visible = append(visible, team)
 		}
 	}

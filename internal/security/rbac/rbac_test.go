@@ -8,11 +8,11 @@ import (
 )
 
 func TestRoles(t *testing.T) {
-	anna := rbac.Caller{Name: "anna", Rights: map[string]rbac.Right{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer}}
-	root := rbac.Caller{Everywhere: rbac.Admin}
+	anna := rbac.Caller{Name: "anna", Roles: map[string]rbac.Role{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer}}
+	root := rbac.Caller{ClusterRole: rbac.Admin}
 	for _, test := range []struct {
 		caller rbac.Caller
-		right  rbac.Right
+		right  rbac.Role
 		team   string
 		may    bool
 	}{
@@ -25,20 +25,20 @@ func TestRoles(t *testing.T) {
 		{root, rbac.Admin, "speech", true},
 		{rbac.Caller{}, rbac.Viewer, "", false},
 	} {
-		if got := test.caller.May(test.right, test.team); got != test.may {
+		if got := test.caller.HasRole(test.right, test.team); got != test.may {
 			t.Errorf("%q with role %d in team %q: got %v", test.caller.Name, test.right, test.team, got)
 		}
 	}
-	if anna.Governs(rbac.Viewer) || !root.Governs(rbac.Admin) {
+	if anna.HasClusterRole(rbac.Viewer) || !root.HasClusterRole(rbac.Admin) {
 		t.Error("want a cluster role for the cluster admin, and none for a team member")
 	}
 }
 
 func TestTeamSelection(t *testing.T) {
 	in := func(teams ...string) rbac.Caller {
-		c := rbac.Caller{Name: "anna", Rights: make(map[string]rbac.Right)}
+		c := rbac.Caller{Name: "anna", Roles: make(map[string]rbac.Role)}
 		for _, team := range teams {
-			c.Rights[team] = rbac.Submitter
+			c.Roles[team] = rbac.Submitter
 		}
 		return c
 	}
@@ -53,26 +53,26 @@ func TestTeamSelection(t *testing.T) {
 		{caller: in("vision", "speech"), selected: "speech", team: "speech"},
 		{caller: in("vision"), selected: "speech", wantErr: true},
 		{caller: in(), team: "default"},
-		{caller: rbac.Caller{Everywhere: rbac.Admin}, team: "default"},
-		{caller: rbac.Caller{Everywhere: rbac.Viewer, Rights: in("vision").Rights}, team: "default"},
+		{caller: rbac.Caller{ClusterRole: rbac.Admin}, team: "default"},
+		{caller: rbac.Caller{ClusterRole: rbac.Viewer, Roles: in("vision").Roles}, team: "default"},
 	} {
-		got, err := test.caller.For(test.selected)
-		if (err != nil) != test.wantErr || err == nil && (got.Team != test.team || got.Named != (test.selected != "")) {
+		got, err := test.caller.ForTeam(test.selected)
+		if (err != nil) != test.wantErr || err == nil && (got.Team != test.team || got.TeamSelected != (test.selected != "")) {
 			t.Errorf("%v selects team %q: got %q, %v", test.caller, test.selected, got.Team, err)
 		}
 	}
-	if err := in("vision", "speech").Lacks(rbac.Submitter, ""); err == nil || err.Error() != "anna is not a member of team default; use --team speech or --team vision" {
+	if err := in("vision", "speech").Require(rbac.Submitter, ""); err == nil || err.Error() != "anna is not a member of team default; use --team speech or --team vision" {
 		t.Errorf("error for a user with two teams: %v", err)
 	}
 }
 
 func TestTokenScopeNeverExceedsUserRoles(t *testing.T) {
-	anna := rbac.Caller{Name: "anna", Everywhere: rbac.Viewer, Rights: map[string]rbac.Right{"vision": rbac.Admin}}
+	anna := rbac.Caller{Name: "anna", ClusterRole: rbac.Viewer, Roles: map[string]rbac.Role{"vision": rbac.Admin}}
 	for _, test := range []struct {
-		atMost         rbac.Right
+		atMost         rbac.Role
 		team           string
-		vision, speech rbac.Right
-		everywhere     rbac.Right
+		vision, speech rbac.Role
+		everywhere     rbac.Role
 	}{
 		{rbac.None, "", rbac.Admin, rbac.Viewer, rbac.Viewer},
 		{rbac.Submitter, "", rbac.Submitter, rbac.Viewer, rbac.Viewer},
@@ -80,16 +80,16 @@ func TestTokenScopeNeverExceedsUserRoles(t *testing.T) {
 		{rbac.Admin, "speech", rbac.None, rbac.Viewer, rbac.None},
 	} {
 		c := anna.Limited(test.atMost, test.team)
-		if c.In("vision") != test.vision || c.In("speech") != test.speech || c.Everywhere != test.everywhere {
+		if c.RoleIn("vision") != test.vision || c.RoleIn("speech") != test.speech || c.ClusterRole != test.everywhere {
 			t.Errorf("at most %s in team %q: %+v", test.atMost, test.team, c)
 		}
 	}
 }
 
 func TestVisibleTeams(t *testing.T) {
-	anna := rbac.Caller{Name: "anna", Rights: map[string]rbac.Right{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer, "left": rbac.None}}
-	named := func(c rbac.Caller, team string) rbac.Caller { c.Team, c.Named = team, true; return c }
-	root := rbac.Caller{Everywhere: rbac.Admin}
+	anna := rbac.Caller{Name: "anna", Roles: map[string]rbac.Role{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer, "left": rbac.None}}
+	named := func(c rbac.Caller, team string) rbac.Caller { c.Team, c.TeamSelected = team, true; return c }
+	root := rbac.Caller{ClusterRole: rbac.Admin}
 	for name, test := range map[string]struct {
 		caller rbac.Caller
 		seen   rbac.Teams
@@ -101,7 +101,7 @@ func TestVisibleTeams(t *testing.T) {
 		"an admin":                           {root, nil},
 		"an admin with a selected team":      {named(root, "speech"), rbac.Teams{"speech"}},
 	} {
-		if visible := test.caller.Seen(); !slices.Equal(visible, test.seen) || (visible == nil) != (test.seen == nil) {
+		if visible := test.caller.VisibleTeams(); !slices.Equal(visible, test.seen) || (visible == nil) != (test.seen == nil) {
 			t.Errorf("%s: got %v, want %v", name, visible, test.seen)
 		}
 	}

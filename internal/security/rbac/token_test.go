@@ -7,10 +7,10 @@ import (
 )
 
 func TestTokenCreationCannotEscalatePrivileges(t *testing.T) {
-	root := rbac.Caller{Name: "root", Everywhere: rbac.Admin}
-	lead := rbac.Caller{Name: "lead", Team: "vision", Rights: map[string]rbac.Right{"vision": rbac.Admin, "speech": rbac.Submitter}}
-	anna := rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"vision": rbac.Operator}}
-	type bounds = rbac.Token
+	root := rbac.Caller{Name: "root", ClusterRole: rbac.Admin}
+	lead := rbac.Caller{Name: "lead", Team: "vision", Roles: map[string]rbac.Role{"vision": rbac.Admin, "speech": rbac.Submitter}}
+	anna := rbac.Caller{Name: "anna", Team: "vision", Roles: map[string]rbac.Role{"vision": rbac.Operator}}
+	type bounds = rbac.TokenScope
 	for name, test := range map[string]struct {
 		caller             rbac.Caller
 		person             string
@@ -26,15 +26,15 @@ func TestTokenCreationCannotEscalatePrivileges(t *testing.T) {
 		"by the admin of another team":            {caller: lead, person: "anna", wanted: bounds{Team: "speech"}, wantErr: true},
 		"cluster-wide, by a team admin":           {caller: lead, person: "anna", wanted: bounds{Team: rbac.Cluster}, wantErr: true},
 		"by an admin of the cluster":              {caller: root, person: "anna", wanted: bounds{rbac.Viewer, ""}, made: bounds{rbac.Viewer, ""}},
-		"with the cluster secret":                 {caller: rbac.Caller{Everywhere: rbac.Admin}, person: "anna"},
+		"with the cluster secret":                 {caller: rbac.Caller{ClusterRole: rbac.Admin}, person: "anna"},
 		"anonymous caller and empty user":         {caller: rbac.Caller{}, person: "", wantErr: true},
 	} {
-		got, err := test.caller.Make(test.person, test.wanted, test.held)
+		got, err := test.caller.NewTokenScope(test.person, test.wanted, test.held)
 		if (err != nil) != test.wantErr || got != test.made {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
-	if anna.MayEnd("lead", bounds{}) || lead.MayEnd("anna", bounds{}) || !lead.MayEnd("anna", bounds{Team: "vision"}) || !anna.MayEnd("anna", bounds{}) || !root.MayEnd("anna", bounds{}) {
+	if anna.CanRevoke("lead", bounds{}) || lead.CanRevoke("anna", bounds{}) || !lead.CanRevoke("anna", bounds{Team: "vision"}) || !anna.CanRevoke("anna", bounds{}) || !root.CanRevoke("anna", bounds{}) {
 		t.Error("a token must be revocable only by its user and by admins who could create it")
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// MinLength is the length of the shortest secret that is redacted. Shorter ones would often match by chance.
-	Shortest = 4
+	MinLength = 4
 	// Mark replaces each redacted secret.
 	Mark = "***"
 	// minLineLength is the length from which one line of a multiline secret is redacted on its own.
@@ -63,7 +63,7 @@ func New(secrets ...[]byte) *Redactor {
 // encodingsOf returns the encodings of a secret, with line breaks removed.
 func encodingsOf(secret string) []string {
 	secret = strings.TrimRight(secret, "\r\n")
-	if len(secret) < Shortest {
+	if len(secret) < MinLength {
 		return nil
 	}
 	quoted, _ := json.Marshal(secret) // Strings always marshal.
@@ -84,7 +84,7 @@ func encodingsOf(secret string) []string {
 		whole := make([]byte, before, before+len(secret))
 		whole = append(whole, secret...)
 		first, last := (before*8+5)/6, len(whole)*8/6
-		if last-first < 2*Shortest {
+		if last-first < 2*MinLength {
 			continue
 		}
 		for _, encoding := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {

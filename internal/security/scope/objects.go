@@ -70,7 +70,7 @@ func (s *Store) owns(ctx context.Context, team, digest string, unowned bool) (bo
 	if err != nil || isOwner(owners) || !slices.Contains(owners, OwnedByChunks) {
 		return err == nil && isOwner(owners), err
 	}
-	chunks, _, err := cas.In(s.blobs).Needs(ctx, digest)
+	chunks, _, err := cas.New(s.blobs).Needs(ctx, digest)
 	if err != nil {
 		return false, ignoreUnreadable(err)
 	}
@@ -106,7 +106,7 @@ func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, dige
 		}
 		if next := queue[0]; !seen[next] {
 			seen[next] = true
-			_, needs, err := cas.In(s.blobs).Needs(ctx, next)
+			_, needs, err := cas.New(s.blobs).Needs(ctx, next)
 			if ignoreUnreadable(err) != nil {
 				return false, err
 			}

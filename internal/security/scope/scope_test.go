@@ -54,7 +54,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 	ctx, blobs := t.Context(), newStore(t)
 	team := func(name string) *weirv1.TaskScope { return &weirv1.TaskScope{Team: name} }
 	put := func(s *weirv1.TaskScope, content []byte, needs ...string) string {
-		ref, err := cas.In(scope.New(blobs, s)).Put(ctx, content, needs...)
+		ref, err := cas.New(scope.New(blobs, s)).Put(ctx, content, needs...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 	tail := put(team("b"), []byte("b"))
 	head := put(team("b"), large[:cas.ChunkBytes])
 	uploaded := cas.Ref{Digest: cas.Digest(append(large[:cas.ChunkBytes:cas.ChunkBytes], 'b')), Bytes: cas.ChunkBytes + 1}
-	if err := errors.Join(cas.In(blobs).Join(ctx, uploaded, []string{head, tail}),
+	if err := errors.Join(cas.New(blobs).Join(ctx, uploaded, []string{head, tail}),
 		blobs.Put(ctx, scope.OwnersPrefix+uploaded.Digest+"/"+scope.OwnedByChunks, nil)); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 		{"unowned until another team supplied it", upgraded, adopted, true},
 		{"owned, for a team from before the upgrade", upgraded, ofA, false},
 	} {
-		objects := cas.In(scope.New(blobs, c.scope))
+		objects := cas.New(scope.New(blobs, c.scope))
 		_, getErr := objects.Get(ctx, c.digest, 2*cas.ChunkBytes)
 		_, openErr := objects.Open(ctx, c.digest)
 		for _, err := range []error{getErr, openErr} {

@@ -61,8 +61,8 @@ func (s *Store) AllowFiles(files []*weirv1.InputFile) {
 }
 
 // ResolveTask calls cas.Store.ResolveTask and makes the task's input files readable.
-func (s *Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
-	if err := cas.In(s).CompleteTask(ctx, spec); err != nil {
+func (s *Store) ResolveTask(ctx context.Context, spec *weirv1.TaskSpec) error {
+	if err := cas.New(s).ResolveTask(ctx, spec); err != nil {
 		return err
 	}
 	s.AllowFiles(spec.GetFiles())

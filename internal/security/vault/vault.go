@@ -72,7 +72,7 @@ func (v *Vault) Open(team, name string, sealed []byte) ([]byte, error) {
 }
 
 // UsesNewestKey reports whether a value was sealed with the newest key.
-func (v *Vault) Newest(sealed []byte) bool {
+func (v *Vault) UsesNewestKey(sealed []byte) bool {
 	return len(sealed) >= keyNameLength && string(sealed[:keyNameLength]) == v.keys[0].name
 }
 

@@ -42,12 +42,12 @@ func TestClusterSecretRotation(t *testing.T) {
 	before, after := authority(t, "old"), authority(t, "new")
 	sealed := vault.New(before).Seal("team", "TOKEN", []byte("value"))
 	both := vault.New(after, before)
-	if value, err := both.Open("team", "TOKEN", sealed); string(value) != "value" || both.Newest(sealed) {
+	if value, err := both.Open("team", "TOKEN", sealed); string(value) != "value" || both.UsesNewestKey(sealed) {
 		t.Errorf("Open during rotation = %q, %v", value, err)
 	}
 	resealed := both.Seal("team", "TOKEN", []byte("value"))
 	newOnly := vault.New(after)
-	if value, err := newOnly.Open("team", "TOKEN", resealed); string(value) != "value" || !newOnly.Newest(resealed) {
+	if value, err := newOnly.Open("team", "TOKEN", resealed); string(value) != "value" || !newOnly.UsesNewestKey(resealed) {
 		t.Errorf("Open after resealing = %q, %v", value, err)
 	}
 	if _, err := newOnly.Open("team", "TOKEN", sealed); !errors.Is(err, vault.ErrLost) {

@@ -31,7 +31,7 @@ type block struct {
 	time    int64
 }
 
-func (b *block) add(t Told) {
+func (b *block) add(t Sample) {
 	if b.indexes == nil {
 		b.indexes, b.content = make(map[Key]int), []byte(magic)
 	}
@@ -57,7 +57,7 @@ func (b *block) add(t Told) {
 var errDamaged = errors.New("the metric history block is damaged")
 
 // decodeBlock calls f for each value of a block.
-func decodeBlock(content []byte, f func(Told)) error {
+func decodeBlock(content []byte, f func(Sample)) error {
 	if len(content) < len(magic) || string(content[:len(magic)]) != magic {
 		return fmt.Errorf("%w or was written by a newer release", errDamaged)
 	}
@@ -105,7 +105,7 @@ func decodeBlock(content []byte, f func(Told)) error {
 		if !ok || len(content) < 8 {
 			return errDamaged
 		}
-		f(Told{keys[index], Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
+		f(Sample{keys[index], Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
 		content = content[8:]
 	}
 	return nil

@@ -34,7 +34,7 @@ func compare(a, b Value) int {
 }
 
 // Sample is a value together with its metric.
-type Told struct {
+type Sample struct {
 	Key
 	Value
 }
@@ -54,7 +54,7 @@ type column struct {
 // Len returns the number of values, which may include duplicates.
 func (h *History) Len() int { return h.size }
 
-func (h *History) add(t Told) {
+func (h *History) add(t Sample) {
 	if h.columns == nil {
 		h.columns = make(map[Key]*column)
 	}
@@ -98,7 +98,7 @@ func (h *History) Keys() []Key {
 }
 
 // Values returns the values of a metric in time order. The caller must not modify the result.
-func (h *History) Of(key Key) []Value {
+func (h *History) Values(key Key) []Value {
 	c := h.columns[key]
 	if c == nil {
 		return nil
@@ -124,13 +124,13 @@ func (h *History) Last() map[string]Value {
 func (h *History) Series() *series.Series {
 	columns := make(map[string]series.Column)
 	for _, key := range h.Keys() {
-		values := h.Of(key)
+		values := h.Values(key)
 		if len(columns[key.Metric].Steps) > len(values) { // Among metrics with the same name, the longest wins.
 			continue
 		}
 		columns[key.Metric] = plotColumn(values)
 	}
-	return series.Gather(columns)
+	return series.FromColumns(columns)
 }
 
 func plotColumn(values []Value) series.Column {

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-func sample(metric string, step, time int64, value float64) Told {
-	return Told{Key{Metric: metric}, Value{step, time, value}}
+func sample(metric string, step, time int64, value float64) Sample {
+	return Sample{Key{Metric: metric}, Value{step, time, value}}
 }
 
 func openStore(t testing.TB) blob.Store {
@@ -27,12 +27,12 @@ func openStore(t testing.TB) blob.Store {
 	return store
 }
 
-func readAll(t *testing.T, s *Shelf, run string) (list []Told) {
+func readAll(t *testing.T, s *Store, run string) (list []Sample) {
 	t.Helper()
 	if err := s.Read(t.Context(), run, func(h *History) error {
 		for _, key := range h.Keys() {
-			for _, v := range h.Of(key) {
-				list = append(list, Told{key, v})
+			for _, v := range h.Values(key) {
+				list = append(list, Sample{key, v})
 			}
 		}
 		return nil
@@ -46,10 +46,10 @@ func readAll(t *testing.T, s *Shelf, run string) (list []Told) {
 func TestEachValueAppearsExactlyOnce(t *testing.T) {
 	for seed := range uint64(20) {
 		random, store := rand.New(rand.NewPCG(seed, 1)), openStore(t)
-		leaders := []*Shelf{NewShelf(store, 1<<20), NewShelf(store, 1<<20), NewShelf(store, 10)}
+		leaders := []*Store{NewStore(store, 1<<20), NewStore(store, 1<<20), NewStore(store, 10)}
 		want := make(map[string]bool)
 		for range 100 {
-			var batch []Told
+			var batch []Sample
 			for range 1 + random.IntN(40) {
 				v := sample(fmt.Sprint("m", random.IntN(3)), random.Int64N(50)-10, random.Int64N(1000), float64(random.IntN(5)))
 				batch = append(batch, v)
@@ -61,7 +61,7 @@ func TestEachValueAppearsExactlyOnce(t *testing.T) {
 				}
 			}
 		}
-		for i, leader := range append(leaders, NewShelf(store, 1<<20)) {
+		for i, leader := range append(leaders, NewStore(store, 1<<20)) {
 			got := readAll(t, leader, "R")
 			for _, v := range got {
 				if !want[fmt.Sprint(v)] {
@@ -97,13 +97,13 @@ func (f *flakyStore) Put(ctx context.Context, key string, content []byte) error 
 
 func TestConcurrentWritersSurviveStoreFailures(t *testing.T) {
 	store := &flakyStore{Store: openStore(t), random: rand.New(rand.NewPCG(3, 3))}
-	s := NewShelf(store, 1<<20)
+	s := NewStore(store, 1<<20)
 	var writers sync.WaitGroup
 	const processes, values = 16, 50
 	for p := range processes {
 		writers.Go(func() {
 			for step := range int64(values) {
-				v := []Told{sample(fmt.Sprint("p", p), step, step, 1)}
+				v := []Sample{sample(fmt.Sprint("p", p), step, step, 1)}
 				for s.Write(t.Context(), "R", v) != nil {
 					continue
 				}
@@ -111,7 +111,7 @@ func TestConcurrentWritersSurviveStoreFailures(t *testing.T) {
 		})
 	}
 	writers.Wait()
-	for _, s := range []*Shelf{s, NewShelf(store, 1<<20)} {
+	for _, s := range []*Store{s, NewStore(store, 1<<20)} {
 		if got := readAll(t, s, "R"); len(got) != processes*values {
 			t.Errorf("got %d values, want %d", len(got), processes*values)
 		}
@@ -120,7 +120,7 @@ func TestConcurrentWritersSurviveStoreFailures(t *testing.T) {
 
 func TestLastValues(t *testing.T) {
 	h := new(History)
-	for _, v := range []Told{sample("a", 2, 1, 7), sample("a", 1, 9, 8), sample("b", 0, 5, 1), sample("b", 0, 6, math.Inf(1)), sample("b", 0, 4, 3)} {
+	for _, v := range []Sample{sample("a", 2, 1, 7), sample("a", 1, 9, 8), sample("b", 0, 5, 1), sample("b", 0, 6, math.Inf(1)), sample("b", 0, 4, 3)} {
 		h.add(v)
 	}
 	if last := h.Last(); last["a"].Value != 7 || !math.IsInf(last["b"].Value, 1) {
@@ -131,15 +131,15 @@ func TestLastValues(t *testing.T) {
 func TestSeriesConversion(t *testing.T) {
 	const now = 1_700_000_000_000
 	for name, c := range map[string]struct {
-		samples []Told
+		samples []Sample
 		want    string
 	}{
-		"steps are kept":                  {[]Told{sample("m", 20, 2, 2), sample("m", 10, 1, 1)}, "[10:1 20:2]"},
-		"the last value of a step counts": {[]Told{sample("m", 1, 1, 1), sample("m", 1, 2, 5), sample("m", 2, 3, 2), sample("m", 3, 4, 3)}, "[1:5 2:2 3:3]"},
-		"constant steps are renumbered":   {[]Told{sample("m", 0, 3, 3), sample("m", 0, 1, 1), sample("m", 0, 2, 2)}, "[1:1 2:2 3:3]"},
-		"timestamps are renumbered":       {[]Told{sample("m", now, 1, 1), sample("m", now+9, 2, 2)}, "[1:1 2:2]"},
-		"negative steps are renumbered":   {[]Told{sample("m", -2, 1, 1), sample("m", -1, 2, 2)}, "[1:1 2:2]"},
-		"infinity becomes NaN":            {[]Told{sample("m", 1, 1, math.Inf(-1))}, "[1:NaN]"},
+		"steps are kept":                  {[]Sample{sample("m", 20, 2, 2), sample("m", 10, 1, 1)}, "[10:1 20:2]"},
+		"the last value of a step counts": {[]Sample{sample("m", 1, 1, 1), sample("m", 1, 2, 5), sample("m", 2, 3, 2), sample("m", 3, 4, 3)}, "[1:5 2:2 3:3]"},
+		"constant steps are renumbered":   {[]Sample{sample("m", 0, 3, 3), sample("m", 0, 1, 1), sample("m", 0, 2, 2)}, "[1:1 2:2 3:3]"},
+		"timestamps are renumbered":       {[]Sample{sample("m", now, 1, 1), sample("m", now+9, 2, 2)}, "[1:1 2:2]"},
+		"negative steps are renumbered":   {[]Sample{sample("m", -2, 1, 1), sample("m", -1, 2, 2)}, "[1:1 2:2]"},
+		"infinity becomes NaN":            {[]Sample{sample("m", 1, 1, math.Inf(-1))}, "[1:NaN]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := new(History)
@@ -177,8 +177,8 @@ func TestSeriesMergesMetricsWithDifferentSteps(t *testing.T) {
 }
 
 func BenchmarkWrite(b *testing.B) {
-	s := NewShelf(openStore(b), 1<<30)
-	batch := make([]Told, 1000)
+	s := NewStore(openStore(b), 1<<30)
+	batch := make([]Sample, 1000)
 	for step := int64(0); b.Loop(); step++ {
 		for i := range batch {
 			batch[i] = sample("loss", step*1000+int64(i), step, float64(i))
@@ -193,17 +193,17 @@ func BenchmarkWrite(b *testing.B) {
 // FuzzRead checks that corrupt blocks cause no panic, and that accepted ones survive a round trip.
 func FuzzRead(f *testing.F) {
 	var b block
-	b.add(Told{Key{"loss", "m", "d", "e"}, Value{-5, 1e12, math.NaN()}})
+	b.add(Sample{Key{"loss", "m", "d", "e"}, Value{-5, 1e12, math.NaN()}})
 	b.add(sample("auc", math.MinInt64, math.MaxInt64, 1))
 	b.add(sample("auc", math.MaxInt64, 0, 1))
 	f.Add(b.content)
 	f.Fuzz(func(t *testing.T, content []byte) {
 		var again block
 		var first, second []string
-		if decodeBlock(content, func(v Told) { first = append(first, fmt.Sprint(v)); again.add(v) }) != nil || len(first) == 0 {
+		if decodeBlock(content, func(v Sample) { first = append(first, fmt.Sprint(v)); again.add(v) }) != nil || len(first) == 0 {
 			return
 		}
-		if err := decodeBlock(again.content, func(v Told) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
+		if err := decodeBlock(again.content, func(v Sample) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
 			t.Errorf("%v was written and read as %v, %v", first, second, err)
 		}
 	})

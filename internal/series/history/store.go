@@ -27,10 +27,10 @@ const (
 )
 
 // Prefix returns the key prefix of a run's history, for garbage collection.
-func Folder(run string) string { return root + run + "/" }
+func Prefix(run string) string { return root + run + "/" }
 
 // Store reads and writes histories, and keeps an LRU cache of them. It is safe for concurrent use.
-type Shelf struct {
+type Store struct {
 	store  blob.Store
 	values int
 
@@ -40,8 +40,8 @@ type Shelf struct {
 }
 
 // NewStore returns a Store whose cache holds roughly the given number of bytes.
-func NewShelf(store blob.Store, bytes int) *Shelf {
-	return &Shelf{store: store, values: bytes / valueBytes, entries: make(map[string]*entry)}
+func NewStore(store blob.Store, bytes int) *Store {
+	return &Store{store: store, values: bytes / valueBytes, entries: make(map[string]*entry)}
 }
 
 // entry is the cached history and the write state of one run.
@@ -68,14 +68,14 @@ type entry struct {
 
 // batch collects the samples of concurrent callers for one write (group commit).
 type batch struct {
-	samples []Told
+	samples []Sample
 	done    chan struct{} // closed when err is set
 	err     error
 }
 
 // Write adds samples to the history of a run, and returns when they are durable. Samples that arrive during another
 // write are batched into the next one.
-func (s *Shelf) Write(ctx context.Context, run string, samples []Told) error {
+func (s *Store) Write(ctx context.Context, run string, samples []Sample) error {
 	b := s.acquire(run)
 	defer s.release(b)
 	b.waitingMu.Lock()
@@ -107,7 +107,7 @@ func (s *Shelf) Write(ctx context.Context, run string, samples []Told) error {
 }
 
 // write appends samples to the open block and stores it. The caller holds b.writing.
-func (b *entry) write(ctx context.Context, store blob.Store, samples []Told) error {
+func (b *entry) write(ctx context.Context, store blob.Store, samples []Sample) error {
 	if b.writer == "" {
 		b.writer = rand.Text()[:16]
 	}
@@ -139,12 +139,12 @@ func (b *entry) write(ctx context.Context, store blob.Store, samples []Told) err
 }
 
 // Read calls f with the up-to-date history of a run. f must not retain it.
-func (s *Shelf) Read(ctx context.Context, run string, f func(*History) error) error {
+func (s *Store) Read(ctx context.Context, run string, f func(*History) error) error {
 	return s.read(ctx, run, func(b *entry) error { return f(b.history) })
 }
 
 // ReadSeries is like Read, but passes the result of History.Series.
-func (s *Shelf) ReadSeries(ctx context.Context, run string, f func(*series.Series) error) error {
+func (s *Store) ReadSeries(ctx context.Context, run string, f func(*series.Series) error) error {
 	return s.read(ctx, run, func(b *entry) error {
 		if b.series == nil {
 			b.series = b.history.Series()
@@ -153,7 +153,7 @@ func (s *Shelf) ReadSeries(ctx context.Context, run string, f func(*series.Serie
 	})
 }
 
-func (s *Shelf) read(ctx context.Context, run string, f func(b *entry) error) error {
+func (s *Store) read(ctx context.Context, run string, f func(b *entry) error) error {
 	b := s.acquire(run)
 	defer s.release(b)
 	if err := b.refresh(ctx, s.store); err != nil {
@@ -199,13 +199,13 @@ func (b *entry) refresh(ctx context.Context, store blob.Store) error {
 	return nil
 }
 
-func (s *Shelf) acquire(run string) *entry {
+func (s *Store) acquire(run string) *entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clock++
 	b := s.entries[run]
 	if b == nil {
-		b = &entry{prefix: Folder(run), writing: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
+		b = &entry{prefix: Prefix(run), writing: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
 		s.entries[run] = b
 	}
 	b.used = s.clock
@@ -215,7 +215,7 @@ func (s *Shelf) acquire(run string) *entry {
 
 // release updates the size of an entry, and evicts the least recently used idle entries while the cache is over its
 // limit.
-func (s *Shelf) release(b *entry) {
+func (s *Store) release(b *entry) {
 	b.mu.Lock()
 	values := b.history.Len()
 	b.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 // Caller describes a client that is not yet authenticated.
 type Caller struct {
 	// Local is set for a client on this machine, and Encrypted for a TLS connection.
-	Here, Encrypted bool
+	Local, Encrypted bool
 	// Token is the request's bearer token, if any.
 	Token string
 }
@@ -84,32 +84,32 @@ func New(policy *weirv1.Doors) *Rules {
 }
 
 // Denial is the reason why a client was not admitted.
-type Refusal struct {
+type Denial struct {
 	// NeedsToken is set if a valid token would grant access.
-	Unknown bool
-	Message string
+	NeedsToken bool
+	Message    string
 }
 
 var (
-	errTLSRequired   = &Refusal{Message: "this cluster requires TLS for requests from other machines; use https:// instead of http://"}
-	errTokenRequired = &Refusal{true, "a token is required; send it as 'Authorization: Bearer TOKEN' (create one with 'weir token create')"}
-	errInvalidToken  = &Refusal{true, "invalid token: it was revoked, has expired or belongs to another cluster"}
+	errTLSRequired   = &Denial{Message: "this cluster requires TLS for requests from other machines; use https:// instead of http://"}
+	errTokenRequired = &Denial{true, "a token is required; send it as 'Authorization: Bearer TOKEN' (create one with 'weir token create')"}
+	errInvalidToken  = &Denial{true, "invalid token: it was revoked, has expired or belongs to another cluster"}
 )
 
 // Admit authenticates a client. It returns the client's access, or the reason for denying it.
-func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Refusal) {
+func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Denial) {
 	switch {
 	case r == nil:
 		return nil, nil
 	case r == Pending:
 		return Unauthenticated, nil
-	case !c.Here && !c.Encrypted:
+	case !c.Local && !c.Encrypted:
 		return nil, errTLSRequired
-	case c.Token == "" && c.Here && r.policy.OneTeam:
+	case c.Token == "" && c.Local && r.policy.OneTeam:
 		return nil, nil
 	case c.Token == "":
 		return nil, errTokenRequired
-	case r.Belongs(c.Token):
+	case r.IsClusterSecret(c.Token):
 		return nil, nil
 	}
 	secret := c.Token[strings.LastIndexByte(c.Token, '.')+1:]
@@ -125,7 +125,7 @@ func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Refusal) {
 
 // IsClusterSecret reports whether token is a secret that gateways and coordinators authenticate with. It is always true
 // for a nil policy.
-func (r *Rules) Belongs(token string) bool {
+func (r *Rules) IsClusterSecret(token string) bool {
 	if r == nil {
 		return true
 	}

@@ -30,8 +30,8 @@ func TestAdmit(t *testing.T) {
 		{"a cluster of an earlier release admits all clients", nil, auth.Caller{}, []string{"vision", "speech"}, false},
 		{"from another machine without TLS", policy, auth.Caller{Token: "x.b.bert"}, nil, true},
 		{"without a token", policy, auth.Caller{Encrypted: true}, nil, true},
-		{"on the machine, with one team", policy, auth.Caller{Here: true}, []string{"vision", "speech"}, false},
-		{"on the machine, with several teams", several, auth.Caller{Here: true}, nil, true},
+		{"on the machine, with one team", policy, auth.Caller{Local: true}, []string{"vision", "speech"}, false},
+		{"on the machine, with several teams", several, auth.Caller{Local: true}, nil, true},
 		{"a team member", policy, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
 		{"one token's secret with another's id", policy, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
 		{"an admin", policy, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
@@ -53,7 +53,7 @@ func TestAdmit(t *testing.T) {
 			}
 		}
 	}
-	if auth.New(several).Belongs("") || !auth.New(policy).Belongs("gate") || !auth.New(nil).Belongs("") {
+	if auth.New(several).IsClusterSecret("") || !auth.New(policy).IsClusterSecret("gate") || !auth.New(nil).IsClusterSecret("") {
 		t.Error("IsClusterSecret must accept only the secret in a closed cluster, and anything in an open one")
 	}
 }

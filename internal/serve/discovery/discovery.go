@@ -19,7 +19,7 @@ const (
 	// weirv1.RoutesApplied.
 	SocketFile = "gateway.sock"
 	// InfoFile holds a GatewayInfo. The gateway writes it once it is ready.
-	PlaceFile = "gateway.json"
+	InfoFile = "gateway.json"
 	// MetricsFile holds the gateway's Prometheus metrics.
 	MetricsFile = "gateway.prom"
 	// CertificateFile holds the node's certificate and key in PEM format, for clients on other machines. The agent
@@ -31,24 +31,24 @@ const (
 )
 
 // GatewayInfo describes a running gateway.
-type Place struct {
+type GatewayInfo struct {
 	Address string `json:"address"`
 	PID     int    `json:"pid"` // of the supervisor, which holds the listening socket
 	Version string `json:"version"`
 }
 
 // Publish writes the InfoFile in dir.
-func Tell(dir string, info Place) error {
+func Publish(dir string, info GatewayInfo) error {
 	content, err := json.Marshal(info)
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(dir, PlaceFile), content)
+	return replaceFile(filepath.Join(dir, InfoFile), content)
 }
 
 // Find returns the information that the gateway of dir published last.
-func Find(dir string) (info Place, err error) {
-	content, err := os.ReadFile(filepath.Join(dir, PlaceFile))
+func Find(dir string) (info GatewayInfo, err error) {
+	content, err := os.ReadFile(filepath.Join(dir, InfoFile))
 	if err == nil {
 		err = json.Unmarshal(content, &info)
 	}

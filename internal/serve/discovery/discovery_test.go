@@ -13,8 +13,8 @@ func TestAgentsFindTheirGateway(t *testing.T) {
 	if info, err := Find(dir); err == nil {
 		t.Errorf("found %+v in an empty directory", info)
 	}
-	want := Place{Address: "127.0.0.1:8000", PID: 7, Version: "v1"}
-	if err := Tell(dir, want); err != nil {
+	want := GatewayInfo{Address: "127.0.0.1:8000", PID: 7, Version: "v1"}
+	if err := Publish(dir, want); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := Find(dir); err != nil || got != want {

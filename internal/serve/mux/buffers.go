@@ -16,7 +16,7 @@ const (
 var buffers [maxSizeClass - minSizeClass + 1]sync.Pool // class i holds *byte pointers to buffers of 2^(minSizeClass+i) bytes
 
 // GetBuffer returns a buffer of the given length with arbitrary contents.
-func Borrow(size int) []byte {
+func GetBuffer(size int) []byte {
 	class := max(bits.Len(uint(max(size, 1)-1)), minSizeClass)
 	if class > maxSizeClass {
 		return make([]byte, size)
@@ -29,7 +29,7 @@ func Borrow(size int) []byte {
 
 // PutBuffer returns a buffer to the pool. The caller must not use it afterward. Buffers whose capacity is not a size
 // class are ignored.
-func Return(b []byte) {
+func PutBuffer(b []byte) {
 	class := bits.Len(uint(cap(b))) - 1
 	if cap(b) == 0 || cap(b) != 1<<class || class < minSizeClass || class > maxSizeClass {
 		return

@@ -146,7 +146,7 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 		return nil, nil, err
 	}
 	if _, local := conn.(*net.UnixConn); !local && len(c.cfg.Certificate) > 0 {
-		conn = tls.Client(conn, pki.Bare(c.cfg.Certificate))
+		conn = tls.Client(conn, pki.PinnedClient(c.cfg.Certificate))
 	}
 	stopTimeout := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	r := bufio.NewReaderSize(conn, readBufferBytes)

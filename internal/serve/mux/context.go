@@ -9,7 +9,7 @@ import (
 
 // RequestContext is a lightweight context.Context for one request. It has no timer: its creator must call Cancel when
 // the client disconnects or the deadline passes.
-type Patience struct {
+type RequestContext struct {
 	deadline time.Time
 	done     chan struct{}
 
@@ -19,29 +19,29 @@ type Patience struct {
 }
 
 // NewRequestContext returns a context that is active until Cancel is called.
-func NewPatience() *Patience { return &Patience{done: make(chan struct{})} }
+func NewRequestContext() *RequestContext { return &RequestContext{done: make(chan struct{})} }
 
 // SetDeadline sets the deadline. It must be called before the context is shared.
-func (p *Patience) Until(deadline time.Time) { p.deadline = deadline }
+func (p *RequestContext) SetDeadline(deadline time.Time) { p.deadline = deadline }
 
 // Deadline implements context.Context.
-func (p *Patience) Deadline() (time.Time, bool) { return p.deadline, !p.deadline.IsZero() }
+func (p *RequestContext) Deadline() (time.Time, bool) { return p.deadline, !p.deadline.IsZero() }
 
 // Done returns a channel that Cancel closes.
-func (p *Patience) Done() <-chan struct{} { return p.done }
+func (p *RequestContext) Done() <-chan struct{} { return p.done }
 
 // Value always returns nil.
-func (*Patience) Value(any) any { return nil }
+func (*RequestContext) Value(any) any { return nil }
 
 // Err returns the error that was passed to Cancel, or nil before then.
-func (p *Patience) Err() error {
+func (p *RequestContext) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err
 }
 
 // Cancel cancels the context with err. Later calls have no effect.
-func (p *Patience) End(err error) {
+func (p *RequestContext) Cancel(err error) {
 	p.mu.Lock()
 	if p.err != nil {
 		p.mu.Unlock()
@@ -59,7 +59,7 @@ func (p *Patience) End(err error) {
 
 // AfterFunc is used by package context to propagate cancellation to derived contexts without starting a goroutine for
 // each.
-func (p *Patience) AfterFunc(f func()) (stop func() bool) {
+func (p *RequestContext) AfterFunc(f func()) (stop func() bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.err != nil {
@@ -79,4 +79,4 @@ func (p *Patience) AfterFunc(f func()) (stop func() bool) {
 	}
 }
 
-var _ context.Context = (*Patience)(nil)
+var _ context.Context = (*RequestContext)(nil)

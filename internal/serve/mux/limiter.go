@@ -7,16 +7,16 @@ const SmallBytes = 64 << 10
 
 // MemoryLimiter bounds the total size of a process's in-flight requests. One eighth is reserved for small requests, so
 // that large ones cannot starve them. Its methods are safe for concurrent use.
-type Room struct {
+type MemoryLimiter struct {
 	max  int64
 	used atomic.Int64
 }
 
 // NewMemoryLimiter returns a limiter with the given capacity.
-func NewRoom(bytes int64) *Room { return &Room{max: bytes} }
+func NewMemoryLimiter(bytes int64) *MemoryLimiter { return &MemoryLimiter{max: bytes} }
 
 // TryAcquire reserves more bytes for a request whose total size is then size, and reports whether it succeeded.
-func (r *Room) Take(more, size int) bool {
+func (r *MemoryLimiter) TryAcquire(more, size int) bool {
 	most := r.max
 	if size > SmallBytes {
 		most -= most / 8
@@ -29,4 +29,4 @@ func (r *Room) Take(more, size int) bool {
 }
 
 // Release returns bytes reserved by TryAcquire.
-func (r *Room) Give(bytes int) { r.used.Add(-int64(bytes)) }
+func (r *MemoryLimiter) Release(bytes int) { r.used.Add(-int64(bytes)) }

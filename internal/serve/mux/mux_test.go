@@ -37,8 +37,8 @@ func tcp(ctx context.Context, address string) (net.Conn, error) {
 func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	if cfg.Room == nil {
-		cfg.Room = mux.NewRoom(1 << 30)
+	if cfg.Limiter == nil {
+		cfg.Limiter = mux.NewMemoryLimiter(1 << 30)
 	}
 	server := mux.NewServer(cfg)
 	routes := http.NewServeMux()
@@ -154,7 +154,7 @@ func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 		}
 		<-ctx.Done()
 		ended <- ctx.Err()
-		return protocol.Refuse(504, "too late").Answer()
+		return protocol.Errorf(504, "too late").Response()
 	})})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
@@ -183,7 +183,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	open := make(chan struct{})
 	begun := make(chan struct{})
 	client, _ := connect(t, mux.ServerConfig{
-		Room: mux.NewRoom(1 << 20), MaxBodyBytes: 2 << 20,
+		Limiter: mux.NewMemoryLimiter(1 << 20), MaxBodyBytes: 2 << 20,
 		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 			if len(r.Body) > mux.SmallBytes {
 				begun <- struct{}{}
@@ -217,7 +217,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 // In-flight requests fail with ErrBroken when the connection breaks, and the next request reconnects.
 func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 	var conns []net.Conn
-	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Path == "die" {
 			conns[0].Close()
 			<-ctx.Done()
@@ -289,7 +289,7 @@ func (f *frozenConn) Close() error {
 // The client waits for a slow process, but disconnects from a hung one.
 func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	compute := make(chan struct{})
-	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Path == "compute" {
 			<-compute
 		}

@@ -48,7 +48,7 @@ func (i *frameReader) next() (h header, content []byte, rejected bool, err error
 				_, err := i.r.Discard(int(h.size))
 				return h, nil, true, err
 			}
-			p := partialMessage{header: h, content: Borrow(int(h.total))}
+			p := partialMessage{header: h, content: GetBuffer(int(h.total))}
 			if err := p.read(i.r, h.size); err != nil {
 				return h, nil, false, err
 			}

@@ -25,7 +25,7 @@ import (
 type ServerConfig struct {
 	Handler Handler
 	// Limiter is shared by the whole process.
-	Room *Room
+	Limiter *MemoryLimiter
 	// MaxBodyBytes bounds one request. Default 16 MiB.
 	MaxBodyBytes int
 	Logger       *slog.Logger
@@ -81,19 +81,19 @@ type serverConn struct {
 	idle chan serverCall
 
 	mu    sync.Mutex // guards calls
-	calls map[uint32]*Patience
+	calls map[uint32]*RequestContext
 }
 
 // serverCall is a received request with its context.
 type serverCall struct {
-	*Patience
+	*RequestContext
 	request Request
 	id      uint32
 	content []byte // pooled buffer that backs the body
 }
 
 func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
-	c := &serverConn{server: s, out: newFrameWriter(conn, responseForm.encode), idle: make(chan serverCall), calls: make(map[uint32]*Patience)}
+	c := &serverConn{server: s, out: newFrameWriter(conn, responseForm.encode), idle: make(chan serverCall), calls: make(map[uint32]*RequestContext)}
 	s.mu.Lock()
 	s.conns[c] = struct{}{}
 	s.working.Add(1)
@@ -113,7 +113,7 @@ func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
 	cancel()
 	c.mu.Lock()
 	for _, callCtx := range c.calls {
-		callCtx.End(context.Canceled)
+		callCtx.Cancel(context.Canceled)
 	}
 	c.mu.Unlock()
 	wg.Wait()
@@ -128,11 +128,11 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 	cfg := &c.server.cfg
 	in := &frameReader{r: bufio.NewReaderSize(conn, readBufferBytes), partial: make(map[uint32]*partialMessage), framesRead: new(atomic.Uint64)}
 	in.admit = func(h *header) bool {
-		return int64(h.total) <= int64(cfg.MaxBodyBytes)+maxChunkBytes && cfg.Room.Take(int(h.total), int(h.total))
+		return int64(h.total) <= int64(cfg.MaxBodyBytes)+maxChunkBytes && cfg.Limiter.TryAcquire(int(h.total), int(h.total))
 	}
 	defer func() {
 		for request := range in.partial {
-			cfg.Room.Give(int(in.discard(request)))
+			cfg.Limiter.Release(int(in.discard(request)))
 		}
 	}()
 	for {
@@ -162,14 +162,14 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 			if int(h.form) >= len(c.forms) || int(h.a) > len(content) {
 				return fmt.Errorf("%w: request of form %d", errCorrupt, h.form)
 			}
-			a := serverCall{Patience: NewPatience(), request: *c.forms[h.form], id: h.request, content: content}
+			a := serverCall{RequestContext: NewRequestContext(), request: *c.forms[h.form], id: h.request, content: content}
 			if h.time > 0 {
-				a.Until(time.Now().Add(time.Duration(h.time) * time.Microsecond))
+				a.SetDeadline(time.Now().Add(time.Duration(h.time) * time.Microsecond))
 			}
 			a.request.Prediction, a.request.Body = string(content[:h.a]), content[h.a:]
 			a.request.Header.JSONBytes = int(h.jsonBytes)
 			c.mu.Lock()
-			c.calls[h.request] = a.Patience
+			c.calls[h.request] = a.RequestContext
 			c.mu.Unlock()
 			select {
 			case c.idle <- a:
@@ -177,10 +177,10 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 				wg.Go(func() { c.runWorker(ctx, a) })
 			}
 		case frameCancel:
-			cfg.Room.Give(int(in.discard(h.request)))
+			cfg.Limiter.Release(int(in.discard(h.request)))
 			c.mu.Lock()
 			if callCtx := c.calls[h.request]; callCtx != nil {
-				callCtx.End(context.Canceled)
+				callCtx.Cancel(context.Canceled)
 			}
 			c.mu.Unlock()
 		case framePing:
@@ -194,14 +194,14 @@ func (c *serverConn) runWorker(ctx context.Context, a serverCall) {
 	request := new(Request)
 	for {
 		*request = a.request
-		response := c.server.cfg.Handler.Answer(a.Patience, request)
-		c.server.cfg.Room.Give(len(a.content))
+		response := c.server.cfg.Handler.Answer(a.RequestContext, request)
+		c.server.cfg.Limiter.Release(len(a.content))
 		c.mu.Lock()
 		delete(c.calls, a.id)
 		c.mu.Unlock()
 		if a.Err() == nil {
 			c.send(a.id, response)
-			Return(a.content)
+			PutBuffer(a.content)
 		} else { // The call was canceled, but the handler may still reference the request.
 			request = new(Request)
 		}
@@ -222,10 +222,10 @@ func (c *serverConn) send(id uint32, a *Answer) {
 // reject responds to a request that is too large or exceeds the memory limit.
 func (c *serverConn) reject(h *header) {
 	if int64(h.total) > int64(c.server.cfg.MaxBodyBytes)+maxChunkBytes {
-		c.send(h.request, protocol.Refuse(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", c.server.cfg.MaxBodyBytes).Answer())
+		c.send(h.request, protocol.Errorf(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", c.server.cfg.MaxBodyBytes).Response())
 		return
 	}
-	a := protocol.Refuse(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or add replicas").Answer()
+	a := protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or add replicas").Response()
 	a.Untouched, a.RetryAfter = true, 1
 	c.send(h.request, a)
 }

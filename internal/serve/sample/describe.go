@@ -194,7 +194,7 @@ func Argument(fields []string) string {
 }
 
 // Summary describes a model's architecture, size and runtime for users. It returns "" if the spec is not supported.
-func About(spec model.Spec, schema model.Schema) string {
+func Summary(spec model.Spec, schema model.Schema) string {
 	m, err := model.New(spec, schema)
 	if err != nil { // The model is from a later release.
 		return ""

@@ -22,7 +22,7 @@ func TestSummary(t *testing.T) {
 		"The model is net:Net with 5,000 parameters, and runs alongside each serving process. Weir cannot run it natively: " +
 			"the exported graph returns [1] for a sample record, but the program returns [2].": program(model.Program{Class: "net:Net"}, "", "its graph says [1] of a record, and the program [2]"),
 	} {
-		if got := sample.About(spec, schema); got != want {
+		if got := sample.Summary(spec, schema); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}

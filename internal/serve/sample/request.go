@@ -102,7 +102,7 @@ type inferResponse struct {
 }
 
 // ErrorMessage extracts the message from an error response.
-func Refusal(body []byte) string {
+func ErrorMessage(body []byte) string {
 	var a inferResponse
 	if json.Unmarshal(body, &a) == nil && a.Error != "" {
 		return a.Error
@@ -111,7 +111,7 @@ func Refusal(body []byte) string {
 }
 
 // ParseResponse decodes a successful response. s is the signature of the version that served it.
-func Answer(s *model.Signature, body []byte) (*weirv1.PredictResponse, error) {
+func ParseResponse(s *model.Signature, body []byte) (*weirv1.PredictResponse, error) {
 	var a inferResponse
 	if err := json.Unmarshal(body, &a); err != nil {
 		return nil, fmt.Errorf("invalid gateway response: %w", err)

@@ -55,7 +55,7 @@ func TestRequestNamesInputs(t *testing.T) {
 
 func TestParseResponseNamesClasses(t *testing.T) {
 	s := signature(t, flats())
-	response, err := sample.Answer(s, []byte(`{"model_version": "3", "parameters": {"unknown_categories": "city, street"}, "outputs": [
+	response, err := sample.ParseResponse(s, []byte(`{"model_version": "3", "parameters": {"unknown_categories": "city, street"}, "outputs": [
 		{"name": "label", "datatype": "BYTES", "shape": [2], "data": ["yes", "no"]},
 		{"name": "probabilities", "datatype": "FP32", "shape": [2, 2], "data": [0.25, 0.75, 0.9, 0.1]}]}`))
 	if err != nil {
@@ -66,12 +66,12 @@ func TestParseResponseNamesClasses(t *testing.T) {
 		t.Errorf("got %v", response)
 	}
 	foreign := &model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP32"}}}
-	response, err = sample.Answer(foreign, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
+	response, err = sample.ParseResponse(foreign, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
 	if err != nil || response.Predictions[0].Outputs["label"] != "7" || response.Predictions[0].Outputs["scores"] != "[0.5,1]" {
 		t.Errorf("imported model: %v (%v)", response, err)
 	}
 	for _, invalid := range []string{"", "{}", `{"outputs": [{"name": "label", "shape": [2], "data": ["a"]}]}`, `{"outputs": [{"name": "label", "shape": [0], "data": []}]}`} {
-		if response, err := sample.Answer(s, []byte(invalid)); err == nil {
+		if response, err := sample.ParseResponse(s, []byte(invalid)); err == nil {
 			t.Errorf("%s became %v", invalid, response)
 		}
 	}

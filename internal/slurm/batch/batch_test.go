@@ -72,7 +72,7 @@ func TestOptionsBecomeASpec(t *testing.T) {
 }
 
 func TestUsageErrorsMatchSlurm(t *testing.T) {
-	for line, want := range map[string]batch.Mistake{
+	for line, want := range map[string]batch.UsageError{
 		"--mem x":                 {Text: "Invalid --mem specification", Code: 255},
 		"-t soon":                 {Text: "Invalid --time specification", Code: 255},
 		"--signal X:USR1":         {Text: "Invalid --signal specification", Code: 255},
@@ -82,7 +82,7 @@ func TestUsageErrorsMatchSlurm(t *testing.T) {
 		"--mem 1 --mem-per-cpu 1": {Text: "--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.", Code: 1, Fatal: true},
 		"--nodefile hosts":        {Text: "--nodefile is not supported; use --nodelist", Code: 1},
 	} {
-		var got batch.Mistake
+		var got batch.UsageError
 		if _, err := read(line); !errors.As(err, &got) || got != want {
 			t.Errorf("%s: %v (%+v), want %+v", line, err, got, want)
 		}
@@ -208,7 +208,7 @@ func TestFit(t *testing.T) {
 		shape, err := batch.Fit(spec, []*weirv1.Resources{small, large, large})
 		layout := new(weirv1.JobLayout)
 		if err == nil {
-			layout = batch.Lay(spec, make([]string, shape.Nodes), slices.Repeat([]*weirv1.Resources{shape.Each}, int(shape.Nodes)))
+			layout = batch.Layout(spec, make([]string, shape.Nodes), slices.Repeat([]*weirv1.Resources{shape.Each}, int(shape.Nodes)))
 		}
 		got := outcome(fmt.Sprintf("%d × %d CPUs, %s, %d GPUs: tasks %s, CPUs %s", shape.Nodes, shape.Each.GetCpuMillis()/1000,
 			slurm.FormatSize(shape.Each.GetMemoryBytes()), shape.Each.GetGpus(), batch.Counts(layout.Tasks), batch.Counts(layout.Cpus)), err)
@@ -285,7 +285,7 @@ func TestStepsShareTheirJob(t *testing.T) {
 	} {
 		if c.step == "give" {
 			for _, grant := range grants {
-				usage.Give(grant)
+				usage.Release(grant)
 			}
 			grants = nil
 			continue
@@ -294,7 +294,7 @@ func TestStepsShareTheirJob(t *testing.T) {
 		if err := prototext.Unmarshal([]byte(c.step), step); err != nil {
 			t.Fatal(err)
 		}
-		grant, err := usage.Take(step)
+		grant, err := usage.Acquire(step)
 		text := "waits"
 		if grant != nil {
 			text, grants = "", append(grants, grant)
@@ -339,7 +339,7 @@ func FuzzScript(f *testing.F) {
 			t.Fatalf("%d nodes with %v", shape.Nodes, shape.Each)
 		}
 		laid := uint32(0)
-		for _, tasks := range batch.Lay(spec, make([]string, shape.Nodes), slices.Repeat([]*weirv1.Resources{shape.Each}, int(shape.Nodes))).Tasks {
+		for _, tasks := range batch.Layout(spec, make([]string, shape.Nodes), slices.Repeat([]*weirv1.Resources{shape.Each}, int(shape.Nodes))).Tasks {
 			laid += tasks
 		}
 		if laid != batch.Tasks(spec, shape.Nodes) {

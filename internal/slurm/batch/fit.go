@@ -227,7 +227,7 @@ func fitError(shape Shape, capacities []*weirv1.Resources) error {
 
 // Layout distributes a job's tasks over its nodes. allocated holds the resources on each node. A node with one task
 // fewer than the first keeps that task's CPUs allocated but unused.
-func Lay(spec *weirv1.JobSpec, nodes []string, allocated []*weirv1.Resources) *weirv1.JobLayout {
+func Layout(spec *weirv1.JobSpec, nodes []string, allocated []*weirv1.Resources) *weirv1.JobLayout {
 	layout := &weirv1.JobLayout{Nodes: nodes}
 	count := uint32(len(nodes))
 	tasks, perTask := Tasks(spec, count), max(spec.GetCpusPerTask(), 1)

@@ -28,17 +28,17 @@ type Request struct {
 }
 
 // UsageError is an invalid option value, with Slurm's message and exit code.
-type Mistake struct {
+type UsageError struct {
 	Text string
 	Code int
 	// Fatal is set for errors that Slurm labels "fatal".
 	Fatal bool
 }
 
-func (m Mistake) Error() string { return m.Text }
+func (m UsageError) Error() string { return m.Text }
 
 func invalid(option string) error {
-	return Mistake{Text: "Invalid --" + option + " specification", Code: 255}
+	return UsageError{Text: "Invalid --" + option + " specification", Code: 255}
 }
 
 const (
@@ -55,7 +55,7 @@ func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 	r := &Request{Line: slurm.Line{Settings: slices.Concat(sources...)}, Spec: new(weirv1.JobSpec), Terms: new(weirv1.JobTerms)}
 	for _, source := range sources {
 		if countSet(slurm.Line{Settings: source}, "mem", "mem-per-cpu", "mem-per-gpu") > 1 {
-			return nil, Mistake{Text: "--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.", Code: 1, Fatal: true}
+			return nil, UsageError{Text: "--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.", Code: 1, Fatal: true}
 		}
 	}
 	for _, setting := range r.Settings {
@@ -67,7 +67,7 @@ func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 		r.Spec.Gres = strings.TrimPrefix(r.Spec.Gres+",gpu:"+perNode, ",")
 	}
 	if _, err := devicesOf(r.Spec); err != nil {
-		return nil, Mistake{Text: BadGres, Code: 1}
+		return nil, UsageError{Text: BadGres, Code: 1}
 	}
 	if spec := r.Spec; spec.Tasks > 0 && spec.Tasks < spec.Nodes {
 		r.notef("Warning: can't run %d processes on %d nodes, setting nnodes to %[1]d", spec.Tasks, spec.Nodes)
@@ -123,7 +123,7 @@ func (r *Request) apply(setting slurm.Setting, now time.Time) (err error) {
 	case counts[name] != nil:
 		var ok bool
 		if *counts[name], ok = parseCount(value); !ok {
-			return Mistake{Text: fmt.Sprintf("Invalid numeric value %q for --%s.", value, name), Code: 1}
+			return UsageError{Text: fmt.Sprintf("Invalid numeric value %q for --%s.", value, name), Code: 1}
 		}
 	case name == "nodes":
 		return r.applyNodes(value)
@@ -141,7 +141,7 @@ func (r *Request) apply(setting slurm.Setting, now time.Time) (err error) {
 		spec.TimeLimitMs = uint64(limit.Milliseconds())
 	case name == "begin":
 		var begin time.Time
-		begin, err = slurm.ParseMoment(value, now, slurm.Future)
+		begin, err = slurm.ParseTime(value, now, slurm.Future)
 		r.Terms.Begin = timestamppb.New(begin)
 	default:
 		return r.applyChoice(name, value)
@@ -168,7 +168,7 @@ func (r *Request) applyChoice(name, value string) error {
 	case "nice":
 		nice, err := strconv.Atoi(cmp.Or(value, "100"))
 		if err != nil {
-			return Mistake{Text: "Invalid --nice value", Code: 255}
+			return UsageError{Text: "Invalid --nice value", Code: 255}
 		}
 		if nice != 0 {
 			r.Priority = map[bool]string{true: "low", false: "high"}[nice > 0]
@@ -190,7 +190,7 @@ func (r *Request) applyChoice(name, value string) error {
 	}
 	for _, group := range unsupportedOptions {
 		if slices.ContainsFunc(group.options, named) {
-			return Mistake{Text: fmt.Sprintf("--%s is not supported; %s", name, group.instead), Code: 1}
+			return UsageError{Text: fmt.Sprintf("--%s is not supported; %s", name, group.instead), Code: 1}
 		}
 	}
 	return nil
@@ -207,7 +207,7 @@ func (r *Request) applyNodes(value string) error {
 	least, most, isRange := strings.Cut(value, "-")
 	nodes, ok := parseCount(least)
 	if limit, valid := parseCount(most); !ok || isRange && (!valid || limit < nodes) {
-		return Mistake{Text: fmt.Sprintf("%q is not a valid node count", value), Code: 255}
+		return UsageError{Text: fmt.Sprintf("%q is not a valid node count", value), Code: 255}
 	}
 	r.Spec.Nodes = nodes
 	return nil

@@ -63,7 +63,7 @@ func Directives(script []byte) (settings []slurm.Setting, notes []string, err er
 		case isDirective:
 			more, err := splitWords(rest)
 			if err != nil {
-				return nil, nil, Mistake{Text: fmt.Sprintf("line %d of the script: %v", number, err), Code: 1, Fatal: true}
+				return nil, nil, UsageError{Text: fmt.Sprintf("line %d of the script: %v", number, err), Code: 1, Fatal: true}
 			}
 			words = append(words, more...)
 		case !commands && len(notes) == 0 && (strings.HasPrefix(line, "#PBS ") || strings.HasPrefix(line, "#BSUB ")):
@@ -83,9 +83,9 @@ func parseDirectives(words, notes []string) ([]slurm.Setting, []string, error) {
 	case len(line.Args) == 0:
 		return line.Settings, notes, nil
 	case line.Args[0] == "hetjob" || line.Args[0] == "packjob":
-		return nil, nil, Mistake{Text: "heterogeneous jobs are not supported; submit one job per component, or a workflow with one step per component", Code: 1}
+		return nil, nil, UsageError{Text: "heterogeneous jobs are not supported; submit one job per component, or a workflow with one step per component", Code: 1}
 	}
-	return nil, nil, Mistake{Text: "Invalid directive found in batch script: " + line.Args[0], Code: 255}
+	return nil, nil, UsageError{Text: "Invalid directive found in batch script: " + line.Args[0], Code: 255}
 }
 
 // splitWords splits a directive at white space. Quotes group words, a backslash escapes the next character, and #

@@ -45,7 +45,7 @@ type Grant struct {
 
 // Acquire allocates resources for a step. It returns nil if other steps are using them, and an error if the step can
 // never fit in the job.
-func (u *Usage) Take(step *weirv1.StepRequest) (*Grant, error) {
+func (u *Usage) Acquire(step *weirv1.StepRequest) (*Grant, error) {
 	nodes, tasks, candidates, err := u.shape(step)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (u *Usage) Take(step *weirv1.StepRequest) (*Grant, error) {
 }
 
 // Release frees a step's resources.
-func (u *Usage) Give(grant *Grant) {
+func (u *Usage) Release(grant *Grant) {
 	if !grant.overlap {
 		u.mark(grant, false)
 	}

@@ -108,7 +108,7 @@ const ThreadsVariable = "WEIR_JOB_THREADS"
 
 // WithoutThreadDefaults returns a copy without the thread counts that Weir has set, so that another job or step gets
 // its own.
-func (e Environment) Chosen() Environment {
+func (e Environment) WithoutThreadDefaults() Environment {
 	chosen := maps.Clone(e)
 	maps.DeleteFunc(chosen, func(name, value string) bool {
 		return value == e[ThreadsVariable] && (strings.HasSuffix(name, "_NUM_THREADS") || name == "VECLIB_MAXIMUM_THREADS")
@@ -119,7 +119,7 @@ func (e Environment) Chosen() Environment {
 // Portable returns a copy without the variables that must not leak into another job: Weir's own, which include tokens,
 // and those that describe the caller's job or devices.
 func (e Environment) Portable() Environment {
-	portable := e.Chosen()
+	portable := e.WithoutThreadDefaults()
 	maps.DeleteFunc(portable, func(name, _ string) bool {
 		return strings.HasPrefix(name, "WEIR_") || strings.HasPrefix(name, "SLURMD_") || name == "SLURM_JWT" ||
 			e["SLURM_JOB_ID"] != "" && (strings.HasPrefix(name, "SLURM_") || strings.HasSuffix(name, "_VISIBLE_DEVICES"))

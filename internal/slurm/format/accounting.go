@@ -152,7 +152,7 @@ func (a *Accounting) parseWindow(now time.Time) (err error) {
 	a.until = now
 	switch {
 	case a.line.Has("starttime"):
-		if a.from, err = slurm.ParseMoment(a.line.Value("starttime"), now, slurm.Past); err != nil {
+		if a.from, err = slurm.ParseTime(a.line.Value("starttime"), now, slurm.Past); err != nil {
 			return err
 		}
 		if len(a.states) > 0 {
@@ -166,12 +166,12 @@ func (a *Accounting) parseWindow(now time.Time) (err error) {
 		a.from = midnight(now)
 	}
 	if a.line.Has("endtime") {
-		if a.until, err = slurm.ParseMoment(a.line.Value("endtime"), now, slurm.Past); err != nil {
+		if a.until, err = slurm.ParseTime(a.line.Value("endtime"), now, slurm.Past); err != nil {
 			return err
 		}
 	}
 	if a.open = !a.until.Before(now); a.until.Before(a.from) {
-		return fmt.Errorf("the start time (%s) is after the end time (%s)", slurm.FormatMoment(a.from), slurm.FormatMoment(a.until))
+		return fmt.Errorf("the start time (%s) is after the end time (%s)", slurm.FormatTime(a.from), slurm.FormatTime(a.until))
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func NewFilter(line slurm.Line) (Filter, error) {
 func Named(name string) Filter { return Filter{names: []string{name}, me: true} }
 
 // IsRestrictive reports whether the filter has any condition.
-func (f Filter) Narrows() bool {
+func (f Filter) IsRestrictive() bool {
 	return f.me || f.none || len(f.IDs)+len(slices.Concat(f.States, f.users, f.accounts, f.partitions, f.qos, f.names, f.nodes)) > 0
 }
 

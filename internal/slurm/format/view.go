@@ -57,7 +57,7 @@ func (v View) formatTime(t time.Time, none string) string {
 	t = t.In(v.Now.Location())
 	switch v.TimeFormat {
 	case "", "standard":
-		return slurm.FormatMoment(t)
+		return slurm.FormatTime(t)
 	case "relative":
 		return t.Format(relativeLayout(t, v.Now))
 	}

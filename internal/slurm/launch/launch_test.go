@@ -43,9 +43,9 @@ func TestNodeRejectsWrongJobKey(t *testing.T) {
 func TestTaskLinesDoNotInterleave(t *testing.T) {
 	var out strings.Builder
 	step := &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Ranks: make([]uint32, 11)}}}
-	first, last := launch.NewLines(&out, launch.Label(0, step)), launch.NewLines(&out, launch.Label(10, step))
+	first, last := launch.NewLineWriter(&out, launch.Label(0, step)), launch.NewLineWriter(&out, launch.Label(10, step))
 	for i, piece := range []string{"a", "b\nc", "a\n\n", "c"} {
-		if _, err := []*launch.Lines{first, last}[i%2].Write([]byte(piece)); err != nil {
+		if _, err := []*launch.LineWriter{first, last}[i%2].Write([]byte(piece)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,14 +14,14 @@ const maxLine = 64 << 10
 
 // LineWriter writes only whole lines, so that the output of several tasks does not interleave within a line. It
 // prefixes each line with a label.
-type Lines struct {
+type LineWriter struct {
 	to    io.Writer
 	label string
 	buf   []byte
 }
 
 // NewLineWriter returns a LineWriter that writes to the given writer. label may be empty.
-func NewLines(to io.Writer, label string) *Lines { return &Lines{to: to, label: label} }
+func NewLineWriter(to io.Writer, label string) *LineWriter { return &LineWriter{to: to, label: label} }
 
 // Label returns the line prefix for a task, padded to the width of the step's highest rank.
 func Label(rank uint32, step *weirv1.StepGrant) string {
@@ -32,7 +32,7 @@ func Label(rank uint32, step *weirv1.StepGrant) string {
 	return fmt.Sprintf("%*d: ", len(strconv.Itoa(max(tasks-1, 0))), rank)
 }
 
-func (l *Lines) Write(p []byte) (int, error) {
+func (l *LineWriter) Write(p []byte) (int, error) {
 	l.buf = append(l.buf, p...)
 	end := bytes.LastIndexByte(l.buf, '\n') + 1
 	if len(l.buf)-end >= maxLine {
@@ -42,9 +42,9 @@ func (l *Lines) Write(p []byte) (int, error) {
 }
 
 // Flush writes a final line that lacks a newline.
-func (l *Lines) Flush() { _ = l.emit(len(l.buf)) } // Write has already reported a broken destination.
+func (l *LineWriter) Flush() { _ = l.emit(len(l.buf)) } // Write has already reported a broken destination.
 
-func (l *Lines) emit(end int) error {
+func (l *LineWriter) emit(end int) error {
 	if end == 0 {
 		return nil
 	}

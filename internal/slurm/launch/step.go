@@ -77,7 +77,7 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err)
 	}
-	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*Lines)}
+	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*LineWriter)}
 	start := proto.CloneOf(step.Start)
 	start.Step = grant
 	r.streams = make([]weirv1.JobNodeService_RunTasksClient, len(grant.Nodes))
@@ -167,7 +167,7 @@ type running struct {
 	grant   *weirv1.StepGrant
 	streams []weirv1.JobNodeService_RunTasksClient // indexed by node
 	events  chan nodeEvent
-	lines   map[outputID]*Lines
+	lines   map[outputID]*LineWriter
 	end     *weirv1.JobStep
 	ended   map[uint32]bool // by rank
 	// failures holds the ranks of failed tasks that are not reported yet, by node name and message.
@@ -255,7 +255,7 @@ func (r *running) supervise(ctx context.Context) {
 				r.killIn(killWait)
 			}
 		case <-limit:
-			fmt.Fprintf(r.Stderr, "slurmstepd: error: *** STEP %d.%d ON %s CANCELLED AT %s DUE TO TIME LIMIT ***\n", r.job, r.grant.Number, r.grant.Nodes[0].Name, slurm.FormatMoment(time.Now()))
+			fmt.Fprintf(r.Stderr, "slurmstepd: error: *** STEP %d.%d ON %s CANCELLED AT %s DUE TO TIME LIMIT ***\n", r.job, r.grant.Number, r.grant.Nodes[0].Name, slurm.FormatTime(time.Now()))
 			send(&weirv1.TasksInput{Signal: "SIGTERM"})
 			r.killIn(killWait)
 		case <-r.killAt:
@@ -317,7 +317,7 @@ func (r *running) writer(o outputID) io.Writer {
 		if r.Start.Label {
 			label = Label(o.rank, r.grant)
 		}
-		r.lines[o] = NewLines(to, label)
+		r.lines[o] = NewLineWriter(to, label)
 	}
 	return r.lines[o]
 }

@@ -90,11 +90,11 @@ type Header struct {
 
 	// ResponseOffset is the shared memory offset at which the response's payload is requested, or 0 to request it
 	// inline.
-	Room uint64
+	ResponseOffset uint64
 
 	PayloadBytes uint32
 	// Offset is the offset of the payload in shared memory, or 0 if the payload follows the header.
-	Place uint64
+	Offset uint64
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -118,8 +118,8 @@ func (h *Header) Append(b []byte) []byte {
 	b = le.AppendUint64(b, math.Float64bits(h.Loss))
 	b = le.AppendUint64(b, h.Digest)
 	b = le.AppendUint32(b, h.PayloadBytes)
-	b = le.AppendUint64(b, h.Place)
-	b = le.AppendUint64(b, h.Room)
+	b = le.AppendUint64(b, h.Offset)
+	b = le.AppendUint64(b, h.ResponseOffset)
 	return le.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
@@ -137,21 +137,21 @@ func (h *Header) Decode(b []byte) error {
 		return fmt.Errorf("%w: header checksum mismatch", ErrCorrupt)
 	}
 	*h = Header{
-		Type:         Type(b[5]),
-		Flags:        le.Uint16(b[6:]),
-		Request:      le.Uint64(b[8:]),
-		Fence:        Fence{Index: le.Uint64(b[16:]), Incarnation: le.Uint32(b[24:])},
-		Lineage:      le.Uint32(b[28:]),
-		Version:      le.Uint64(b[32:]),
-		Partition:    le.Uint32(b[40:]),
-		Lo:           le.Uint32(b[44:]),
-		Hi:           le.Uint32(b[48:]),
-		Records:      le.Uint32(b[52:]),
-		Loss:         math.Float64frombits(le.Uint64(b[56:])),
-		Digest:       le.Uint64(b[64:]),
-		PayloadBytes: le.Uint32(b[72:]),
-		Place:        le.Uint64(b[76:]),
-		Room:         le.Uint64(b[84:]),
+		Type:           Type(b[5]),
+		Flags:          le.Uint16(b[6:]),
+		Request:        le.Uint64(b[8:]),
+		Fence:          Fence{Index: le.Uint64(b[16:]), Incarnation: le.Uint32(b[24:])},
+		Lineage:        le.Uint32(b[28:]),
+		Version:        le.Uint64(b[32:]),
+		Partition:      le.Uint32(b[40:]),
+		Lo:             le.Uint32(b[44:]),
+		Hi:             le.Uint32(b[48:]),
+		Records:        le.Uint32(b[52:]),
+		Loss:           math.Float64frombits(le.Uint64(b[56:])),
+		Digest:         le.Uint64(b[64:]),
+		PayloadBytes:   le.Uint32(b[72:]),
+		Offset:         le.Uint64(b[76:]),
+		ResponseOffset: le.Uint64(b[84:]),
 	}
 	if h.PayloadBytes > MaxPayloadBytes {
 		return fmt.Errorf("%w: payload of %d bytes exceeds the limit of %d", ErrCorrupt, h.PayloadBytes, MaxPayloadBytes)

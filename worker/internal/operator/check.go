@@ -127,7 +127,7 @@ func (i *checker) add(text string) (*expectation, error) {
 		return nil, err
 	}
 	e := &expectation{boundFormula: f}
-	if f.OfMany() {
+	if f.IsAggregate() {
 		e.totals = f.NewTotals()
 	}
 	i.expectations = append(i.expectations, e)
@@ -276,7 +276,7 @@ func (i *checker) failure(ctx context.Context, e *expectation) (string, error) {
 	case result.True():
 		return "", nil
 	}
-	if repeated := e.totals.Repetitions(); repeated != nil {
+	if repeated := e.totals.DuplicateMatcher(); repeated != nil {
 		return i.findDuplicate(ctx, e, repeated)
 	}
 	values := e.totals.Values()

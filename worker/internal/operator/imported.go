@@ -38,7 +38,7 @@ func exportImported(ctx context.Context, step Step, file cas.File) (map[string]a
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // A leftover directory is harmless.
 	path := filepath.Join(dir, file.Name)
-	objects := cas.In(step.Store)
+	objects := cas.New(step.Store)
 	if err := objects.Fetch(ctx, file, path); err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func TestExportRegistersModelFileFromCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	export := func(path string) (map[string]any, error) {
-		file, err := cas.In(store).PutFile(t.Context(), path)
+		file, err := cas.New(store).PutFile(t.Context(), path)
 		if err != nil {
 			t.Fatal(err)
 		}

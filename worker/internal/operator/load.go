@@ -65,7 +65,7 @@ func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(),
 	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < frameworkBytes {
 		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", why))
 	}
-	running, err := program.Answer(ctx, b, nil)
+	running, err := program.NewRunner(ctx, b, nil)
 	if err != nil {
 		return nil, ProgramError(err)
 	}

@@ -77,7 +77,7 @@ func TestPredictionThatIsNotFiniteNamesItsRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		content, err := cas.In(store).Get(t.Context(), outputs["table"].(cas.File).Digest, 1<<20)
+		content, err := cas.New(store).Get(t.Context(), outputs["table"].(cas.File).Digest, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ import (
 // readObject returns the content of a step's output file.
 func readObject(t *testing.T, store blob.Store, file any) []byte {
 	t.Helper()
-	content, err := cas.In(store).Get(t.Context(), file.(cas.File).Digest, 1<<30)
+	content, err := cas.New(store).Get(t.Context(), file.(cas.File).Digest, 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}

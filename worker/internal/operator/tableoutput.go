@@ -38,7 +38,7 @@ const maxResumeBytes = 256 << 20
 // newTableOutput starts a table, or resumes one with the same fingerprint that an earlier process of the step started.
 // fingerprint must cover everything that determines the content; if it is empty, the table is not resumable.
 func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, fingerprint string) (*tableOutput, error) {
-	o := &tableOutput{name: name, store: step.Store, fingerprint: fingerprint, writer: cas.In(step.Store).Writer(ctx)}
+	o := &tableOutput{name: name, store: step.Store, fingerprint: fingerprint, writer: cas.New(step.Store).Writer(ctx)}
 	var err error
 	if o.encoder, err = dataloader.NewEncoder(name, fields, markers); err != nil {
 		return nil, Permanent(err)
@@ -68,7 +68,7 @@ func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, mar
 	if state.Fingerprint != o.fingerprint {
 		return errors.New("the settings or the data have changed")
 	}
-	writer, err := cas.In(o.store).Resume(ctx, state.Writer)
+	writer, err := cas.New(o.store).Resume(ctx, state.Writer)
 	if err != nil {
 		return err
 	}

@@ -268,7 +268,7 @@ func (t *transformation) plan(ctx context.Context) error {
 		if t.where, err = t.bind(f); err != nil {
 			return fmt.Errorf("where: %w", err)
 		}
-		if f.OfMany() {
+		if f.IsAggregate() {
 			return fmt.Errorf("where: %s is an aggregate, but 'where' is evaluated per record", f.Names()[0])
 		}
 	}
@@ -357,7 +357,7 @@ func (t *transformation) planColumns() error {
 		}
 		computed := knownOrigin(&t.markers, formula.Type{Numbers: f.Kind() == formula.Number})
 		column := &computedColumn{boundFormula: bound, name: ready, origin: computed}
-		if f.OfMany() {
+		if f.IsAggregate() {
 			if t.groups == nil {
 				return fmt.Errorf("%s is an aggregate and requires the 'group' setting", f.Names()[0])
 			}

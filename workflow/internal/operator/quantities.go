@@ -74,7 +74,7 @@ func (c *Checker) duration(t Type, n *syntax.Node, p Location) (any, bool) {
 // parseDuration calls ParseDuration, and records the edition that a duration in days requires.
 func (c *Checker) parseDuration(text string) (time.Duration, error) {
 	if strings.Contains(text, "d") {
-		c.MinEdition = max(c.MinEdition, edition.Trials)
+		c.MinEdition = max(c.MinEdition, edition.Rollouts)
 	}
 	return ParseDuration(text)
 }
@@ -170,7 +170,7 @@ func (c *Checker) replicas(t Type, n *syntax.Node, p Location) (any, bool) {
 	if n.Form == syntax.FormInteger && r.Least > 0 {
 		return n.Value, true
 	}
-	c.MinEdition = max(c.MinEdition, edition.Trials)
+	c.MinEdition = max(c.MinEdition, edition.Rollouts)
 	if r.Least == r.Most {
 		return int64(r.Least), true
 	}

@@ -48,7 +48,7 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 		defaultValue, has := defaults[setting]
 		switch {
 		case given && !has:
-			return "optimizer." + setting, optim.Refuse(name, setting)
+			return "optimizer." + setting, optim.UnsupportedSetting(name, setting)
 		case has && !given:
 			optimizer[setting] = defaultValue
 		}

@@ -46,7 +46,7 @@ type StatusError struct {
 func (r *StatusError) Error() string { return r.Message }
 
 // HasStatus reports whether err is an error response with one of the given HTTP status codes.
-func Refused(err error, codes ...int) bool {
+func HasStatus(err error, codes ...int) bool {
 	var statusErr *StatusError
 	return errors.As(err, &statusErr) && slices.Contains(codes, statusErr.Code)
 }
@@ -82,7 +82,7 @@ func (c *Client) Apply(ctx context.Context, path, manager string, object, into a
 // Delete deletes an object. options may be nil. A missing object is not an error.
 func (c *Client) Delete(ctx context.Context, path string, options any) error {
 	err := c.do(ctx, http.MethodDelete, path, nil, contentJSON, options, nil)
-	if Refused(err, http.StatusNotFound) {
+	if HasStatus(err, http.StatusNotFound) {
 		return nil
 	}
 	return err

@@ -30,7 +30,7 @@ const (
 
 // ListAndWatch keeps a list of objects current until ctx is canceled, and reconnects after errors. It calls update with
 // the objects by uid, after the first list and after changes. update must not modify the map.
-func Follow[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, update func(map[string]T)) {
+func ListAndWatch[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, update func(map[string]T)) {
 	w := &watcher[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -157,7 +157,7 @@ func (w *watcher[T]) watch(ctx context.Context, version string) (next string, er
 	query.Set("resourceVersion", version)
 	query.Set("timeoutSeconds", strconv.Itoa(int(watchTimeout/time.Second)))
 	response, err := w.client.send(ctx, http.MethodGet, w.path, query, "", nil)
-	if Refused(err, http.StatusGone) {
+	if HasStatus(err, http.StatusGone) {
 		return "", nil
 	}
 	if err != nil {

@@ -71,7 +71,7 @@ func TestListAndWatchResumes(t *testing.T) {
 		}
 	}), "{token: secret}")
 	ctx, cancel := context.WithCancel(t.Context())
-	Follow(ctx, client, "/api/v1/things", nil, slog.New(slog.DiscardHandler), func(things map[string]thing) {
+	ListAndWatch(ctx, client, "/api/v1/things", nil, slog.New(slog.DiscardHandler), func(things map[string]thing) {
 		if things["4"].Metadata.Name == "n4" && len(things) == 2 {
 			cancel()
 		}
@@ -103,7 +103,7 @@ func TestCredentialsAreReloaded(t *testing.T) {
 	}
 	write("stolen")
 	valid = "third"
-	if err := client.Get(t.Context(), "/", nil, nil); !Refused(err, http.StatusUnauthorized) || err.Error() != "Unauthorized" {
+	if err := client.Get(t.Context(), "/", nil, nil); !HasStatus(err, http.StatusUnauthorized) || err.Error() != "Unauthorized" {
 		t.Errorf("Get with a wrong token: got %v, want 401", err)
 	}
 }

@@ -253,7 +253,7 @@ func (l *Log) tail(index uint64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := atomicfile.SyncFolder(l.directory); err != nil {
+	if err := atomicfile.SyncDir(l.directory); err != nil {
 		return nil, errors.Join(err, f.Close(), os.Remove(name))
 	}
 	s := &segment{file: f, name: name, base: index}
@@ -347,7 +347,7 @@ func (l *Log) remove(i int) error {
 	if err := os.Remove(s.name); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if err := atomicfile.SyncFolder(l.directory); err != nil {
+	if err := atomicfile.SyncDir(l.directory); err != nil {
 		return err
 	}
 	l.mu.Lock()

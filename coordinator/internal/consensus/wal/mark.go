@@ -44,7 +44,7 @@ func openMark(directory string) (*mark, error) {
 	if err == nil && binary.LittleEndian.Uint32(content[8:]) == crc32.Checksum(content[:8], castagnoli) {
 		m.index = binary.LittleEndian.Uint64(content[:])
 	} else if err == nil || errors.Is(err, io.EOF) {
-		err = errors.Join(m.write(0), file.Sync(), atomicfile.SyncFolder(filepath.Dir(name)))
+		err = errors.Join(m.write(0), file.Sync(), atomicfile.SyncDir(filepath.Dir(name)))
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())

@@ -89,8 +89,8 @@ func withSubject(kind, name string, findings ...*weirv1.Examined) []*weirv1.Exam
 // Examine runs diagnostics on this coordinator's machine.
 func (h MachineHandler) Examine(ctx context.Context, request *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
 	arrived := time.Now()
-	machine := enroll.Machine{Store: h.Blobs.Store, Folders: []string{h.Config.Directory}}
-	result := &weirv1.ExaminationAnswer{Findings: machine.Look(ctx, request.GetClock().AsTime(), arrived)}
+	machine := enroll.Machine{Store: h.Blobs.Store, Dirs: []string{h.Config.Directory}}
+	result := &weirv1.ExaminationAnswer{Findings: machine.Diagnose(ctx, request.GetClock().AsTime(), arrived)}
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: h.Config.Version}
 	result.Findings = append(result.Findings, release)
 	return result, nil
@@ -171,7 +171,7 @@ func (c *call) checkLeaderConnectivity(ctx context.Context, targets []probeTarge
 	if len(targets) == 0 {
 		return withSubject("coordinator", c.Config().ID, &weirv1.Examined{Check: "ports", State: enroll.Unknown, Text: "no nodes to test"})[0]
 	}
-	return withSubject("coordinator", c.Config().ID, connectivityFinding(targets, enroll.KnockAll(ctx, c.Config().Dial, addressesOfTargets(targets))))[0]
+	return withSubject("coordinator", c.Config().ID, connectivityFinding(targets, enroll.ProbeAll(ctx, c.Config().Dial, addressesOfTargets(targets))))[0]
 }
 
 func addressesOfTargets(targets []probeTarget) []string {

@@ -213,7 +213,7 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	}
 	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.JoinToken.GetId()}
 	isNew := caller.Role == auth.RoleJoining
-	clock := enroll.LookAtClock(time.Now(), request.GetClock().AsTime())
+	clock := enroll.CheckClock(time.Now(), request.GetClock().AsTime())
 	switch {
 	case isNew && caller.JoinToken.GetRole() != request.GetRole():
 		return nil, status.Errorf(codes.FailedPrecondition, "this token is for joining as a %s, not as a %s; create the right token with %s",
@@ -268,7 +268,7 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	}
 	// Cross-sign, because user tokens from before a secret rotation pin an earlier authority and must still trust the
 	// node's gateway.
-	if response.Certificates, err = authority.Vouch(response.Certificates, earlier); err != nil {
+	if response.Certificates, err = authority.CrossSign(response.Certificates, earlier); err != nil {
 		return nil, err
 	}
 	c.liveness.Heartbeats().SetAuthority(machine.Name, authority.Digest())
@@ -348,7 +348,7 @@ func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) 
 	for i, host := range request.Hosts {
 		probing.Go(func() {
 			addresses := addressesAt(host, request.GetDoors())
-			failures[i] = firstUnreachable(addresses, enroll.KnockAll(ctx, c.Config().Dial, addresses), request.GetNumber())
+			failures[i] = firstUnreachable(addresses, enroll.ProbeAll(ctx, c.Config().Dial, addresses), request.GetNumber())
 		})
 	}
 	probing.Wait()

@@ -81,8 +81,8 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 	switch {
 	case !workflow.IsSecretName(request.GetName()):
 		return nil, status.Errorf(codes.InvalidArgument, "invalid secret name %q; use letters, digits and _, such as HF_TOKEN", request.GetName())
-	case len(value) < redact.Shortest:
-		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at least %d characters, so that it can be redacted from logs", redact.Shortest)
+	case len(value) < redact.MinLength:
+		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at least %d characters, so that it can be redacted from logs", redact.MinLength)
 	case len(value) > maxSecretBytes:
 		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at most %d bytes, got %d", maxSecretBytes, len(value))
 	case strings.ContainsRune(string(value), 0):

@@ -54,7 +54,7 @@ type Service struct {
 	rotator     *secrets.Rotator
 	liveness    *liveness.Monitor
 	scheduler   *scheduler.Scheduler
-	obstacles   *progress.Obstacles
+	obstacles   *progress.BlockedReasons
 	retention   *retention.Manager
 	diagnostics *relay.Diagnostics
 
@@ -66,7 +66,7 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	node *consensus.Node, leadership *consensus.Leadership, store *fsm.Store, certs *keyring.Certificates, auditor *auth.Auditor,
-	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, obstacles *progress.Obstacles,
+	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, obstacles *progress.BlockedReasons,
 	cleanup *retention.Manager, diagnostics *relay.Diagnostics,
 ) *Service {
 	return &Service{
@@ -145,7 +145,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
-	response.Findings = health.Judge(response, nodes, now)
+	response.Findings = health.Check(response, nodes, now)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
 }
@@ -156,7 +156,7 @@ func (c *call) addExpectedStarts(queue []*weirv1.WaitingWork, plan *schedule.Pla
 	if len(last) == 0 {
 		return
 	}
-	expected := plan.Expect(min(slices.Max(slices.Collect(maps.Values(last)))+1, scheduler.MaxExpected), c.scheduler.ProbableEnd(now))
+	expected := plan.EstimateStarts(min(slices.Max(slices.Collect(maps.Values(last)))+1, scheduler.MaxExpected), c.scheduler.ProbableEnd(now))
 	for _, w := range queue {
 		if i, queued := last[w.Name]; queued && i < len(expected) && !expected[i].IsZero() {
 			w.Expected = timestamppb.New(expected[i])
@@ -166,7 +166,7 @@ func (c *call) addExpectedStarts(queue []*weirv1.WaitingWork, plan *schedule.Pla
 
 // storeStatus returns the health of the blob store as seen by the leader.
 func (c *call) storeStatus() *weirv1.StoreStatus {
-	s := &weirv1.StoreStatus{Address: c.Config().Storage, Problem: c.Blobs().Obstacle()}
+	s := &weirv1.StoreStatus{Address: c.Config().Storage, Problem: c.Blobs().BlockedReason()}
 	archive := c.LogArchiveStatus()
 	s.LogArchiveLagSeconds, s.LogArchiveProblem = archive.Lag.Seconds(), archive.Problem
 	var disk unix.Statfs_t

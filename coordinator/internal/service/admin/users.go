@@ -29,18 +29,18 @@ const defaultTokenTTL = 90 * 24 * time.Hour
 func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*weirv1.GetCallerResponse, error) {
 	identity := auth.CallOf(ctx)
 	response := &weirv1.GetCallerResponse{
-		User: identity.User, Team: identity.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(identity.Caller.Everywhere), Token: identity.Token,
+		User: identity.User, Team: identity.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(identity.Caller.ClusterRole), Token: identity.Token,
 	}
 	for _, team := range identity.Caller.Teams() {
-		response.Rights[team] = weirv1.Right(identity.Caller.Rights[team])
+		response.Rights[team] = weirv1.Right(identity.Caller.Roles[team])
 	}
 	h.newCall(ctx).View(func(m *state.Machine) { response.ExpiresAt = m.Token(identity.Token, time.Now()).GetExpiresAt() })
 	return response, nil
 }
 
 // boundsOf returns the role and team limits of a token. A nil token, as for the cluster secret, has none.
-func boundsOf(token *weirv1.PersonToken) rbac.Token {
-	return rbac.Token{AtMost: rbac.Right(token.GetAtMost()), Team: token.GetTeam()}
+func boundsOf(token *weirv1.PersonToken) rbac.TokenScope {
+	return rbac.TokenScope{MaxRole: rbac.Role(token.GetAtMost()), Team: token.GetTeam()}
 }
 
 func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
@@ -61,12 +61,12 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 		return nil, status.Error(codes.InvalidArgument, "token lifetime: must not be negative")
 	}
 	var known bool
-	var held rbac.Token
+	var held rbac.TokenScope
 	c.View(func(m *state.Machine) {
-		known, held = m.KnowsPerson(user), boundsOf(m.Token(identity.Token, time.Now()))
+		known, held = m.HasUser(user), boundsOf(m.Token(identity.Token, time.Now()))
 	})
-	wanted := rbac.Token{AtMost: rbac.Right(request.GetRight()), Team: request.GetTeam()}
-	bounds, err := identity.Caller.Make(user, wanted, held)
+	wanted := rbac.TokenScope{MaxRole: rbac.Role(request.GetRight()), Team: request.GetTeam()}
+	bounds, err := identity.Caller.NewTokenScope(user, wanted, held)
 	if err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
@@ -76,7 +76,7 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 		// team admin creates it.
 		grant.Person = &weirv1.Person{Name: user}
 		grant.Team, grant.Right = cmp.Or(bounds.Team, identity.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
-		if bounds = (rbac.Token{}); !identity.Caller.Governs(rbac.Admin) {
+		if bounds = (rbac.TokenScope{}); !identity.Caller.HasClusterRole(rbac.Admin) {
 			bounds.Team = grant.Team
 		}
 	}
@@ -85,7 +85,7 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	}
 	secret := pki.NewToken(c.certs.Pins()[0])
 	grant.Token = &weirv1.PersonToken{
-		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(bounds.AtMost), Team: bounds.Team, CreatedBy: identity.User,
+		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(bounds.MaxRole), Team: bounds.Team, CreatedBy: identity.User,
 	}
 	if lifetime > 0 {
 		grant.Token.ExpiresAt = timestamppb.New(time.Now().Add(lifetime))
@@ -102,7 +102,7 @@ func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensReque
 	response := new(weirv1.ListTokensResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Tokens(time.Now()) })
 	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
-		return request.GetPerson() != "" && token.Person != request.GetPerson() || !identity.Caller.MayEnd(token.Person, boundsOf(token))
+		return request.GetPerson() != "" && token.Person != request.GetPerson() || !identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
 	slices.SortStableFunc(response.Tokens, func(a, b *weirv1.PersonToken) int { return b.CreatedAt.AsTime().Compare(a.CreatedAt.AsTime()) })
 	return response, err
@@ -117,7 +117,7 @@ func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenReq
 	var allowed bool
 	c.View(func(m *state.Machine) {
 		token := m.Token(request.GetId(), time.Now())
-		allowed = token != nil && identity.Caller.MayEnd(token.Person, boundsOf(token))
+		allowed = token != nil && identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
 	if !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
@@ -130,11 +130,11 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 	response := new(weirv1.ListTeamsResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
 		for _, team := range m.Teams() {
-			if identity.Caller.Governs(rbac.Viewer) || team.Name != rbac.Cluster && identity.Caller.Sees(team.Name) {
+			if identity.Caller.HasClusterRole(rbac.Viewer) || team.Name != rbac.Cluster && identity.Caller.CanView(team.Name) {
 				response.Teams = append(response.Teams, team)
 			}
 		}
-		if identity.Caller.Governs(rbac.Admin) {
+		if identity.Caller.HasClusterRole(rbac.Admin) {
 			response.People = m.People()
 		}
 	})
@@ -153,9 +153,9 @@ func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamReque
 		return nil, err
 	}
 	// Only cluster admins may change teams themselves or cluster-wide roles.
-	denied := identity.Caller.Lacks(rbac.Admin, request.GetTeam())
+	denied := identity.Caller.Require(rbac.Admin, request.GetTeam())
 	if request.GetMember() == "" || request.GetTeam() == rbac.Cluster {
-		denied = identity.Caller.LacksOverCluster(rbac.Admin)
+		denied = identity.Caller.RequireClusterRole(rbac.Admin)
 	}
 	if denied != nil {
 		return nil, status.Error(codes.PermissionDenied, denied.Error())
@@ -199,7 +199,7 @@ func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (su
 func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
 	identity := auth.CallOf(ctx)
 	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Visible: func(record *weirv1.AuditRecord) bool {
-		return identity.Caller.Governs(rbac.Admin) || record.Team != "" && identity.Caller.May(rbac.Admin, record.Team)
+		return identity.Caller.HasClusterRole(rbac.Admin) || record.Team != "" && identity.Caller.HasRole(rbac.Admin, record.Team)
 	}})
 }
 

@@ -136,7 +136,7 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.requeues() || !c.Caller().MayChange(run.Team, run.User) || state.Refusal(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		if array == nil || len(id.Indices) == 0 && !c.requeues() || !c.Caller().CanModify(run.Team, run.User) || state.CheckJobChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
@@ -193,10 +193,10 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 
 // addTarget adds a run to the targets, or records why it is refused.
 func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.Run) {
-	cause := state.Refusal(run, c.change)
+	cause := state.CheckJobChange(run, c.change)
 	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A syntax error fails the whole call later.
 	switch {
-	case !c.Caller().MayChange(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().May(rbac.Operator, run.Team):
+	case !c.Caller().CanModify(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().HasRole(rbac.Operator, run.Team):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
 	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && state.IsRequeuing(run):
 		// Already done. A preempted job requeues itself from its signal handler, and must not see that as a failure.

@@ -101,7 +101,7 @@ func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool
 	if !wanted {
 		spec.Script = nil
 	} else if spec.ScriptDigest != "" {
-		if spec.Script, err = cas.In(c.Blobs()).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
+		if spec.Script, err = cas.New(c.Blobs()).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
 			return fmt.Errorf("read the script of job %s: %w", spec.Name, err)
 		}
 	}
@@ -115,7 +115,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	c.View(func(m *state.Machine) {
 		head = lookup.ArchiveHead(m)
 		m.EachRun(page.GetAfter(), func(run *weirv1.Run) bool {
-			if !state.IsOver(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
+			if !state.IsDone(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
 				page.add(m, run)
 			}
 			if len(page.byRun) == lookup.VisitBatch {
@@ -247,9 +247,9 @@ func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control
 		done, task := false, ""
 		changed := c.Watch(fsm.RunTopic(id), func(*state.Machine) {})
 		if err := c.runs().Visit(ctx, []string{id}, func(_ *state.Machine, run *weirv1.Run) {
-			current, done = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsOver(run)
-			if caller := auth.CallOf(ctx); (caller.HasClusterSecret || caller.User == run.User) && caller.Caller.MayChange(run.Team, run.User) {
-				task, current.Address = state.JobDoor(run)
+			current, done = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsDone(run)
+			if caller := auth.CallOf(ctx); (caller.HasClusterSecret || caller.User == run.User) && caller.Caller.CanModify(run.Team, run.User) {
+				task, current.Address = state.JobEndpoint(run)
 			}
 		}); err != nil || current == nil {
 			return cmp.Or(err, fmt.Errorf("%w: job %d", state.ErrNotFound, request.GetId()))

@@ -86,15 +86,15 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 	if err != nil {
 		return nil, err
 	}
-	plan, limit := view.Whole.Plan, cmp.Or(int(min(request.GetLimit(), maxListed)), scheduler.DefaultLimit)
+	plan, limit := view.Full.Plan, cmp.Or(int(min(request.GetLimit(), maxListed)), scheduler.DefaultLimit)
 	if c.Teams() == nil {
-		plan = plan.Unveiled()
+		plan = plan.Unredacted()
 	}
 	response := &weirv1.ListQueueResponse{Total: uint32(len(plan.Waiting))}
 	c.View(func(m *state.Machine) {
 		for i := range plan.Waiting {
 			w := &plan.Waiting[i]
-			if w.Team != "" && !c.Teams().Has(w.Team) || request.GetPerson() != "" && w.Person != request.Person ||
+			if w.Team != "" && !c.Teams().Has(w.Team) || request.GetPerson() != "" && w.User != request.Person ||
 				request.GetTeam() != "" && w.Team != request.Team || run != nil && !m.IsPartOf(w.Key, run.Id) {
 				continue
 			}
@@ -111,7 +111,7 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 	if len(response.Gangs) == 0 {
 		return response, nil
 	}
-	expected := plan.Expect(min(int(response.Gangs[len(response.Gangs)-1].Position), scheduler.MaxExpected), c.scheduler.ProbableEnd(time.Now()))
+	expected := plan.EstimateStarts(min(int(response.Gangs[len(response.Gangs)-1].Position), scheduler.MaxExpected), c.scheduler.ProbableEnd(time.Now()))
 	for n, gang := range response.Gangs {
 		i := int(gang.Position) - 1
 		gang.Reason = plan.Reason(&plan.Waiting[i])
@@ -119,7 +119,7 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 			gang.Expected = timestamppb.New(expected[i])
 		}
 		if run != nil && n < maxExplained {
-			gang.Grounds, gang.Advice = plan.Grounds(i, view.Shares), plan.Advice(&plan.Waiting[i])
+			gang.Grounds, gang.Advice = plan.ExplainPosition(i, view.Shares), plan.Advice(&plan.Waiting[i])
 		}
 	}
 	return response, nil
@@ -134,7 +134,7 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 	}
 	response := &weirv1.ShowSharesResponse{Settings: new(weirv1.QueueSettings)}
 	c.View(func(m *state.Machine) { proto.Merge(response.Settings, m.QueueSettings()) })
-	users := map[string]bool{schedule.Everybody: true, c.Caller().Name: true}
+	users := map[string]bool{schedule.Wildcard: true, c.Caller().Name: true}
 	for _, share := range view.Shares {
 		if c.Teams().Has(share.Team) {
 			response.Shares, users[share.Person] = append(response.Shares, share), true
@@ -142,7 +142,7 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 	}
 	if c.Teams() != nil {
 		maps.DeleteFunc(response.Settings.Teams, func(name string, _ *weirv1.Allowance) bool {
-			return name != schedule.Everybody && !c.Teams().Has(name)
+			return name != schedule.Wildcard && !c.Teams().Has(name)
 		})
 		maps.DeleteFunc(response.Settings.People, func(name string, _ *weirv1.Allowance) bool { return !users[name] })
 	}
@@ -168,10 +168,10 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 	}
 	response := new(weirv1.SetQueueSettingsResponse)
 	c.ViewAll(func(m *state.Machine) {
-		response.Warnings = schedule.Overcommitted(settings, m.Room())
+		response.Warnings = schedule.Overcommitted(settings, m.SchedulableNodes())
 		for _, name := range slices.Sorted(maps.Keys(settings.Teams)) {
 			exists := slices.ContainsFunc(m.Access().GetTeams(), func(team *weirv1.Team) bool { return team.Name == name })
-			if !exists && name != schedule.Everybody && name != rbac.DefaultTeam {
+			if !exists && name != schedule.Wildcard && name != rbac.DefaultTeam {
 				unknown := &state.UnknownTeamError{Name: name, Nearest: m.NearestTeam(name, *c.Caller())}
 				response.Warnings = append(response.Warnings, unknown.Error())
 			}

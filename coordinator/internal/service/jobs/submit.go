@@ -76,7 +76,7 @@ func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest
 	if err != nil {
 		return nil, err
 	}
-	c.View(func(m *state.Machine) { response.Job = wholeJob(m.Identified(result.RunID)) })
+	c.View(func(m *state.Machine) { response.Job = wholeJob(m.RunByID(result.RunID)) })
 	if response.Job == nil { // A retried request whose run was just archived.
 		run, err = c.runs().Reload(result.RunID)
 		response.Job = wholeJob(run)
@@ -175,7 +175,7 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 	var capacities []*weirv1.Resources
 	up, older := 0, 0
 	for _, node := range nodes {
-		if schedule.Meets(node, where) && schedule.Meets(node, notOnlyServing) {
+		if schedule.Matches(node, where) && schedule.Matches(node, notOnlyServing) {
 			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
 			if node.Labels[slurm.JobsLabel] == "" {
 				older++
@@ -208,8 +208,8 @@ func (c *call) dryRun(run *weirv1.Run) (job *weirv1.Job) {
 	c.View(func(m *state.Machine) {
 		run.Number, run.Team = m.LastRunNumber()+1, c.Team()
 		job = wholeJob(run)
-		for _, node := range m.Room() {
-			if len(job.Nodes) < int(job.NodeCount) && schedule.Meets(node.Record, where) && node.Free.Hold(schedule.FromProto(step.Groups[0].Resources)) {
+		for _, node := range m.SchedulableNodes() {
+			if len(job.Nodes) < int(job.NodeCount) && schedule.Matches(node.Record, where) && node.Free.Covers(schedule.FromProto(step.Groups[0].Resources)) {
 				job.Nodes = append(job.Nodes, node.Name)
 			}
 		}
@@ -257,8 +257,8 @@ func (c *call) readDependency(ctx context.Context, text, team string) (list []*w
 		if _, err := c.finder.For(c.ForTeam(team)).VisitNumber(ctx, d.Job, func(_ *state.Machine, target *weirv1.Run) {
 			if problem = ""; d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
 				problem = fmt.Sprintf("job %d has no task %d", d.Job, *d.Index)
-			} else if state.IsOver(target) {
-				state.Judge(d, target)
+			} else if state.IsDone(target) {
+				state.EvaluateDependency(d, target)
 			}
 		}); err != nil {
 			return nil, false, err
@@ -312,7 +312,7 @@ func (c *call) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 	if err != nil {
 		return err
 	}
-	objects := cas.In(c.Blobs())
+	objects := cas.New(c.Blobs())
 	if content := strings.Join(batch.ParseEnvironment(variables).Portable().List(), "\x00"); content != "" {
 		spec.EnvironmentSalt = keyring.MAC(key, "salt:"+auth.CallerTeam(ctx)+"/"+auth.CallOf(ctx).User+"\x00"+content)
 		wrapped, err := vault.Wrap(keyring.EnvironmentKey(key, spec.EnvironmentSalt), []byte(content))
@@ -339,5 +339,5 @@ func (c *call) storeScript(ctx context.Context, script []byte) (string, error) {
 			return "", err
 		}
 	}
-	return c.blobs.put(ctx, cas.In(c.Blobs()), script)
+	return c.blobs.put(ctx, cas.New(c.Blobs()), script)
 }

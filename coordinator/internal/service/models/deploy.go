@@ -61,7 +61,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	}
 	deploys = new(weirv1.Deploys)
 	var problems []string
-	var checks []state.Question
+	var checks []state.DeployCheck
 	known := make(map[string]int)
 	followed := make([]string, len(settings))
 	settings = slices.Clone(settings)
@@ -88,7 +88,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				}
 				return use.Value, nil
 			})
-			q := state.Question{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
+			q := state.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &q.Config)
 			}
@@ -104,7 +104,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				continue
 			}
 			known[name] = i
-			q.Before = m.Replaces(&q.Config)
+			q.Current = m.ReplacedVersion(&q.Config)
 			checks, names = append(checks, q), append(names, name)
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Alias: alias})
 		}
@@ -238,7 +238,7 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 
 // latestCheckpoint returns the newest checkpoint of a training job as a model value.
 func latestCheckpoint(m *state.Machine, training, name string) (value string, err error) {
-	found, ok := m.Freshest(training, name)
+	found, ok := m.LatestCheckpoint(training, name)
 	if !ok {
 		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; deploy its exported model, or specify a checkpoint by name in each prediction request")
 	}

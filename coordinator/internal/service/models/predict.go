@@ -50,7 +50,7 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	record, from := c.exampleRecord(ctx, found.run, signature, schema, int(request.GetRecord()))
 	response := sample.Describe(signature, schema, record)
 	if schema != nil {
-		response.About = sample.About(*spec, *schema)
+		response.About = sample.Summary(*spec, *schema)
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
 	if record != nil && schema != nil {
@@ -76,8 +76,8 @@ type resolvedModel struct {
 // resolveModel resolves "digits@3", or a bare name: the current version of that deployment, or else the model's latest.
 func resolveModel(m *state.Machine, ref string) (*resolvedModel, error) {
 	base, _, hasVersion := strings.Cut(ref, "@")
-	if d, err := m.FindDeployment(base); err == nil && !hasVersion && state.InPlace(d) != nil {
-		v := state.InPlace(d)
+	if d, err := m.FindDeployment(base); err == nil && !hasVersion && state.CurrentVersion(d) != nil {
+		v := state.CurrentVersion(d)
 		found := &resolvedModel{model: v.Model, version: v.Version, prefix: v.Prefix}
 		found.run = runOf(m, found)
 		return found, nil
@@ -166,7 +166,7 @@ func (c *call) exampleRecord(ctx context.Context, runID string, signature *model
 	for _, port := range signature.Inputs {
 		columns = append(columns, port.Name)
 	}
-	listed, err := cas.In(c.Blobs()).Files(ctx, run)
+	listed, err := cas.New(c.Blobs()).Files(ctx, run)
 	if err != nil {
 		return nil, fallback
 	}
@@ -209,7 +209,7 @@ func (c *call) dataOf(ctx context.Context, run *weirv1.Run, label string) (found
 			if !matches(workflow.TraitsOf(step.Operator)) {
 				continue
 			}
-			config, err := cas.In(ownership.StoreOfRun(c.Term, run)).Resolve(ctx, step.Config)
+			config, err := cas.New(ownership.StoreOfRun(c.Term, run)).Resolve(ctx, step.Config)
 			if err != nil {
 				continue
 			}
@@ -265,7 +265,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 		return nil, err
 	}
 	if resp.code != http.StatusOK {
-		return nil, status.Error(grpcCode(resp.code), sample.Refusal(resp.body))
+		return nil, status.Error(grpcCode(resp.code), sample.ErrorMessage(resp.body))
 	}
 	took := time.Since(start)
 	// During a rollout another version may have responded, with different classes.
@@ -279,7 +279,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 			return nil, err
 		}
 	}
-	response, err := sample.Answer(signature, resp.body)
+	response, err := sample.ParseResponse(signature, resp.body)
 	if err != nil {
 		return nil, err
 	}
@@ -321,7 +321,7 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 	defer cancel()
 	dialer := pki.Dialer{
 		Keys: pki.KeyringOf(c.Keyring().Current()), Roles: []pki.Role{pki.Node}, Dial: c.Config().Dial,
-		Older: func() bool { return !tlsOnly }, // Without mandatory TLS, nodes may have no certificates.
+		AllowPlaintext: func() bool { return !tlsOnly }, // Without mandatory TLS, nodes may have no certificates.
 	}
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -410,7 +410,7 @@ type gatewayStats struct {
 			UpTo  float64 `json:"up_to"`
 			Count uint64  `json:"count"`
 		} `json:"scores"`
-		measure.Told
+		measure.Report
 	} `json:"weir"`
 }
 
@@ -424,7 +424,7 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 	response := &weirv1.ShowRecordsResponse{}
 	var current *weirv1.RecordFigures
 	var since time.Time
-	for i, v := range []*weirv1.ServedVersion{state.InPlace(d), d.Trial.GetVersion()} {
+	for i, v := range []*weirv1.ServedVersion{state.CurrentVersion(d), d.Trial.GetVersion()} {
 		if v == nil || v.Point != "" {
 			continue
 		}

@@ -208,7 +208,7 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	if added.GetDigest() == "" {
 		added.Digest = cas.Digest([]byte(added.GetValue()))
 	}
-	if added.Value, err = cas.In(c.Blobs()).Pack(ctx, added.GetValue()); err != nil {
+	if added.Value, err = cas.New(c.Blobs()).Pack(ctx, added.GetValue()); err != nil {
 		return nil, err
 	}
 	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
@@ -268,7 +268,7 @@ func (c *call) checkReadable(ctx context.Context, value string) error {
 	if !json.Valid([]byte(value)) || err != nil {
 		return status.Errorf(codes.InvalidArgument, "the version's 'value' must be JSON, got %.80q; to upload a file, use PUT /api/v1/data/NAME/FILE", value)
 	}
-	missing, err := cas.In(c.Blobs()).Missing(ctx, digests)
+	missing, err := cas.New(c.Blobs()).Missing(ctx, digests)
 	if err == nil && len(missing) > 0 {
 		err = status.Errorf(codes.InvalidArgument, "digest %s not found; upload the file first", missing[0])
 	}

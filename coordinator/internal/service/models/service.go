@@ -34,7 +34,7 @@ type Service struct {
 	routing   *routing.Manager
 	rollout   *rollout.Controller
 	liveness  *liveness.Monitor
-	blocked   *progress.Obstacles
+	blocked   *progress.BlockedReasons
 
 	scores scoreCache
 }
@@ -42,7 +42,7 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, cleanup *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
-	monitor *liveness.Monitor, blocked *progress.Obstacles,
+	monitor *liveness.Monitor, blocked *progress.BlockedReasons,
 ) *Service {
 	return &Service{
 		finder: finder, retention: cleanup, routing: routes, rollout: rollouts, liveness: monitor, blocked: blocked,

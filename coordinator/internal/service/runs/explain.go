@@ -36,7 +36,7 @@ func (h Handler) ExplainRun(ctx context.Context, request *weirv1.ExplainRunReque
 // explain summarizes a run in one sentence, with the evidence unless brief is set. If a log cannot be read, it returns
 // the error along with a less specific explanation.
 func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (response *weirv1.ExplainRunResponse, err error) {
-	facts := explain.Facts{Run: run, Guilty: -1, Now: time.Now()}
+	facts := explain.Facts{Run: run, ErrorLine: -1, Now: time.Now()}
 	facts.Progress = c.progress.Reports(run.Id)
 	if run.State == weirv1.RunState_RUN_STATE_FAILED {
 		facts.Failed, facts.Path = c.originOfFailure(ctx, run)
@@ -59,7 +59,7 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 // it.
 func (c *call) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *weirv1.Run, path []string) {
 	for {
-		child := explain.Child(run)
+		child := explain.FailedChild(run)
 		if child == nil {
 			return run, path
 		}
@@ -75,7 +75,7 @@ func (c *call) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *we
 // addLog adds the last log lines of the process that caused the failure. If brief is set it omits line numbers, which
 // would require indexing the whole log.
 func (c *call) addLog(ctx context.Context, facts *explain.Facts, brief bool) error {
-	task := explain.Speaker(facts.Failed)
+	task := explain.LogTask(facts.Failed)
 	if task == nil {
 		return nil
 	}
@@ -96,13 +96,13 @@ func (c *call) addLog(ctx context.Context, facts *explain.Facts, brief bool) err
 }
 
 func addExcerpt(facts *explain.Facts, g failureExcerpt, number func(i int) uint64) {
-	facts.Place = g.Place
+	facts.Location = g.Location
 	for _, i := range g.Lines {
 		line := numbered(g.lines[i])
 		line.Number, line.TaskId = number(i), g.task
 		facts.Lines = append(facts.Lines, line)
 	}
-	facts.Guilty = g.Guilty
+	facts.ErrorLine = g.ErrorLine
 }
 
 // addEarlier adds the last earlier successful run of the same workflow.
@@ -130,7 +130,7 @@ func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	}
 	if earlier, err := c.runs().Load(ctx, facts.Earlier.Id); err == nil {
 		comparison, err := summary.Compare([]*weirv1.Run{earlier, run}, summary.Options{})
-		facts.Rivals = err == nil && len(comparison.Warnings) == 0
+		facts.Comparable = err == nil && len(comparison.Warnings) == 0
 	}
 }
 
@@ -220,7 +220,7 @@ func (c *call) runsToCompare(ctx context.Context, names []string) ([]*weirv1.Run
 				}
 			}
 		}
-		if len(children) == 0 || len(named) > 1 && summary.Of(run).GetMainMetric() != "" && !summary.OfLoop(run) {
+		if len(children) == 0 || len(named) > 1 && summary.Of(run).GetMainMetric() != "" && !summary.IsScoredBySweep(run) {
 			runs = append(runs, run)
 			continue
 		}
@@ -245,7 +245,7 @@ func (c *call) nestedRuns(ctx context.Context, run *weirv1.Run) ([]string, error
 		return nil, err
 	}
 	within := filter.Filter{
-		Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/"+mlflow.NestedStep)},
+		Conditions: []filter.Condition{filter.HasPrefix(filter.Parent, run.GetId()+"/"+mlflow.NestedStep)},
 		Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}}},
 	}
 	page, err := c.Archive().List(ctx, runs.Query{Filter: within, Limit: maxCompared + 1, Bytes: lookup.PageBytes})

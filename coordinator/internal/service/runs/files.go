@@ -69,7 +69,7 @@ func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest
 	c := h.newCall(ctx)
 	file, notFound := h.findFile(ctx, request)
 	if notFound == nil {
-		content, err := cas.In(c.Blobs()).Open(ctx, file.Digest)
+		content, err := cas.New(c.Blobs()).Open(ctx, file.Digest)
 		return file, content, err
 	}
 	if status.Code(notFound) != codes.NotFound || request.GetArtifact() != "" {
@@ -80,7 +80,7 @@ func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest
 	if err != nil || value == "" {
 		return file, nil, notFound
 	}
-	content, err := cas.In(ownership.StoreOfRun(c.Term, run)).Splice(ctx, value)
+	content, err := cas.New(ownership.StoreOfRun(c.Term, run)).Splice(ctx, value)
 	if err != nil {
 		return file, nil, fmt.Errorf("read output %s of run %d: %w", request.GetOutput(), run.Number, err)
 	}
@@ -120,7 +120,7 @@ func (h Handler) findFile(ctx context.Context, request *weirv1.ReadFileRequest) 
 		}
 	}
 	if err == nil { // A command can write any digest into its outputs.
-		err = cas.In(ownership.StoreOfRun(c.Term, run)).CheckRead(ctx, file.Digest)
+		err = cas.New(ownership.StoreOfRun(c.Term, run)).CheckRead(ctx, file.Digest)
 	}
 	return file, err
 }
@@ -216,7 +216,7 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		return err
 	}
 	for name, file := range d.Files {
-		content, err := cas.In(store).Open(ctx, file.Digest)
+		content, err := cas.New(store).Open(ctx, file.Digest)
 		if err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ const maxRequestLogBytes = 1 << 30
 // readRequests streams the request log of a deployment as a tar archive. The log outlives the deployment.
 func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
-	dir := route.KeptRequests(deployment) + "/"
+	dir := route.RequestLogDir(deployment) + "/"
 	if err := blob.CheckPrefix(dir); err != nil {
 		return status.Errorf(codes.InvalidArgument, "invalid deployment name %q", deployment)
 	}

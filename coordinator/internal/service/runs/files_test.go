@@ -65,7 +65,7 @@ func TestReadRequestLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range []string{route.KeptRequests("flats") + "/a.parquet", route.KeptRequests("flats") + "/b.parquet", route.KeptRequests("flats2") + "/c.parquet"} {
+	for _, key := range []string{route.RequestLogDir("flats") + "/a.parquet", route.RequestLogDir("flats") + "/b.parquet", route.RequestLogDir("flats2") + "/c.parquet"} {
 		if err := store.Put(t.Context(), key, []byte(key)); err != nil {
 			t.Fatal(err)
 		}

@@ -177,10 +177,10 @@ func (c *call) visibleChanges(update *weirv1.WatchChangesResponse) *weirv1.Watch
 		visible.Progressed = slices.DeleteFunc(visible.Progressed, func(run *weirv1.RunProgress) bool { return scoped.RunNumber(run.Id) == 0 })
 		names := func(kind string, list []string) (seen []string) {
 			for _, name := range list {
-				switch owner := all.Owner(state.Thing{Kind: kind, Name: name}, nil).Team; {
+				switch owner := all.Owner(state.Object{Kind: kind, Name: name}, nil).Team; {
 				case owner == "":
 					seen = append(seen, "")
-				case scoped.Sees(kind, name):
+				case scoped.IsVisible(kind, name):
 					seen = append(seen, name)
 				}
 			}

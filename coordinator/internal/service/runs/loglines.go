@@ -142,7 +142,7 @@ func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*run
 	for _, id := range slices.Sorted(maps.Keys(numbers)) { // Sorting keeps the order of lines with equal timestamps stable.
 		from.Prefixes = append(from.Prefixes, "logs/"+id+"/")
 	}
-	view, err := c.logs.Look(ctx, from)
+	view, err := c.logs.View(ctx, from)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) fu
 }
 
 // message converts a line to its API form.
-func (l *runLog) message(line runlog.Placed) *weirv1.NumberedLine {
+func (l *runLog) message(line runlog.NumberedLine) *weirv1.NumberedLine {
 	message := numbered(line.Line)
 	message.Number, message.TaskId, message.Run, message.Process = line.Number, line.TaskID, l.childRunNumber(line.TaskID), uint32(line.Process)
 	return message
@@ -201,7 +201,7 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 	for _, p := range l.Processes() {
 		process := &weirv1.LogProcess{TaskId: p.TaskID, Name: p.TaskID, Run: l.childRunNumber(p.TaskID), Lines: p.Lines}
 		if id, err := state.ParseTaskID(p.TaskID); err == nil { // Other files keep their raw name.
-			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, explain.Process(id.Role, id.Index)
+			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, explain.ProcessName(id.Role, id.Index)
 			if id.Incarnation > 1 {
 				process.Name += fmt.Sprintf(" #%d", id.Incarnation)
 			}
@@ -216,13 +216,13 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 func (l *runLog) firstError(ctx context.Context) uint64 {
 	if l.run.State == weirv1.RunState_RUN_STATE_FAILED {
 		failed, _ := l.call.originOfFailure(ctx, l.run)
-		if g, err := l.failureExcerpt(ctx, failed); err == nil && g.Guilty >= 0 {
-			if position := l.PositionIn(g.task, g.first+uint64(g.Lines[g.Guilty])); position > 0 {
+		if g, err := l.failureExcerpt(ctx, failed); err == nil && g.ErrorLine >= 0 {
+			if position := l.PositionIn(g.task, g.first+uint64(g.Lines[g.ErrorLine])); position > 0 {
 				return position
 			}
 		}
 	}
-	return l.FirstAlarm()
+	return l.FirstError()
 }
 
 // failureExcerpt is the relevant part of the last lines of a failed process.
@@ -243,7 +243,7 @@ const (
 
 // failureExcerpt reads the excerpt of the process that caused a run to fail.
 func (l *runLog) failureExcerpt(ctx context.Context, failed *weirv1.Run) (failureExcerpt, error) {
-	task := explain.Speaker(failed)
+	task := explain.LogTask(failed)
 	lines, first, err := l.Last(ctx, task.GetId(), excerptLines)
 	return excerptOf(task, lines, first), err
 }
@@ -253,5 +253,5 @@ func excerptOf(task *weirv1.Task, lines []runlog.Line, first uint64) failureExce
 	for i, line := range lines {
 		values[i] = explain.Line{Text: line.Text, Stderr: line.Stream == "stderr"}
 	}
-	return failureExcerpt{explain.Guilty(values, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
+	return failureExcerpt{explain.FindError(values, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
 }

@@ -66,8 +66,8 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 		longest = max(longest, d.response.Last)
 		curves += len(d.metrics)
 	}
-	response.SmoothedOver = series.SmoothedOver(request.GetSmoothing(), longest)
-	frame := series.Frame{From: request.GetFrom(), To: request.GetTo(), Width: curveWidth, Over: response.SmoothedOver}
+	response.SmoothedOver = series.SmoothingSteps(request.GetSmoothing(), longest)
+	frame := series.Frame{From: request.GetFrom(), To: request.GetTo(), Width: curveWidth, Smoothing: response.SmoothedOver}
 	if width := int(request.GetWidth()); width > 0 {
 		frame.Width = width
 	}
@@ -170,7 +170,7 @@ func (d *runPlot) draw(ctx context.Context, frame series.Frame) error {
 		for _, name := range d.metrics {
 			c := s.Curve(name, frame)
 			d.response.Curves = append(d.response.Curves, &weirv1.Curve{
-				Metric: name, LowerIsBetter: summary.LowerIsBetter(name), Score: summary.IsScore(name), Part: c.Part, Steps: c.Steps, Times: c.Times,
+				Metric: name, LowerIsBetter: summary.LowerIsBetter(name), Score: summary.IsScore(name), Part: c.BucketSize, Steps: c.Steps, Times: c.Times,
 				LastValues: c.Last, FirstValues: c.First, Lowest: c.Lowest, Highest: c.Highest, Smoothed: c.Smoothed, NotFinite: c.NotFinite,
 			})
 		}
@@ -187,7 +187,7 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 			marks = append(marks, &weirv1.CurveMark{Step: step, Kind: kind, Message: message})
 		}
 	}
-	for _, step := range s.Repeats() {
+	for _, step := range s.Rollbacks() {
 		add(step, "back", fmt.Sprintf("rolled back to training step %d and repeated the later steps", step))
 	}
 	perVersion := uint64(1)

@@ -74,7 +74,7 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 // ReadFilter parses a partially typed run filter and suggests completions.
 func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterRequest) (*weirv1.ReadFilterResponse, error) {
 	response := new(weirv1.ReadFilterResponse)
-	parsed, parseErr := filter.Understood(request.GetText() + request.GetRest())
+	parsed, parseErr := filter.ParsePartial(request.GetText() + request.GetRest())
 	for i, condition := range parsed.Conditions {
 		response.Parts = append(response.Parts, &weirv1.FilterPart{Text: condition.String(), Without: parsed.Without(i).String()})
 	}
@@ -87,7 +87,7 @@ func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterReque
 		response.Error, response.Column = problem.Message, uint32(problem.Column)
 	}
 	c := h.newCall(ctx)
-	proposals, err := c.Archive().Propose(ctx, filter.ReadDraft(request.GetText()), time.Now(), int(cmp.Or(min(request.GetLimit(), 100), 8)))
+	proposals, err := c.Archive().Complete(ctx, filter.ParseDraft(request.GetText()), time.Now(), int(cmp.Or(min(request.GetLimit(), 100), 8)))
 	for _, p := range proposals {
 		response.Proposals = append(response.Proposals, &weirv1.FilterProposal{Text: p.Text, Filter: p.Filter, Detail: p.Detail, Field: p.Field})
 	}

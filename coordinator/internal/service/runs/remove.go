@@ -103,7 +103,7 @@ func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, er
 	c.View(func(m *state.Machine) { users = m.InputUsers() })
 	reasons, seen := make(map[string]string), make(map[string]bool)
 	for _, user := range users {
-		for _, match := range ownership.StoredValuePattern().FindAllStringSubmatch(strings.Join(user.Texts, "\n"), -1) {
+		for _, match := range ownership.StoredValuePattern().FindAllStringSubmatch(strings.Join(user.Values, "\n"), -1) {
 			if seen[match[1]] {
 				continue
 			}
@@ -124,7 +124,7 @@ func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, er
 func (c *call) checkRemovable(run *weirv1.Run) error {
 	if c.Caller() != nil {
 		owner := state.OwnerOfRun(run)
-		if err := c.MayChange(state.Thing{Kind: state.KindRun, Name: run.Id}, owner); err != nil {
+		if err := c.MayChange(state.Object{Kind: state.KindRun, Name: run.Id}, owner); err != nil {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 	}

@@ -267,7 +267,7 @@ func (c *call) addPackages(ctx context.Context, runs ...*weirv1.Run) {
 				continue
 			}
 			if _, known := loaded[s.Digest]; !known {
-				record, _ := software.Load(ctx, cas.In(c.Blobs()), s.Digest) // best effort
+				record, _ := software.Load(ctx, cas.New(c.Blobs()), s.Digest) // best effort
 				loaded[s.Digest] = record.Packages
 			}
 			s.Packages = loaded[s.Digest]

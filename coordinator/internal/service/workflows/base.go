@@ -106,7 +106,7 @@ func (c *call) baseOf(ctx context.Context, base string) (*weirv1.SubmitRunReques
 	if run.Parent != "" {
 		return nil, nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", run.Number)
 	}
-	files, err := cas.In(c.Blobs()).Files(ctx, run)
+	files, err := cas.New(c.Blobs()).Files(ctx, run)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -134,7 +134,7 @@ func (c *call) loadRegistered(ctx context.Context, name workflow.Name) (*weirv1.
 	if err != nil {
 		return nil, nil, err
 	}
-	value, err := cas.In(c.Blobs()).Resolve(ctx, use.Value)
+	value, err := cas.New(c.Blobs()).Resolve(ctx, use.Value)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -185,7 +185,7 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 	}
 	maps.Copy(inputs, request.Inputs)
 	request.Inputs = inputs
-	files, err := cas.In(c.Blobs()).Files(ctx, fromRun)
+	files, err := cas.New(c.Blobs()).Files(ctx, fromRun)
 	request.Files = filesOf(inputs, fromRun.Inputs, files, request.Files)
 	return fromRun, err
 }
@@ -207,9 +207,9 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 	for _, file := range request.Files {
 		sent[file.GetPath()] = true
 	}
-	files, err := cas.In(c.Blobs()).Files(ctx, fromRun)
+	files, err := cas.New(c.Blobs()).Files(ctx, fromRun)
 	for _, file := range files {
-		if !sent[file.GetPath()] && slices.ContainsFunc(names, func(name string) bool { return source.Means(name, file.GetPath()) }) {
+		if !sent[file.GetPath()] && slices.ContainsFunc(names, func(name string) bool { return source.Includes(name, file.GetPath()) }) {
 			request.Files = append(request.Files, file)
 		}
 	}
@@ -238,11 +238,11 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if otherTeam || fromRun.Edition != run.Edition || fromRun.Numerics != run.Numerics {
 		return nil
 	}
-	oldFiles, err := cas.In(c.Blobs()).Files(c.Context(), fromRun)
+	oldFiles, err := cas.New(c.Blobs()).Files(c.Context(), fromRun)
 	if err != nil {
 		return err
 	}
-	newFiles, err := cas.In(c.Blobs()).Files(c.Context(), run)
+	newFiles, err := cas.New(c.Blobs()).Files(c.Context(), run)
 	if err != nil {
 		return err
 	}
@@ -270,7 +270,7 @@ func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.In
 		replaced[file.GetPath()] = true
 	}
 	kept := slices.DeleteFunc(slices.Clone(earlier), func(file *weirv1.InputFile) bool {
-		matches := func(name string) bool { return source.Means(name, file.GetPath()) }
+		matches := func(name string) bool { return source.Includes(name, file.GetPath()) }
 		return replaced[file.GetPath()] || !slices.ContainsFunc(names, matches) && slices.ContainsFunc(earlierNames, matches)
 	})
 	return append(kept, more...)
@@ -295,7 +295,7 @@ func unverifiedReaders(w *workflow.Workflow, files []*weirv1.InputFile) (readers
 		if input.Kind != workflow.File || json.Unmarshal([]byte(input.Value), &url) != nil || !bucket.IsURL(url) {
 			continue
 		}
-		if !slices.ContainsFunc(files, func(file *weirv1.InputFile) bool { return source.Means(url, file.GetPath()) }) {
+		if !slices.ContainsFunc(files, func(file *weirv1.InputFile) bool { return source.Includes(url, file.GetPath()) }) {
 			mentions = append(mentions, url, "${inputs."+input.Name+"}") // Loops keep the reference.
 		}
 	}

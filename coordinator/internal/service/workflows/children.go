@@ -34,7 +34,7 @@ func (c *call) startChildren(ctx context.Context) {
 		}
 		children := new(weirv1.ChildRuns)
 		for _, step := range open {
-			for _, slot := range step.Places {
+			for _, slot := range step.Slots {
 				children.Runs = append(children.Runs, c.child(step, slot))
 			}
 		}
@@ -54,7 +54,7 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 		}
 	}
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
-	if earlier := open.Earlier[index]; earlier != nil {
+	if earlier := open.Previous[index]; earlier != nil {
 		compiled, err := workflow.CompileRun(earlier, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(earlier.Team, rbac.DefaultTeam)), known: slices.Concat(earlier.Names, open.Origin.GetNames())}).find)
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: compiled.Steps()}
@@ -104,7 +104,7 @@ func (c *call) enforceTimeouts(ctx context.Context) {
 	for ctx.Err() == nil {
 		var id string
 		var at time.Time
-		changed := c.Watch(fsm.TopicTimeouts, func(m *state.Machine) { id, at = m.Alarm() })
+		changed := c.Watch(fsm.TopicTimeouts, func(m *state.Machine) { id, at = m.NextDeadline() })
 		if id == "" || at.After(time.Now()) {
 			wait.Until(ctx, changed, at)
 			continue

@@ -105,7 +105,7 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	prefs := proposal.Wishes{
+	prefs := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
 	}
 	text, err := p.WorkflowFor(prefs)
@@ -117,7 +117,7 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	if p.Deviation == 0 {
 		response.Classes = uint32(p.Classes)
 	}
-	if warning := proposal.Doubt(profile.Profile); warning != "" {
+	if warning := proposal.HeaderWarning(profile.Profile); warning != "" {
 		response.Notes = append(response.Notes, warning)
 	}
 	return response, nil
@@ -153,7 +153,7 @@ func (c *call) storedData(ctx context.Context, name string) (data string, file c
 	if err != nil {
 		return "", file, err
 	}
-	value, err := cas.In(c.Blobs()).Resolve(ctx, use.Value)
+	value, err := cas.New(c.Blobs()).Resolve(ctx, use.Value)
 	if err == nil {
 		err = json.Unmarshal([]byte(value), &file)
 	}
@@ -314,7 +314,7 @@ func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 	if len(p.Empty) > 0 {
 		response.Notes = append(response.Notes, fmt.Sprintf("%s with no content, such as %s", pluralize(len(p.Empty), "file"), path.Base(p.Empty[0])))
 	}
-	if warning := proposal.Doubt(p.Profile); warning != "" {
+	if warning := proposal.HeaderWarning(p.Profile); warning != "" {
 		response.Notes = append(response.Notes, warning)
 	}
 	return response

@@ -24,7 +24,7 @@ func TestProfileOfStoredTable(t *testing.T) {
 	for i := range 200 {
 		fmt.Fprintf(&table, "%d,%s,%d\n", 20+i%40, []string{"Rome", "Oslo", "rome"}[i%3], i%2)
 	}
-	ref, err := cas.In(store).Put(t.Context(), []byte(table.String()))
+	ref, err := cas.New(store).Put(t.Context(), []byte(table.String()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,7 +107,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if err != nil {
 			return nil, err
 		}
-		before, err := cas.In(c.Blobs()).Files(ctx, run)
+		before, err := cas.New(c.Blobs()).Files(ctx, run)
 		if err != nil {
 			return nil, err
 		}
@@ -122,7 +122,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.
 		}
 		if run.Packs {
-			if retry.Files, retry.FileList, err = cas.In(c.Blobs()).PackFiles(ctx, retry.Files); err != nil {
+			if retry.Files, retry.FileList, err = cas.New(c.Blobs()).PackFiles(ctx, retry.Files); err != nil {
 				return nil, err
 			}
 		}
@@ -159,7 +159,7 @@ func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse
 // lostSteps returns the succeeded steps of a run with an output that a waiting step needs and whose checkpoint has
 // expired or belongs to a removed run. source is the run that had the outputs.
 func (c *call) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []string, err error) {
-	objects := cas.In(ownership.StoreOfRun(c.Term, source))
+	objects := cas.New(ownership.StoreOfRun(c.Term, source))
 	for _, step := range run.Steps {
 		if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 			continue

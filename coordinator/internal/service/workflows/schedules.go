@@ -35,7 +35,7 @@ func (c *call) runSchedules(ctx context.Context) {
 		start := time.Now()
 		var schedules []*weirv1.Schedule
 		var due []state.Due
-		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = m.Clocks(), m.Due() })
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = m.ActiveSchedules(), m.Due() })
 		next := c.commitDueTriggers(ctx, schedules, start)
 		for _, firing := range due {
 			if firing.Unmigrated {
@@ -322,9 +322,9 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 		return state.ErrNotFound
 	}
 	authority := authorityFor(s.Request, caller.HasClusterSecret)
-	denied := caller.Caller.Lacks(rbac.Right(authority.Role), s.Team)
+	denied := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
 	if denied == nil && s.Suspended == "" {
-		denied = c.MayChange(state.Thing{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
+		denied = c.MayChange(state.Object{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
 	}
 	if denied != nil {
 		return status.Error(codes.PermissionDenied, denied.Error())
@@ -364,7 +364,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	for _, s := range schedules {
 		s.Authority = authorityFor(s.Request, s.User == "")
 		var missing string
-		c.View(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)) })
+		c.View(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)) })
 		if missing != "" && s.User != "" {
 			ambiguous = append(ambiguous, s)
 		} else if err := commit(s); err != nil {
@@ -380,7 +380,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	for _, s := range ambiguous {
 		byUser, found := search.AddedByUser(s.Name)
 		if !found {
-			c.View(func(m *state.Machine) { byUser = m.KnowsPerson(s.User) })
+			c.View(func(m *state.Machine) { byUser = m.HasUser(s.User) })
 		}
 		s.Authority.ClusterSecret = !byUser
 		if err := commit(s); err != nil {

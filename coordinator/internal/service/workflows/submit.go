@@ -107,11 +107,11 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 // checkDeployPermission rejects a workflow with a deploy step, directly or nested, unless the caller has the operator
 // role.
 func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
-	if c.Caller() == nil || c.Caller().May(rbac.Operator, c.Team()) {
+	if c.Caller() == nil || c.Caller().HasRole(rbac.Operator, c.Team()) {
 		return nil
 	}
 	if step := deployingStep(request); step != "" {
-		return status.Errorf(codes.PermissionDenied, "step %s deploys a model: %s", step, c.Caller().Lacks(rbac.Operator, c.Team()))
+		return status.Errorf(codes.PermissionDenied, "step %s deploys a model: %s", step, c.Caller().Require(rbac.Operator, c.Team()))
 	}
 	return nil
 }
@@ -235,7 +235,7 @@ func firstStep(fault *weirv1.Fault) string {
 func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	var nodes []schedule.Node
 	var settings *weirv1.QueueSettings
-	c.View(func(m *state.Machine) { nodes, settings = m.Room(), m.QueueSettings() })
+	c.View(func(m *state.Machine) { nodes, settings = m.SchedulableNodes(), m.QueueSettings() })
 	if granted := scheduler.GrantedPriority(c.Term, run); granted < run.Priority {
 		warnings = append(warnings, fmt.Sprintf("the run's priority is limited to %s, the maximum that the queue settings allow for its owner", workflow.PriorityName(granted)))
 	}
@@ -245,30 +245,30 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	for _, step := range run.Steps {
 		gang := schedule.Gang{
 			Key: step.Name, Numerics: run.Numerics, Edition: edition.Edition(run.Edition), Where: step.Where, PerNode: int(step.PerNode),
-			Team: scheduler.TeamOf(c.Term, run), Person: run.User,
+			Team: scheduler.TeamOf(c.Term, run), User: run.User,
 		}
-		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Meets(node.Record, step.Where) }) {
+		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Matches(node.Record, step.Where) }) {
 			warnings = append(warnings, fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'", step.Name, schedule.DescribeWhere(step.Where)))
 			continue
 		}
 		for _, group := range step.Groups {
 			for range group.Count {
-				gang.Places = append(gang.Places, schedule.Place{Role: group.Role, Resources: schedule.FromProto(group.Resources)})
+				gang.Tasks = append(gang.Tasks, schedule.Task{Role: group.Role, Resources: schedule.FromProto(group.Resources)})
 			}
 		}
-		if len(gang.Places) == 0 {
+		if len(gang.Tasks) == 0 {
 			continue
 		}
-		if exceeded := schedule.BeyondLimit(settings, &gang); exceeded != "" && !workflow.TraitsOf(step.Operator).Deploys {
+		if exceeded := schedule.ExceededLimit(settings, &gang); exceeded != "" && !workflow.TraitsOf(step.Operator).Deploys {
 			warnings = append(warnings, fmt.Sprintf("step %s will wait until an admin raises a limit: %s", step.Name, exceeded))
 		}
-		err := schedule.Possible(nodes, gang)
+		err := schedule.CheckFeasible(nodes, gang)
 		if err == nil {
 			continue
 		}
 		var all []schedule.Node
 		c.View(func(m *state.Machine) { all = m.AllNodes() })
-		if schedule.Possible(all, gang) != nil {
+		if schedule.CheckFeasible(all, gang) != nil {
 			return warnings, fmt.Errorf("step %s can never run on this cluster: %w", step.Name, err)
 		}
 		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes return; see 'weir node ls'", step.Name))
@@ -323,7 +323,7 @@ func (c *call) checkDiskLimits(ctx context.Context, run *weirv1.Run) error {
 // checkNamesFree rejects a run early if its steps would create names that other teams own.
 func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
 	if c.Team() != "" && c.Has(state.RuleTeams) {
-		c.ViewAll(func(m *state.Machine) { err = m.Claims(run.Steps, c.Team()) })
+		c.ViewAll(func(m *state.Machine) { err = m.CheckClaims(run.Steps, c.Team()) })
 	}
 	return err
 }
@@ -340,7 +340,7 @@ func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.S
 		return nil
 	}
 	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(request.GetCode(), run.Code)
-	run.Files, run.FileList, err = cas.In(c.Blobs()).PackFiles(ctx, run.Files)
+	run.Files, run.FileList, err = cas.New(c.Blobs()).PackFiles(ctx, run.Files)
 	if err != nil {
 		return fmt.Errorf("store the list of input files: %w", err)
 	}
@@ -417,7 +417,7 @@ func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(n.call.Context(), wait.RPCTimeout)
 	defer cancel()
-	return cas.In(n.call.Blobs()).Resolve(ctx, use.Value)
+	return cas.New(n.call.Blobs()).Resolve(ctx, use.Value)
 }
 
 // kindOf maps a value type to the kind of registry name that can supply it.
@@ -449,7 +449,7 @@ func (c *call) secretChecker(ctx context.Context) func(name string) error {
 	team := cmp.Or(c.Team(), auth.CallerTeam(ctx))
 	return func(name string) error {
 		if c.Caller() != nil {
-			if err := c.Caller().Lacks(rbac.Viewer, c.Team()); err != nil {
+			if err := c.Caller().Require(rbac.Viewer, c.Team()); err != nil {
 				return err
 			}
 		}

@@ -28,7 +28,7 @@ type Issuer struct {
 	// Challenge is the PKCE challenge of the last authorization request.
 	Challenge string
 	// Claims overrides the valid default claims of ID tokens. UserInfo holds extra claims for the userinfo endpoint.
-	Claims, More map[string]any
+	Claims, UserInfo map[string]any
 }
 
 // Code is the only authorization code that the issuer accepts.
@@ -72,7 +72,7 @@ func New(t *testing.T) *Issuer {
 	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) { respond(w, i.keys) })
 	mux.HandleFunc("GET /userinfo", func(w http.ResponseWriter, _ *http.Request) {
 		userinfo := map[string]any{"sub": "7"}
-		maps.Copy(userinfo, i.More)
+		maps.Copy(userinfo, i.UserInfo)
 		respond(w, userinfo)
 	})
 	mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
