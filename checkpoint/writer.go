@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // chunksInFlight is the number of chunks that a Writer buffers at a time. Most are waiting for the disk, which is
@@ -303,9 +304,7 @@ func (w *Writer) retry(ctx context.Context, f func() error) error {
 			return err
 		}
 		w.Failed(err, pause)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return err
 		}
 	}

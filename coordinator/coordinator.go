@@ -8,6 +8,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/restore"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/service/admin"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
@@ -52,6 +52,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/web"
 )
 
@@ -195,15 +196,9 @@ type Coordinator struct {
 // New returns a coordinator that keeps its Raft log in storage, or in Config.Directory if storage is nil. It starts no
 // goroutines.
 func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger *slog.Logger) (*Coordinator, error) {
-	if cfg.Profile == "" {
-		cfg.Profile = "local"
-	}
-	if cfg.Keep == 0 {
-		cfg.Keep = Keep
-	}
-	if cfg.Lease == 0 {
-		cfg.Lease = defaultLease
-	}
+	cfg.Profile = cmp.Or(cfg.Profile, "local")
+	cfg.Keep = cmp.Or(cfg.Keep, Keep)
+	cfg.Lease = cmp.Or(cfg.Lease, defaultLease)
 	if cfg.Console == nil {
 		cfg.Console = web.Files()
 	}

@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wording"
 )
 

@@ -32,12 +32,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/service/runs"
 	"github.com/weir-ml/weir/coordinator/internal/service/workflows"
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // leaderState is everything that exists for one term only. The next leader rebuilds it from the replicated state and from
@@ -84,7 +84,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 			break
 		}
 		c.logger.Info("cluster membership not recorded yet", "error", err)
-		wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+		wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 	}
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.
 
@@ -231,7 +231,7 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 		_, err := l.Blobs().Create(ctx, mark, nil)
 		if err != nil {
 			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
-			delay = min(max(2*delay, wait.RetryInterval), retention.SweepInterval)
+			delay = min(max(2*delay, consensus.RetryInterval), retention.SweepInterval)
 		} else {
 			l.storeMark.Store(&mark)
 			delay = retention.SweepInterval

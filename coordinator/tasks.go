@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
@@ -21,7 +22,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 )
@@ -369,7 +369,7 @@ func endOfStream(err error) error {
 
 // scopeOfTask returns the team data that a worker or parameter server may access, or nil for a serving process.
 func (l *leaderState) scopeOfTask(ctx context.Context, task state.Task) (*weirv1.TaskScope, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.RPCTimeout)
 	defer cancel()
 	limits, err := taskscope.Resolver{View: l.ViewAll, Blobs: l.Blobs(), TeamOfRun: l.runs().TeamOf}.Resolve(ctx, task)
 	if err != nil {

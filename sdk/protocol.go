@@ -62,8 +62,7 @@ func serve(build func(arguments json.RawMessage) (function, error)) error {
 		reply, err := s.handle(line)
 		if err != nil {
 			failure := plugin.Reply{Error: err.Error()}
-			var p *panicError
-			if errors.As(err, &p) && p.lines != "" {
+			if p, ok := errors.AsType[*panicError](err); ok && p.lines != "" {
 				failure.Traceback = p.lines + "\n" + p.Error()
 			}
 			reply = failure

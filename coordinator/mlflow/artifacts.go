@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -136,9 +137,7 @@ func Files(ctx context.Context, store blob.Store, owner, path string) ([]File, e
 		}
 	}
 	files := make([]File, 0, len(newest))
-	for _, f := range newest {
-		files = append(files, f)
-	}
+	files = slices.AppendSeq(files, maps.Values(newest))
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Path, b.Path) })
 	return files, nil
 }

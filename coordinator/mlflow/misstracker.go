@@ -1,6 +1,7 @@
 package mlflow
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -22,11 +23,7 @@ func (a *missTracker) record(name string, now time.Time) {
 	if a.misses == nil {
 		a.misses = make(map[string][]time.Time)
 	}
-	for other, times := range a.misses {
-		if now.Sub(times[len(times)-1]) > missTTL {
-			delete(a.misses, other)
-		}
-	}
+	maps.DeleteFunc(a.misses, func(_ string, times []time.Time) bool { return now.Sub(times[len(times)-1]) > missTTL })
 	a.misses[name] = append(a.misses[name], now)
 }
 

@@ -224,8 +224,7 @@ func failf(code, format string, args ...any) error {
 
 // toAPIError converts an error to an MLflow error.
 func toAPIError(err error) *apiError {
-	var f *apiError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*apiError](err); ok {
 		return f
 	}
 	message := err.Error()

@@ -48,9 +48,7 @@ func merge(queues []queue, until int64, number uint32, grain int64) (spans []spa
 			stop = min(stop+grain, until)
 		}
 		n := 1 + slices.IndexFunc(q.times[1:], func(t int64) bool { return t > stop || t == stop && q.task > rival })
-		if n == 0 {
-			n = len(q.times)
-		}
+		n = cmp.Or(n, len(q.times))
 		spans = append(spans, span{number: number + lines, task: q.task, first: q.next})
 		lines += uint32(n)
 		q.next, q.times = q.next+uint32(n), q.times[n:]

@@ -29,6 +29,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Archive is one coordinator's view of the run archive, optionally restricted to some teams.
@@ -48,7 +49,7 @@ type archive struct {
 
 	// followLock serializes Follow, and writeLock serializes changes to rows; the latter is held only briefly. Both are
 	// channels of capacity 1, so that waiting can be canceled.
-	followLock, writeLock chan struct{}
+	followLock, writeLock wait.Mutex
 
 	mu        sync.RWMutex // guards db and byRequest, which are replaced when the index is rebuilt
 	db        *sql.DB
@@ -68,7 +69,7 @@ const schemaVersion = 10
 // Open opens the index at path, or an in-memory index if path is empty. An unreadable index is deleted, and Follow
 // rebuilds it.
 func Open(path string, store blob.Store, logger *slog.Logger) (*Archive, error) {
-	a := &Archive{archive: &archive{store: store, path: path, logger: logger, followLock: make(chan struct{}, 1), writeLock: make(chan struct{}, 1)}}
+	a := &Archive{archive: &archive{store: store, path: path, logger: logger, followLock: make(wait.Mutex, 1), writeLock: make(wait.Mutex, 1)}}
 	err := a.open()
 	if err != nil && path != "" {
 		logger.Warn("rebuilding the index of finished runs", "path", path, "reason", err)
@@ -149,16 +150,6 @@ func (a *Archive) database() *sql.DB {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	return a.db
-}
-
-// acquire takes a channel-based lock, unless ctx is done first.
-func acquire(ctx context.Context, lock chan struct{}) (unlock func(), err error) {
-	select {
-	case lock <- struct{}{}:
-		return func() { <-lock }, nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
 }
 
 // ErrCorrupt is returned when the index is corrupt. The next Follow rebuilds it.

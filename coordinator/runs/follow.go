@@ -20,7 +20,7 @@ const (
 
 // Follow updates the index to head, the batch that the replicated state references.
 func (a *Archive) Follow(ctx context.Context, head Head) error {
-	unlock, err := acquire(ctx, a.followLock)
+	unlock, err := a.followLock.Lock(ctx)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (a *Archive) follow(ctx context.Context, have, head Head) error {
 // base returns the batch from which to continue indexing. It first resets an index that is corrupt or belongs to
 // another cluster.
 func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
-	unlock, err := acquire(ctx, a.writeLock)
+	unlock, err := a.writeLock.Lock(ctx)
 	if err != nil {
 		return Head{}, err
 	}
@@ -130,7 +130,7 @@ func (a *Archive) resetLocked(reason error) error {
 }
 
 func (a *Archive) lockAndReset(ctx context.Context, reason error) error {
-	unlock, err := acquire(ctx, a.writeLock)
+	unlock, err := a.writeLock.Lock(ctx)
 	if err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (a *Archive) prepare(ctx context.Context, h Head) batch {
 
 // add appends batches to the index in one transaction.
 func (a *Archive) add(ctx context.Context, batches []batch) error {
-	unlock, err := acquire(ctx, a.writeLock)
+	unlock, err := a.writeLock.Lock(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ type Live struct {
 // SyncLive updates the rows of the runs in the replicated state. It calls diff with the indexed revision of each such
 // run.
 func (a *Archive) SyncLive(ctx context.Context, diff func(seen map[string]uint64) Live) error {
-	unlock, err := acquire(ctx, a.writeLock)
+	unlock, err := a.writeLock.Lock(ctx)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -181,16 +182,13 @@ func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client,
 	if err := send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
+	ticks := time.Tick(time.Second)
 	p.nodes.Go(func() {
 		for {
-			select {
-			case <-ticker.C:
-				_ = send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}) // Recv reports any failure
-			case <-ctx.Done():
+			if !wait.Tick(ctx, ticks) {
 				return
 			}
+			_ = send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}) // Recv reports any failure
 		}
 	})
 	known := make(map[string]bool)

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -144,12 +145,10 @@ func runFleet(ctx context.Context, address, token string, pid int, budget time.D
 }
 
 func sleep(ctx context.Context, pause time.Duration) error {
-	select {
-	case <-time.After(pause):
-		return nil
-	case <-ctx.Done():
+	if !wait.Sleep(ctx, pause) {
 		return context.Cause(ctx)
 	}
+	return nil
 }
 
 // agentStream is the connection of one simulated agent.

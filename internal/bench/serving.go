@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,11 +58,7 @@ func Serving(ctx context.Context, o Options) (rows []Row, err error) {
 		{name: "serving/gateway/fashion/cost", unit: "µs", clock: "processor", against: hello, value: s.cost(s.gateway, "fashion"), reference: s.cost(s.hello, "")},
 		{name: "serving/gateway/p99-at-half-load", unit: "ms", against: hello + ", at the same rate", value: s.tailLatency(s.gateway, "empty"), reference: s.tailLatency(s.hello, "")},
 	} {
-		if f.clock == "" {
-			if f.clock == "" {
-				f.clock = "wall"
-			}
-		}
+		f.clock = cmp.Or(f.clock, "wall")
 		if err := all.run(ctx, f); err != nil {
 			return nil, err
 		}

@@ -1,5 +1,7 @@
 package fault
 
+import "slices"
+
 // Point names an injection point in the code of a process. Users' plans refer to the names, so they never change.
 type Point string
 
@@ -134,14 +136,7 @@ type PointInfo struct {
 }
 
 // HasRole reports whether processes with the given role reach the point.
-func (p PointInfo) HasRole(role Role) bool {
-	for _, r := range p.Roles {
-		if r == role {
-			return true
-		}
-	}
-	return false
-}
+func (p PointInfo) HasRole(role Role) bool { return slices.Contains(p.Roles, role) }
 
 // WithCopies is the PointInfo.Only value of points that require replicated partitions.
 const WithCopies = copies

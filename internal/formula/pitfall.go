@@ -56,7 +56,7 @@ func (p *pitfallFinder) problemOf(node ast.Node) string {
 		return ""
 	case slices.ContainsFunc(operands, isDateLiteral):
 		return "dates are compared as strings; make sure that all values are written as YYYY-MM-DD, in one time zone"
-	case slices.ContainsFunc(operands, isEmptyLiteral):
+	case slices.ContainsFunc(operands, isEmpty):
 		return `"" is a missing value, so the comparison has no result; use missing()`
 	}
 	if left, right := p.input(n.Left), p.input(n.Right); orders && left != nil && right != nil && left.Kind == Text {
@@ -79,9 +79,4 @@ func (p *pitfallFinder) input(node ast.Node) *Column {
 func isDateLiteral(node ast.Node) bool {
 	s, ok := node.(*ast.StringNode)
 	return ok && !isDigits(s.Value) && (mayBeTime(strings.TrimSpace(s.Value)) || isoPrefix.MatchString(s.Value))
-}
-
-func isEmptyLiteral(node ast.Node) bool {
-	s, ok := node.(*ast.StringNode)
-	return ok && s.Value == ""
 }

@@ -252,8 +252,7 @@ func isPlainTime(text string) bool {
 
 func needsOrder(text string) bool {
 	_, err := datetime.Parse(strings.TrimSpace(text), datetime.Plain)
-	var ambiguous *datetime.OrderError
-	return errors.As(err, &ambiguous)
+	return errors.As(err, new(*datetime.OrderError))
 }
 
 func mayBeTime(text string) bool { return hasDigit(text) && (isPlainTime(text) || needsOrder(text)) }

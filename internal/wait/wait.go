@@ -3,6 +3,7 @@ package wait
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -42,4 +43,60 @@ func IsClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
+}
+
+// Throttle limits a loop that scans the state after every change to about a fifth of a CPU. The last iteration started
+// at start and lasted for took. Time that has elapsed since counts toward the pause, so a change after an idle period
+// is handled immediately.
+func Throttle(ctx context.Context, start time.Time, took time.Duration) {
+	const longest = 100 * time.Millisecond
+	Until(ctx, nil, start.Add(took+min(4*took, longest)))
+}
+
+// Until blocks until changed is closed, the deadline passes (zero means none) or ctx is canceled. It reports whether
+// the deadline passed.
+func Until(ctx context.Context, changed <-chan struct{}, deadline time.Time) (expired bool) {
+	var timeout <-chan time.Time
+	if !deadline.IsZero() {
+		timer := time.NewTimer(time.Until(deadline))
+		defer timer.Stop()
+		timeout = timer.C
+	}
+	select {
+	case <-changed:
+	case <-timeout:
+		return true
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// Mutex is a lock whose acquisition can be canceled. Create it with a capacity of one.
+type Mutex chan struct{}
+
+// Lock blocks until it holds the lock or ctx ends.
+func (m Mutex) Lock(ctx context.Context) (unlock func(), err error) {
+	select {
+	case m <- struct{}{}:
+		return func() { <-m }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// All runs each loop in its own goroutine, and returns when all have returned.
+func All(ctx context.Context, loops ...func(context.Context)) {
+	var group sync.WaitGroup
+	for _, loop := range loops {
+		group.Go(func() { loop(ctx) })
+	}
+	group.Wait()
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -113,9 +114,7 @@ func (c *Cluster) For(t testing.TB) *Cluster {
 
 func (c *Cluster) addMachine(ctx context.Context, m Machine) error {
 	labels := map[string]string{"kubernetes.io/hostname": m.Name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"}
-	for name, value := range m.Labels {
-		labels[name] = value
-	}
+	maps.Copy(labels, m.Labels)
 	path := "/api/v1/nodes"
 	node := map[string]any{"apiVersion": "v1", "kind": "Node", "metadata": map[string]any{"name": m.Name, "labels": labels}}
 	if err := c.Client.Create(ctx, path, node, nil); err != nil {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const adminToken = "admin"
@@ -127,10 +128,8 @@ func retry(ctx context.Context, attempt func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

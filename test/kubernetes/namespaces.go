@@ -87,8 +87,7 @@ func runInNamespaces() (code int, err error) {
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS, Pdeathsig: syscall.SIGKILL,
 	}
 	err = inside.Run()
-	var failed *exec.ExitError
-	if errors.As(err, &failed) && failed.ExitCode() > 0 {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.ExitCode() > 0 {
 		return failed.ExitCode(), nil
 	}
 	return 0, err

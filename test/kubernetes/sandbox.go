@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // sandbox runs one pod.
@@ -50,9 +52,7 @@ func newSandbox(k *kubelet, number int, pod Pod) *sandbox {
 func (s *sandbox) terminate(grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-s.ending:
-	default:
+	if !wait.IsClosed(s.ending) {
 		s.grace = grace
 		close(s.ending)
 	}
@@ -62,9 +62,7 @@ func (s *sandbox) delete(grace time.Duration) {
 	s.terminate(grace)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-s.deleted:
-	default:
+	if !wait.IsClosed(s.deleted) {
 		close(s.deleted)
 	}
 }
@@ -82,10 +80,7 @@ func (s *sandbox) updateStatus(by func(*PodStatus)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	by(&s.status)
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	wait.Notify(s.changed)
 }
 
 func (s *sandbox) path() string {
@@ -189,10 +184,8 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 			}
 			prepared, reason, err = s.prepare(ctx, c)
 		}
-		select {
-		case <-s.ending:
+		if wait.IsClosed(s.ending) {
 			return false
-		default:
 		}
 		ended := s.runOnce(ctx, c, prepared, func(change func(*ContainerStatus)) {
 			s.updateStatus(func(p *PodStatus) {

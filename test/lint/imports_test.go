@@ -50,7 +50,7 @@ var areas = []area{
 	{"agent", "agent/...", "platform data slurm inference workflow runtime"},
 	{"consensus", `coordinator/internal/changefeed coordinator/internal/consensus/... coordinator/internal/fsm
 		coordinator/internal/keyring coordinator/internal/leader coordinator/internal/logarchive
-		coordinator/internal/metrics coordinator/internal/progress coordinator/internal/wait`, "platform model state"},
+		coordinator/internal/metrics coordinator/internal/progress`, "platform model state"},
 	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform workflow state client"},
 	{"control", "coordinator/internal/... coordinator/backup coordinator/runlog", "platform model data checkpoint slurm inference workflow runtime state consensus http"},
 	{"service", "coordinator/internal/service/...", "platform model data training slurm inference workflow state consensus http control"},

@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -260,8 +262,7 @@ func (c *Cluster) jobs() []string {
 func (c *Cluster) Run(t testing.TB, name string, arguments ...string) string {
 	t.Helper()
 	output, err := c.command(t.Context(), name, arguments...).Output()
-	var failed *exec.ExitError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
 		t.Fatalf("%s %s: %v\n%s", name, strings.Join(arguments, " "), err, failed.Stderr)
 	} else if err != nil {
 		t.Fatal(err)
@@ -275,10 +276,8 @@ func (c *Cluster) Await(t testing.TB, what string, condition func() bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), awaitTimeout)
 	defer cancel()
 	for !condition() {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			t.Fatalf("Slurm: %s: not within %v", what, awaitTimeout)
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -26,6 +26,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -77,13 +78,6 @@ func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *we
 	}
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // already signaled
-	}
-}
-
 // Add queues a record, whose number and digest are assigned when it is written. It never blocks.
 func (l *Log) Add(record *weirv1.AuditRecord) {
 	l.mu.Lock()
@@ -95,8 +89,8 @@ func (l *Log) Add(record *weirv1.AuditRecord) {
 	} else {
 		l.waiting = append(l.waiting, pending{record, l.sequence, time.Now()})
 	}
-	signal(l.wakeWriter)
-	signal(l.wakeReplicator)
+	wait.Notify(l.wakeWriter)
+	wait.Notify(l.wakeReplicator)
 }
 
 // Run writes queued records until ctx is canceled, and then makes a final attempt to write the rest.
@@ -111,13 +105,10 @@ func (l *Log) Run(ctx context.Context) {
 		case <-l.wakeWriter:
 		case <-ctx.Done():
 		}
-		select {
-		case <-time.After(batchDelay):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, batchDelay)
 		if err := l.Write(context.WithoutCancel(ctx)); err != nil {
 			l.logger.Warn("cannot write the audit log", "error", err)
-			signal(l.wakeWriter) // retry
+			wait.Notify(l.wakeWriter) // retry
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -45,7 +46,7 @@ func (l *Log) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Contex
 		l.waiting, last = append(l.waiting, pending{record: record, sequence: record.Number}), record.Number
 	}
 	if gapUpTo(backlog.GetLast()); len(l.waiting) > 0 {
-		signal(l.wakeWriter)
+		wait.Notify(l.wakeWriter)
 	}
 }
 

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,10 +99,7 @@ const (
 
 // Find returns the records that match a query, newest first.
 func (l *Log) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, error) {
-	limit := min(int(q.GetLimit()), maxLimit)
-	if limit == 0 {
-		limit = defaultLimit
-	}
+	limit := cmp.Or(min(int(q.GetLimit()), maxLimit), defaultLimit)
 	response := new(weirv1.ReadAuditResponse)
 	damage, err := l.Read(ctx, func(record *weirv1.AuditRecord) bool {
 		at := record.GetTime().AsTime()

@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
 )
@@ -151,12 +152,7 @@ var subjectFields = []protoreflect.Name{
 const maxSubject = 300
 
 // Truncate shortens text to the length that the audit log keeps.
-func Truncate(text string) string {
-	if len(text) > maxSubject {
-		return strings.ToValidUTF8(text[:maxSubject], "") + "…"
-	}
-	return text
-}
+func Truncate(text string) string { return humanize.Excerpt(text, maxSubject) }
 
 // subjectOf describes the target of a call, such as "run 12" or "team vision, member anna".
 func subjectOf(request, response any) string {

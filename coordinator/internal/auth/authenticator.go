@@ -28,11 +28,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Authenticator identifies callers and checks their permissions. It is safe for concurrent use.
@@ -257,7 +257,7 @@ func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
 	if t == nil || !eligible {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), consensus.RPCTimeout)
 	defer cancel()
 	member := &weirv1.JoinedMachine{Role: state.RoleNode, Name: node.Name, Key: string(node.Key), JoinedAt: timestamppb.New(node.Issued)}
 	result, err := a.node.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_RejoinNode{RejoinNode: member}})

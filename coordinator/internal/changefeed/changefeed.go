@@ -12,8 +12,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -68,14 +68,7 @@ func (f *Feed) update(change func()) {
 		return
 	}
 	change()
-	f.signal()
-}
-
-func (f *Feed) signal() {
-	select {
-	case f.wake <- struct{}{}:
-	default: // already signaled
-	}
+	wait.Notify(f.wake)
 }
 
 // AddEntry records the changes of a log entry. It includes only the runs for which didChange returns true.
@@ -134,7 +127,7 @@ func (f *Feed) publish(r Source) {
 	var progressed []string
 	for id := range f.progressed { // Random order keeps any run from starving.
 		if len(progressed) == maxProgressed {
-			f.signal()
+			wait.Notify(f.wake)
 			break
 		}
 		progressed = append(progressed, id)

@@ -19,11 +19,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Committer collects the reports for each checkpoint and commits it once it is complete. Its state need not survive a
@@ -101,10 +102,7 @@ func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
 		c.pending[id] = &pendingCheckpoint{parts: make(map[uint32]checkpoint.Part)}
 	}
 	f(c.pending[id])
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(c.wake)
 }
 
 // Run commits checkpoints until ctx is canceled.
@@ -125,7 +123,7 @@ func (c *Committer) Run(ctx context.Context) {
 			}
 			if err := c.commitIfComplete(ctx, id, int(partitions), numerics); err != nil && ctx.Err() == nil {
 				c.term.Logger().Warn("checkpoint not committed yet", "training", id.training, "version", id.version, "error", err)
-				retryAt = time.Now().Add(wait.RetryInterval)
+				retryAt = time.Now().Add(consensus.RetryInterval)
 			}
 		}
 		wait.Until(ctx, c.wake, retryAt)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // This file handles two failures of a coordinator's disk.
@@ -203,7 +203,7 @@ func (s *retryingStorage) retry(write func() error) error {
 		select {
 		case <-s.closed:
 			return nil
-		case <-time.After(wait.RetryInterval):
+		case <-time.After(RetryInterval):
 		}
 	}
 }

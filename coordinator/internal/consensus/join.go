@@ -15,8 +15,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // membershipInterval is how often a coordinator checks its own membership. The check is local unless something is
@@ -30,14 +30,11 @@ var ErrRemoved = errors.New("removed from the cluster")
 // no leader. The response also reveals a removal, even one that happened while the coordinator was down, and
 // watchMembership then returns ErrRemoved. It returns nil when ctx is canceled.
 func (n *Node) watchMembership(ctx context.Context) error {
-	ticker := time.NewTicker(membershipInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(membershipInterval)
 	var logged []string
 	for scanned := false; ; {
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticks) {
 			return nil
-		case <-ticker.C:
 		}
 		if n.isSettledMember() {
 			continue
@@ -90,7 +87,7 @@ func (n *Node) isSettledMember() bool {
 }
 
 // requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
-// times out after wait.RPCTimeout.
+// times out after RPCTimeout.
 func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...string) error {
 	var addresses []string
 	for _, address := range append(n.knownAddresses(), extra...) {
@@ -103,7 +100,7 @@ func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...st
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
 	defer cancel()
 	request := &weirv1.JoinClusterRequest{
 		Coordinator: &weirv1.Coordinator{Id: n.cfg.Self.ID, Address: n.cfg.Self.Address, RaftAddress: n.cfg.Self.RaftAddress}, Newcomer: newcomer,
@@ -146,7 +143,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		n.logger.Warn("waiting for a leader to admit this coordinator", "answer", status.Convert(err).Message())
-		wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+		wait.Until(ctx, nil, time.Now().Add(RetryInterval))
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Leadership runs the Raft-level tasks of a leader for one term.
@@ -123,7 +123,7 @@ func (l *Leadership) reconcileMembers(ctx context.Context) {
 			return
 		} else if err != nil {
 			l.node.logger.Info("membership change not applied yet", "change", change.kind, "member", change.id, "error", err)
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(RetryInterval))
 			continue
 		}
 		l.node.logger.Info("membership changed", "change", change.kind, "member", change.id)
@@ -133,11 +133,11 @@ func (l *Leadership) reconcileMembers(ctx context.Context) {
 func (l *Leadership) reconfigure(change *configurationChange) error {
 	switch change.kind {
 	case addMember, moveMember: // AddNonvoter does not demote an existing voter.
-		return l.node.raft.AddNonvoter(change.id, change.address, 0, wait.RPCTimeout).Error()
+		return l.node.raft.AddNonvoter(change.id, change.address, 0, RPCTimeout).Error()
 	case promoteMember:
-		return l.node.raft.AddVoter(change.id, change.address, 0, wait.RPCTimeout).Error()
+		return l.node.raft.AddVoter(change.id, change.address, 0, RPCTimeout).Error()
 	case removeMember:
-		return l.node.raft.RemoveServer(change.id, 0, wait.RPCTimeout).Error()
+		return l.node.raft.RemoveServer(change.id, 0, RPCTimeout).Error()
 	default:
 		return l.node.raft.LeadershipTransfer().Error()
 	}
@@ -253,7 +253,7 @@ func (l *Leadership) raiseFormat(ctx context.Context) {
 
 // formatBlocker returns the reason why a format cannot be committed yet, or "" if there is none.
 func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, members []*weirv1.Coordinator, format uint32) string {
-	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
 	defer cancel()
 	for _, server := range l.node.servers() {
 		if !slices.ContainsFunc(members, func(m *weirv1.Coordinator) bool { return m.Id == string(server.ID) }) {

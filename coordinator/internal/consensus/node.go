@@ -29,11 +29,17 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 )
+
+// RetryInterval is the delay before retrying a proposal that failed while this coordinator still leads.
+const RetryInterval = 100 * time.Millisecond
+
+// RPCTimeout bounds one RPC between coordinators, and thus how long such a call can delay shutdown.
+const RPCTimeout = 2 * time.Second
 
 // Config identifies a node and its cluster. The fields are those of coordinator.Config and coordinator.Network.
 type Config struct {
@@ -176,7 +182,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	n.latch = newTLSLatch(storage.Stable)
 	streams := newStreamLayer(n.newRaftListener(listener), n.cfg.Self.RaftAddress, n.dialPeer)
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: streams, ServerAddressProvider: idResolver{}, MaxPool: raftPool, Timeout: wait.RPCTimeout, Logger: logger,
+		Stream: streams, ServerAddressProvider: idResolver{}, MaxPool: raftPool, Timeout: RPCTimeout, Logger: logger,
 	})
 	fail := func(err error) (func() error, error) {
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), transport.Close(), closeStorage())
@@ -305,7 +311,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	err := n.await(ctx, func() error {
 		futures := make([]raft.ApplyFuture, len(contents))
 		for i, content := range contents {
-			futures[i] = n.raft.Apply(content, wait.RPCTimeout)
+			futures[i] = n.raft.Apply(content, RPCTimeout)
 		}
 		for i, future := range futures {
 			if err := future.Error(); err != nil {
@@ -408,7 +414,7 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 	running.Go(func() {
 		// The state must have everything that earlier leaders committed before the first response.
 		for ctx.Err() == nil {
-			err := n.await(ctx, func() error { return n.raft.Barrier(wait.RPCTimeout).Error() })
+			err := n.await(ctx, func() error { return n.raft.Barrier(RPCTimeout).Error() })
 			if err == nil {
 				break
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Write access to the Raft log means full control of the cluster, so the Raft port accepts only coordinators, which
@@ -222,10 +223,7 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 		return n, io.EOF
 	}
 	if err != nil {
-		select {
-		case c.layer.disconnects <- struct{}{}:
-		default: // A signal is already pending.
-		}
+		wait.Notify(c.layer.disconnects)
 	}
 	return n, err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/changefeed"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Store guards the state machine, which Raft writes and all other goroutines read.
@@ -183,10 +184,7 @@ func (s *Store) checkFormat(before uint32, err error) {
 		s.watchMu.Lock()
 		s.wake(TopicServing)
 		s.watchMu.Unlock()
-		select {
-		case s.formatRaised <- struct{}{}:
-		default: // already signaled
-		}
+		wait.Notify(s.formatRaised)
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -158,10 +159,7 @@ func (c *Collector) request(mode Mode) *job {
 	}
 	j = &job{done: make(chan struct{})}
 	c.jobs[mode] = j
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(c.wake)
 	return j
 }
 
@@ -185,8 +183,7 @@ func (c *Collector) Do(ctx context.Context, mode Mode) (*Report, error) {
 		return nil, err
 	}
 	j := c.request(mode)
-	probes := time.NewTicker(probeTimeout)
-	defer probes.Stop()
+	probes := time.Tick(probeTimeout)
 	for {
 		var err error
 		select {
@@ -195,7 +192,7 @@ func (c *Collector) Do(ctx context.Context, mode Mode) (*Report, error) {
 			return j.report, j.err
 		case <-ctx.Done():
 			err = context.Cause(ctx)
-		case <-probes.C:
+		case <-probes:
 			err = Probe(ctx, c.store)
 		}
 		if err != nil {

@@ -2,6 +2,7 @@ package gc
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -130,9 +131,7 @@ func (t *tally) addGarbage(name string, objects, bytes uint64, used time.Time) {
 
 func (t *tally) report() *Report {
 	t.truncateShares()
-	for _, share := range t.rest {
-		t.Shares = append(t.Shares, share)
-	}
+	t.Shares = slices.AppendSeq(t.Shares, maps.Values(t.rest))
 	sortShares(t.Shares)
 	for number, run := range t.runs {
 		largest := append(run.usage.Largest, RunSize{number, run.bytes})

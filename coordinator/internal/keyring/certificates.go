@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Certificates issues this coordinator's TLS certificates from the cluster's certificate authority.

@@ -28,13 +28,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Config has the settings that loops and handlers read. The fields are those of coordinator.Config and

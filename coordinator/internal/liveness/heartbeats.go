@@ -12,8 +12,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -67,16 +67,13 @@ func newHeartbeats() *Heartbeats {
 
 // watchStalls detects stalls of this process until ctx is canceled.
 func (h *Heartbeats) watchStalls(ctx context.Context) {
-	ticker := time.NewTicker(stallThreshold / 4)
-	defer ticker.Stop()
+	ticks := time.Tick(stallThreshold / 4)
 	for {
 		h.mu.Lock()
 		h.detectStall()
 		h.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticks) {
 			return
-		case <-ticker.C:
 		}
 	}
 }

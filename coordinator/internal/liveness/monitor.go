@@ -19,10 +19,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Monitor is the leader's failure detector.
@@ -67,12 +67,7 @@ func (mon *Monitor) watchNodes(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()
 	silent := make(map[string]bool)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.Tick(ctx, ticker.C) {
 		for _, node := range mon.connectedNodes() {
 			silence := mon.heartbeats.Silence(node)
 			if now := silence > ShortSilence; now != silent[node] {
@@ -138,12 +133,7 @@ const joinLeases = 3
 func (mon *Monitor) watchTasks(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.Tick(ctx, ticker.C) {
 		var tasks map[string]state.SessionTask
 		mon.term.View(func(m *state.Machine) { tasks = m.SessionTasks() })
 		mon.sessions.keepOnly(tasks)

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // A training job that publishes no versions may be waiting for a long training step, for the blob store, or for a
@@ -221,10 +221,7 @@ func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.
 		if now.Sub(lastHeard) < probeInterval {
 			continue
 		}
-		select {
-		case p.streams[task.ID] <- struct{}{}:
-		default: // A probe is already queued, or the task has no stream.
-		}
+		wait.Notify(p.streams[task.ID]) // The channel is nil if the task has no stream.
 	}
 	return late, recovered
 }
@@ -232,16 +229,13 @@ func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.
 // probeJobs reassigns the work of unresponsive training processes, and returns it when they recover. It runs until ctx
 // is canceled.
 func (mon *Monitor) probeJobs(ctx context.Context) {
-	ticker := time.NewTicker(probeTick)
-	defer ticker.Stop()
+	ticks := time.Tick(probeTick)
 	var jobs map[string]bool
 	var listed time.Time
 	assigned := make(map[string]jobWatch)
 	for last := time.Now(); ; {
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticks) {
 			return
-		case <-ticker.C:
 		}
 		now := time.Now()
 		if pause := now.Sub(last) - probeTick; pause > probeTick/2 {

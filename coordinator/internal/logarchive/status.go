@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Status is the health of the archive.
@@ -55,10 +55,7 @@ func (s *Shipper) Flush(ctx context.Context) error {
 			return nil
 		}
 		if first || !failing {
-			select {
-			case s.wake <- struct{}{}:
-			default:
-			}
+			wait.Notify(s.wake)
 		}
 		wait.Until(ctx, progress, time.Time{})
 	}

@@ -18,6 +18,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
+// register stores the channel of a stream under its node or task. The caller holds mu, which guards streams.
+func register[T any](mu *sync.Mutex, streams map[string]chan T, name string, ch chan T) (unregister func()) {
+	streams[name] = ch
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if streams[name] == ch { // The peer may have reconnected on another stream.
+			delete(streams, name)
+		}
+	}
+}
+
 // FileLocator asks nodes which files they have.
 type FileLocator struct {
 	mu    sync.Mutex // guards the fields below
@@ -38,14 +50,7 @@ func (l *FileLocator) Register(node string) (requests <-chan *weirv1.FilesSought
 	ch := make(chan *weirv1.FilesSought, 1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.nodes[node] = ch
-	return ch, func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.nodes[node] == ch { // The agent may have reconnected on another stream.
-			delete(l.nodes, node)
-		}
-	}
+	return ch, register(&l.mu, l.nodes, node, ch)
 }
 
 // locateTimeout bounds a node's check, which opens no file.
@@ -127,14 +132,7 @@ func (d *Diagnostics) Register(node string) (requests <-chan *weirv1.Examination
 	ch := make(chan *weirv1.Examination)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.nodes[node] = ch
-	return ch, func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		if d.nodes[node] == ch { // The agent may have reconnected on another stream.
-			delete(d.nodes, node)
-		}
-	}
+	return ch, register(&d.mu, d.nodes, node, ch)
 }
 
 // Nodes returns the sorted names of the registered nodes.
@@ -198,14 +196,7 @@ func (m *FaultInjector) Register(taskID string) (planned <-chan string, unregist
 		faults <- f
 	}
 	delete(m.pending, taskID)
-	m.tasks[taskID] = faults
-	return faults, func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if m.tasks[taskID] == faults { // The task may have reconnected on another stream.
-			delete(m.tasks, taskID)
-		}
-	}
+	return faults, register(&m.mu, m.tasks, taskID, faults)
 }
 
 // Inject queues a fault for a task, which need not have joined yet.

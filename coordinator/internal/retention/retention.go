@@ -27,11 +27,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -423,11 +423,7 @@ func (r *RunMemory) record(runs []string, now time.Time) {
 	for _, id := range runs {
 		r.seen[id] = now
 	}
-	for id, last := range r.seen {
-		if now.Sub(last) > rememberFor {
-			delete(r.seen, id)
-		}
-	}
+	maps.DeleteFunc(r.seen, func(_ string, last time.Time) bool { return now.Sub(last) > rememberFor })
 }
 
 // forgotten returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs

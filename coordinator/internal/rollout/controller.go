@@ -16,8 +16,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
 )
@@ -48,13 +48,12 @@ const decisionInterval = time.Second
 
 // controlTraffic periodically commits the decisions of package traffic until ctx is canceled.
 func (ctl *Controller) controlTraffic(ctx context.Context) {
-	ticker := time.NewTicker(decisionInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(decisionInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-ticks:
 			ctl.decideRollouts(ctx, now)
 			ctl.autoscale(ctx, now)
 		}
@@ -232,9 +231,7 @@ func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now ti
 	ctl.verdicts.mu.Lock()
 	defer ctl.verdicts.mu.Unlock()
 	r.result, r.busy = found, false
-	select {
-	case <-r.first:
-	default:
+	if !wait.IsClosed(r.first) {
 		close(r.first)
 	}
 }

@@ -11,11 +11,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/measure"
@@ -40,7 +41,7 @@ func (ctl *Controller) finishDeploySteps(ctx context.Context) {
 		}
 		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: steps}}}); err != nil {
 			ctl.term.Logger().Debug("cannot finish deploy steps", "error", err)
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
 	}
 }
@@ -125,7 +126,7 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 		CheckDeployments(ctx, ctl.term, checks, deploys.Deployments)
 		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}); err != nil {
 			ctl.term.Logger().Debug("deployments from deploy steps rejected", "error", err)
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
 	}
 }
@@ -224,7 +225,7 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 
 // readSignature reads the inputs and outputs of a registered version.
 func readSignature(ctx context.Context, t *leader.Term, prefix string) (*model.Signature, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.RPCTimeout)
 	defer cancel()
 	description, err := t.Blobs().Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -185,7 +185,7 @@ const gatewayWait = 3 * time.Second
 func (s *Manager) AwaitGateways(ctx context.Context, index uint64) []string {
 	ctx, cancel := context.WithTimeout(ctx, gatewayWait)
 	defer cancel()
-	s.signal() // The last entry may not affect serving, in which case nothing else wakes Run.
+	wait.Notify(s.reported) // The last entry may not affect serving, in which case nothing else wakes Run.
 	return s.gateways.Await(ctx, index)
 }
 
@@ -197,7 +197,7 @@ func (s *Manager) Register(taskID string) (updates <-chan struct{}, unregister f
 	proc := s.process(taskID)
 	proc.streams++
 	proc.needsFullSync = true
-	proc.wake()
+	wait.Notify(proc.updates)
 	return proc.updates, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -220,7 +220,7 @@ func (s *Manager) RecordStatuses(taskID string, statuses []*weirv1.HeldStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.process(taskID).recordStatuses(statuses)
-	s.signal()
+	wait.Notify(s.reported)
 }
 
 // RoutesAfter returns the updates to the table with this index, and a channel that is closed when there are more.
@@ -283,7 +283,7 @@ func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 			continue
 		}
 		if s.lastRequest = now; s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 {
-			s.signal()
+			wait.Notify(s.reported)
 		}
 	}
 }
@@ -296,14 +296,6 @@ func (s *Manager) idleAt() time.Time {
 		return s.lastRequest
 	}
 	return s.lastRequest.Add(idleTime)
-}
-
-// signal wakes Run.
-func (s *Manager) signal() {
-	select {
-	case s.reported <- struct{}{}:
-	default:
-	}
 }
 
 // ReplicaCount is the desired and actual number of processes that have a model loaded.
@@ -362,7 +354,7 @@ func (s *Manager) rebalance() {
 			delete(s.processes, id)
 		}
 		if !s.complete {
-			proc.wake() // It waits for its first order, even an empty one.
+			wait.Notify(proc.updates) // It waits for its first order, even an empty one.
 		}
 	}
 	s.complete = true

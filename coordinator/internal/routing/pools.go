@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -288,20 +289,13 @@ func (proc *process) setDesired(deployment string, versions []*weirv1.ServedVers
 		delete(proc.measures, deployment)
 	}
 	proc.unsent[deployment] = true
-	proc.wake()
+	wait.Notify(proc.updates)
 }
 
 func (proc *process) resize(memory uint64) {
 	if proc.memory != memory {
 		proc.memory = memory
-		proc.wake()
-	}
-}
-
-func (proc *process) wake() {
-	select {
-	case proc.updates <- struct{}{}:
-	default:
+		wait.Notify(proc.updates)
 	}
 }
 

@@ -14,17 +14,18 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
@@ -117,7 +118,7 @@ func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 	if len(lost) > 0 {
 		if err := liveness.RecordStatuses(ctx, s.term, lost...); err != nil {
 			s.term.Logger().Info("cannot mark tasks as lost yet", "error", err)
-			wait.Until(ctx, nil, now.Add(wait.RetryInterval))
+			wait.Until(ctx, nil, now.Add(consensus.RetryInterval))
 		}
 	}
 	if reused := stepcache.Reuse(ctx, s.term, &s.lookups, cacheCandidates); reused || len(lost) > 0 {
@@ -191,7 +192,7 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 		_, err := s.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}})
 		if err != nil { // The plan is stale; compute a new one.
 			s.term.Logger().Debug("placements rejected", "error", err)
-			s.wakeAt(now.Add(wait.RetryInterval))
+			s.wakeAt(now.Add(consensus.RetryInterval))
 			return false
 		}
 	}
@@ -199,7 +200,7 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 		if _, err := s.term.Execute(ctx, state.Preemptions(plan)); err != nil {
 			s.term.Logger().Info("preemptions rejected", "error", err)
 		}
-		s.wakeAt(now.Add(wait.RetryInterval)) // The entry may be a no-op that triggers no round.
+		s.wakeAt(now.Add(consensus.RetryInterval)) // The entry may be a no-op that triggers no round.
 	}
 	return len(plan.Placements) > 0
 }

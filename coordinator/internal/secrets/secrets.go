@@ -20,13 +20,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/redact"
 	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Change commits a change of stored secrets.
@@ -220,7 +220,7 @@ func (r *Rotator) rotate(ctx context.Context) {
 		}
 		next := &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: rotation.Step + 1}
 		if err := CommitRotation(ctx, r.term, "", next); err != nil {
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 			continue
 		}
 		r.term.ReconnectStreams() // Nodes get new certificates, and tasks new tokens.
@@ -276,7 +276,7 @@ func (r *Rotator) ResealBlockers() []string {
 
 // LaggingCoordinators returns a message for each coordinator that has not applied the current phase.
 func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.SecretRotation) (lagging []string) {
-	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.RPCTimeout)
 	defer cancel()
 	client, err := control.New(control.Config{Addresses: []string{r.term.Config().Address}, Keys: r.certs.Keys, Dial: r.term.Config().Dial})
 	if err != nil {

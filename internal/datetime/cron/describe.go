@@ -5,6 +5,8 @@ import (
 	"math/bits"
 	"strings"
 	"time"
+
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Describe returns an English description of the schedule, such as "every day at 03:00", or "" if the schedule is too
@@ -55,7 +57,7 @@ func (s Schedule) describeClock() string {
 	for _, hour := range members(s.hours) {
 		times = append(times, fmt.Sprintf("%02d:%02d", hour, bits.TrailingZeros64(s.minutes)))
 	}
-	return "at " + join(times)
+	return "at " + humanize.List(times, "and")
 }
 
 func (s Schedule) describeDay() string {
@@ -71,13 +73,13 @@ func (s Schedule) describeDay() string {
 		for _, day := range members(s.weekdays) {
 			names = append(names, time.Weekday(day).String())
 		}
-		return "every " + join(names)
+		return "every " + humanize.List(names, "and")
 	case s.weekdays == allWeek && bits.OnesCount64(s.days) <= maxNamed:
 		var numbers []string
 		for _, day := range members(s.days) {
 			numbers = append(numbers, fmt.Sprint(day))
 		}
-		return "on day " + join(numbers) + " of each month"
+		return "on day " + humanize.List(numbers, "and") + " of each month"
 	}
 	return ""
 }
@@ -102,11 +104,4 @@ func members(set uint64) (all []int) {
 		all = append(all, bits.TrailingZeros64(set))
 	}
 	return all
-}
-
-func join(words []string) string {
-	if len(words) < 2 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }

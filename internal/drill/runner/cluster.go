@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // localCluster is a cluster started for a drill, whose agents and coordinators may be targeted too.
@@ -78,10 +79,8 @@ func awaitNodes(ctx context.Context, client weirv1.ControlClient, nodes int) err
 		if connected >= nodes {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("only %d of %d nodes connected", connected, nodes)
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -145,9 +144,7 @@ func (c *localCluster) hits(since time.Time) (hits []drill.Hit) {
 // frozen after the job ends would disturb the next job or be reported as a leftover.
 func (c *localCluster) awaitFaultsEnd(ctx context.Context, since time.Time) error {
 	for _, hit := range c.hits(since) {
-		select {
-		case <-time.After(time.Until(hit.At.Add(hit.Fault.For))):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, time.Until(hit.At.Add(hit.Fault.For))) {
 			return ctx.Err()
 		}
 	}

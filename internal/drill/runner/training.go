@@ -255,11 +255,10 @@ func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
 	go func() { done <- runview.Watch(receiving, d.client, run.GetId(), updates) }()
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
+	ticks := time.Tick(time.Second)
 	for err == nil && job.run.GetEndedAt() == nil && !job.isStalled() {
 		select {
-		case <-ticker.C:
+		case <-ticks:
 		case update := <-updates:
 			job.observe(update)
 			err = job.injectNext(ctx)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/python"
@@ -178,10 +179,7 @@ func (p *program) restartLoop() {
 		pause := time.Until(p.crashes.next)
 		<-p.sem
 		if !isDone {
-			select {
-			case <-time.After(pause):
-			case <-p.closing.Done():
-			}
+			wait.Sleep(p.closing, pause)
 		}
 	}
 }

@@ -17,15 +17,16 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -63,7 +64,7 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 			return nil, err
 		}
 	}
-	for start := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval)) {
+	for start := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval)) {
 		_, err := c.changeNode(ctx, request.GetRequestId(), &weirv1.NodeChange{Node: name, Removed: true})
 		if errors.Is(err, state.ErrNotFound) && node != nil {
 			err = nil // Expelling the node already removed it.

@@ -32,10 +32,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/explain/health"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.
@@ -283,7 +283,7 @@ func (h Handler) RemoveCoordinator(
 		return nil, err
 	}
 	for c.node.HasServer(request.GetId()) && ctx.Err() == nil {
-		wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+		wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 	}
 	return &weirv1.RemoveCoordinatorResponse{}, context.Cause(ctx)
 }

@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -107,9 +108,7 @@ func parseQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
 		Limit: int(min(request.GetLimit(), maxListLimit)), Bytes: lookup.PageBytes, Children: request.GetChildren(),
 		Skip: int(request.GetSkip()), After: request.GetAfter(), Newest: request.GetNewest(),
 	}
-	if query.Limit == 0 {
-		query.Limit = defaultListLimit
-	}
+	query.Limit = cmp.Or(query.Limit, defaultListLimit)
 	if query.Filter, err = filter.Parse(request.GetFilter()); err != nil {
 		return query, fmt.Errorf("filter: %w", err)
 	}

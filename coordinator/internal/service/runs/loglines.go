@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,10 +36,7 @@ func (h Handler) ReadLogLines(ctx context.Context, request *weirv1.ReadLogLinesR
 	c := h.newCall(ctx)
 	response := new(weirv1.ReadLogLinesResponse)
 	return response, c.withLog(ctx, request, func(l *runLog) error {
-		limit := uint64(min(max(request.GetLimit(), 0), maxLines))
-		if limit == 0 {
-			limit = defaultLines
-		}
+		limit := cmp.Or(uint64(min(max(request.GetLimit(), 0), maxLines)), defaultLines)
 		from := request.GetFrom()
 		switch {
 		case request.GetLine() > 0:

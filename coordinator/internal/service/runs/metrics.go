@@ -72,9 +72,7 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 		frame.Width = width
 	}
 	frame.Width = min(frame.Width, maxCurveParts/2/max(curves, 1))
-	if frame.To == 0 {
-		frame.To = longest
-	}
+	frame.To = cmp.Or(frame.To, longest)
 	return response, forEachPlot(ctx, plots, func(ctx context.Context, d *runPlot) error { return d.draw(ctx, frame) })
 }
 

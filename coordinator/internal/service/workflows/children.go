@@ -12,11 +12,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -40,7 +41,7 @@ func (c *call) startChildren(ctx context.Context) {
 		}
 		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: children}}); err != nil {
 			c.Logger().Debug("child runs rejected", "error", err)
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
 	}
 }
@@ -110,7 +111,7 @@ func (c *call) enforceTimeouts(ctx context.Context) {
 			continue
 		}
 		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}}); err != nil {
-			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
 	}
 }

@@ -19,12 +19,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -43,7 +44,7 @@ func (c *call) runSchedules(ctx context.Context) {
 			}
 			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
-				if retryAt := start.Add(wait.RetryInterval); next.IsZero() || retryAt.Before(next) {
+				if retryAt := start.Add(consensus.RetryInterval); next.IsZero() || retryAt.Before(next) {
 					next = retryAt
 				}
 			}

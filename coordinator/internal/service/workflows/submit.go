@@ -16,10 +16,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
-	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -415,7 +415,7 @@ func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
 	if use.Kind != state.KindWorkflow {
 		return use.Value, nil
 	}
-	ctx, cancel := context.WithTimeout(n.call.Context(), wait.RPCTimeout)
+	ctx, cancel := context.WithTimeout(n.call.Context(), consensus.RPCTimeout)
 	defer cancel()
 	return cas.New(n.call.Blobs()).Resolve(ctx, use.Value)
 }
