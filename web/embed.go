@@ -9,7 +9,7 @@ import (
 //go:embed all:dist
 var dist embed.FS
 
-// Files returns the built console: index.html, and assets whose names follow from their content.
+// Files returns the built console: index.html, and assets whose names include a content hash.
 func Files() fs.FS {
 	files, err := fs.Sub(dist, "dist")
 	if err != nil {

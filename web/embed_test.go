@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-// maxFirstPage is what a browser loads before it shows the first page: a second on a slow line.
-const maxFirstPage = 250_000
+// maxInitialBytes is the budget for the compressed files of the first page load: about a second on a slow link.
+const maxInitialBytes = 250_000
 
 var (
-	inHTML = regexp.MustCompile(`(?:src|href)="/([^"]+)"`)
-	inCSS  = regexp.MustCompile(`url\("?/?([^")]+)"?\)`)
+	htmlRef = regexp.MustCompile(`(?:src|href)="/([^"]+)"`)
+	cssRef  = regexp.MustCompile(`url\("?/?([^")]+)"?\)`)
 )
 
 func read(t *testing.T, name string) string {
@@ -27,20 +27,20 @@ func read(t *testing.T, name string) string {
 	return string(content)
 }
 
-func TestTheFirstPageIsSmall(t *testing.T) {
+func TestInitialLoadFitsSizeBudget(t *testing.T) {
 	needed := []string{"index.html"}
 	add := func(name string) {
 		if !slices.Contains(needed, name) {
 			needed = append(needed, name)
 		}
 	}
-	for _, found := range inHTML.FindAllStringSubmatch(read(t, "index.html"), -1) {
-		add(found[1])
+	for _, match := range htmlRef.FindAllStringSubmatch(read(t, "index.html"), -1) {
+		add(match[1])
 	}
 	for _, name := range needed {
 		if strings.HasSuffix(name, ".css") {
-			for _, found := range inCSS.FindAllStringSubmatch(read(t, name), -1) {
-				name := found[1]
+			for _, match := range cssRef.FindAllStringSubmatch(read(t, name), -1) {
+				name := match[1]
 				if !strings.Contains(name, "/") {
 					name = "assets/" + name
 				}
@@ -50,26 +50,27 @@ func TestTheFirstPageIsSmall(t *testing.T) {
 	}
 	total := 0
 	for _, name := range needed {
-		var packed bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&packed, gzip.BestCompression)
-		_, _ = w.Write([]byte(read(t, name))) // memory takes everything
+		var compressed bytes.Buffer
+		w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression)
+		_, _ = w.Write([]byte(read(t, name))) // writes to a buffer cannot fail
 		_ = w.Close()
-		t.Logf("%7d bytes  %s", packed.Len(), name)
-		total += packed.Len()
+		t.Logf("%7d bytes  %s", compressed.Len(), name)
+		total += compressed.Len()
 	}
-	if total > maxFirstPage {
-		t.Errorf("the first page has %d bytes, compressed; it may have %d: load pages by import() when they are opened", total, maxFirstPage)
+	if total > maxInitialBytes {
+		t.Errorf("initial load is %d compressed bytes, want at most %d; load pages lazily with import()", total, maxInitialBytes)
 	}
 }
 
-// TestPagesObeyTheirPolicy looks for what package console forbids: such a page would stay empty.
-func TestPagesObeyTheirPolicy(t *testing.T) {
+// TestIndexObeysContentSecurityPolicy checks for markup that the policy in package console blocks, which would leave
+// the page blank.
+func TestIndexObeysContentSecurityPolicy(t *testing.T) {
 	page := read(t, "index.html")
 	for name, forbidden := range map[string]string{
-		"a script in the page": `<script[^>]*>[^<]`, "a style in the page": `<style|\sstyle=`, "a handler in the page": `\son\w+=`, "another host": `(?:src|href)="(?:https?:)?//`,
+		"an inline script": `<script[^>]*>[^<]`, "an inline style": `<style|\sstyle=`, "an inline event handler": `\son\w+=`, "a cross-origin URL": `(?:src|href)="(?:https?:)?//`,
 	} {
-		if found := regexp.MustCompile(forbidden).FindString(page); found != "" {
-			t.Errorf("index.html has %s: %s", name, found)
+		if match := regexp.MustCompile(forbidden).FindString(page); match != "" {
+			t.Errorf("index.html has %s: %s", name, match)
 		}
 	}
 }

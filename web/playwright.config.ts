@@ -1,13 +1,14 @@
 import { defineConfig } from '@playwright/test'
 
-// `npx playwright test NAME` tests the pages in a real browser, against a cluster of its own. Variables: see test/cluster.ts.
+// `npx playwright test NAME` tests the pages in a real browser against a temporary cluster. See test/cluster.ts for the
+// environment variables.
 export default defineConfig({
   testDir: 'test',
   outputDir: 'test-results',
   globalSetup: './test/cluster.ts',
-  workers: 1, // all share one cluster, and a browser wants a core
-  timeout: 180_000, // for a busy machine: what is awaited is an event, never a time
-  expect: { timeout: 20_000 }, // runs take their time
+  workers: 1, // the tests share one cluster, and each browser needs a CPU
+  timeout: 180_000, // generous for busy machines; tests wait for events, never for a duration
+  expect: { timeout: 20_000 }, // some assertions wait for a run to finish
   retries: 1, // for a browser that dies; whoever needs it is named as flaky, and to be mended
   reporter: [['list']],
   use: {

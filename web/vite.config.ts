@@ -1,7 +1,8 @@
 import react from '@vitejs/plugin-react'
 import { defineConfig } from 'vite'
 
-// `npm run dev` serves the pages with a cluster behind them: WEIR_API is its address, WEIR_TOKEN its token (`weir api --token`).
+// `npm run dev` proxies API requests to a cluster. Set WEIR_API to its URL and WEIR_TOKEN to a token (`weir api
+// --token`).
 const cluster = process.env.WEIR_API
 
 export default defineConfig({
@@ -15,7 +16,7 @@ export default defineConfig({
     : {},
   build: {
     target: 'es2023',
-    assetsInlineLimit: 0, // the content security policy allows no data: addresses
+    assetsInlineLimit: 0, // the content security policy forbids data: URLs
     modulePreload: { polyfill: false },
     reportCompressedSize: false,
   },

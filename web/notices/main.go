@@ -26,7 +26,7 @@ func main() {
 	}
 }
 
-var licenceName = regexp.MustCompile(`(?i)^(un)?(licen[cs]e|copying|notice)`)
+var licenseName = regexp.MustCompile(`(?i)^(un)?(licen[cs]e|copying|notice)`)
 
 // notices reads package-lock.json and node_modules. It covers runtime dependencies, and the fonts, which are bundled
 // although they are development dependencies.
@@ -54,7 +54,7 @@ func notices(web fs.FS) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w; run 'npm ci'", err)
 		}
-		entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() || !licenceName.MatchString(e.Name()) })
+		entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() || !licenseName.MatchString(e.Name()) })
 		if len(entries) == 0 && p.License == "" {
 			return nil, fmt.Errorf("%s: no licence; do not ship it without one", name)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 )
 
-func TestNoticesCoverWhatIsBundled(t *testing.T) {
+func TestNoticesCoverBundledPackages(t *testing.T) {
 	web := fstest.MapFS{
 		"package-lock.json": {Data: []byte(`{"packages": {
 			"": {},
@@ -28,6 +28,6 @@ func TestNoticesCoverWhatIsBundled(t *testing.T) {
 	}
 	delete(web, "node_modules/chart/license.md")
 	if _, err := notices(web); err == nil {
-		t.Error("a package that is not installed is skipped")
+		t.Error("got no error for a package that is not installed")
 	}
 }

@@ -1,14 +1,14 @@
 import { Component, type ReactNode, Suspense, useEffect, useState } from 'react'
 import { Link, Route, Switch, useLocation } from 'wouter'
-import { CallerPart } from './caller'
-import { ConnectionLine } from './connectionline'
-import { looked } from './looked'
-import { KeyList, Palette } from './palette'
-import { pages, places } from './places'
-import { Empty, Notice, Page, useKeys, Waiting } from './ui'
+import { ConnectionBanner } from './connectionbanner'
+import { Palette, ShortcutList } from './palette'
+import { navLinks, pages } from './routes'
+import { Empty, Notice, Page, Skeleton, useShortcuts } from './ui'
+import { UserMenu } from './usermenu'
+import { markSeen } from './visits'
 
-/** Guard keeps a broken page from taking the others with it. */
-class Guard extends Component<{ children: ReactNode }, { error?: Error }> {
+/** ErrorBoundary shows a page's rendering error instead of unmounting the whole console. */
+class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }> {
   state: { error?: Error } = {}
   static getDerivedStateFromError(error: Error) {
     return { error }
@@ -22,25 +22,25 @@ class Guard extends Component<{ children: ReactNode }, { error?: Error }> {
 export function App() {
   const [location] = useLocation()
   const [open, setOpen] = useState<'find' | 'keys'>()
-  useKeys({ '?': { does: 'Show keyboard shortcuts', run: () => setOpen('keys') } })
+  useShortcuts({ '?': { description: 'Show keyboard shortcuts', run: () => setOpen('keys') } })
   useEffect(() => {
-    const press = (event: KeyboardEvent) => {
+    const onKeyDown = (event: KeyboardEvent) => {
       if (event.key.toLowerCase() !== 'k' || !(event.metaKey || event.ctrlKey) || event.altKey || event.shiftKey) return
       event.preventDefault()
       setOpen((open) => (open === 'find' ? undefined : 'find'))
     }
-    addEventListener('keydown', press)
-    return () => removeEventListener('keydown', press)
+    addEventListener('keydown', onKeyDown)
+    return () => removeEventListener('keydown', onKeyDown)
   }, [])
   useEffect(() => {
     const run = /^\/runs\/(\d+)$/.exec(location)?.[1]
-    if (run) looked(run)
+    if (run) markSeen(run)
   }, [location])
   const close = () => setOpen(undefined)
   return (
     <>
-      <nav className="places" aria-label="Main navigation">
-        {places.map(({ path, name }) => (
+      <nav className="sidebar" aria-label="Main navigation">
+        {navLinks.map(({ path, name }) => (
           <Link key={path} href={path} aria-current={(path === '/' ? location === '/' : location.startsWith(path)) ? 'page' : undefined}>
             {name}
           </Link>
@@ -48,12 +48,12 @@ export function App() {
         <button type="button" onClick={() => setOpen('find')} title="Search runs, models, pages and actions (⌘K or Ctrl+K)">
           Search <kbd>⌘K</kbd>
         </button>
-        <CallerPart />
+        <UserMenu />
       </nav>
       <main>
-        <ConnectionLine />
-        <Guard key={location}>
-          <Suspense fallback={<Waiting />}>
+        <ConnectionBanner />
+        <ErrorBoundary key={location}>
+          <Suspense fallback={<Skeleton />}>
             <Switch>
               {pages.map(({ path, page }) => (
                 <Route key={path} path={path} component={page} />
@@ -67,10 +67,10 @@ export function App() {
               </Route>
             </Switch>
           </Suspense>
-        </Guard>
+        </ErrorBoundary>
       </main>
       {open === 'find' && <Palette onClose={close} />}
-      {open === 'keys' && <KeyList onClose={close} />}
+      {open === 'keys' && <ShortcutList onClose={close} />}
     </>
   )
 }

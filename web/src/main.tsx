@@ -5,27 +5,27 @@ import './ui/fonts.css'
 import './ui/theme.css'
 import './ui/ui.css'
 import './app.css'
-import { Failure } from './api'
-import { follow } from './api/events'
+import { ApiError } from './api'
+import { syncQueries } from './api/events'
 import { App } from './app'
-import { openPrinted } from './printed'
-import { showTheme } from './theme'
+import { redirectMlflowURL } from './mlflow'
+import { applyTheme } from './theme'
 
 const client = new QueryClient({
   defaultOptions: {
     queries: {
-      retry: (_, error) => error instanceof Failure && error.code === 'unreachable',
+      retry: (_, error) => error instanceof ApiError && error.code === 'unreachable',
       retryDelay: 4000,
       networkMode: 'always',
     },
     mutations: { networkMode: 'always' },
   },
 })
-follow(client)
-showTheme()
+syncQueries(client)
+applyTheme()
 
-await openPrinted((path) => history.replaceState(null, '', path))
-addEventListener('hashchange', () => openPrinted((path) => location.replace(path))) // pasted into an open page
+await redirectMlflowURL((path) => history.replaceState(null, '', path))
+addEventListener('hashchange', () => redirectMlflowURL((path) => location.replace(path))) // a URL pasted into an open tab
 
 const root = document.getElementById('root')
 if (root)

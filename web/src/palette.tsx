@@ -1,11 +1,11 @@
 import { useDeferredValue, useState } from 'react'
 import { useLocation } from 'wouter'
 import { useGet } from './api'
-import { pages, places } from './places'
-import { showTheme, type Theme } from './theme'
-import { Dialog, knownKeys, StateMark } from './ui'
+import { navLinks, pages } from './routes'
+import { applyTheme, type Theme } from './theme'
+import { activeShortcuts, Dialog, StateMark } from './ui'
 
-interface Find {
+interface Result {
   kind: string
   label: string
   detail?: string
@@ -14,29 +14,29 @@ interface Find {
   run: () => void
 }
 
-/** logOut forgets the login of this browser. */
+/** logOut ends this browser's session and opens the login page. */
 async function logOut() {
   await fetch('/logout', { method: 'POST' })
   location.assign('/login')
 }
 
-const quoted = (text: string) => `'%${text.replaceAll("'", "''")}%'`
+const likePattern = (text: string) => `'%${text.replaceAll("'", "''")}%'`
 
-/** Palette finds runs, models, pages and actions by a few letters. */
+/** Palette is the command palette, which searches runs, models, pages and actions. */
 export function Palette({ onClose }: { onClose: () => void }) {
   const [text, setText] = useState('')
-  const [chosen, setChosen] = useState(0)
+  const [selected, setSelected] = useState(0)
   const [, navigate] = useLocation()
-  const [keys] = useState(knownKeys) // those of the page behind it
-  const wanted = useDeferredValue(text.trim())
+  const [keys] = useState(activeShortcuts) // the shortcuts of the underlying page
+  const search = useDeferredValue(text.trim())
   const runs = useGet('/runs', {
     summaries: true,
     limit: 6,
     order: 'number desc',
     telling: 1,
-    filter: /^\d+$/.test(wanted) ? `number = ${wanted}` : wanted && `workflow ilike ${quoted(wanted)}`,
+    filter: /^\d+$/.test(search) ? `number = ${search}` : search && `workflow ilike ${likePattern(search)}`,
   })
-  const models = useGet('/models', { summaries: true, limit: 6, search: wanted })
+  const models = useGet('/models', { summaries: true, limit: 6, search })
   const go = (path: string) => () => navigate(path)
   const themes: [string, Theme][] = [
     ['Light theme', 'light'],
@@ -44,22 +44,22 @@ export function Palette({ onClose }: { onClose: () => void }) {
     ['System theme', ''],
   ]
   const isPage = (path: string) => pages.some((page) => page.path === path)
-  const all: Find[] = [
-    ...places.map(({ path, name }) => ({ kind: 'page', label: name, run: go(path) })),
+  const all: Result[] = [
+    ...navLinks.map(({ path, name }) => ({ kind: 'page', label: name, run: go(path) })),
     ...(isPage('/new') ? [{ kind: 'page', label: 'New run', run: go('/new') }] : []),
-    ...Object.entries(keys).map(([shortcut, { does, run }]) => ({ kind: 'action', label: does, shortcut, run })),
+    ...Object.entries(keys).map(([shortcut, { description, run }]) => ({ kind: 'action', label: description, shortcut, run })),
     ...(models.data?.summaries ?? []).map(({ model = '' }) => ({
       kind: 'model',
       label: model,
       run: go(`/models/${encodeURIComponent(model)}`),
     })),
-    ...themes.map(([label, theme]) => ({ kind: 'action', label, run: () => showTheme(theme) })),
+    ...themes.map(([label, theme]) => ({ kind: 'action', label, run: () => applyTheme(theme) })),
     { kind: 'action', label: 'Log out', run: logOut },
   ]
   const words = text.toLowerCase().split(/\s+/)
-  const fits = ({ label, kind }: Find) => words.every((word) => `${kind} ${label}`.toLowerCase().includes(word))
-  const found: Find[] = [
-    ...all.filter(fits).slice(0, text ? 8 : 12),
+  const matches = ({ label, kind }: Result) => words.every((word) => `${kind} ${label}`.toLowerCase().includes(word))
+  const found: Result[] = [
+    ...all.filter(matches).slice(0, text ? 8 : 12),
     ...(runs.data?.summaries ?? []).map(({ number, workflow, state, note }) => ({
       kind: 'run',
       label: `${workflow} ${number}`,
@@ -68,10 +68,10 @@ export function Palette({ onClose }: { onClose: () => void }) {
       run: go(`/runs/${number}`),
     })),
   ]
-  const at = Math.min(chosen, found.length - 1)
-  const take = (find?: Find) => {
+  const at = Math.min(selected, found.length - 1)
+  const activate = (result?: Result) => {
     onClose()
-    find?.run()
+    result?.run()
   }
   return (
     <Dialog title="Search" onClose={onClose} plain>
@@ -88,32 +88,32 @@ export function Palette({ onClose }: { onClose: () => void }) {
           value={text}
           onChange={(event) => {
             setText(event.target.value)
-            setChosen(0)
+            setSelected(0)
           }}
           onKeyDown={(event) => {
             const step = { ArrowDown: 1, ArrowUp: -1 }[event.key]
-            if (step) setChosen((at + step + found.length) % found.length)
-            else if (event.key === 'Enter') take(found[at])
+            if (step) setSelected((at + step + found.length) % found.length)
+            else if (event.key === 'Enter') activate(found[at])
             else return
             event.preventDefault()
           }}
         />
         <div id="found" role="listbox" aria-label="Search results">
-          {found.map((find, i) => (
+          {found.map((result, i) => (
             <div
-              key={`${find.kind} ${find.label} ${find.shortcut ?? ''}`}
+              key={`${result.kind} ${result.label} ${result.shortcut ?? ''}`}
               id={`found-${i}`}
               role="option"
               aria-selected={i === at}
               tabIndex={-1}
-              onPointerMove={() => setChosen(i)}
-              onClick={() => take(find)}
+              onPointerMove={() => setSelected(i)}
+              onClick={() => activate(result)}
               onKeyDown={() => {}}
             >
-              {find.state && <StateMark state={find.state} />}
-              <span>{find.label}</span>
-              <small>{find.detail}</small>
-              {find.shortcut ? <kbd>{find.shortcut}</kbd> : <small>{find.kind}</small>}
+              {result.state && <StateMark state={result.state} />}
+              <span>{result.label}</span>
+              <small>{result.detail}</small>
+              {result.shortcut ? <kbd>{result.shortcut}</kbd> : <small>{result.kind}</small>}
             </div>
           ))}
           {found.length === 0 && <p className="faint">No results.</p>}
@@ -123,23 +123,23 @@ export function Palette({ onClose }: { onClose: () => void }) {
   )
 }
 
-/** KeyList shows the keys of the page. */
-export function KeyList({ onClose }: { onClose: () => void }) {
-  const [keys] = useState(knownKeys)
+/** ShortcutList is the dialog that lists the current page's keyboard shortcuts. */
+export function ShortcutList({ onClose }: { onClose: () => void }) {
+  const [keys] = useState(activeShortcuts)
   const list = [
-    ...Object.entries(keys).map(([key, { does }]) => [key, does]),
+    ...Object.entries(keys).map(([key, { description }]) => [key, description]),
     ['⌘K or Ctrl+K', 'Search runs, models, pages and actions'],
     ['Esc', 'Close a dialog or menu'],
   ]
   return (
     <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <dl className="keys">
-        {list.map(([key, does]) => (
+        {list.map(([key, description]) => (
           <div key={key}>
             <dt>
               <kbd>{key}</kbd>
             </dt>
-            <dd>{does}</dd>
+            <dd>{description}</dd>
           </div>
         ))}
       </dl>

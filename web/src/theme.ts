@@ -1,4 +1,4 @@
-// The theme that somebody has chosen; without one it is that of the system.
+// The user's theme preference. The default is the system theme.
 const key = 'weir.theme'
 
 export type Theme = 'light' | 'dark' | ''
@@ -7,18 +7,18 @@ function stored(): Theme {
   try {
     return (localStorage.getItem(key) as Theme) ?? ''
   } catch {
-    return '' // the browser keeps nothing
+    return '' // localStorage is unavailable
   }
 }
 
-/** showTheme applies the chosen theme, or chooses another one. */
-export function showTheme(theme: Theme = stored()) {
+/** applyTheme applies and stores a theme, by default the stored one. */
+export function applyTheme(theme: Theme = stored()) {
   if (theme) document.documentElement.dataset.theme = theme
   else delete document.documentElement.dataset.theme
   try {
     if (theme) localStorage.setItem(key, theme)
     else localStorage.removeItem(key)
   } catch {
-    // It holds until the page is left.
+    // Without localStorage, the theme lasts until the page is closed.
   }
 }

@@ -1,7 +1,7 @@
-// Starts one cluster for all tests, logs a browser in, and ends it afterwards.
+// Playwright's global setup: starts one cluster for all tests, stores a login session, and returns the teardown.
 //
-//   WEIR          the program to test; without it, it is built
-//   WEIR_CONTEXT  with WEIR_TEST_KEEP=1: a cluster that runs already, for quick tries while one builds a page
+//   WEIR          the binary to test; built from source if unset
+//   WEIR_CONTEXT  with WEIR_TEST_KEEP=1, a running cluster to use instead, for fast iteration on a page
 import { execFileSync, spawn } from 'node:child_process'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,20 +9,20 @@ import { join, resolve } from 'node:path'
 import { chromium, type FullConfig } from '@playwright/test'
 
 export default async function start(config: FullConfig): Promise<() => Promise<void>> {
-  const folder = mkdtempSync(join(tmpdir(), 'weir-web-'))
-  process.env.WEIR_TEST_FOLDER = folder
+  const dir = mkdtempSync(join(tmpdir(), 'weir-web-'))
+  process.env.WEIR_TEST_DIR = dir
   if (!process.env.WEIR) {
-    process.env.WEIR = join(folder, 'weir')
+    process.env.WEIR = join(dir, 'weir')
     execFileSync('go', ['build', '-o', process.env.WEIR, './cmd/weir'], { cwd: resolve(import.meta.dirname, '../..'), stdio: 'inherit' })
   }
   const program = process.env.WEIR
   let stop = async () => {}
   if (!process.env.WEIR_TEST_KEEP) {
-    process.env.WEIR_CONTEXT = join(folder, 'context')
+    process.env.WEIR_CONTEXT = join(dir, 'context')
     process.env.AWS_EC2_METADATA_DISABLED = 'true'
-    const log = join(folder, 'dev.log')
+    const log = join(dir, 'dev.log')
     const output = openSync(log, 'w')
-    const dev = spawn(program, ['dev', '--port', '0', '--serve-port', '0', '--dir', join(folder, 'dev')], {
+    const dev = spawn(program, ['dev', '--port', '0', '--serve-port', '0', '--dir', join(dir, 'dev')], {
       stdio: ['ignore', 'pipe', output],
     })
     const ended = new Promise<void>((done) => dev.once('exit', () => done()))
@@ -34,19 +34,19 @@ export default async function start(config: FullConfig): Promise<() => Promise<v
       dev.stdout?.on('data', (text) => {
         if (String(text).includes('ready')) ready()
       })
-      dev.once('exit', () => fail(new Error(`weir dev has ended: ${readFileSync(log, 'utf8')}`)))
+      dev.once('exit', () => fail(new Error(`weir dev exited: ${readFileSync(log, 'utf8')}`)))
     })
   }
-  const address = /http:\S+/.exec(execFileSync(program, ['console'], { encoding: 'utf8' }))?.[0]
-  if (!address) throw new Error('weir console has printed no address')
-  process.env.WEIR_TEST_URL = new URL(address).origin
+  const url = /http:\S+/.exec(execFileSync(program, ['console'], { encoding: 'utf8' }))?.[0]
+  if (!url) throw new Error('weir console printed no URL')
+  process.env.WEIR_TEST_URL = new URL(url).origin
   const browser = await chromium.launch(config.projects[0]?.use.launchOptions)
   const context = await browser.newContext()
-  await (await context.newPage()).goto(address)
-  await context.storageState({ path: join(folder, 'browser.json') })
+  await (await context.newPage()).goto(url)
+  await context.storageState({ path: join(dir, 'browser.json') })
   await browser.close()
   return async () => {
     await stop()
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(dir, { recursive: true, force: true })
   }
 }

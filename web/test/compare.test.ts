@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from './harness'
 
-// A training as people write them: it tells its loss on the way, and its accuracy at the end. The rate matters, the order of records does not.
+// A typical training script: it logs the loss at each step and the accuracy at the end. rate affects the result; order
+// barely does.
 const program = `import json, math, os, sys
 rate, order, steps = float(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
 with open(os.environ["WEIR_METRICS"], "w", buffering=1 << 20) as f:
@@ -14,9 +15,9 @@ json.dump({"accuracy": 0.9 - (rate - 0.65) ** 2 + order / 1e4}, open(os.environ[
 `
 
 function workflow(each: string, ...values: string[]): string {
-  const folder = mkdtempSync(join(tmpdir(), 'weir-fit-'))
-  writeFileSync(join(folder, 'fit.py'), program)
-  const file = join(folder, 'fit.yaml')
+  const dir = mkdtempSync(join(tmpdir(), 'weir-fit-'))
+  writeFileSync(join(dir, 'fit.py'), program)
+  const file = join(dir, 'fit.yaml')
   writeFileSync(
     file,
     `apiVersion: weir/v1
@@ -32,9 +33,9 @@ steps:
   return file
 }
 
-const numberOf = (printed: string) => /\brun (\d+)/.exec(printed)?.[1] ?? ''
+const numberOf = (output: string) => /\brun (\d+)/.exec(output)?.[1] ?? ''
 
-test('a sweep says which setting matters', async ({ page, weir, look }) => {
+test('a sweep comparison shows hyperparameter importance', async ({ page, weir, checkPage }) => {
   const run = numberOf(
     await weir('submit', workflow('each: {rate: [0.1, 0.3, 0.5, 0.7], order: [1, 2]}', '${each.rate}', '${each.order}', '500'), '--watch'),
   )
@@ -42,14 +43,14 @@ test('a sweep says which setting matters', async ({ page, weir, look }) => {
   await expect(page.getByText('is the best of 8: accuracy')).toBeVisible()
   await expect(page.getByRole('row', { name: /^rate/ }).getByRole('cell').first()).toBeVisible()
   await expect(page.getByRole('table', { name: 'Runs' }).getByRole('row')).toHaveCount(9)
-  await look('compare-sweep')
+  await checkPage('compare-sweep')
 
   await page.getByRole('button', { name: '0.7', exact: true }).click()
   await expect(page.getByRole('table', { name: 'Runs' }).getByRole('row')).toHaveCount(3)
-  await page.goto(page.url()) // a colleague sees the same
+  await page.goto(page.url()) // the URL preserves the brush
   await expect(page.getByRole('table', { name: 'Runs' }).getByRole('row')).toHaveCount(3)
 
-  // In the list a sweep has the score of its best run, and on a phone each number its name.
+  // The run list shows a sweep with its best run's score, and labels each number on a phone.
   await page.setViewportSize({ width: 390, height: 844 })
   await page.goto("/runs?q=workflow%20%3D%20'fit'")
   const row = page.getByRole('row', { name: /fit/ }).first()
@@ -57,28 +58,28 @@ test('a sweep says which setting matters', async ({ page, weir, look }) => {
   await expect(page.getByRole('columnheader').first()).toBeHidden()
 })
 
-test('two runs stand side by side', async ({ page, weir, look }) => {
-  const one = numberOf(await weir('submit', workflow('', '0.1', '1', '300'), '--watch'))
-  const two = numberOf(await weir('submit', workflow('', '0.5', '1', '300'), '--watch'))
-  await page.goto(`/compare?runs=${one},${two}`)
-  await expect(page.getByText(`Run ${two} is better: accuracy`)).toBeVisible()
+test('two runs are compared side by side', async ({ page, weir, checkPage }) => {
+  const first = numberOf(await weir('submit', workflow('', '0.1', '1', '300'), '--watch'))
+  const second = numberOf(await weir('submit', workflow('', '0.5', '1', '300'), '--watch'))
+  await page.goto(`/compare?runs=${first},${second}`)
+  await expect(page.getByText(`Run ${second} is better: accuracy`)).toBeVisible()
   await expect(page.getByRole('slider', { name: /^loss/ })).toBeVisible()
-  await look('compare-two')
+  await checkPage('compare-two')
 
-  await page.goto(`/runs/${two}?tab=metrics&with=${one}`)
-  await expect(page.getByText(`run ${one}`).first()).toBeVisible()
-  await look('run-metrics')
+  await page.goto(`/runs/${second}?tab=metrics&with=${first}`)
+  await expect(page.getByText(`run ${first}`).first()).toBeVisible()
+  await checkPage('run-metrics')
 })
 
-test('a metric of a million points is drawn whole, and zooms', async ({ page, weir }) => {
+test('a metric with a million points keeps its spike and can be zoomed', async ({ page, weir }) => {
   test.setTimeout(300_000)
   const run = numberOf(await weir('submit', workflow('', '0.5', '1', '1000000'), '--watch'))
   await page.goto(`/runs/${run}?tab=metrics`)
-  // The spike of one step in a million is seen.
+  // Downsampling preserves a spike in a single step.
   await expect(page.getByRole('cell', { name: /^50.* at step 5\d\d,\d\d\d/ })).toBeAttached()
   const chart = page.getByRole('slider', { name: /^loss/ })
   const box = await chart.boundingBox()
-  if (!box) throw new Error('the chart has no place')
+  if (!box) throw new Error('the chart has no bounding box')
   const drag = async (from: number, to: number) => {
     await page.mouse.move(box.x + from * box.width, box.y + 100)
     await page.mouse.down()

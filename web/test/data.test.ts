@@ -2,7 +2,7 @@ import { expect, test } from './harness'
 
 const table = `age,city,bought\n${Array.from({ length: 300 }, (_, i) => `${i === 7 ? 'unknown age' : 20 + (i % 40)},${['Rome', 'Oslo', 'oslo'][i % 3]},${(i % 40) % 2}`).join('\n')}\n`
 
-test('a table that is added shows its columns, odd ones first, and leads to a workflow', async ({ page, look }) => {
+test('an uploaded dataset lists columns with warnings first and offers a starter workflow', async ({ page, checkPage }) => {
   await page.goto('/data')
   await page.setInputFiles('input[type=file]', { name: 'people.csv', mimeType: 'text/csv', buffer: Buffer.from(table) })
   await expect(page).toHaveURL(/\/data\/people$/)
@@ -10,10 +10,10 @@ test('a table that is added shows its columns, odd ones first, and leads to a wo
   await expect(page.getByText('differ only in case')).toBeVisible()
   const rows = page.getByRole('table', { name: 'Columns' }).getByRole('row')
   await expect(rows.nth(1)).toContainText('age')
-  await look('data-one')
+  await checkPage('data-one')
   await page.getByRole('link', { name: 'Train a model' }).click()
   await expect(page.getByLabel('Workflow')).toContainText('label: bought')
   await page.goto('/data')
   await expect(page.getByRole('table', { name: 'Datasets' })).toContainText('people')
-  await look('data')
+  await checkPage('data')
 })

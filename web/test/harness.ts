@@ -1,9 +1,9 @@
-// What the tests of all pages use: import { expect, test } from './harness'
+// Fixtures for all tests: import { expect, test } from './harness'
 //
-//   page    a browser that is logged in
-//   weir    runs a command and returns what it prints: await weir('submit', 'examples/hello/hello.yaml', '--watch')
-//   write   writes a file of the test and returns its path: await write('train.yaml', text)
-//   look    checks a page in both themes, narrow and wide, with axe, and leaves screenshots in test/screenshots: await look('home')
+//   page       a logged-in browser page
+//   weir       runs the CLI and returns its output: await weir('submit', 'examples/hello/hello.yaml', '--watch')
+//   write      writes a temporary file and returns its path: await write('train.yaml', text)
+//   checkPage  runs axe and saves screenshots to test/screenshots, in both themes and two widths: await checkPage('home')
 import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -17,7 +17,7 @@ const root = resolve(import.meta.dirname, '../..')
 const screenshots = join(import.meta.dirname, 'screenshots')
 const run = promisify(execFile)
 
-/** weir runs a command in the folder of the project. One that fails throws, with what it has said. */
+/** weir runs the CLI in the repository root and returns its stdout. It throws, with stderr, if the command fails. */
 export async function weir(...args: string[]): Promise<string> {
   const { stdout } = await run(process.env.WEIR ?? 'weir', args, { cwd: root, encoding: 'utf8' })
   return stdout
@@ -26,17 +26,17 @@ export async function weir(...args: string[]): Promise<string> {
 interface Fixtures {
   weir: typeof weir
   write: (name: string, text: string) => Promise<string>
-  look: (name: string) => Promise<void>
+  checkPage: (name: string) => Promise<void>
 }
 
 export const test = base.extend<Fixtures>({
-  // biome-ignore lint/correctness/noEmptyPattern: Playwright reads what a fixture needs from here
+  // biome-ignore lint/correctness/noEmptyPattern: Playwright reads a fixture's dependencies from this pattern
   baseURL: async ({}, use) => use(process.env.WEIR_TEST_URL),
-  // biome-ignore lint/correctness/noEmptyPattern: the same
-  storageState: async ({}, use) => use(join(process.env.WEIR_TEST_FOLDER ?? '', 'browser.json')),
-  // biome-ignore lint/correctness/noEmptyPattern: the same
+  // biome-ignore lint/correctness/noEmptyPattern: as above
+  storageState: async ({}, use) => use(join(process.env.WEIR_TEST_DIR ?? '', 'browser.json')),
+  // biome-ignore lint/correctness/noEmptyPattern: as above
   weir: async ({}, use) => use(weir),
-  // biome-ignore lint/correctness/noEmptyPattern: the same
+  // biome-ignore lint/correctness/noEmptyPattern: as above
   write: async ({}, use, info) => {
     await use(async (name, text) => {
       const path = info.outputPath(name)
@@ -45,7 +45,7 @@ export const test = base.extend<Fixtures>({
       return path
     })
   },
-  look: async ({ page }, use) => {
+  checkPage: async ({ page }, use) => {
     mkdirSync(screenshots, { recursive: true })
     await use(async (name) => {
       for (const colorScheme of ['light', 'dark'] as const) {
@@ -56,7 +56,7 @@ export const test = base.extend<Fixtures>({
         ] as const) {
           await page.setViewportSize({ width, height })
           await page.screenshot({ path: join(screenshots, `${name}-${colorScheme}-${width}.png`) })
-          if (colorScheme === 'dark' && width < 1000) continue // Colours were checked above, and the order of things too.
+          if (colorScheme === 'dark' && width < 1000) continue // Dark colors and the narrow layout were each checked already.
           const { violations } = await new AxeBuilder({ page }).analyze()
           const found = violations.map((v) => `${v.id}: ${v.help}\n${v.nodes.map((n) => `  ${n.target}: ${n.failureSummary}`).join('\n')}`)
           expect(found.join('\n'), `axe, ${name}, ${colorScheme}, ${width} pixels wide`).toBe('')

@@ -9,14 +9,14 @@ steps:
     with: {command: [python3, -c, "{}['age']"]}
 `
 
-test('whoever looks in sees what failed, and puts it away', async ({ page, weir, write, look }) => {
-  await weir('submit', await write('breaks.yaml', breaks), '--watch').catch(() => {}) // it has to fail
+test('the home page lists a failure until its run is opened', async ({ page, weir, write, checkPage }) => {
+  await weir('submit', await write('breaks.yaml', breaks), '--watch').catch(() => {}) // the run is expected to fail
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/')
   await expect(page.getByRole('heading', { level: 1 })).toHaveText(/run.* failed/)
   const failure = page.getByRole('link', { name: /breaks/ }).first()
   await expect(failure).toContainText('KeyError')
-  await look('home')
+  await checkPage('home')
   const failures = await page.getByRole('link', { name: /breaks/ }).count()
   await failure.click()
   await expect(page).toHaveURL(/\/runs\/\d+$/)
@@ -24,7 +24,7 @@ test('whoever looks in sees what failed, and puts it away', async ({ page, weir,
   await expect(page.getByRole('link', { name: /breaks/ })).toHaveCount(failures - 1)
 })
 
-test('a few letters find pages, runs and actions', async ({ page, weir }) => {
+test('the command palette opens a run, and ? lists the shortcuts', async ({ page, weir }) => {
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/')
   await expect(page.getByRole('heading', { level: 1 })).toBeVisible()
@@ -37,13 +37,13 @@ test('a few letters find pages, runs and actions', async ({ page, weir }) => {
   await expect(page.getByRole('dialog', { name: 'Keyboard shortcuts' })).toBeVisible()
 })
 
-test('a lost connection is told, and what was seen stays', async ({ page, weir }) => {
+test('a lost connection shows a banner and keeps the cached data', async ({ page, weir }) => {
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/runs')
   const row = page.getByRole('row', { name: /hello/ }).first()
   await expect(row).toBeVisible()
   await page.context().setOffline(true)
-  await page.getByRole('combobox').fill('user') // asks the cluster
+  await page.getByRole('combobox').fill('user') // triggers a request
   await expect(page.getByText(/Connection lost at/)).toBeVisible()
   await expect(row).toBeVisible()
   await page.context().setOffline(false)

@@ -10,39 +10,39 @@ steps:
     with: {command: [sh, -c, 'echo "{\\"score\\": $R}" > "$WEIR_OUTPUTS"'], environment: {R: "\${each.rate}"}}
 `
 
-test('runs are found, told apart and chosen', async ({ page, weir, write, look }) => {
+test('runs can be filtered, selected and compared', async ({ page, weir, write, checkPage }) => {
   for (const name of ['ann', 'bob', 'eve']) await weir('submit', 'examples/hello/hello.yaml', '-p', `name=${name}`, '--watch')
   await weir('submit', await write('rates.yaml', sweep('[0.1, 0.2, 0.3]')), '--watch')
   await page.goto('/runs')
   const rows = page.getByRole('table', { name: 'Runs' }).getByRole('row')
   await expect(rows.filter({ hasText: 'hello' })).not.toHaveCount(0)
 
-  // A word becomes the condition that somebody means, and the list follows.
+  // Typing a word suggests a condition, which filters the list.
   await page.keyboard.press('/')
   await page.keyboard.type('hel')
   await page.getByRole('option', { name: /workflow = 'hello'/ }).click()
   await expect(rows.filter({ hasText: 'rates' })).toHaveCount(0)
-  await expect(rows.filter({ hasText: 'eve' }).first()).toBeVisible() // the setting in which they differ has a column
+  await expect(rows.filter({ hasText: 'eve' }).first()).toBeVisible() // the parameter that differs gets a column
   expect(new URL(page.url()).searchParams.get('q')).toBe("workflow = 'hello' ")
 
-  // Nothing fits: the way out is there.
+  // If no run matches, the page offers to remove a condition.
   await page.getByRole('combobox').fill("workflow = 'hello' and user = 'nobody'")
   await page.getByRole('button', { name: /^Remove user = 'nobody'/ }).click()
   await expect(rows.filter({ hasText: 'eve' }).first()).toBeVisible()
 
-  // Keys choose runs, and c compares them.
+  // j and x select runs, and c compares them.
   await page.getByRole('combobox').press('Escape')
   await page.getByRole('combobox').press('Escape')
   for (const key of ['j', 'x']) await page.keyboard.press(key)
   await rows.nth(2).getByRole('checkbox').click()
   await expect(page.getByRole('checkbox', { checked: true })).toHaveCount(2)
   await expect(page.getByRole('region', { name: 'Selected runs' })).toBeVisible()
-  await look('runs')
+  await checkPage('runs')
   await page.keyboard.press('c')
   await expect(page).toHaveURL(/\/compare\?runs=\d+,\d+/)
 })
 
-test('a sweep is one row that opens', async ({ page, weir, write }) => {
+test('a sweep is one expandable row', async ({ page, weir, write }) => {
   await weir('submit', await write('rates.yaml', sweep('[1, 2]')), '--watch')
   await page.goto("/runs?q=workflow%20%3D%20'rates'")
   const parent = page.getByRole('row', { name: /rates/ }).first()
@@ -53,7 +53,7 @@ test('a sweep is one row that opens', async ({ page, weir, write }) => {
   await expect(page.getByRole('row')).toHaveCount(before + 2)
 })
 
-test('new runs wait until they are let in', async ({ page, weir }) => {
+test('new runs are listed only on request', async ({ page, weir }) => {
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/runs')
   const first = page.getByRole('table', { name: 'Runs' }).getByRole('row').nth(1)

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from './harness'
 
-test('a schedule can be paused, started at once and removed', async ({ page, weir, look }) => {
-  const folder = mkdtempSync(join(tmpdir(), 'weir-'))
-  const file = join(folder, 'nightly.yaml')
+test('a schedule can be triggered, paused and deleted', async ({ page, weir, checkPage }) => {
+  const dir = mkdtempSync(join(tmpdir(), 'weir-'))
+  const file = join(dir, 'nightly.yaml')
   writeFileSync(
     file,
     `apiVersion: weir/v1
@@ -16,14 +16,14 @@ steps: {hello: {operator: command, with: {command: [echo, hello], code: none}}}
 `,
   )
   await weir('schedule', 'add', file)
-  rmSync(folder, { recursive: true })
+  rmSync(dir, { recursive: true })
   await page.goto('/schedules')
   const row = page.getByRole('listitem').filter({ hasText: 'nightly' })
   await expect(row).toContainText('every day at 03:00 (Europe/Zurich)')
   await row.getByTitle('More actions for nightly').click()
   await page.getByRole('menuitem', { name: 'Run now' }).click()
   await expect(row.getByRole('link', { name: /run \d+/ })).toBeVisible()
-  await look('schedules')
+  await checkPage('schedules')
   await row.getByRole('button', { name: 'Pause' }).click()
   await expect(row).toContainText('paused')
   await row.getByTitle('More actions for nightly').click()

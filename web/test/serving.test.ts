@@ -17,14 +17,14 @@ steps:
   export: {operator: export, with: {model: "\${steps.train.model}", name: fruit}}
 `
 
-/** table has fruit that a person tells apart by weight and colour. */
+/** table returns a CSV dataset in which weight and color determine the kind of fruit. */
 function table(): string {
   const lines = ['weight,colour,kind']
   for (let i = 0; i < 600; i++) lines.push(i % 2 ? `${140 + (i % 60)},${i % 3 ? 'red' : 'green'},apple` : `${20 + (i % 40)},violet,plum`)
   return lines.join('\n')
 }
 
-/** write makes a file of the test and returns its path. */
+/** write writes a temporary file and returns its path. */
 function write(name: string, text: string): string {
   const path = test.info().outputPath(name)
   mkdirSync(dirname(path), { recursive: true })
@@ -32,16 +32,16 @@ function write(name: string, text: string): string {
   return path
 }
 
-test.describe.configure({ mode: 'serial', timeout: 180_000 }) // two trainings
+test.describe.configure({ mode: 'serial', timeout: 180_000 }) // two training jobs
 
-test('one click asks a model about a record of its data', async ({ page, look }) => {
+test('the model page predicts an example record and sets an alias', async ({ page, checkPage }) => {
   write('fruit.csv', table())
   const file = write('fruit.yaml', workflow)
   await weir('submit', file, '--watch')
   await weir('submit', file, '-p', 'epochs=5', '--watch')
   await page.goto('/models')
   await expect(page.getByRole('row', { name: /fruit/ })).toBeVisible()
-  await look('models')
+  await checkPage('models')
   await page.getByRole('row', { name: /fruit/ }).click()
   await expect(page.getByText('This example is a record that was not used for training.')).toBeVisible()
   await page.getByRole('button', { name: 'Predict', exact: true }).click()
@@ -53,32 +53,32 @@ test('one click asks a model about a record of its data', async ({ page, look })
   await page.getByLabel('Alias', { exact: true }).fill('best')
   await page.getByRole('button', { name: 'Set alias' }).click()
   await expect(page.getByRole('row', { name: /best/ })).toBeVisible()
-  await look('model')
+  await checkPage('model')
 })
 
-test('a version on trial is promoted and taken back where its figures are', async ({ page, look }) => {
+test('a candidate is promoted and rolled back from the deployment page', async ({ page, checkPage }) => {
   await weir('deploy', 'fruit@1')
   await weir('deploy', 'fruit@2', '--traffic', '0.25')
   await page.goto('/serving')
   await expect(page.getByText('Rollout in progress for fruit.')).toBeVisible()
-  await look('serving')
+  await checkPage('serving')
   await page.getByRole('row', { name: /fruit/ }).click()
   await expect(page.getByText('version 2: 25% of traffic', { exact: true })).toBeVisible()
   for (let i = 0; i < 20; i++) await weir('predict', 'fruit', `${50 + 6 * i},red`)
   await expect(page.getByText('Requests').first()).toBeVisible()
-  await look('deployment')
+  await checkPage('deployment')
   await page.getByRole('button', { name: 'Promote version 2' }).click()
   await expect(page.getByText('fruit is serving version 2.')).toBeVisible()
   await page.getByRole('button', { name: 'Roll back to version 1' }).click()
   await expect(page.getByText('fruit is serving version 1.')).toBeVisible()
 })
 
-test('what waits says why', async ({ page, look }) => {
+test('the queue shows why a step is waiting', async ({ page, checkPage }) => {
   const nodes = JSON.parse(await weir('node', 'ls', '-o', 'json')) as { capacity: { memory_bytes: number } }[]
-  const most = Math.floor((0.6 * (nodes[0]?.capacity.memory_bytes ?? 0)) / 2 ** 20)
+  const memoryMiB = Math.floor((0.6 * (nodes[0]?.capacity.memory_bytes ?? 0)) / 2 ** 20)
   const file = write(
     'large.yaml',
-    `{apiVersion: weir/v1, kind: Workflow, name: large, steps: {wait: {operator: command, resources: {memory: ${most}MiB}, with: {command: [sleep, "600"]}}}}`,
+    `{apiVersion: weir/v1, kind: Workflow, name: large, steps: {wait: {operator: command, resources: {memory: ${memoryMiB}MiB}, with: {command: [sleep, "600"]}}}}`,
   )
   await weir('submit', file)
   await weir('submit', file)
@@ -87,9 +87,9 @@ test('what waits says why', async ({ page, look }) => {
     await expect(
       page.getByRole('region', { name: 'Queue' }).getByText(/needs .* of memory, but .* free \(in use: .* by run \d+ wait/),
     ).toBeVisible()
-    await look('cluster')
+    await checkPage('cluster')
   } finally {
     for (const run of JSON.parse(await weir('run', 'ls', "workflow = 'large'", '-o', 'json')) as { number: number }[])
-      await weir('run', 'cancel', String(run.number)).catch(() => {}) // it may have ended
+      await weir('run', 'cancel', String(run.number)).catch(() => {}) // the run may have ended
   }
 })

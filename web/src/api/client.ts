@@ -1,35 +1,36 @@
-// Requests to /api/v1, the same that every other client sends. Types follow from the OpenAPI document.
-import { chosenTeam } from './caller'
-import { answered, unreachable } from './connection'
+// A typed client for the public HTTP API at /api/v1. The types derive from the OpenAPI document.
+
+import { markReachable, markUnreachable } from './connection'
 import type { components, paths } from './schema'
+import { activeTeam } from './team'
 
 export type Schemas = components['schemas']
 
 const prefix = '/api/v1'
 type Prefixed = keyof paths & string
-type Without<P> = P extends `/api/v1${infer Rest}` ? Rest : never
-type Full<P extends string> = `/api/v1${P}` & Prefixed
-type Verb = 'get' | 'post' | 'put' | 'delete'
-type Operation<P extends string, V extends Verb> = paths[Full<P>][V]
+type StripPrefix<P> = P extends `/api/v1${infer Rest}` ? Rest : never
+type FullPath<P extends string> = `/api/v1${P}` & Prefixed
+type Method = 'get' | 'post' | 'put' | 'delete'
+type Operation<P extends string, V extends Method> = paths[FullPath<P>][V]
 
-/** PathOf lists the addresses that know a verb: '/runs/{run}/cancel'. */
-export type PathOf<V extends Verb> = { [P in Prefixed]: paths[P][V] extends object ? Without<P> : never }[Prefixed]
-/** Answer is what an address answers. */
-export type Answer<P extends string, V extends Verb = 'get'> =
+/** PathOf is the union of the paths that support an HTTP method, such as '/runs/{run}/cancel'. */
+export type PathOf<V extends Method> = { [P in Prefixed]: paths[P][V] extends object ? StripPrefix<P> : never }[Prefixed]
+/** ApiResponse is the body of an endpoint's 200 response. */
+export type ApiResponse<P extends string, V extends Method = 'get'> =
   Operation<P, V> extends { responses: { 200: { content: infer Content } } } ? Content[keyof Content] : undefined
 type Part<T, K extends string> = T extends { [k in K]?: infer Value } ? (Value extends object ? Value : unknown) : unknown
 type ParametersOf<O> = O extends { parameters: infer Q } ? Part<Q, 'path'> & Part<Q, 'query'> : unknown
-/** Parameters are those of the path and of the query together: {run: '7', limit: 5}. */
-export type Parameters<P extends string, V extends Verb = 'get'> = ParametersOf<Operation<P, V>>
-/** Body is what a request carries. */
-export type Body<P extends string, V extends Verb = 'post'> =
+/** Parameters combines an endpoint's path and query parameters: {run: '7', limit: 5}. */
+export type Parameters<P extends string, V extends Method = 'get'> = ParametersOf<Operation<P, V>>
+/** Body is an endpoint's JSON request body. */
+export type Body<P extends string, V extends Method = 'post'> =
   Operation<P, V> extends { requestBody?: { content: { 'application/json': infer Content } } } ? Partial<Content> : Record<string, never>
 
-/** Failure is an answer that refuses. Its message is written for people. */
-export class Failure extends Error {
+/** ApiError is a failed request. Its message can be shown to the user. */
+export class ApiError extends Error {
   constructor(
     message: string,
-    /** The word of the API: "not_found", "invalid_argument", "failed_precondition"; "unreachable" if no answer came. */
+    /** The API's error code, such as "not_found", or "unreachable" if there was no response. */
     readonly code: string,
     readonly status: number,
   ) {
@@ -37,78 +38,86 @@ export class Failure extends Error {
   }
 }
 
-/** addressOf fills a path and appends what is left as a query. */
-export function addressOf(path: string, parameters: object = {}): string {
-  const left = new URLSearchParams()
-  let address = path
+/** apiURL substitutes parameters into a path template and appends the remaining ones as a query string. */
+export function apiURL(path: string, parameters: object = {}): string {
+  const search = new URLSearchParams()
+  let url = path
   for (const [name, value] of Object.entries(parameters)) {
     if (value === undefined || value === null || value === '') continue
-    if (address.includes(`{${name}}`)) address = address.replace(`{${name}}`, encodeURIComponent(String(value)))
-    else if (Array.isArray(value)) for (const one of value) left.append(name, String(one))
-    else left.set(name, String(value))
+    if (url.includes(`{${name}}`)) url = url.replace(`{${name}}`, encodeURIComponent(String(value)))
+    else if (Array.isArray(value)) for (const item of value) search.append(name, String(item))
+    else search.set(name, String(value))
   }
-  const query = left.toString()
-  return prefix + address + (query ? `?${query}` : '')
+  const query = search.toString()
+  return prefix + url + (query ? `?${query}` : '')
 }
 
-/** logIn leaves for the page that lets people in, and comes back. */
-export function logIn() {
+/** redirectToLogin opens the login page, which returns to the current URL afterward. */
+export function redirectToLogin() {
   const { pathname, search, hash } = location
   location.replace(`/login?${new URLSearchParams({ to: pathname + search + hash })}`)
 }
 
-async function send(verb: Verb, path: string, parameters?: object, body?: unknown, signal?: AbortSignal): Promise<unknown> {
+async function send(method: Method, path: string, parameters?: object, body?: unknown, signal?: AbortSignal): Promise<unknown> {
   let response: Response
   const headers: Record<string, string> = {}
-  const team = chosenTeam()
+  const team = activeTeam()
   if (team) headers['Weir-Team'] = team
   if (body !== undefined && !(body instanceof Blob)) headers['Content-Type'] = 'application/json'
   try {
-    response = await fetch(addressOf(path, parameters), {
-      method: verb.toUpperCase(),
+    response = await fetch(apiURL(path, parameters), {
+      method: method.toUpperCase(),
       headers,
       body: body === undefined ? undefined : body instanceof Blob ? body : JSON.stringify(body),
       signal,
     })
   } catch (error) {
     if (signal?.aborted) throw error
-    unreachable()
-    throw new Failure('Cannot reach the cluster.', 'unreachable', 0)
+    markUnreachable()
+    throw new ApiError('Cannot reach the cluster.', 'unreachable', 0)
   }
   const text = await response.text()
-  let answer: unknown
+  let result: unknown
   try {
-    answer = text ? JSON.parse(text) : {}
+    result = text ? JSON.parse(text) : {}
   } catch {
-    answer = { error: text }
+    result = { error: text }
   }
   if (response.ok) {
-    answered()
-    return answer
+    markReachable()
+    return result
   }
-  const { error, code } = answer as { error?: string; code?: string }
-  if (response.status === 401) logIn()
-  if (response.status === 503 || response.status === 502) unreachable(undefined, error)
-  else answered()
-  throw new Failure(error || `${response.status} ${response.statusText}`, code || 'unknown', response.status)
+  const { error, code } = result as { error?: string; code?: string }
+  if (response.status === 401) redirectToLogin()
+  if (response.status === 503 || response.status === 502) markUnreachable(undefined, error)
+  else markReachable()
+  throw new ApiError(error || `${response.status} ${response.statusText}`, code || 'unknown', response.status)
 }
 
-/** get asks: get('/runs/{run}', {run: '7'}). */
-export function get<P extends PathOf<'get'>>(path: P, parameters?: Parameters<P>, signal?: AbortSignal): Promise<Answer<P>> {
-  return send('get', path, parameters as object, undefined, signal) as Promise<Answer<P>>
+/** get sends a GET request: get('/runs/{run}', {run: '7'}). */
+export function get<P extends PathOf<'get'>>(path: P, parameters?: Parameters<P>, signal?: AbortSignal): Promise<ApiResponse<P>> {
+  return send('get', path, parameters as object, undefined, signal) as Promise<ApiResponse<P>>
 }
 
-/** post acts: post('/runs/{run}/cancel', {run: '7'}, {}). */
-export function post<P extends PathOf<'post'>>(path: P, parameters?: Parameters<P, 'post'>, body?: Body<P>): Promise<Answer<P, 'post'>> {
-  return send('post', path, parameters as object, body ?? {}) as Promise<Answer<P, 'post'>>
+/** post sends a POST request: post('/runs/{run}/cancel', {run: '7'}, {}). */
+export function post<P extends PathOf<'post'>>(
+  path: P,
+  parameters?: Parameters<P, 'post'>,
+  body?: Body<P>,
+): Promise<ApiResponse<P, 'post'>> {
+  return send('post', path, parameters as object, body ?? {}) as Promise<ApiResponse<P, 'post'>>
 }
 
-/** put stores: a file as a Blob, or an object. */
-export function put<P extends PathOf<'put'>>(path: P, parameters: Parameters<P, 'put'>, body?: Blob | object): Promise<Answer<P, 'put'>> {
-  return send('put', path, parameters as object, body ?? {}) as Promise<Answer<P, 'put'>>
+/** put sends a PUT request. A Blob body is sent unchanged, any other body as JSON. */
+export function put<P extends PathOf<'put'>>(
+  path: P,
+  parameters: Parameters<P, 'put'>,
+  body?: Blob | object,
+): Promise<ApiResponse<P, 'put'>> {
+  return send('put', path, parameters as object, body ?? {}) as Promise<ApiResponse<P, 'put'>>
 }
 
-/** remove deletes. */
-export function remove<P extends PathOf<'delete'>>(path: P, parameters: Parameters<P, 'delete'>): Promise<Answer<P, 'delete'>> {
-  return send('delete', path, parameters as object) as Promise<Answer<P, 'delete'>>
+/** remove sends a DELETE request. */
+export function remove<P extends PathOf<'delete'>>(path: P, parameters: Parameters<P, 'delete'>): Promise<ApiResponse<P, 'delete'>> {
+  return send('delete', path, parameters as object) as Promise<ApiResponse<P, 'delete'>>
 }

@@ -1,25 +1,25 @@
-// Whether the cluster answers. The line at the top of all pages shows it.
+// Tracks whether the cluster is reachable. ConnectionBanner displays this state at the top of every page.
 import { useSyncExternalStore } from 'react'
 
-export type Connection = { lost: false } | { lost: true; since: Date; nextTry: Date; why: string }
+export type Connection = { lost: false } | { lost: true; since: Date; nextAttempt: Date; reason: string }
 
-const betweenTries = 4000
+const retryDelayMs = 4000
 let state: Connection = { lost: false }
 const listeners = new Set<() => void>()
 
-function become(next: Connection) {
+function setState(next: Connection) {
   state = next
   for (const listener of listeners) listener()
 }
 
-/** answered says that an answer came. */
-export function answered() {
-  if (state.lost) become({ lost: false })
+/** markReachable records that the cluster responded. */
+export function markReachable() {
+  if (state.lost) setState({ lost: false })
 }
 
-/** unreachable says that none came, when the next try is, and why, if the cluster has said it. */
-export function unreachable(nextTry = new Date(Date.now() + betweenTries), why = '') {
-  become({ lost: true, since: state.lost ? state.since : new Date(), nextTry, why: why || (state.lost ? state.why : '') })
+/** markUnreachable records a connection failure, the time of the next attempt and the server's reason, if any. */
+export function markUnreachable(nextAttempt = new Date(Date.now() + retryDelayMs), reason = '') {
+  setState({ lost: true, since: state.lost ? state.since : new Date(), nextAttempt, reason: reason || (state.lost ? state.reason : '') })
 }
 
 export function useConnection(): Connection {

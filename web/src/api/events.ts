@@ -1,104 +1,107 @@
-// Renews what is shown when it has changed. The cluster tells so by one stream for all tabs.
+// Keeps cached API responses up to date, using the cluster's change feed. All tabs share one connection to the feed.
 import type { Query, QueryClient } from '@tanstack/react-query'
-import { logIn } from './client'
-import { answered, unreachable } from './connection'
-import { concerns, patched } from './renewal'
-import { type Changes, listen, type News } from './stream'
+import { redirectToLogin } from './client'
+import { markReachable, markUnreachable } from './connection'
+import { applyChanges, invalidates } from './invalidation'
+import { type Changes, listen, type StreamEvent } from './stream'
 import workerURL from './worker?sharedworker&url'
 
 export type { Changes } from './stream'
 
 const listeners = new Set<(changes: Changes) => void>()
 
-/** watch calls a function with all that changes in the cluster, and returns how to end it. Most pages need no more than useGet. */
+/** watch subscribes to all changes and returns a function that unsubscribes. Most pages only need useGet. */
 export function watch(listener: (changes: Changes) => void): () => void {
   listeners.add(listener)
   return () => listeners.delete(listener)
 }
 
-/** An answer that took long is asked for more seldom: all browsers together leave the leader most of its time. */
-const restFactor = 50
-const shortestRest = 500
-const longestRest = 30_000
-/** A stream begins by saying that anything may have changed. What a new page has just asked for can wait for that. */
-const settling = 1_000
+/** After a refetch, a query cools down for this multiple of its latency, which bounds the load on the leader. */
+const cooldownFactor = 50
+const minCooldownMs = 500
+const maxCooldownMs = 30_000
+/**
+ * A new stream invalidates everything. That refetch waits until this many milliseconds after the page load, because the
+ * page has only just fetched its data.
+ */
+const startupDelayMs = 1_000
 
-/** follow keeps the answers in a client current, and returns how to end it. */
-export function follow(client: QueryClient): () => void {
-  /** When a query may be sent again, and the timer of those that wait for it. */
-  const rest = new Map<string, number>()
-  const waiting = new Map<string, ReturnType<typeof setTimeout>>()
+/** syncQueries patches and refetches the client's queries as changes arrive. It returns a function that stops it. */
+export function syncQueries(client: QueryClient): () => void {
+  /** The earliest time of each query's next refetch, and the timers of scheduled refetches, by query hash. */
+  const notBefore = new Map<string, number>()
+  const timers = new Map<string, ReturnType<typeof setTimeout>>()
 
-  async function renew(query: Query) {
+  async function refetch(query: Query) {
     const key = query.queryHash
-    const began = performance.now()
-    waiting.delete(key)
+    const start = performance.now()
+    timers.delete(key)
     await client.refetchQueries({ queryKey: query.queryKey, exact: true, type: 'active' })
     const now = performance.now()
-    rest.set(key, now + Math.min(longestRest, Math.max(shortestRest, restFactor * (now - began))))
+    notBefore.set(key, now + Math.min(maxCooldownMs, Math.max(minCooldownMs, cooldownFactor * (now - start))))
   }
 
-  function take(changes: Changes) {
+  function onChanges(changes: Changes) {
     for (const query of client.getQueryCache().getAll()) {
       const [path, parameters] = query.queryKey as [string, Record<string, unknown>?]
       if (query.state.data !== undefined) {
-        const now = patched(changes, path, query.state.data)
-        if (now !== query.state.data) client.setQueryData(query.queryKey, now, { updatedAt: query.state.dataUpdatedAt })
+        const patched = applyChanges(changes, path, query.state.data)
+        if (patched !== query.state.data) client.setQueryData(query.queryKey, patched, { updatedAt: query.state.dataUpdatedAt })
       }
-      if (!concerns(changes, path, parameters)) continue
+      if (!invalidates(changes, path, parameters)) continue
       if (!query.isActive() || document.hidden)
-        query.invalidate() // It is asked for when somebody looks.
-      else if (!waiting.has(query.queryHash)) {
-        const pause = Math.max(rest.get(query.queryHash) ?? 0, changes.leader ? settling : 0) - performance.now()
-        waiting.set(
+        query.invalidate() // Refetched when it is next displayed.
+      else if (!timers.has(query.queryHash)) {
+        const delay = Math.max(notBefore.get(query.queryHash) ?? 0, changes.leader ? startupDelayMs : 0) - performance.now()
+        timers.set(
           query.queryHash,
-          setTimeout(() => void renew(query), Math.max(0, pause)),
+          setTimeout(() => void refetch(query), Math.max(0, delay)),
         )
       }
     }
     for (const listener of listeners) listener(changes)
   }
 
-  function hear(news: News) {
-    if (news.kind === 'changes') take(news.changes)
-    else if (news.kind === 'live') answered()
-    else if (news.kind === 'lost') unreachable(new Date(news.next), news.why)
-    else logIn()
+  function onEvent(event: StreamEvent) {
+    if (event.kind === 'changes') onChanges(event.changes)
+    else if (event.kind === 'live') markReachable()
+    else if (event.kind === 'lost') markUnreachable(new Date(event.next), event.reason)
+    else redirectToLogin()
   }
 
-  const leave = connect(hear)
+  const disconnect = connect(onEvent)
   return () => {
-    for (const timer of waiting.values()) clearTimeout(timer)
-    leave()
+    for (const timer of timers.values()) clearTimeout(timer)
+    disconnect()
   }
 }
 
-/** The only text that may become a script here; browsers refuse all others, see package console. */
+/** A Trusted Types policy for the worker's URL. The content security policy in package console allows no other. */
 interface ScriptPolicy {
   createScriptURL: (url: string) => string
 }
 const { trustedTypes } = window as { trustedTypes?: { createPolicy: (name: string, policy: ScriptPolicy) => ScriptPolicy } }
 const scripts = trustedTypes?.createPolicy('weir', { createScriptURL: (url) => url })
 
-/** connect hears of the stream from the worker; a browser without shared workers opens one for itself. */
-function connect(hear: (news: News) => void): () => void {
+/** connect receives events from the shared worker, or opens a stream directly if shared workers are unsupported. */
+function connect(onEvent: (event: StreamEvent) => void): () => void {
   if (!('SharedWorker' in window)) {
-    listen(hear)
+    listen(onEvent)
     return () => {}
   }
   const worker = new SharedWorker(scripts?.createScriptURL(workerURL) ?? workerURL, { type: 'module', name: 'weir' })
-  const here = () => worker.port.postMessage('here')
-  const gone = () => worker.port.postMessage('gone')
-  worker.port.onmessage = ({ data }) => hear(data as News)
-  worker.onerror = () => listen(hear) // It belongs to another release.
-  here()
-  addEventListener('pageshow', here)
-  addEventListener('pagehide', gone)
-  addEventListener('online', here)
+  const attach = () => worker.port.postMessage('here')
+  const detach = () => worker.port.postMessage('gone')
+  worker.port.onmessage = ({ data }) => onEvent(data as StreamEvent)
+  worker.onerror = () => listen(onEvent) // The script cannot be loaded, for example after an upgrade.
+  attach()
+  addEventListener('pageshow', attach)
+  addEventListener('pagehide', detach)
+  addEventListener('online', attach)
   return () => {
-    removeEventListener('pageshow', here)
-    removeEventListener('pagehide', gone)
-    removeEventListener('online', here)
-    gone()
+    removeEventListener('pageshow', attach)
+    removeEventListener('pagehide', detach)
+    removeEventListener('online', attach)
+    detach()
   }
 }

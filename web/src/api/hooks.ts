@@ -1,29 +1,29 @@
 import { type QueryClient, useMutation, useQuery, useQueryClient } from '@tanstack/react-query'
-import { type Answer, type Body, type Failure, get, type Parameters, type PathOf, post } from './client'
+import { type ApiError, type ApiResponse, type Body, get, type Parameters, type PathOf, post } from './client'
 
-export interface Asking {
-  /** False: not yet. */
+export interface GetOptions {
+  /** If false, the request is not sent. */
   enabled?: boolean
-  /** Asks again after so many milliseconds, for what no event tells of. */
-  every?: number
+  /** The polling interval in milliseconds, for data that the change feed does not cover. */
+  pollMs?: number
 }
 
 const keyOf = (path: string, parameters?: object) => [path, parameters ?? {}]
 
 /**
- * useGet asks and keeps the answer: what was seen before stands there at once and is renewed in place, also when the event stream says that
- * it has changed. `data` stays while `error` is set.
+ * useGet fetches and caches a GET response. Cached data is returned immediately and refetched in the background, also
+ * whenever the change feed invalidates it. `data` keeps its last value while `error` is set.
  */
-export function useGet<P extends PathOf<'get'>>(path: P, parameters?: Parameters<P>, asking: Asking = {}) {
-  return useQuery<Answer<P>, Failure>({
+export function useGet<P extends PathOf<'get'>>(path: P, parameters?: Parameters<P>, options: GetOptions = {}) {
+  return useQuery<ApiResponse<P>, ApiError>({
     queryKey: keyOf(path, parameters as object),
     queryFn: ({ signal }) => get(path, parameters, signal),
-    enabled: asking.enabled ?? true,
-    refetchInterval: asking.every,
+    enabled: options.enabled ?? true,
+    refetchInterval: options.pollMs,
   })
 }
 
-/** prefetch asks for what a person points at, so that it stands there when they click. */
+/** prefetch fills the cache, typically on hover, so that the data is ready when the user clicks. */
 export function prefetch<P extends PathOf<'get'>>(client: QueryClient, path: P, parameters?: Parameters<P>) {
   return client.prefetchQuery({
     queryKey: keyOf(path, parameters as object),
@@ -32,10 +32,12 @@ export function prefetch<P extends PathOf<'get'>>(client: QueryClient, path: P, 
   })
 }
 
-/** usePost acts, and renews all that is shown when the cluster has decided. `mutate({parameters, body})` starts it, `isPending` says "cancelling…". */
+/**
+ * usePost returns a mutation, started by `mutate({parameters, body})`, that invalidates all queries once it settles.
+ */
 export function usePost<P extends PathOf<'post'>>(path: P) {
   const client = useQueryClient()
-  return useMutation<Answer<P, 'post'>, Failure, { parameters?: Parameters<P, 'post'>; body?: Body<P> }>({
+  return useMutation<ApiResponse<P, 'post'>, ApiError, { parameters?: Parameters<P, 'post'>; body?: Body<P> }>({
     mutationFn: ({ parameters, body }) => post(path, parameters, body),
     onSettled: () => client.invalidateQueries(),
   })

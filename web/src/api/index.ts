@@ -1,4 +1,16 @@
-export { type Caller, chooseTeam, chosenTeam, type Right, useCaller } from './caller'
-export { type Answer, addressOf, type Body, Failure, get, type Parameters, post, put, remove, type Schemas } from './client'
+export { type Caller, type Role, useCaller } from './caller'
+export {
+  ApiError,
+  type ApiResponse,
+  apiURL,
+  type Body,
+  get,
+  type Parameters,
+  post,
+  put,
+  remove,
+  type Schemas,
+} from './client'
 export { type Connection, useConnection } from './connection'
-export { type Asking, prefetch, useGet, usePost } from './hooks'
+export { type GetOptions, prefetch, useGet, usePost } from './hooks'
+export { activeTeam, setActiveTeam } from './team'

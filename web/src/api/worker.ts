@@ -1,12 +1,12 @@
-// One event stream for all tabs: a browser opens no more than six connections to a host.
-import { listen, type News } from './stream'
+// A shared worker that relays one event stream to all tabs, because browsers allow only six connections per host.
+import { listen, type StreamEvent } from './stream'
 
 const tabs = new Set<MessagePort>()
-let last: News | undefined
+let lastStatus: StreamEvent | undefined
 
-const stream = listen((news) => {
-  if (news.kind !== 'changes') last = news
-  for (const tab of tabs) tab.postMessage(news)
+const stream = listen((message) => {
+  if (message.kind !== 'changes') lastStatus = message
+  for (const tab of tabs) tab.postMessage(message)
 })
 
 addEventListener('connect', (event) => {
@@ -18,7 +18,7 @@ addEventListener('connect', (event) => {
       return
     }
     tabs.add(tab)
-    if (last) tab.postMessage(last)
-    stream.again()
+    if (lastStatus) tab.postMessage(lastStatus)
+    stream.reconnect()
   }
 })

@@ -1,12 +1,12 @@
 import { useEffect, useReducer } from 'react'
 
-// A canvas knows no variables of CSS. An element that nobody sees resolves them.
+// A canvas cannot use CSS variables, so a hidden element resolves them.
 let probe: HTMLElement | undefined
-let known = new Map<string, string>()
+let cache = new Map<string, string>()
 
-/** resolved returns the colour that a text of CSS means now, such as var(--series-1). */
-export function resolved(color: string): string {
-  let found = known.get(color)
+/** resolveColor returns the computed value of a CSS color, such as var(--series-1), in the current theme. */
+export function resolveColor(color: string): string {
+  let found = cache.get(color)
   if (found === undefined) {
     if (!probe) {
       probe = document.createElement('span')
@@ -15,25 +15,25 @@ export function resolved(color: string): string {
     }
     probe.style.color = color
     found = getComputedStyle(probe).color
-    known.set(color, found)
+    cache.set(color, found)
   }
   return found
 }
 
-/** useTheme renders again when the theme changes, and returns a number that is another one then. */
+/** useTheme returns a counter that increases, causing a render, whenever the theme changes. */
 export function useTheme(): number {
   const [changes, change] = useReducer((n: number) => n + 1, 0)
   useEffect(() => {
-    const renew = () => {
-      known = new Map()
+    const invalidate = () => {
+      cache = new Map()
       change()
     }
     const queries = ['(prefers-color-scheme: dark)', '(prefers-contrast: more)'].map((query) => matchMedia(query))
-    for (const query of queries) query.addEventListener('change', renew)
-    const observer = new MutationObserver(renew)
+    for (const query of queries) query.addEventListener('change', invalidate)
+    const observer = new MutationObserver(invalidate)
     observer.observe(document.documentElement, { attributeFilter: ['data-theme'] })
     return () => {
-      for (const query of queries) query.removeEventListener('change', renew)
+      for (const query of queries) query.removeEventListener('change', invalidate)
       observer.disconnect()
     }
   }, [])

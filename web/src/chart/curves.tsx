@@ -2,59 +2,59 @@ import { type KeyboardEvent, useEffect, useId, useMemo, useRef } from 'react'
 import uPlot from 'uplot'
 import 'uplot/dist/uPlot.min.css'
 import './chart.css'
-import { time } from '../ui'
-import { resolved, useTheme } from './colors'
-import { drawBeyond, drawMarks, drawSeries, type Place } from './draw'
-import { paintsOf, Swatch } from './paint'
-import { graduation } from './scales'
-import { type Mark, nearest, rangeOfX, rangeOfY, type Series, written } from './series'
+import { formatTime } from '../ui'
+import { resolveColor, useTheme } from './colors'
+import { drawMarks, drawOutliers, drawSeries, type PlotArea } from './draw'
+import { assignPaints, Swatch } from './paint'
+import { formatTick } from './scales'
+import { formatValue, type Mark, nearest, rangeOfX, rangeOfY, type Series } from './series'
 import { Summary } from './summary'
 import type { Zoom } from './zoom'
 
 export type { Mark, Series }
 
 export interface CurvesProps {
-  /** What the curves show: "loss". */
+  /** The name of the plotted quantity, such as "loss". */
   title: string
   series: readonly Series[]
   marks?: readonly Mark[]
-  /** What x means; step if absent. */
+  /** The unit of the x axis. Defaults to step. */
   x?: 'step' | 'time'
-  /** Behind the title: "ms". */
+  /** Shown after the title, such as "ms". */
   unit?: string
   height?: number
   logarithmic?: boolean
-  /** The axis of values begins at 0. */
+  /** Whether the y axis includes 0. */
   zero?: boolean
-  /** The ends of the x axis; those of the curves if it is absent. */
+  /** The bounds of the x axis. Defaults to the extent of the series. */
   range?: readonly [number, number]
-  /** What is shown of the x axis, see useZoom; without it, all that there is. */
+  /** The visible part of the x axis (see useZoom). Defaults to the whole range. */
   zoom?: Zoom
   onZoom?: (zoom: Zoom) => void
-  /** Charts with the same word have one crosshair. */
+  /** Charts in the same group share a crosshair. */
   group?: string
-  /** False where another chart beside it names the curves. */
+  /** Set to false if a neighboring chart already has the legend. */
   legend?: boolean
-  /** The key of a curve that is pointed at elsewhere, such as in a list beside the chart. */
-  pointed?: string
+  /** The key of a series to highlight, for example because its row in a table is hovered. */
+  hovered?: string
 }
 
-/** most is how many curves are named beside a chart. The others are named where one points at them. */
-const most = 12
+/** The series beyond this limit are only named on hover. */
+const maxLegendEntries = 12
 
-/** View is what the chart draws now. */
+/** View is the data and the axis ranges that the chart currently draws. */
 interface View {
   series: readonly Series[]
   marks: readonly Mark[]
   x: [number, number]
   y: [number, number]
-  pointed?: string
+  hovered?: string
 }
 
 const font = '12px "Inter Variable", system-ui, sans-serif'
 const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' })
 
-/** Curves draws curves over training steps or time. Dragging zooms, a double click shows all again. */
+/** Curves is a line chart over training steps or time. Dragging zooms in, and a double click resets the zoom. */
 export function Curves(props: CurvesProps) {
   const { title, unit, height = 240, logarithmic = false, zero = false, zoom, x = 'step', group = 'page', legend = true } = props
   const theme = useTheme()
@@ -66,10 +66,10 @@ export function Curves(props: CurvesProps) {
   latest.current = props
 
   const view = useMemo<View>(() => {
-    const paints = paintsOf(props.series.filter((s) => !s.paint && !s.faint).map((s) => s.key))
+    const paints = assignPaints(props.series.filter((s) => !s.paint && !s.faint).map((s) => s.key))
     const series = props.series.map((s) => (s.paint || s.faint ? s : { ...s, paint: paints.get(s.key) }))
-    const ends = zoom ?? props.range ?? rangeOfX(series)
-    const range: [number, number] = ends[0] < ends[1] ? [ends[0], ends[1]] : [ends[0] - 1, ends[0] + 1]
+    const bounds = zoom ?? props.range ?? rangeOfX(series)
+    const range: [number, number] = bounds[0] < bounds[1] ? [bounds[0], bounds[1]] : [bounds[0] - 1, bounds[0] + 1]
     const y = rangeOfY(series, range[0], range[1], logarithmic)
     if (zero && !logarithmic) y[0] = Math.min(0, y[0])
     return { series, marks: props.marks ?? [], x: range, y }
@@ -79,9 +79,9 @@ export function Curves(props: CurvesProps) {
   useEffect(() => {
     const element = host.current
     if (!element) return
-    const tell = (u: uPlot) => readOut(u, drawn.current, head.current, element, x)
-    const axis = { font, stroke: () => resolved('var(--faint)'), ticks: { show: false } }
-    const grid = { stroke: () => resolved('var(--line)'), width: 1 }
+    const onCursor = (u: uPlot) => updateLegend(u, drawn.current, head.current, element, x)
+    const axis = { font, stroke: () => resolveColor('var(--faint)'), ticks: { show: false } }
+    const grid = { stroke: () => resolveColor('var(--line)'), width: 1 }
     const u = new uPlot(
       {
         width: element.clientWidth || 300,
@@ -99,8 +99,8 @@ export function Curves(props: CurvesProps) {
             ...axis,
             grid: { show: false },
             size: 28,
-            ...(x === 'step' && { incrs: wholeSteps, values: (_, at) => at.map((v) => v?.toLocaleString('en-US') ?? '') }),
-            ...(x === 'time' && { values: (_, at) => at.map((v) => (v === null ? '' : time(new Date(v).toISOString()))) }),
+            ...(x === 'step' && { incrs: stepIncrements, values: (_, at) => at.map((v) => v?.toLocaleString('en-US') ?? '') }),
+            ...(x === 'time' && { values: (_, at) => at.map((v) => (v === null ? '' : formatTime(new Date(v).toISOString()))) }),
           },
           {
             ...axis,
@@ -108,7 +108,7 @@ export function Curves(props: CurvesProps) {
             size: (_, values) => Math.max(36, 14 + 7 * Math.max(0, ...(values ?? []).map((v) => String(v).length))),
             values: logarithmic
               ? (_, at) => at.map((v) => (v === null ? '' : Number(v.toPrecision(3)).toString()))
-              : (_, at, _axis, _space, step) => at.map((v) => (v === null ? '' : graduation(v, step))),
+              : (_, at, _axis, _space, step) => at.map((v) => (v === null ? '' : formatTick(v, step))),
           },
         ],
         cursor: {
@@ -125,7 +125,7 @@ export function Curves(props: CurvesProps) {
         },
         hooks: {
           draw: [(u) => draw(u, drawn.current)],
-          setCursor: [tell],
+          setCursor: [onCursor],
           setSelect: [
             (u) => {
               const { left, width } = u.select
@@ -138,38 +138,38 @@ export function Curves(props: CurvesProps) {
           ],
         },
       },
-      frame(drawn.current),
+      boundsData(drawn.current),
       element,
     )
     plot.current = u
-    const sizes = new ResizeObserver(() => {
+    const observer = new ResizeObserver(() => {
       if (element.clientWidth && element.clientWidth !== u.width) u.setSize({ width: element.clientWidth, height })
     })
-    sizes.observe(element)
+    observer.observe(element)
     return () => {
-      sizes.disconnect()
+      observer.disconnect()
       u.destroy()
       plot.current = undefined
     }
   }, [x, logarithmic, height, group])
 
-  const { pointed } = props
+  const { hovered } = props
   useEffect(() => {
-    if (drawn.current.pointed === pointed) return
-    drawn.current.pointed = pointed
+    if (drawn.current.hovered === hovered) return
+    drawn.current.hovered = hovered
     plot.current?.redraw(false, false)
-  }, [pointed])
+  }, [hovered])
 
-  // biome-ignore lint/correctness/useExhaustiveDependencies: another theme has other colours
+  // biome-ignore lint/correctness/useExhaustiveDependencies: a theme change needs a redraw
   useEffect(() => {
-    drawn.current = { ...view, pointed: drawn.current.pointed }
+    drawn.current = { ...view, hovered: drawn.current.hovered }
     const u = plot.current
     if (!u || !host.current) return
-    u.setData(frame(view))
-    readOut(u, drawn.current, head.current, host.current, x)
+    u.setData(boundsData(view))
+    updateLegend(u, drawn.current, head.current, host.current, x)
   }, [view, theme, x])
 
-  const press = (event: KeyboardEvent) => {
+  const onKeyDown = (event: KeyboardEvent) => {
     const u = plot.current
     if (!u || event.metaKey || event.ctrlKey || event.altKey) return
     const width = u.over.clientWidth
@@ -179,7 +179,7 @@ export function Curves(props: CurvesProps) {
     const zoomBy = (by: number) => latest.current.onZoom?.([middle - (middle - from) * by, middle + (to - middle) * by])
     const move = (left: number) => (u.setCursor as (to: object, fire: boolean, publish: boolean) => void)({ left, top: 0 }, true, true)
     const step = event.shiftKey ? 0.1 : 0.01
-    const acts: Record<string, () => void> = {
+    const actions: Record<string, () => void> = {
       ArrowLeft: () => move(Math.max(0, at - step * width)),
       ArrowRight: () => move(Math.min(width, at + step * width)),
       Home: () => move(0),
@@ -188,14 +188,14 @@ export function Curves(props: CurvesProps) {
       '-': () => zoomBy(2),
       Escape: () => latest.current.onZoom?.(undefined),
     }
-    const act = acts[event.key]
-    if (!act) return
+    const action = actions[event.key]
+    if (!action) return
     event.preventDefault()
     event.stopPropagation()
-    act()
+    action()
   }
 
-  const named = legend ? view.series.filter((s) => !s.faint).slice(0, most) : []
+  const named = legend ? view.series.filter((s) => !s.faint).slice(0, maxLegendEntries) : []
   return (
     <figure className="chart" aria-labelledby={name}>
       <figcaption ref={head}>
@@ -224,22 +224,22 @@ export function Curves(props: CurvesProps) {
         tabIndex={0}
         aria-label={`${title}: use the arrow keys to move the cursor, plus and minus to zoom, and Escape to reset the zoom`}
         aria-valuenow={view.x[1]}
-        onKeyDown={press}
+        onKeyDown={onKeyDown}
       />
       <Summary title={title} series={view.series} marks={view.marks} x={x} />
     </figure>
   )
 }
 
-/** wholeSteps are the distances between two labels of training steps. */
-const wholeSteps = Array.from({ length: 15 }, (_, i) => [1, 2, 5].map((n) => n * 10 ** i)).flat()
+/** stepIncrements are the allowed tick intervals on an axis of training steps: 1, 2, 5, 10, 20 and so on. */
+const stepIncrements = Array.from({ length: 15 }, (_, i) => [1, 2, 5].map((n) => n * 10 ** i)).flat()
 
-/** frame is what uPlot has to know of the data: the rest is drawn here. */
-const frame = (view: View): uPlot.AlignedData => [view.x, view.y]
+/** boundsData gives uPlot only the axis bounds. The series are drawn by the draw hook. */
+const boundsData = (view: View): uPlot.AlignedData => [view.x, view.y]
 
 function draw(u: uPlot, view: View) {
   const { ctx, bbox } = u
-  const place: Place = {
+  const place: PlotArea = {
     ctx,
     ...bbox,
     ratio: uPlot.pxRatio,
@@ -252,59 +252,59 @@ function draw(u: uPlot, view: View) {
   ctx.beginPath()
   ctx.rect(bbox.left, bbox.top, bbox.width, bbox.height)
   ctx.clip()
-  // The one that is pointed at lies above the others, and the grey ones below.
+  // Draw faint series first and the highlighted one last, so that it is on top.
   const order = view.series.toSorted((a, b) => rank(a, view) - rank(b, view))
-  for (const s of order) drawSeries(place, s, s.paint?.color ?? 'var(--text)', s.key === view.pointed)
+  for (const s of order) drawSeries(place, s, s.paint?.color ?? 'var(--text)', s.key === view.hovered)
   drawMarks(place, view.marks)
-  drawBeyond(place, view.series, ...view.y)
+  drawOutliers(place, view.series, ...view.y)
   ctx.restore()
 }
 
-const rank = (s: Series, view: View) => (s.key === view.pointed ? 2 : s.faint ? 0 : 1)
+const rank = (s: Series, view: View) => (s.key === view.hovered ? 2 : s.faint ? 0 : 1)
 
-/** readOut writes the values at the crosshair beside the names, or the last ones. */
-function readOut(u: uPlot, view: View, head: HTMLElement | null, host: HTMLElement, kind: 'step' | 'time') {
+/** updateLegend shows each series' value at the crosshair, or its last value if there is no crosshair. */
+function updateLegend(u: uPlot, view: View, head: HTMLElement | null, host: HTMLElement, kind: 'step' | 'time') {
   if (!head) return
   const { left = -1, top = -1 } = u.cursor
-  const here = left >= 0 ? u.posToVal(left, 'x') : undefined
+  const cursorX = left >= 0 ? u.posToVal(left, 'x') : undefined
   const range = view.y[1] - view.y[0]
-  const reach = (view.x[1] - view.x[0]) / 50
+  const maxDistance = (view.x[1] - view.x[0]) / 50
   const valueAt = (s: Series) => {
-    const i = here === undefined ? s.x.length - 1 : nearest(s.x, here, Math.max(reach, spacing(s)))
+    const i = cursorX === undefined ? s.x.length - 1 : nearest(s.x, cursorX, Math.max(maxDistance, spacing(s)))
     return i < 0 ? undefined : { i, value: (s.smooth ?? s.y)[i] as number }
   }
 
-  let pointed: { key: string; name: string; distance: number; value: number } | undefined
-  let at = here
-  let told: number | undefined
-  const texts: string[] = []
+  let hovered: { key: string; name: string; distance: number; value: number } | undefined
+  let at = cursorX
+  let loggedAt: number | undefined
+  const readouts: string[] = []
   const slots = new Map<string | undefined, Element | null>()
   for (const slot of head.querySelectorAll<HTMLElement>('[data-series]')) slots.set(slot.dataset.series, slot.querySelector('output'))
   for (const s of view.series) {
     const found = valueAt(s)
-    const text = found && Number.isFinite(found.value) ? written(found.value, range) : ''
+    const text = found && Number.isFinite(found.value) ? formatValue(found.value, range) : ''
     const slot = slots.get(s.key)
     if (slot) slot.textContent = text
     if (!found) continue
-    if (slot) texts.push(`${s.name} ${text}`)
-    if (here !== undefined && told === undefined) {
+    if (slot) readouts.push(`${s.name} ${text}`)
+    if (cursorX !== undefined && loggedAt === undefined) {
       at = s.x[found.i]
-      told = s.times?.[found.i]
+      loggedAt = s.times?.[found.i]
     }
     const distance = Math.abs(u.valToPos(found.value, 'y') - top)
-    if (here !== undefined && host.matches(':hover') && distance < (pointed?.distance ?? 24))
-      pointed = { key: s.key, name: s.name, distance, value: found.value }
+    if (cursorX !== undefined && host.matches(':hover') && distance < (hovered?.distance ?? 24))
+      hovered = { key: s.key, name: s.name, distance, value: found.value }
   }
 
-  const mark = here === undefined ? undefined : view.marks.find((m) => Math.abs(u.valToPos(m.at, 'x') - left) < 5)
-  const moment = at === undefined ? '' : kind === 'time' ? clock.format(at) : `step ${Math.round(at).toLocaleString('en-US')}`
-  const when = here !== undefined && kind === 'step' && told ? `, ${clock.format(told)}` : ''
-  const place = here === undefined ? '' : `${moment}${when}${mark ? `: ${mark.message}` : ''}`
+  const mark = cursorX === undefined ? undefined : view.marks.find((m) => Math.abs(u.valToPos(m.at, 'x') - left) < 5)
+  const xLabel = at === undefined ? '' : kind === 'time' ? clock.format(at) : `step ${Math.round(at).toLocaleString('en-US')}`
+  const when = cursorX !== undefined && kind === 'step' && loggedAt ? `, ${clock.format(loggedAt)}` : ''
+  const place = cursorX === undefined ? '' : `${xLabel}${when}${mark ? `: ${mark.message}` : ''}`
   write(head.querySelector('.at'), place)
-  write(head.querySelector('.pointed'), pointed && !slots.has(pointed.key) ? `${pointed.name} ${written(pointed.value, range)}` : '')
-  host.setAttribute('aria-valuetext', [place, ...texts].filter(Boolean).join(', ') || 'No data')
-  if (view.series.length > 1 && pointed?.key !== view.pointed) {
-    view.pointed = pointed?.key
+  write(head.querySelector('.pointed'), hovered && !slots.has(hovered.key) ? `${hovered.name} ${formatValue(hovered.value, range)}` : '')
+  host.setAttribute('aria-valuetext', [place, ...readouts].filter(Boolean).join(', ') || 'No data')
+  if (view.series.length > 1 && hovered?.key !== view.hovered) {
+    view.hovered = hovered?.key
     u.redraw(false, false)
   }
 }
@@ -313,6 +313,6 @@ function write(element: Element | null, text: string) {
   if (element && element.textContent !== text) element.textContent = text
 }
 
-/** spacing is the usual distance between two points. */
+/** spacing returns the mean x distance between consecutive points. */
 const spacing = (s: Series) =>
   s.x.length < 2 ? Number.POSITIVE_INFINITY : ((s.x.at(-1) as number) - (s.x[0] as number)) / (s.x.length - 1)

@@ -1,14 +1,14 @@
-import { resolved } from './colors'
+import { resolveColor } from './colors'
 import { type Mark, type Series, visible } from './series'
 
-/** Place is where a chart draws: its context, the bounds of the plot, and what turns values into pixels of the canvas. */
-export interface Place {
+/** PlotArea holds a canvas context, the bounds of the plot and the mapping from values to canvas pixels. */
+export interface PlotArea {
   ctx: CanvasRenderingContext2D
   left: number
   top: number
   width: number
   height: number
-  /** Pixels of the canvas for each one of CSS. */
+  /** Canvas pixels per CSS pixel. */
   ratio: number
   from: number
   to: number
@@ -16,30 +16,30 @@ export interface Place {
   toY: (y: number) => number
 }
 
-/** drawSeries draws a curve: what was measured pale, the mean strong. */
-export function drawSeries(p: Place, s: Series, color: string, strong: boolean) {
+/** drawSeries draws one series, with the raw values translucent and the smoothed values opaque. */
+export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: boolean) {
   const { ctx, ratio } = p
   const [first, end] = visible(s.x, p.from, p.to)
   if (first >= end) return
-  const strokeStyle = resolved(s.faint && !strong ? 'var(--faint)' : color)
+  const strokeStyle = resolveColor(s.faint && !highlighted ? 'var(--faint)' : color)
   ctx.strokeStyle = strokeStyle
   ctx.fillStyle = strokeStyle
   ctx.lineJoin = 'round'
   const dash = (s.paint?.dash ?? []).map((d) => d * ratio)
-  const pale = s.faint && !strong ? 0.35 : 1
+  const opacity = s.faint && !highlighted ? 0.35 : 1
 
   const { smooth } = s
-  // Of many grey curves the means are enough.
+  // Omit the min-max band of faint series that have a smoothed line.
   const [low, high] = s.faint && smooth ? [] : [s.low, s.high]
   if (low && high) {
-    ctx.globalAlpha = 0.14 * pale
+    ctx.globalAlpha = 0.14 * opacity
     ctx.beginPath()
     for (let i = first; i < end; i++) ctx.lineTo(p.toX(s.x[i] as number), p.toY(high[i] as number))
     for (let i = end - 1; i >= first; i--) ctx.lineTo(p.toX(s.x[i] as number), p.toY(low[i] as number))
     ctx.fill()
-    // Where points are as dense as pixels, each one is a stroke from its lowest to its highest value, as the whole curve would look.
+    // At about one point per pixel, a stroke from each minimum to its maximum looks like the full-resolution curve.
     if (end - first > p.width / ratio / 2) {
-      ctx.globalAlpha = (smooth ? 0.3 : 0.55) * pale
+      ctx.globalAlpha = (smooth ? 0.3 : 0.55) * opacity
       ctx.lineWidth = ratio
       ctx.beginPath()
       for (let i = first; i < end; i++) {
@@ -52,11 +52,11 @@ export function drawSeries(p: Place, s: Series, color: string, strong: boolean) 
   }
 
   const line = (values: readonly number[], alpha: number, width: number) => {
-    ctx.globalAlpha = alpha * pale
+    ctx.globalAlpha = alpha * opacity
     ctx.lineWidth = width * ratio
     ctx.setLineDash(dash)
     ctx.beginPath()
-    let drawing = false // what is no number leaves a gap
+    let drawing = false // non-finite values leave a gap
     for (let i = first; i < end; i++) {
       const value = values[i] as number
       if (!Number.isFinite(value)) drawing = false
@@ -74,7 +74,7 @@ export function drawSeries(p: Place, s: Series, color: string, strong: boolean) 
       ctx.fill()
     }
   }
-  const width = strong ? 2.5 : 1.5
+  const width = highlighted ? 2.5 : 1.5
   if (smooth) {
     if (!low && !s.faint) line(s.y, 0.35, 1)
     line(smooth, 1, width + 0.25)
@@ -82,29 +82,29 @@ export function drawSeries(p: Place, s: Series, color: string, strong: boolean) 
   ctx.globalAlpha = 1
 }
 
-/** drawMarks draws what happened on the axis: a tick for a checkpoint, a broken line for a restart, a cross for a value that is no number. */
-export function drawMarks(p: Place, marks: readonly Mark[]) {
+/** drawMarks draws events on the x axis: a tick for a checkpoint, a dashed line for a restart, a cross for a NaN. */
+export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
   const { ctx, ratio } = p
-  const ground = p.top + p.height
+  const bottom = p.top + p.height
   for (const mark of marks) {
     if (mark.at < p.from || mark.at > p.to) continue
     const x = Math.round(p.toX(mark.at)) + 0.5
     ctx.lineWidth = ratio
     ctx.beginPath()
     if (mark.kind === 'checkpoint') {
-      ctx.strokeStyle = resolved('var(--faint)')
-      ctx.moveTo(x, ground)
-      ctx.lineTo(x, ground - 5 * ratio)
+      ctx.strokeStyle = resolveColor('var(--faint)')
+      ctx.moveTo(x, bottom)
+      ctx.lineTo(x, bottom - 5 * ratio)
     } else if (mark.kind === 'restart') {
-      ctx.strokeStyle = resolved('var(--faint)')
+      ctx.strokeStyle = resolveColor('var(--faint)')
       ctx.setLineDash([3 * ratio, 3 * ratio])
       ctx.moveTo(x, p.top)
-      ctx.lineTo(x, ground)
+      ctx.lineTo(x, bottom)
     } else {
-      ctx.strokeStyle = resolved('var(--failed)')
+      ctx.strokeStyle = resolveColor('var(--failed)')
       ctx.lineWidth = 1.5 * ratio
       const arm = 3 * ratio
-      const y = ground - 5 * ratio
+      const y = bottom - 5 * ratio
       ctx.moveTo(x - arm, y - arm)
       ctx.lineTo(x + arm, y + arm)
       ctx.moveTo(x + arm, y - arm)
@@ -115,26 +115,26 @@ export function drawMarks(p: Place, marks: readonly Mark[]) {
   }
 }
 
-/** drawBeyond names the highest and the lowest value that lie beyond the axis, where the curve leaves it. */
-export function drawBeyond(p: Place, series: readonly Series[], low: number, high: number) {
+/** drawOutliers labels the highest and lowest values outside the y range, where their curves leave the plot. */
+export function drawOutliers(p: PlotArea, series: readonly Series[], low: number, high: number) {
   const { ctx, ratio } = p
-  let most: { x: number; y: number } | undefined
-  let least: { x: number; y: number } | undefined
+  let max: { x: number; y: number } | undefined
+  let min: { x: number; y: number } | undefined
   for (const s of series) {
     const [first, end] = visible(s.x, p.from, p.to)
     for (let i = first; i < end; i++) {
       const x = s.x[i] as number
       const top = (s.high ?? s.y)[i] as number
-      const ground = (s.low ?? s.y)[i] as number
-      if (top > (most?.y ?? high)) most = { x, y: top }
-      if (ground < (least?.y ?? low)) least = { x, y: ground }
+      const bottom = (s.low ?? s.y)[i] as number
+      if (top > (max?.y ?? high)) max = { x, y: top }
+      if (bottom < (min?.y ?? low)) min = { x, y: bottom }
     }
   }
   ctx.font = `${12 * ratio}px "Inter Variable", system-ui, sans-serif`
-  ctx.fillStyle = resolved('var(--text)')
+  ctx.fillStyle = resolveColor('var(--text)')
   for (const [at, y, sign] of [
-    [most, p.top + 12 * ratio, '↑'],
-    [least, p.top + p.height - 4 * ratio, '↓'],
+    [max, p.top + 12 * ratio, '↑'],
+    [min, p.top + p.height - 4 * ratio, '↓'],
   ] as const) {
     if (!at) continue
     const left = p.toX(at.x) < p.left + p.width * 0.8

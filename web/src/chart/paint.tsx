@@ -1,38 +1,38 @@
-/** Paint is how a curve is told from others: by one of eight colours, then by dashes. */
+/** Paint is the line style of a series: one of eight colors, and a dash pattern once the colors run out. */
 export interface Paint {
-  /** For CSS, such as var(--series-1). */
+  /** A CSS color, such as var(--series-1). */
   color: string
   dash: number[]
 }
 
 const colors = 8
 const dashes = [[], [7, 4], [2, 3], [9, 3, 2, 3]]
-/** remembered has the place of each key that was ever shown, so that a run keeps its colour from page to page. */
-const remembered = new Map<string, number>()
+/** The palette index of every key seen so far, so that a run keeps its color across pages. */
+const indexByKey = new Map<string, number>()
 
-function paint(place: number): Paint {
-  return { color: `var(--series-${(place % colors) + 1})`, dash: dashes[Math.floor(place / colors) % dashes.length] ?? [] }
+function paint(index: number): Paint {
+  return { color: `var(--series-${(index % colors) + 1})`, dash: dashes[Math.floor(index / colors) % dashes.length] ?? [] }
 }
 
-/** paintsOf gives each of some things that are shown together its own paint. What had one keeps it, unless another one of them has it too. */
-export function paintsOf(keys: readonly string[]): Map<string, Paint> {
+/** assignPaints gives each key a distinct paint. A key keeps its previous paint unless another of the keys has it. */
+export function assignPaints(keys: readonly string[]): Map<string, Paint> {
   const used = new Set<number>()
-  const late: string[] = []
+  const unassigned: string[] = []
   for (const key of keys) {
-    const place = remembered.get(key)
-    if (place === undefined || used.has(place)) late.push(key)
-    else used.add(place)
+    const index = indexByKey.get(key)
+    if (index === undefined || used.has(index)) unassigned.push(key)
+    else used.add(index)
   }
   let free = 0
-  for (const key of late) {
+  for (const key of unassigned) {
     while (used.has(free)) free++
     used.add(free)
-    remembered.set(key, free)
+    indexByKey.set(key, free)
   }
-  return new Map(keys.map((key) => [key, paint(remembered.get(key) ?? 0)]))
+  return new Map(keys.map((key) => [key, paint(indexByKey.get(key) ?? 0)]))
 }
 
-/** Swatch shows a paint beside a name: a short piece of the curve. */
+/** Swatch is a short line in the given paint, for legends. */
 export function Swatch({ paint }: { paint: Paint }) {
   return (
     <svg width="16" height="8" aria-hidden="true" style={{ flex: 'none', verticalAlign: 'middle' }}>

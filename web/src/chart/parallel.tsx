@@ -1,77 +1,80 @@
 import { type PointerEvent, useCallback, useEffect, useMemo, useRef, useState } from 'react'
 import './chart.css'
-import { resolved, useTheme } from './colors'
+import { resolveColor, useTheme } from './colors'
 import { type Axis, type Scale, scaleOf } from './scales'
 
 export type { Axis }
 
 export interface Line {
   key: string
-  /** For the hint: "run 7". */
+  /** Shown on hover, such as "run 7". */
   name: string
 }
 
 export interface ParallelProps {
   lines: readonly Line[]
-  /** The last one says how strong a line is: pale for the worst, full for the best. */
+  /** The last axis determines a line's opacity, from faint for the worst value to opaque for the best. */
   axes: readonly Axis[]
-  /** Lower values of the last axis are better. */
+  /** Whether lower values on the last axis are better. */
   lowerIsBetter?: boolean
   height?: number
-  /** Keys of the lines that all brushes let through; undefined when nothing is brushed. */
+  /** Receives the keys of the lines that pass all brushes, or undefined if there is no brush. */
   onBrush?: (keys: string[] | undefined) => void
-  /** The brushes as a text for an address, such as "rate~0.2~0.4", and what to do when they change. */
+  /** The brushes serialized for a URL, such as "rate~0.2~0.4". onBrushed receives the new value. */
   brushed?: string
   onBrushed?: (text: string) => void
 }
 
-/** Brush is the part of an axis through which lines must pass. */
+/** Brush is a selected interval of an axis, in positions from 0 to 1. */
 type Brush = readonly [low: number, high: number]
 
-const write = (brushes: ReadonlyMap<string, Brush>) =>
+const formatBrushes = (brushes: ReadonlyMap<string, Brush>) =>
   [...brushes].map(([axis, ends]) => [axis, ...ends.map((end) => end.toFixed(3))].join('~')).join(',')
 
-function read(text: string): ReadonlyMap<string, Brush> {
+function parseBrushes(text: string): ReadonlyMap<string, Brush> {
   const brushes = new Map<string, Brush>()
-  for (const one of text.split(',')) {
-    const [axis, low, high] = one.split('~')
+  for (const item of text.split(',')) {
+    const [axis, low, high] = item.split('~')
     if (axis && Number.isFinite(Number(low)) && Number.isFinite(Number(high))) brushes.set(axis, [Number(low), Number(high)])
   }
   return brushes
 }
 
 const margin = { top: 28, bottom: 14, side: 48 }
-/** grip is how near to an axis one can take it, in pixels. */
-const grip = 24
+/** The maximum distance from an axis, in pixels, at which a drag starts a brush. */
+const grabDistance = 24
 
-/** ParallelCoordinates draws each run as a line through its settings. Dragging along an axis keeps the lines that pass there; so does a click on a value. */
+/**
+ * ParallelCoordinates draws each run as a line across its parameters. Dragging along an axis or clicking one of its
+ * labels filters the lines.
+ */
 export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height = 280, onBrush, brushed = '', onBrushed }: ParallelProps) {
   const theme = useTheme()
   const host = useRef<HTMLDivElement>(null)
   const canvas = useRef<HTMLCanvasElement>(null)
   const [width, setWidth] = useState(0)
-  const brushes = useMemo(() => read(brushed), [brushed])
-  const [pointed, setPointed] = useState(-1)
+  const brushes = useMemo(() => parseBrushes(brushed), [brushed])
+  const [hovered, setHovered] = useState(-1)
   const dragged = useRef<{ axis: string; from: number }>(undefined)
 
   useEffect(() => {
     const element = host.current
     if (!element) return
-    const sizes = new ResizeObserver(() => setWidth(element.clientWidth))
-    sizes.observe(element)
-    return () => sizes.disconnect()
+    const observer = new ResizeObserver(() => setWidth(element.clientWidth))
+    observer.observe(element)
+    return () => observer.disconnect()
   }, [])
 
   const scales = useMemo(() => axes.map(scaleOf), [axes])
-  const tall = height - margin.top - margin.bottom
+  const plotHeight = height - margin.top - margin.bottom
   const xOf = (i: number) => margin.side + (i / Math.max(axes.length - 1, 1)) * (width - 2 * margin.side)
-  const yOf = (place: number) => margin.top + (1 - place) * tall
+  const yOf = (position: number) => margin.top + (1 - position) * plotHeight
   const passes = useCallback(
     (line: number, through: ReadonlyMap<string, Brush>) =>
       axes.every((axis, i) => {
         const brush = through.get(axis.name)
-        const place = scales[i]?.places[line]
-        return !brush || (place !== undefined && place >= brush[0] && place <= brush[1])
+        const position = scales[i]?.positions[line]
+        return !brush || (position !== undefined && position >= brush[0] && position <= brush[1])
       }),
     [axes, scales],
   )
@@ -81,13 +84,13 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     const next = new Map(brushes)
     if (to) next.set(axis, to)
     else next.delete(axis)
-    onBrushed?.(write(next))
+    onBrushed?.(formatBrushes(next))
   }
   useEffect(() => {
     onBrush?.(brushes.size ? lines.filter((_, i) => passes(i, brushes)).map((line) => line.key) : undefined)
   }, [brushes, lines, passes, onBrush])
 
-  // biome-ignore lint/correctness/useExhaustiveDependencies: another theme has other colours, and what xOf and yOf use stands here
+  // biome-ignore lint/correctness/useExhaustiveDependencies: a theme change needs a redraw; the inputs of xOf and yOf are listed
   useEffect(() => {
     const element = canvas.current
     const ctx = element?.getContext('2d')
@@ -99,8 +102,8 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     const trace = (line: number) => {
       ctx.beginPath()
       scales.forEach((scale, i) => {
-        const place = scale.places[line]
-        if (place !== undefined) ctx.lineTo(xOf(i), yOf(place))
+        const position = scale.positions[line]
+        if (position !== undefined) ctx.lineTo(xOf(i), yOf(position))
       })
       ctx.stroke()
     }
@@ -108,27 +111,27 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     for (const line of order) {
       const through = passes(line, brushes)
       const strong = strength[line] ?? 0
-      ctx.strokeStyle = resolved(through ? 'var(--series-1)' : 'var(--line)')
+      ctx.strokeStyle = resolveColor(through ? 'var(--series-1)' : 'var(--line)')
       ctx.globalAlpha = through ? 0.12 + 0.88 * strong ** 2 : 0.5
       ctx.lineWidth = through && strong === 1 ? 2.5 : 1.25
       trace(line)
     }
-    if (pointed >= 0) {
+    if (hovered >= 0) {
       ctx.globalAlpha = 1
-      ctx.strokeStyle = resolved('var(--series-2)')
+      ctx.strokeStyle = resolveColor('var(--series-2)')
       ctx.lineWidth = 2.5
-      trace(pointed)
+      trace(hovered)
     }
     ctx.globalAlpha = 1
     ctx.lineWidth = 1
-    ctx.strokeStyle = resolved('var(--faint)')
+    ctx.strokeStyle = resolveColor('var(--faint)')
     axes.forEach((_, i) => {
       ctx.beginPath()
       ctx.moveTo(xOf(i), margin.top)
-      ctx.lineTo(xOf(i), margin.top + tall)
+      ctx.lineTo(xOf(i), margin.top + plotHeight)
       ctx.stroke()
     })
-  }, [lines, axes, scales, strength, brushes, pointed, width, height, theme])
+  }, [lines, axes, scales, strength, brushes, hovered, width, height, theme])
 
   const at = (event: PointerEvent) => {
     const box = host.current?.getBoundingClientRect()
@@ -138,8 +141,8 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     return {
       x,
       y,
-      place: Math.min(1, Math.max(0, 1 - (y - margin.top) / tall)),
-      axis: Math.abs(xOf(nearest) - x) <= grip ? axes[nearest]?.name : undefined,
+      place: Math.min(1, Math.max(0, 1 - (y - margin.top) / plotHeight)),
+      axis: Math.abs(xOf(nearest) - x) <= grabDistance ? axes[nearest]?.name : undefined,
     }
   }
   const lineAt = (x: number, y: number): number => {
@@ -148,8 +151,8 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     let best = -1
     let distance = 8
     lines.forEach((_, line) => {
-      const a = scales[left]?.places[line]
-      const b = scales[left + 1]?.places[line]
+      const a = scales[left]?.positions[line]
+      const b = scales[left + 1]?.positions[line]
       if (a === undefined || b === undefined || !passes(line, brushes)) return
       const off = Math.abs(yOf(a + ((x - xOf(left)) / gap) * (b - a)) - y)
       if (off < distance) {
@@ -159,53 +162,53 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
     })
     return best
   }
-  const named = lines[pointed]
+  const hoveredLine = lines[hovered]
   return (
     <div
       ref={host}
       className="parallel"
       style={{ height }}
       onPointerDown={(event) => {
-        const { axis, place } = at(event)
+        const { axis, place: position } = at(event)
         if (!axis || (event.target as HTMLElement).closest('button')) return
-        dragged.current = { axis, from: place }
+        dragged.current = { axis, from: position }
         host.current?.setPointerCapture(event.pointerId)
       }}
       onPointerMove={(event) => {
-        const { x, y, place } = at(event)
+        const { x, y, place: position } = at(event)
         const drag = dragged.current
-        if (!drag) setPointed(lineAt(x, y))
-        else if (Math.abs(place - drag.from) > 0.02) brush(drag.axis, [Math.min(place, drag.from), Math.max(place, drag.from)])
+        if (!drag) setHovered(lineAt(x, y))
+        else if (Math.abs(position - drag.from) > 0.02) brush(drag.axis, [Math.min(position, drag.from), Math.max(position, drag.from)])
       }}
       onPointerUp={(event) => {
         const drag = dragged.current
         dragged.current = undefined
         if (drag && Math.abs(at(event).place - drag.from) <= 0.02) brush(drag.axis, undefined)
       }}
-      onPointerLeave={() => setPointed(-1)}
+      onPointerLeave={() => setHovered(-1)}
     >
       <canvas ref={canvas} style={{ width, height }} />
       {axes.map((axis, i) => {
-        const chosen = brushes.get(axis.name)
+        const selected = brushes.get(axis.name)
         return (
           <div key={axis.name} role="group" aria-label={axis.name}>
             <b style={{ left: xOf(i) }}>{axis.name}</b>
-            {chosen && (
+            {selected && (
               <i
-                style={{ left: xOf(i) - 6, top: yOf(chosen[1]) - 2, height: Math.max((chosen[1] - chosen[0]) * tall, 0) + 4 }}
+                style={{ left: xOf(i) - 6, top: yOf(selected[1]) - 2, height: Math.max((selected[1] - selected[0]) * plotHeight, 0) + 4 }}
                 aria-hidden="true"
               />
             )}
             {(scales[i]?.labels ?? []).map((label) => {
-              const pressed = chosen !== undefined && label.place >= chosen[0] && label.place <= chosen[1]
+              const pressed = selected !== undefined && label.position >= selected[0] && label.position <= selected[1]
               return (
                 <button
                   key={label.text}
                   type="button"
                   aria-pressed={pressed}
                   title={`Filter by ${axis.name} = ${label.text}`}
-                  style={{ left: xOf(i) + 6, top: yOf(label.place) }}
-                  onClick={() => brush(axis.name, pressed ? undefined : [label.place - 0.01, label.place + 0.01])}
+                  style={{ left: xOf(i) + 6, top: yOf(label.position) }}
+                  onClick={() => brush(axis.name, pressed ? undefined : [label.position - 0.01, label.position + 0.01])}
                 >
                   {label.text}
                 </button>
@@ -214,18 +217,18 @@ export function ParallelCoordinates({ lines, axes, lowerIsBetter = false, height
           </div>
         )
       })}
-      <output>{named?.name}</output>
+      <output>{hoveredLine?.name}</output>
     </div>
   )
 }
 
-/** strengths returns for each line how good its last value is among all, from 0 to 1. */
+/** strengths returns each line's rank on the last axis, scaled from 0 (worst) to 1 (best). */
 function strengths(scale: Scale | undefined, lowerIsBetter: boolean): number[] {
-  const places = scale?.places ?? []
-  const sorted = places.filter((place) => place !== undefined).sort((a, b) => a - b)
-  return places.map((place) => {
-    if (place === undefined) return 0
-    const rank = sorted.indexOf(place) / Math.max(sorted.length - 1, 1)
-    return sorted[0] === sorted.at(-1) ? 0.5 : lowerIsBetter ? 1 - rank : Math.max(rank, place === sorted.at(-1) ? 1 : 0)
+  const places = scale?.positions ?? []
+  const sorted = places.filter((position) => position !== undefined).sort((a, b) => a - b)
+  return places.map((position) => {
+    if (position === undefined) return 0
+    const rank = sorted.indexOf(position) / Math.max(sorted.length - 1, 1)
+    return sorted[0] === sorted.at(-1) ? 0.5 : lowerIsBetter ? 1 - rank : Math.max(rank, position === sorted.at(-1) ? 1 : 0)
   })
 }

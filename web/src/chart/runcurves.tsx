@@ -1,35 +1,35 @@
 import { keepPreviousData, useQuery } from '@tanstack/react-query'
 import { useMemo } from 'react'
-import { type Answer, type Failure, get } from '../api'
+import { type ApiError, type ApiResponse, get } from '../api'
 import { Notice } from '../ui'
 import { Curves, type CurvesProps, type Mark, type Series } from './curves'
-import { type Paint, paintsOf } from './paint'
+import { assignPaints, type Paint } from './paint'
 import { Spark } from './spark'
 import type { Zoom } from './zoom'
 
-type Asked = {
-  /** Numbers or ids. */
+type CurvesQuery = {
+  /** Run numbers or ids. */
   runs: readonly string[]
-  /** None for all. */
+  /** Defaults to all metrics. */
   metrics?: readonly string[]
-  /** The training of each run if it is absent. */
+  /** The workflow step. Defaults to each run's training step. */
   step?: string
   zoom?: Zoom
-  /** The share of the longest run over which a mean goes: 0.02. */
+  /** The smoothing window as a fraction of the longest run, such as 0.02. */
   smoothing?: number
-  /** In pixels. */
+  /** The chart width in pixels, to which the server downsamples. */
   width?: number
 }
 
-export type RunOfCurves = NonNullable<Answer<'/curves'>['runs']>[number]
-export type Curve = NonNullable<RunOfCurves['curves']>[number]
+export type CurveSet = NonNullable<ApiResponse<'/curves'>['runs']>[number]
+export type Curve = NonNullable<CurveSet['curves']>[number]
 
-/** again is how often curves are asked for while a run goes on, in milliseconds. */
-const again = 2000
+/** The polling interval while a run is active, in milliseconds. */
+const pollMs = 2000
 
-/** useCurves asks for the curves of runs, and again while they go on. What was there stays until the answer comes. */
-export function useCurves({ runs, metrics, step, zoom, smoothing, width = 800 }: Asked) {
-  const asked = {
+/** useCurves fetches the curves of runs and polls while any is active. It keeps the previous data while loading. */
+export function useCurves({ runs, metrics, step, zoom, smoothing, width = 800 }: CurvesQuery) {
+  const params = {
     runs: [...runs],
     metrics: [...(metrics ?? [])],
     step,
@@ -38,17 +38,17 @@ export function useCurves({ runs, metrics, step, zoom, smoothing, width = 800 }:
     smoothing,
     width,
   }
-  return useQuery<Answer<'/curves'>, Failure>({
-    queryKey: ['/curves', asked],
-    queryFn: ({ signal }) => get('/curves', asked, signal),
+  return useQuery<ApiResponse<'/curves'>, ApiError>({
+    queryKey: ['/curves', params],
+    queryFn: ({ signal }) => get('/curves', params, signal),
     enabled: runs.length > 0,
     placeholderData: keepPreviousData,
-    refetchInterval: ({ state }) => (state.data?.runs?.some((run) => !run.over) ? again : false),
+    refetchInterval: ({ state }) => (state.data?.runs?.some((run) => !run.over) ? pollMs : false),
   })
 }
 
-/** seriesOf turns a curve of the cluster into one that is drawn. */
-export function seriesOf(run: RunOfCurves, curve: Curve, name: string, paint?: Paint): Series {
+/** seriesOf converts a curve from the API into a chart series. */
+export function seriesOf(run: CurveSet, curve: Curve, name: string, paint?: Paint): Series {
   const numbers = (list: readonly unknown[] | undefined) => (list?.length ? (list as number[]) : undefined)
   return {
     key: String(run.number),
@@ -63,8 +63,8 @@ export function seriesOf(run: RunOfCurves, curve: Curve, name: string, paint?: P
   }
 }
 
-/** marksOf returns what happened to a run on its way, and where a curve has values that are no numbers. */
-export function marksOf(run: RunOfCurves, curve?: Curve): Mark[] {
+/** marksOf returns marks for a run's checkpoints and restarts, and for the curve's non-finite values. */
+export function marksOf(run: CurveSet, curve?: Curve): Mark[] {
   const marks: Mark[] = (run.marks ?? []).map((mark) => ({
     at: mark.step ?? 0,
     kind: mark.kind === 'checkpoint' ? 'checkpoint' : 'restart',
@@ -75,9 +75,9 @@ export function marksOf(run: RunOfCurves, curve?: Curve): Mark[] {
 }
 
 export interface RunCurvesProps {
-  /** Numbers or ids. */
+  /** Run numbers or ids. */
   runs: readonly string[]
-  /** Such as loss. */
+  /** The metric's name, such as "loss". */
   metric: string
   step?: string
   height?: number
@@ -85,23 +85,23 @@ export interface RunCurvesProps {
   logarithmic?: boolean
   zoom?: Zoom
   onZoom?: (zoom: Zoom) => void
-  /** False where another chart beside it names the runs. */
+  /** Set to false if a neighboring chart already has the legend. */
   legend?: boolean
 }
 
 export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'series' | 'marks'> {
-  runs: readonly RunOfCurves[]
+  runs: readonly CurveSet[]
   metric: string
   /** Defaults to the metric's name. */
   title?: string
-  /** Numbers of the runs that have colours; the others are grey. All have them if it is absent. */
+  /** The numbers of the runs to draw in color; the others are gray. Defaults to all runs. */
   colored?: readonly string[]
 }
 
-/** MetricCurves draws one metric of an answer of useCurves. What happened on the way is marked for the first run. */
+/** MetricCurves plots one metric from the result of useCurves. Only the first run's events are marked. */
 export function MetricCurves({ runs, metric, title = metric, colored, ...rest }: MetricCurvesProps) {
   const series = useMemo(() => {
-    const paints = paintsOf(colored ?? runs.map((run) => String(run.number)))
+    const paints = assignPaints(colored ?? runs.map((run) => String(run.number)))
     return runs.flatMap((run) =>
       (run.curves ?? [])
         .filter((curve) => curve.metric === metric && (curve.steps ?? []).length > 0)
@@ -113,29 +113,29 @@ export function MetricCurves({ runs, metric, title = metric, colored, ...rest }:
   }, [runs, metric, colored])
   const marks = useMemo(() => {
     const run = runs[0]
-    const curve = run?.curves?.find((one) => one.metric === metric)
+    const curve = run?.curves?.find((item) => item.metric === metric)
     return run ? marksOf(run, curve) : []
   }, [runs, metric])
   const range = useMemo(() => rangeOf(runs), [runs])
   return <Curves title={title} series={series} marks={marks} range={range} {...rest} />
 }
 
-/** rangeOf returns the training steps that runs have told of: all charts of them have the same axis. */
-function rangeOf(runs: readonly RunOfCurves[]): [number, number] | undefined {
-  const told = runs.filter((run) => run.last)
-  return told.length > 0 ? [Math.min(...told.map((run) => run.first ?? 0)), Math.max(...told.map((run) => run.last ?? 0))] : undefined
+/** rangeOf returns the range of training steps that the runs have logged, so that all their charts share an x axis. */
+function rangeOf(runs: readonly CurveSet[]): [number, number] | undefined {
+  const logged = runs.filter((run) => run.last)
+  return logged.length > 0 ? [Math.min(...logged.map((run) => run.first ?? 0)), Math.max(...logged.map((run) => run.last ?? 0))] : undefined
 }
 
-const none: RunOfCurves[] = []
+const none: CurveSet[] = []
 
-/** RunCurves asks for a metric of some runs and draws it. */
+/** RunCurves fetches and plots one metric of the given runs. */
 export function RunCurves({ runs, metric, step, smoothing = 0.01, zoom, ...rest }: RunCurvesProps) {
   const { data, error } = useCurves({ runs, metrics: [metric], step, zoom, smoothing })
   if (error && !data) return <Notice kind="error">{error.message}</Notice>
   return <MetricCurves runs={data?.runs ?? none} metric={metric} zoom={zoom} {...rest} />
 }
 
-/** RunSpark draws a metric of a run as a small line. */
+/** RunSpark fetches one metric of a run and draws it as a sparkline. */
 export function RunSpark({ run, metric, width = 96, height }: { run: string; metric: string; width?: number; height?: number }) {
   const { data } = useCurves({ runs: [run], metrics: [metric], width })
   const curve = data?.runs?.[0]?.curves?.[0]

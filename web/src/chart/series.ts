@@ -1,37 +1,37 @@
 import type { Paint } from './paint'
 
-/** Series is a curve. Its lists have equal lengths, and x ascends. */
+/** Series is one curve of a chart. Its arrays have equal lengths, and x is ascending. */
 export interface Series {
-  /** The same while the data change: the number of a run, a version. */
+  /** A stable identity across data updates, such as a run number or a model version. */
   key: string
-  /** For the legend: "run 7". */
+  /** The legend label, such as "run 7". */
   name: string
-  /** Training steps, or milliseconds since 1970. */
+  /** Training steps, or Unix times in milliseconds. */
   x: readonly number[]
-  /** What is no number leaves a gap. */
+  /** Non-finite values leave a gap. */
   y: readonly number[]
-  /** The lowest and highest value of what a point stands for, or the ends of its interval. */
+  /** The minimum and maximum of the values that each point summarizes, or the bounds of its interval. */
   low?: readonly number[]
   high?: readonly number[]
-  /** A mean that follows the curve: it becomes a strong line, and the curve itself pale. */
+  /** The smoothed values. If present, they are drawn opaque and the raw values translucent. */
   smooth?: readonly number[]
-  /** When each point was told, in milliseconds since 1970. */
+  /** The Unix time at which each point was logged, in milliseconds. */
   times?: readonly number[]
-  /** By its place if it is absent. */
+  /** Assigned automatically if absent. */
   paint?: Paint
-  /** One of many: grey, and named only where one points at it. */
+  /** Whether to draw the series in gray and name it only on hover. */
   faint?: boolean
 }
 
-/** Mark is something that happened at a place of the axis. */
+/** Mark is an event at a position on the x axis. */
 export interface Mark {
   at: number
   kind: 'checkpoint' | 'restart' | 'nan'
   message: string
 }
 
-/** indexOf returns the first place whose x is not below a value; the length if there is none. */
-export function indexOf(x: readonly number[], value: number): number {
+/** lowerBound returns the first index whose x is at least value, or x.length if there is none. */
+export function lowerBound(x: readonly number[], value: number): number {
   let low = 0
   let high = x.length
   while (low < high) {
@@ -42,18 +42,18 @@ export function indexOf(x: readonly number[], value: number): number {
   return low
 }
 
-/** nearest returns the place whose x is nearest to a value, or -1 if the curve does not reach so far. */
-export function nearest(x: readonly number[], value: number, reach = Number.POSITIVE_INFINITY): number {
-  const after = indexOf(x, value)
+/** nearest returns the index whose x is closest to value, or -1 if it is more than maxDistance away. */
+export function nearest(x: readonly number[], value: number, maxDistance = Number.POSITIVE_INFINITY): number {
+  const after = lowerBound(x, value)
   const before = after - 1
-  const near = (i: number) => Math.abs((x[i] ?? Number.POSITIVE_INFINITY) - value)
-  const found = near(after) < near(before) ? after : before
-  return near(found) <= reach ? found : -1
+  const distance = (i: number) => Math.abs((x[i] ?? Number.POSITIVE_INFINITY) - value)
+  const found = distance(after) < distance(before) ? after : before
+  return distance(found) <= maxDistance ? found : -1
 }
 
-/** visible returns the places between two values, with one more at each side so that lines reach the edge. */
+/** visible returns the index range between from and to, plus one point on each side so that lines reach the edges. */
 export function visible(x: readonly number[], from: number, to: number): [number, number] {
-  return [Math.max(indexOf(x, from) - 1, 0), Math.min(indexOf(x, to) + 1, x.length)]
+  return [Math.max(lowerBound(x, from) - 1, 0), Math.min(lowerBound(x, to) + 1, x.length)]
 }
 
 export function rangeOfX(series: readonly Series[]): [number, number] {
@@ -68,14 +68,14 @@ export function rangeOfX(series: readonly Series[]): [number, number] {
   return from === to ? [from - 1, to + 1] : [from, to]
 }
 
-/** enough points show what is usual, so that a few others may lie beyond the axis. */
-const enough = 50
-/** farOut is how many times as high as all usual values together a few others must be to lie beyond it. */
-const farOut = 4
+/** With fewer points than this, no value is treated as an outlier. */
+const minOutlierPoints = 50
+/** An outlier is beyond the typical range by more than this multiple of that range. */
+const outlierFactor = 4
 
 /**
- * rangeOfY returns the lowest and highest value in a part of the axis, with room around them. A logarithmic axis has values above 0 alone. On
- * others a spike that would press everything else to the ground leaves the chart at its edge, where it is named.
+ * rangeOfY returns the padded range of the values between from and to. A logarithmic axis ignores values that are not
+ * positive. A linear axis excludes spikes that would flatten the rest of the curve; drawOutliers labels them.
  */
 export function rangeOfY(series: readonly Series[], from: number, to: number, logarithmic: boolean): [number, number] {
   const lows: number[] = []
@@ -83,10 +83,10 @@ export function rangeOfY(series: readonly Series[], from: number, to: number, lo
   for (const s of series) {
     const [first, end] = visible(s.x, from, to)
     for (let i = first; i < end; i++) {
-      const least = (s.low ?? s.y)[i] as number
-      const most = (s.high ?? s.y)[i] as number
-      if (Number.isFinite(most) && (!logarithmic || most > 0)) highs.push(most)
-      if (Number.isFinite(least) && (!logarithmic || least > 0)) lows.push(least)
+      const min = (s.low ?? s.y)[i] as number
+      const max = (s.high ?? s.y)[i] as number
+      if (Number.isFinite(max) && (!logarithmic || max > 0)) highs.push(max)
+      if (Number.isFinite(min) && (!logarithmic || min > 0)) lows.push(min)
     }
   }
   lows.sort((a, b) => a - b)
@@ -95,25 +95,25 @@ export function rangeOfY(series: readonly Series[], from: number, to: number, lo
   let high = highs.at(-1)
   if (low === undefined || high === undefined) return logarithmic ? [0.1, 1] : [0, 1]
   if (logarithmic) return low === high ? [low / 2, high * 2] : [low / (high / low) ** 0.04, high * (high / low) ** 0.04]
-  if (highs.length >= enough) {
-    const few = Math.floor(highs.length / 100) + 1
-    const usualLow = lows[few] ?? low
-    const usualHigh = highs[highs.length - 1 - few] ?? high
-    const usual = usualHigh - usualLow
-    if (usual > 0 && high - usualHigh > farOut * usual) high = usualHigh + usual / 4
-    if (usual > 0 && usualLow - low > farOut * usual) low = usualLow - usual / 4
+  if (highs.length >= minOutlierPoints) {
+    const trimmed = Math.floor(highs.length / 100) + 1
+    const typicalLow = lows[trimmed] ?? low
+    const typicalHigh = highs[highs.length - 1 - trimmed] ?? high
+    const typicalRange = typicalHigh - typicalLow
+    if (typicalRange > 0 && high - typicalHigh > outlierFactor * typicalRange) high = typicalHigh + typicalRange / 4
+    if (typicalRange > 0 && typicalLow - low > outlierFactor * typicalRange) low = typicalLow - typicalRange / 4
   }
-  const room = (high - low || Math.abs(high) || 1) * 0.05
-  return [low >= 0 && low - room < 0 ? 0 : low - room, high + room]
+  const padding = (high - low || Math.abs(high) || 1) * 0.05
+  return [low >= 0 && low - padding < 0 ? 0 : low - padding, high + padding]
 }
 
-/** digitsFor returns how many decimals tell values of a range from each other. */
+/** digitsFor returns the number of decimals needed to distinguish values within a range of the given size. */
 export function digitsFor(range: number): number {
   return range > 0 ? Math.min(8, Math.max(0, 2 - Math.floor(Math.log10(range)))) : 3
 }
 
-/** written writes a value with as many digits as tell it from others in a range. */
-export function written(value: number, range: number): string {
+/** formatValue formats a value with enough digits to distinguish it within a range of the given size. */
+export function formatValue(value: number, range: number): string {
   if (!Number.isFinite(value)) return String(value)
   if (value !== 0 && (Math.abs(value) < 1e-4 || Math.abs(value) >= 1e9)) return value.toExponential(2)
   const digits = digitsFor(range)

@@ -1,18 +1,18 @@
 import type { Paint } from './paint'
 
 export interface SparkProps {
-  /** Equally far apart; what is not finite leaves a gap. */
+  /** Evenly spaced values. Non-finite values leave a gap. */
   values: readonly number[]
-  /** For screen readers: "requests per second". */
+  /** The accessible name, such as "requests per second". */
   name: string
   width?: number
   height?: number
   paint?: Paint
-  /** The lowest value is drawn at 0 instead of at the ground. */
+  /** Whether the y range includes 0. */
   zero?: boolean
 }
 
-/** Spark is a small line without axes, to stand in a row. */
+/** Spark is a sparkline that fits in a table row. */
 export function Spark({ values, name, width = 96, height = 20, paint, zero }: SparkProps) {
   const finite = values.filter(Number.isFinite)
   const low = zero ? Math.min(0, ...finite) : Math.min(...finite)

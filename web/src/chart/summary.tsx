@@ -1,9 +1,9 @@
-import { type Mark, type Series, written } from './series'
+import { formatValue, type Mark, type Series } from './series'
 
-/** enough rows are read to somebody. */
-const enough = 50
+/** Limits the number of series and marks that a screen reader announces. */
+const maxRows = 50
 
-/** Summary says in a table what a chart draws, for those who do not see it. */
+/** Summary is a visually hidden table that describes a chart for screen readers. */
 export function Summary({
   title,
   series,
@@ -18,7 +18,7 @@ export function Summary({
   const at = (value: number | undefined) =>
     value === undefined ? '' : x === 'time' ? new Date(value).toLocaleTimeString('en-GB') : `step ${value.toLocaleString('en-US')}`
   return (
-    <div className="unseen">
+    <div className="sr-only">
       <table>
         <caption>{title}</caption>
         <thead>
@@ -31,14 +31,14 @@ export function Summary({
           </tr>
         </thead>
         <tbody>
-          {series.slice(0, enough).map((s) => {
+          {series.slice(0, maxRows).map((s) => {
             const lows = s.low ?? s.y
             const highs = s.high ?? s.y
             const low = lows.reduce((best, value, i) => (value < (lows[best] as number) ? i : best), 0)
             const high = highs.reduce((best, value, i) => (value > (highs[best] as number) ? i : best), 0)
             const range = (highs[high] ?? 0) - (lows[low] ?? 0)
             const cell = (values: readonly number[], i: number) =>
-              values[i] === undefined ? '' : `${written(values[i], range)} at ${at(s.x[i])}`
+              values[i] === undefined ? '' : `${formatValue(values[i], range)} at ${at(s.x[i])}`
             return (
               <tr key={s.key}>
                 <th>{s.name}</th>
@@ -53,7 +53,7 @@ export function Summary({
       </table>
       {marks.length > 0 && (
         <ul>
-          {marks.slice(0, enough).map((mark) => (
+          {marks.slice(0, maxRows).map((mark) => (
             <li key={`${mark.kind} ${mark.at}`}>
               {at(mark.at)}: {mark.message}
             </li>

@@ -1,10 +1,10 @@
 import { useCallback, useMemo } from 'react'
 import { useParameter } from '../ui'
 
-/** Zoom is the part of the axis that is shown, in its units; undefined for all of it. */
+/** Zoom is the visible range of the x axis in axis units, or undefined for the whole range. */
 export type Zoom = readonly [number, number] | undefined
 
-/** useZoom keeps what all charts of a page show in the address: ?zoom=100-2000. */
+/** useZoom stores the zoom that a page's charts share in the URL: ?zoom=100-2000. */
 export function useZoom(name = 'zoom'): [Zoom, (zoom: Zoom) => void] {
   const [text, setText] = useParameter(name)
   const zoom = useMemo<Zoom>(() => {

@@ -3,17 +3,17 @@ import { Link } from 'wouter'
 
 export interface ButtonProps {
   children: ReactNode
-  /** full: what one most likely wants, one for each page. */
+  /** Use full for the primary action, at most once per page. */
   kind?: 'full' | 'plain' | 'quiet'
   onClick?: () => void
-  /** In place of onClick: a path of the console. */
+  /** A console path. If set, the button is a link and onClick is ignored. */
   href?: string
-  /** What it says while it works: "cancelling…". */
+  /** The label while an action is pending, such as "Canceling…". It also disables the button. */
   busy?: string | false
   disabled?: boolean
-  /** Shown on hover, best the command that does the same. */
+  /** The tooltip, preferably the equivalent CLI command. */
   title?: string
-  /** For screen readers, where children are a sign such as ⋯. */
+  /** The accessible name, if children is a symbol such as ⋯. */
   name?: string
   submit?: boolean
 }

@@ -1,6 +1,6 @@
 import { useState } from 'react'
 
-/** copy puts a text on the clipboard, also where the page has no TLS. */
+/** copy writes text to the clipboard, with a fallback for pages without TLS, which lack navigator.clipboard. */
 export async function copy(text: string): Promise<void> {
   if (navigator.clipboard) return navigator.clipboard.writeText(text)
   const area = document.createElement('textarea')

@@ -4,18 +4,18 @@ export interface DialogProps {
   title: string
   onClose: () => void
   children: ReactNode
-  /** Without the title, which screen readers still say. */
+  /** Hides the title. Screen readers still announce it. */
   plain?: boolean
 }
 
-/** Dialog floats above the page while it is rendered; Escape or a click beside it closes it. */
+/** Dialog is a modal that is open while it is mounted. Escape or a click on the backdrop closes it. */
 export function Dialog({ title, onClose, children, plain }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null)
   useEffect(() => {
     element.current?.showModal()
   }, [])
   return (
-    // biome-ignore lint/a11y/useKeyWithClickEvents: Escape does the same
+    // biome-ignore lint/a11y/useKeyWithClickEvents: Escape is the keyboard equivalent
     <dialog
       className="dialog"
       data-plain={plain}

@@ -1,30 +1,42 @@
-// What all pages use. Import from '../../ui'; names and properties stay, looks may change.
+// Shared components and hooks. Pages import them from '../../ui' and rely on their names and props, not on their
+// appearance.
 //
-//   Page        title, sentence, actions, children: the frame of each page; the sentence answers its question in words
-//   Sentence    words above the evidence
-//   Table       rows with virtual scrolling, keyboard (j k Enter x), selection; columns are {key, head, cell, align, width, narrow, sort}
-//   StateMark   ○ ◐ ✓ ✕ ⊘ for any state of a run, step, task, node or deployment
-//   Command     a command line, copied by a click
-//   Button      kind full (one a page), plain, quiet; `busy` is what it says meanwhile: "cancelling…"
-//   Menu        the rest of the actions behind ⋯, each with its key
-//   Dialog      asks before something is lost, or takes a few fields
-//   Notice      an error with a text that can be copied whole, a hint, a warning
-//   Empty       an invitation: what belongs here, and the command that brings it
-//   Waiting     grey lines while the first answer comes, never before 150 ms
-//   Answered    waits, shows the error above old data, or calls its child with the data of a useGet
-//   Time Duration Figure Bytes Share    values for people, the exact one as a tooltip
-//   useKeys     {l: openLog}: keys of a page, shown by ?
-//   useParameter  one parameter of the address, as a state: const [tab, setTab] = useParameter('tab', 'log')
+//   Page        the frame of every page: title, summary sentence, actions and children
+//   Sentence    a summary paragraph
+//   Table       a virtualized table with keyboard navigation (j, k, Enter, x) and selection
+//   StateMark   an icon (○ ◐ ✓ ✕ ⊘) for the state of a run, step, task, node or deployment
+//   Command     a command line that is copied on click
+//   Button      full (the primary action), plain or quiet; `busy` is the label while pending
+//   Menu        secondary actions behind ⋯, with their shortcuts
+//   Dialog      a modal for confirmations and short forms
+//   Notice      a hint, or an error with a copy button
+//   Empty       an empty state, with the command that creates the first item
+//   Skeleton    a loading placeholder that appears after 150 ms
+//   QueryView   renders the loading state, error and data of a useGet
+//   Time Duration Figure Bytes Share   formatted values, most with the exact value as a tooltip
+//   useShortcuts   registers keyboard shortcuts, which ? lists
+//   useParameter   state in a URL query parameter: const [tab, setTab] = useParameter('tab', 'log')
 export { Button, type ButtonProps } from './button'
 export { Command } from './command'
 export { Dialog } from './dialog'
-export { type Keys, knownKeys, useKeys } from './keys'
-export { useFinger, useNarrow } from './media'
+export { useCoarsePointer, useNarrow } from './media'
 export { Menu, type MenuItem } from './menu'
 export { parameterName } from './names'
-export { Answered, Empty, Notice, Waiting } from './notice'
+export { Empty, Notice, QueryView, Skeleton } from './notice'
 export { Page, Sentence } from './page'
 export { useParameter } from './parameter'
-export { StateMark, wordOf } from './state'
+export { activeShortcuts, type Shortcuts, useShortcuts } from './shortcuts'
+export { StateMark, stateLabel } from './state'
 export { type Column, Table, type TableProps } from './table'
-export { Bytes, bytes, Duration, duration, Figure, figure, Share, share, Time, time } from './values'
+export {
+  Bytes,
+  Duration,
+  Figure,
+  formatBytes,
+  formatDuration,
+  formatNumber,
+  formatPercent,
+  formatTime,
+  Share,
+  Time,
+} from './values'

@@ -11,7 +11,7 @@ function useMedia(query: string): boolean {
   )
 }
 
-/** useNarrow says whether the page is as narrow as a phone. */
+/** useNarrow reports whether the viewport is as narrow as a phone's. */
 export const useNarrow = () => useMedia('(max-width: 640px)')
-/** useFinger says whether people point with a finger, which needs higher rows. */
-export const useFinger = () => useMedia('(pointer: coarse)')
+/** useCoarsePointer reports whether the device uses touch input, which needs taller rows. */
+export const useCoarsePointer = () => useMedia('(pointer: coarse)')

@@ -4,14 +4,14 @@ import { Button } from './button'
 export interface MenuItem {
   label: string
   onClick: () => void
-  /** The key that does the same. */
+  /** The equivalent keyboard shortcut. */
   shortcut?: string
-  /** The command that does the same. */
+  /** The tooltip, preferably the equivalent CLI command. */
   title?: string
   disabled?: boolean
 }
 
-/** Menu holds the rest of the actions behind ⋯. */
+/** Menu is a dropdown of secondary actions. */
 export function Menu({ items, label = '⋯', name = 'More actions' }: { items: MenuItem[]; label?: string; name?: string }) {
   const [open, setOpen] = useState(false)
   const element = useRef<HTMLSpanElement>(null)

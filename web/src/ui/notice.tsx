@@ -1,9 +1,9 @@
 import type { ReactNode } from 'react'
-import type { Failure } from '../api'
+import type { ApiError } from '../api'
 import { Button } from './button'
 import { Command, copy } from './command'
 
-/** Notice says something above or in place of a part of the page. An error can be copied whole. */
+/** Notice shows a hint or an error. An error whose children are a string has a copy button. */
 export function Notice({ kind = 'hint', children }: { kind?: 'error' | 'hint'; children: ReactNode }) {
   const [sentence, ...lines] = typeof children === 'string' ? children.split('\n') : [children]
   return (
@@ -21,7 +21,7 @@ export function Notice({ kind = 'hint', children }: { kind?: 'error' | 'hint'; c
   )
 }
 
-/** Empty invites: what belongs here, and the one command that brings it. */
+/** Empty is an empty state: an explanation and, optionally, the command that creates the first item. */
 export function Empty({ children, command }: { children: ReactNode; command?: string }) {
   return (
     <div className="empty">
@@ -31,12 +31,12 @@ export function Empty({ children, command }: { children: ReactNode; command?: st
   )
 }
 
-/** Waiting shows grey lines, after 150 ms. */
-export function Waiting({ rows = 5 }: { rows?: number }) {
+/** Skeleton is a loading placeholder. CSS delays it by 150 ms to avoid flicker. */
+export function Skeleton({ rows = 5 }: { rows?: number }) {
   return (
     <div className="waiting" aria-busy="true" role="status" aria-label="Loading">
       {Array.from({ length: rows }, (_, i) => (
-        // biome-ignore lint/suspicious/noArrayIndexKey: they are all the same
+        // biome-ignore lint/suspicious/noArrayIndexKey: the rows are interchangeable
         <i key={i} style={{ width: `${90 - ((i * 17) % 40)}%` }} />
       ))}
     </div>
@@ -45,16 +45,16 @@ export function Waiting({ rows = 5 }: { rows?: number }) {
 
 interface Query<T> {
   data?: T
-  error: Failure | null
+  error: ApiError | null
 }
 
-/** Answered shows what a useGet has: grey lines, an error above the old data, or the data. */
-export function Answered<T>({ query, rows, children }: { query: Query<T>; rows?: number; children: (data: T) => ReactNode }) {
+/** QueryView renders a query: a skeleton while it loads, then its data, with any error above the stale data. */
+export function QueryView<T>({ query, rows, children }: { query: Query<T>; rows?: number; children: (data: T) => ReactNode }) {
   const { data, error } = query
   return (
     <>
       {error && error.code !== 'unreachable' && <Notice kind="error">{error.message}</Notice>}
-      {data !== undefined ? children(data) : error ? null : <Waiting rows={rows} />}
+      {data !== undefined ? children(data) : error ? null : <Skeleton rows={rows} />}
     </>
   )
 }

@@ -1,17 +1,17 @@
 import { type ReactNode, useEffect } from 'react'
 
-/** Sentence answers the question of a page or a part in words. */
+/** Sentence is a short summary at the top of a page or section. */
 export function Sentence({ children }: { children: ReactNode }) {
   return <p className="sentence">{children}</p>
 }
 
 export interface PageProps {
-  /** Also the title of the browser's tab. */
+  /** The heading and the title of the browser tab. */
   title: string
-  /** In place of the title at the head, such as a state mark with a name. */
+  /** Replaces title in the heading, for example to add a state mark. */
   head?: ReactNode
   sentence?: ReactNode
-  /** At the right of the head: one full button, then a Menu. */
+  /** Shown at the right of the header: the primary button, then a Menu. */
   actions?: ReactNode
   children?: ReactNode
 }

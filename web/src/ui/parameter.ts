@@ -1,7 +1,7 @@
 import { useCallback } from 'react'
 import { useSearchParams } from 'wouter'
 
-/** useParameter is a state that lives in the address. Its fallback does not stand there. */
+/** useParameter is like useState for a URL query parameter. The parameter is omitted while it equals fallback. */
 export function useParameter(name: string, fallback = ''): [string, (value: string) => void] {
   const [parameters, setParameters] = useSearchParams()
   const set = useCallback(

@@ -1,4 +1,4 @@
-// Shapes on a field of 16 by 16, drawn here since each system has other letters for them.
+// SVG paths on a 16×16 grid. Unicode symbols would look different on every system.
 const shapes: Record<string, string> = {
   waiting: 'M8 3.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 1 0 0-9',
   running: 'M8 3.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 1 0 0-9',
@@ -7,7 +7,7 @@ const shapes: Record<string, string> = {
   cancelled: 'M8 3.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 1 0 0-9M5 11l6-6',
 }
 
-// States of the API, by the five that people tell apart.
+// Maps the other API states to the five shapes.
 const kinds: Record<string, string> = {
   pending: 'waiting',
   queued: 'waiting',
@@ -23,18 +23,18 @@ const kinds: Record<string, string> = {
   stopped: 'cancelled',
 }
 
-/** wordOf says a state as people do. */
-export function wordOf(state: string): string {
+/** stateLabel returns the display name of a state. */
+export function stateLabel(state: string): string {
   return state.replaceAll('_', ' ')
 }
 
-/** StateMark shows a state by its shape first; only what runs and what failed has colour. */
+/** StateMark is the icon for a state. The shape identifies the state; only running and failed also have a color. */
 export function StateMark({ state = 'waiting', title }: { state?: string; title?: string }) {
   const kind = shapes[state] ? state : (kinds[state] ?? 'waiting')
-  const word = title ?? wordOf(state)
+  const label = title ?? stateLabel(state)
   return (
-    <svg className="mark" data-state={kind} viewBox="0 0 16 16" role="img" aria-label={word}>
-      <title>{word}</title>
+    <svg className="mark" data-state={kind} viewBox="0 0 16 16" role="img" aria-label={label}>
+      <title>{label}</title>
       <path d={shapes[kind]} />
       {kind === 'running' && <path d="M8 3.5a4.5 4.5 0 0 0 0 9z" fill="currentColor" />}
     </svg>

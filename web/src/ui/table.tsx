@@ -1,45 +1,48 @@
 import { type ReactNode, useEffect, useRef, useState } from 'react'
 import { useLocation } from 'wouter'
-import { useKeys } from './keys'
-import { useFinger, useNarrow } from './media'
-import { useWindow } from './window'
+import { useCoarsePointer, useNarrow } from './media'
+import { useShortcuts } from './shortcuts'
+import { useVisibleRows } from './virtual'
 
 export interface Column<Row> {
   key: string
-  /** With the unit: "start", "length, s". */
+  /** The header, including the unit if there is one. */
   head: ReactNode
   cell: (row: Row) => ReactNode
   align?: 'right'
-  /** As in grid-template-columns: '80px', 'minmax(120px, 2fr)'. */
+  /** A grid-template-columns track size, such as '80px' or 'minmax(120px, 2fr)'. */
   width?: string
-  /** On a phone: the line of the row, or false to leave it out. By default the first three columns stand in line 1, the others in line 2. */
+  /**
+   * The column's line within a row on a phone, or false to hide it. By default, the first three columns are on line 1
+   * and the rest on line 2.
+   */
   narrow?: 1 | 2 | false
-  /** On a phone numbers have their name beside them, unless they say themselves what they are, as times do. */
+  /** On a phone, right-aligned cells are prefixed with their header. Set plain if the value is self-explanatory. */
   plain?: boolean
-  /** Sorts by the column; by says how it is sorted now. */
+  /** Makes the column sortable. by is the current direction, if the table is sorted by this column. */
   sort?: { by?: 'up' | 'down'; onSort: () => void }
 }
 
 export interface TableProps<Row> {
-  /** For screen readers: "Runs". */
+  /** The accessible name, such as "Runs". */
   name: string
-  /** Rows that are not there yet may be undefined. They are shown as grey lines, and onShow asks for them. */
+  /** Rows that are not loaded yet are undefined and shown as placeholders. Use onShow to load them. */
   rows: readonly (Row | undefined)[]
   columns: Column<Row>[]
   rowKey: (row: Row) => string
-  /** The page that a row opens: by click or Enter. */
+  /** Returns the path that a click or Enter opens. */
   href?: (row: Row) => string | undefined
-  onPoint?: (row: Row) => void
-  /** Keys of the chosen rows; with onSelect each row has a box, and x chooses. */
+  onHover?: (row: Row) => void
+  /** The keys of the selected rows. If onSelect is set, each row has a checkbox, which x toggles. */
   selected?: ReadonlySet<string>
   onSelect?: (selected: Set<string>) => void
-  /** Called when the end comes near: fetch more. */
+  /** Called when the last row is rendered, so that more can be fetched. */
   onEnd?: () => void
-  /** Called with the rows that stand in the window: first, last + 1. */
+  /** Called with the half-open range of the rendered rows. */
   onShow?: (first: number, end: number) => void
-  /** Called with the row that the keys j and k have reached, or that was clicked. */
+  /** Called with the row that was highlighted by j, k or a click. */
   onCurrent?: (row: Row) => void
-  /** False for short tables beside others: no keys. */
+  /** Set to false to disable the shortcuts, as for a secondary table on a page. */
   keyboard?: boolean
 }
 
@@ -51,18 +54,18 @@ export function Table<Row>(props: TableProps<Row>) {
   const [current, setCurrent] = useState(-1)
   const lastPicked = useRef(-1)
   const narrow = useNarrow()
-  const finger = useFinger()
+  const coarsePointer = useCoarsePointer()
   const lineOf = (column: Column<Row>) => column.narrow ?? (columns.indexOf(column) < 3 ? 1 : 2)
   const twoLines = narrow && columns.some((column) => lineOf(column) === 2)
-  const height = twoLines ? 56 : finger || narrow ? 44 : 32
-  const [first, end] = useWindow(list, rows.length, height)
+  const height = twoLines ? 56 : coarsePointer || narrow ? 44 : 32
+  const [first, end] = useVisibleRows(list, rows.length, height)
 
   useEffect(() => {
     if (rows.length > 0 && end >= rows.length) onEnd?.()
   }, [end, rows.length, onEnd])
   useEffect(() => onShow?.(first, end), [first, end, onShow])
 
-  const go = (to: number) => {
+  const highlight = (to: number) => {
     const next = Math.min(rows.length - 1, Math.max(0, to))
     const top = list.current?.getBoundingClientRect().top
     if (next < 0 || top === undefined) return
@@ -78,11 +81,11 @@ export function Table<Row>(props: TableProps<Row>) {
     const row = rows[index]
     if (row === undefined || !onSelect) return
     const next = new Set(selected)
-    const wanted = !next.has(rowKey(row))
+    const select = !next.has(rowKey(row))
     const from = range && lastPicked.current >= 0 ? lastPicked.current : index
     for (const other of rows.slice(Math.min(from, index), Math.max(from, index) + 1)) {
       if (other === undefined) continue
-      if (wanted) next.add(rowKey(other))
+      if (select) next.add(rowKey(other))
       else next.delete(rowKey(other))
     }
     lastPicked.current = index
@@ -94,12 +97,12 @@ export function Table<Row>(props: TableProps<Row>) {
     if (to) navigate(to)
   }
   const keys = {
-    j: { does: 'Next row', run: () => go(current + 1) },
-    k: { does: 'Previous row', run: () => go(current - 1) },
-    ...(href ? { Enter: { does: 'Open the highlighted row', run: () => open(current) } } : {}),
-    ...(onSelect ? { x: { does: 'Select the highlighted row', run: () => toggle(current) } } : {}),
+    j: { description: 'Next row', run: () => highlight(current + 1) },
+    k: { description: 'Previous row', run: () => highlight(current - 1) },
+    ...(href ? { Enter: { description: 'Open the highlighted row', run: () => open(current) } } : {}),
+    ...(onSelect ? { x: { description: 'Select the highlighted row', run: () => toggle(current) } } : {}),
   }
-  useKeys(props.keyboard === false ? {} : keys)
+  useShortcuts(props.keyboard === false ? {} : keys)
 
   const template = (onSelect ? '16px ' : '') + columns.map((column) => column.width ?? 'minmax(60px, 1fr)').join(' ')
   const cell = (row: Row, column: Column<Row>) => {
@@ -112,7 +115,7 @@ export function Table<Row>(props: TableProps<Row>) {
       </span>
     )
   }
-  const box = (row: Row, index: number) =>
+  const checkbox = (row: Row, index: number) =>
     onSelect && (
       <span role="cell">
         <input
@@ -124,7 +127,7 @@ export function Table<Row>(props: TableProps<Row>) {
         />
       </span>
     )
-  const shown = Array.from({ length: Math.max(0, end - first) }, (_, i) => first + i)
+  const visible = Array.from({ length: Math.max(0, end - first) }, (_, i) => first + i)
   return (
     <div className="table" role="table" aria-label={props.name} aria-rowcount={rows.length + 1} data-lines={twoLines ? 2 : 1}>
       <div className="head" role="row" aria-rowindex={1} style={{ gridTemplateColumns: template }} ref={head}>
@@ -151,12 +154,12 @@ export function Table<Row>(props: TableProps<Row>) {
         ))}
       </div>
       <div role="rowgroup" ref={list} style={{ height: rows.length * height, position: 'relative' }}>
-        {shown.map((index) => {
+        {visible.map((index) => {
           const row = rows[index]
-          const place = { height, transform: `translateY(${index * height}px)` }
+          const placement = { height, transform: `translateY(${index * height}px)` }
           if (row === undefined) {
             return (
-              <div role="row" key={`missing ${index}`} aria-rowindex={index + 2} className="missing" style={place}>
+              <div role="row" key={`missing ${index}`} aria-rowindex={index + 2} className="missing" style={placement}>
                 <span role="cell">
                   <i className="hidden">Loading</i>
                 </span>
@@ -165,7 +168,7 @@ export function Table<Row>(props: TableProps<Row>) {
           }
           const key = rowKey(row)
           return (
-            // biome-ignore lint/a11y/useKeyWithClickEvents: the keys j, k and Enter do the same
+            // biome-ignore lint/a11y/useKeyWithClickEvents: j, k and Enter are the keyboard equivalents
             <div
               role="row"
               key={key}
@@ -173,8 +176,8 @@ export function Table<Row>(props: TableProps<Row>) {
               aria-selected={onSelect && (selected?.has(key) ?? false)}
               data-current={index === current}
               data-opens={Boolean(href)}
-              style={twoLines ? place : { ...place, gridTemplateColumns: template }}
-              onPointerEnter={() => props.onPoint?.(row)}
+              style={twoLines ? placement : { ...placement, gridTemplateColumns: template }}
+              onPointerEnter={() => props.onHover?.(row)}
               onClick={(event) => {
                 if ((event.target as HTMLElement).closest('a, button, input') || String(getSelection())) return
                 setCurrent(index)
@@ -185,13 +188,13 @@ export function Table<Row>(props: TableProps<Row>) {
               {twoLines ? (
                 [1, 2].map((line) => (
                   <div key={line} role="presentation" data-line={line}>
-                    {line === 1 && box(row, index)}
+                    {line === 1 && checkbox(row, index)}
                     {columns.filter((column) => lineOf(column) === line).map((column) => cell(row, column))}
                   </div>
                 ))
               ) : (
                 <>
-                  {box(row, index)}
+                  {checkbox(row, index)}
                   {columns.map((column) => cell(row, column))}
                 </>
               )}

@@ -1,7 +1,7 @@
 import { useEffect, useState } from 'react'
 
-/** duration says how long, with two units: "3 min 20 s". */
-export function duration(milliseconds: number): string {
+/** formatDuration formats a duration with at most two units: "3 min 20 s". */
+export function formatDuration(milliseconds: number): string {
   const seconds = Math.max(0, milliseconds / 1000)
   if (seconds < 1) return `${Math.round(milliseconds)} ms`
   if (seconds < 10) return `${seconds.toFixed(1)} s`
@@ -11,12 +11,12 @@ export function duration(milliseconds: number): string {
     [3600, 'h', 60, 'min'],
     [86400, 'd', 3600, 'h'],
   ]
-  const [size, unit, small, smallUnit] = pairs.findLast(([one]) => seconds >= one) ?? [60, 'min', 1, 's']
+  const [size, unit, small, smallUnit] = pairs.findLast(([threshold]) => seconds >= threshold) ?? [60, 'min', 1, 's']
   const rest = Math.floor((seconds % size) / small)
   return `${Math.floor(seconds / size)} ${unit}${rest ? ` ${rest} ${smallUnit}` : ''}`
 }
 
-/** Duration is the time between two instants; without an end it goes on. */
+/** Duration shows the time between two instants. Without an end, it counts up every second. */
 export function Duration({ from, to }: { from?: string; to?: string }) {
   const [, tick] = useState(0)
   useEffect(() => {
@@ -25,14 +25,14 @@ export function Duration({ from, to }: { from?: string; to?: string }) {
     return () => clearInterval(timer)
   }, [from, to])
   if (!from) return null
-  return <span>{duration((to ? Date.parse(to) : Date.now()) - Date.parse(from))}</span>
+  return <span>{formatDuration((to ? Date.parse(to) : Date.now()) - Date.parse(from))}</span>
 }
 
 const dayFormat = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' })
 const clockFormat = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit' })
 
-/** time says when, as short as it stays clear: "14:03", "23 Dec 14:03", "23 Dec 2025". */
-export function time(at: string, now = new Date()): string {
+/** formatTime formats an instant as briefly as its age allows: "14:03", "23 Dec 14:03", "23 Dec 2025". */
+export function formatTime(at: string, now = new Date()): string {
   const date = new Date(at)
   if (date.toDateString() === now.toDateString()) return clockFormat.format(date)
   if (now.getTime() - date.getTime() < 180 * 86400_000) return `${dayFormat.format(date)} ${clockFormat.format(date)}`
@@ -43,13 +43,13 @@ export function Time({ at }: { at?: string }) {
   if (!at) return null
   return (
     <time dateTime={at} title={new Date(at).toLocaleString('en-GB', { timeZoneName: 'short' })}>
-      {time(at)}
+      {formatTime(at)}
     </time>
   )
 }
 
-/** figure writes a number with four digits that tell, and spaces between thousands. */
-export function figure(value: number): string {
+/** formatNumber formats a number with thousands separators and four significant digits, keeping all integer digits. */
+export function formatNumber(value: number): string {
   if (!Number.isFinite(value)) return String(value)
   const size = Math.abs(value)
   if (size !== 0 && (size < 1e-4 || size >= 1e15)) return value.toExponential(2)
@@ -59,11 +59,11 @@ export function figure(value: number): string {
 
 export function Figure({ value }: { value?: number }) {
   if (value === undefined) return null
-  return <span title={String(value)}>{figure(value)}</span>
+  return <span title={String(value)}>{formatNumber(value)}</span>
 }
 
-/** bytes writes a size in the units of the command line: "4.1 GiB". */
-export function bytes(value: number): string {
+/** formatBytes formats a size in the same units as the CLI: "4.1 GiB". */
+export function formatBytes(value: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
   const unit = value < 1 ? 0 : Math.min(units.length - 1, Math.floor(Math.log2(value) / 10))
   const amount = value / 1024 ** unit
@@ -72,14 +72,14 @@ export function bytes(value: number): string {
 
 export function Bytes({ value }: { value?: number }) {
   if (value === undefined) return null
-  return <span title={`${value} bytes`}>{bytes(value)}</span>
+  return <span title={`${value} bytes`}>{formatBytes(value)}</span>
 }
 
-/** share writes a part of one: "12.5%". */
-export function share(value: number): string {
-  return `${figure(Math.round(value * 1000) / 10)}%`
+/** formatPercent formats a fraction as a percentage: "12.5%". */
+export function formatPercent(value: number): string {
+  return `${formatNumber(Math.round(value * 1000) / 10)}%`
 }
 
 export function Share({ value }: { value?: number }) {
-  return value === undefined ? null : <span>{share(value)}</span>
+  return value === undefined ? null : <span>{formatPercent(value)}</span>
 }

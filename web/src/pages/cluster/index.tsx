@@ -1,18 +1,17 @@
-import { Link } from 'wouter'
 import { type Schemas, useGet } from '../../api'
-import { Answered, bytes, Command, Empty, Notice, Page, StateMark, Time } from '../../ui'
+import { Command, Empty, formatBytes, Notice, Page, QueryView, StateMark, Time } from '../../ui'
 import './cluster.css'
-import { Nodes } from './nodes'
+import { Nodes, WorkLink } from './nodes'
 
-type Shown = Schemas['ShowClusterResponse']
-type Waiting = Schemas['WaitingWork']
+type ClusterSummary = Schemas['ShowClusterResponse']
+type QueuedWork = Schemas['WaitingWork']
 
-/** Cluster answers who works where, what waits and why, and whether anything is amiss. */
+/** Cluster is the page that shows health findings, nodes with their workloads, the queue and the control plane. */
 export default function Cluster() {
-  const query = useGet('/cluster/summary', {}, { every: 2000 })
+  const query = useGet('/cluster/summary', {}, { pollMs: 2000 })
   return (
     <Page title="Cluster" sentence={query.data?.summary}>
-      <Answered query={query}>
+      <QueryView query={query}>
         {(cluster) => (
           <>
             <Findings cluster={cluster} />
@@ -26,13 +25,13 @@ export default function Cluster() {
             </div>
           </>
         )}
-      </Answered>
+      </QueryView>
     </Page>
   )
 }
 
-/** Findings are what a person should look at. What waits stands in the queue. */
-function Findings({ cluster }: { cluster: Shown }) {
+/** Findings lists health warnings and errors, except those about queued work, which Queue shows. */
+function Findings({ cluster }: { cluster: ClusterSummary }) {
   return cluster.findings
     ?.filter((f) => f.state !== 'ok' && f.about !== 'work')
     .map((f) => (
@@ -48,7 +47,7 @@ function Findings({ cluster }: { cluster: Shown }) {
     ))
 }
 
-function Queue({ queue, total }: { queue: Waiting[]; total: number }) {
+function Queue({ queue, total }: { queue: QueuedWork[]; total: number }) {
   return (
     <section aria-label="Queue">
       <h2>Queue</h2>
@@ -57,7 +56,7 @@ function Queue({ queue, total }: { queue: Waiting[]; total: number }) {
         {queue.map((w) => (
           <li key={w.name}>
             <div>
-              <Name work={w} />
+              <WorkLink work={w} />
               <span className="faint">
                 queued since <Time at={w.since} />
                 {w.expected && (
@@ -76,13 +75,7 @@ function Queue({ queue, total }: { queue: Waiting[]; total: number }) {
   )
 }
 
-/** Name leads to the run or deployment that some work belongs to. */
-export function Name({ work: w }: { work: { name?: string; run?: number; step?: string; deployment?: string } }) {
-  if (w.run) return <Link href={`/runs/${w.run}${w.step ? `?step=${encodeURIComponent(w.step)}` : ''}`}>{w.name}</Link>
-  return <Link href={w.deployment ? `/serving/${encodeURIComponent(w.deployment)}` : '/serving'}>{w.name}</Link>
-}
-
-function Coordinators({ cluster }: { cluster: Shown }) {
+function Coordinators({ cluster }: { cluster: ClusterSummary }) {
   return (
     <section aria-label="Coordinators">
       <h2>Coordinators</h2>
@@ -109,10 +102,10 @@ function Store({ store }: { store?: Schemas['StoreStatus'] }) {
       <h2>Blob store</h2>
       <p>
         <StateMark state={store?.problem ? 'failed' : 'succeeded'} title={store?.problem ? 'not writable' : 'writable'} />{' '}
-        {store?.problem || (total > 0 ? `${bytes(store?.free_bytes ?? 0)} of disk space free` : 'Writable')}
+        {store?.problem || (total > 0 ? `${formatBytes(store?.free_bytes ?? 0)} of disk space free` : 'Writable')}
       </p>
       {total > 0 && (
-        <div className="cluster-bar" title={`${bytes(used)} of ${bytes(total)} used`}>
+        <div className="cluster-bar" title={`${formatBytes(used)} of ${formatBytes(total)} used`}>
           <i style={{ width: `${(100 * used) / total}%` }} />
         </div>
       )}

@@ -1,17 +1,17 @@
+import { Link } from 'wouter'
 import { type Schemas, useCaller, usePost } from '../../api'
-import { Button, bytes, Empty, figure, Notice, StateMark } from '../../ui'
-import { Name } from '.'
+import { Button, Empty, formatBytes, formatNumber, Notice, StateMark } from '../../ui'
 
 type Node = Schemas['NodeWork']
 type Share = Schemas['WorkShare']
 type Resources = Schemas['Resources']
 
-/** part is how much of a machine some resources are, by what is scarcer there. */
-function part(of: Resources | undefined, all: Resources | undefined, field: 'cpu_millis' | 'memory_bytes'): number {
+/** fraction returns the share of a node's capacity that an allocation takes, for one resource. */
+function fraction(of: Resources | undefined, all: Resources | undefined, field: 'cpu_millis' | 'memory_bytes'): number {
   return (of?.[field] ?? 0) / Math.max(all?.[field] ?? 0, 1)
 }
 
-/** Nodes are rows, with work as blocks on them that are as wide as their share. */
+/** Nodes lists the nodes. Each workload is a block whose width is its share of the node's dominant resource. */
 export function Nodes({ nodes, total }: { nodes: Node[]; total: number }) {
   return (
     <section aria-label="Nodes">
@@ -33,8 +33,8 @@ export function Nodes({ nodes, total }: { nodes: Node[]; total: number }) {
 
 function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
   const { capacity, used } = node ?? {}
-  const cpu = part(used, capacity, 'cpu_millis')
-  const memory = part(used, capacity, 'memory_bytes')
+  const cpu = fraction(used, capacity, 'cpu_millis')
+  const memory = fraction(used, capacity, 'memory_bytes')
   const field = memory > cpu ? 'memory_bytes' : 'cpu_millis'
   return (
     <li>
@@ -45,8 +45,8 @@ function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
         />
         <b>{node?.name}</b>
         <span className="faint">
-          {figure((used?.cpu_millis ?? 0) / 1000)} of {figure((capacity?.cpu_millis ?? 0) / 1000)} CPU, {bytes(used?.memory_bytes ?? 0)} of{' '}
-          {bytes(capacity?.memory_bytes ?? 0)}
+          {formatNumber((used?.cpu_millis ?? 0) / 1000)} of {formatNumber((capacity?.cpu_millis ?? 0) / 1000)} CPU,{' '}
+          {formatBytes(used?.memory_bytes ?? 0)} of {formatBytes(capacity?.memory_bytes ?? 0)}
         </span>
         <Drain node={node} />
       </div>
@@ -55,7 +55,7 @@ function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
         title={`Block width shows each workload's share of the node's ${field === 'cpu_millis' ? 'CPU' : 'memory'}`}
       >
         {work.map((w) => (
-          <Block key={w.name} work={w} width={part(w.kept, capacity, field)} />
+          <Block key={w.name} work={w} width={fraction(w.kept, capacity, field)} />
         ))}
       </div>
       {text && <p>{text}</p>}
@@ -63,11 +63,11 @@ function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
   )
 }
 
-/** Drain lets a machine go out of service, and takes it back. */
+/** Drain is the button that drains or undrains a node. Only cluster-wide operators see it. */
 function Drain({ node }: { node?: Schemas['Node'] }) {
   const drain = usePost('/nodes/{node}/drain')
   const undrain = usePost('/nodes/{node}/undrain')
-  if (!useCaller().governs('operator') || !node?.name) return null
+  if (!useCaller().hasClusterRole('operator') || !node?.name) return null
   const parameters = { node: node.name }
   const error = drain.error ?? undrain.error
   return (
@@ -103,9 +103,15 @@ function Block({ work: w, width }: { work: Share; width: number }) {
       className="cluster-block"
       data-kind={w.run ? 'run' : 'serving'}
       style={{ flexBasis: `${100 * width}%` }}
-      title={`${w.name}: ${processes}, ${figure((w.kept?.cpu_millis ?? 0) / 1000)} CPU, ${bytes(w.kept?.memory_bytes ?? 0)}`}
+      title={`${w.name}: ${processes}, ${formatNumber((w.kept?.cpu_millis ?? 0) / 1000)} CPU, ${formatBytes(w.kept?.memory_bytes ?? 0)}`}
     >
-      <Name work={w} />
+      <WorkLink work={w} />
     </span>
   )
+}
+
+/** WorkLink links to the run or deployment that owns a workload. */
+export function WorkLink({ work: w }: { work: { name?: string; run?: number; step?: string; deployment?: string } }) {
+  if (w.run) return <Link href={`/runs/${w.run}${w.step ? `?step=${encodeURIComponent(w.step)}` : ''}`}>{w.name}</Link>
+  return <Link href={w.deployment ? `/serving/${encodeURIComponent(w.deployment)}` : '/serving'}>{w.name}</Link>
 }

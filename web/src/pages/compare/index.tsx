@@ -1,28 +1,28 @@
-// Runs side by side: which is best, which settings did it, and how they got there.
+// The run comparison page: the ranking, the parameters that explain it, and the training curves.
 import { useMemo, useState } from 'react'
 import { useSearchParams } from 'wouter'
-import { type Answer, useGet } from '../../api'
-import { MetricCurves, ParallelCoordinates, type RunOfCurves, useCurves, useZoom } from '../../chart'
-import { Answered, Command, Empty, Notice, Page, useParameter } from '../../ui'
-import { Matters } from './matters'
+import { type ApiResponse, useGet } from '../../api'
+import { type CurveSet, MetricCurves, ParallelCoordinates, useCurves, useZoom } from '../../chart'
+import { Command, Empty, Notice, Page, QueryView, useParameter } from '../../ui'
+import { Importance } from './importance'
 import { axesOf, type Comparison, lastPart, orderOf } from './order'
 import { Ranking } from './ranking'
 import { SideBySide } from './sidebyside'
 import './compare.css'
 
-/** beside is how many runs have a column each. More of them have a row each. */
-const beside = 6
-/** colors is how many of many runs have a colour: the best ones. */
-const colors = 8
+/** Up to this many runs are shown as columns. More are shown as rows. */
+const maxSideBySide = 6
+/** In a large comparison, only this many of the best runs are drawn in color. */
+const maxColoredRuns = 8
 
 export default function ComparePage() {
   const [parameters] = useSearchParams()
-  const asked = (parameters.get('runs') ?? '').split(',').filter(Boolean)
+  const requested = (parameters.get('runs') ?? '').split(',').filter(Boolean)
   const [metric, setMetric] = useParameter('metric')
   const [best] = useParameter('best')
-  const query = useGet('/compare', { runs: asked, metric, best }, { enabled: asked.length > 0 })
-  const command = `weir run compare ${asked.length ? asked.join(' ') : '12 14'}`
-  if (asked.length === 0)
+  const query = useGet('/compare', { runs: requested, metric, best }, { enabled: requested.length > 0 })
+  const command = `weir run compare ${requested.length ? requested.join(' ') : '12 14'}`
+  if (requested.length === 0)
     return (
       <Page title="Compare runs">
         <Empty command={command}>
@@ -31,16 +31,16 @@ export default function ComparePage() {
       </Page>
     )
   const data = query.data
-  const count = data?.runs?.length ?? asked.length
+  const count = data?.runs?.length ?? requested.length
   return (
-    <Page title={count === 1 ? 'Compare runs' : `Compare ${count} runs`} sentence={data && <Answering comparison={data} />}>
-      <Answered query={query}>{(found) => <Compared comparison={found} metric={metric} onMetric={setMetric} />}</Answered>
+    <Page title={count === 1 ? 'Compare runs' : `Compare ${count} runs`} sentence={data && <Verdict comparison={data} />}>
+      <QueryView query={query}>{(found) => <ComparisonView comparison={found} metric={metric} onMetric={setMetric} />}</QueryView>
       <Command line={[command, metric && `--metric ${metric}`, best && `--best ${best}`].filter(Boolean).join(' ')} />
     </Page>
   )
 }
 
-function Answering({ comparison }: { comparison: Answer<'/compare'> }) {
+function Verdict({ comparison }: { comparison: ApiResponse<'/compare'> }) {
   return (
     <>
       {comparison.warnings?.map((warning) => (
@@ -53,26 +53,26 @@ function Answering({ comparison }: { comparison: Answer<'/compare'> }) {
   )
 }
 
-function Compared({ comparison, metric, onMetric }: { comparison: Comparison; metric: string; onMetric: (metric: string) => void }) {
+function ComparisonView({ comparison, metric, onMetric }: { comparison: Comparison; metric: string; onMetric: (metric: string) => void }) {
   const [brushed, setBrushed] = useState<string[]>()
-  const [through, setThrough] = useParameter('through')
+  const [brushes, setBrushes] = useParameter('through')
   const [best, setBest] = useParameter('best')
-  const [pointed, setPointed] = useState<string>()
+  const [hovered, setHovered] = useState<string>()
   const order = useMemo(() => orderOf(comparison), [comparison])
   const axes = useMemo(() => axesOf(comparison), [comparison])
   const runs = comparison.runs ?? []
   const keys = useMemo(() => runs.map((run) => String(run.number)), [runs])
   const lines = useMemo(() => keys.map((key) => ({ key, name: `run ${key}` })), [keys])
-  const kept = useMemo(() => {
-    const left = brushed && new Set(brushed)
-    return order.filter((place) => !left || left.has(keys[place] ?? ''))
+  const filtered = useMemo(() => {
+    const matching = brushed && new Set(brushed)
+    return order.filter((index) => !matching || matching.has(keys[index] ?? ''))
   }, [order, brushed, keys])
-  const many = runs.length > beside
+  const many = runs.length > maxSideBySide
   const main = comparison.metrics?.find((m) => m.name === comparison.metric)
-  const asksDirection = Boolean(main?.direction_unknown || best)
+  const showGoal = Boolean(main?.direction_unknown || best)
   return (
     <>
-      {((comparison.metrics ?? []).length > 1 || asksDirection) && (
+      {((comparison.metrics ?? []).length > 1 || showGoal) && (
         <div className="chart-tools">
           <label>
             Rank by
@@ -83,7 +83,7 @@ function Compared({ comparison, metric, onMetric }: { comparison: Comparison; me
               ))}
             </select>
           </label>
-          {asksDirection && (
+          {showGoal && (
             <label>
               Goal
               <select value={best} onChange={(event) => setBest(event.target.value)}>
@@ -95,42 +95,66 @@ function Compared({ comparison, metric, onMetric }: { comparison: Comparison; me
           )}
         </div>
       )}
-      {many && <Matters comparison={comparison} />}
+      {many && <Importance comparison={comparison} />}
       {many && axes.length > 2 && (
         <ParallelCoordinates
           lines={lines}
           axes={axes}
           lowerIsBetter={main?.lower_is_better}
           onBrush={setBrushed}
-          brushed={through}
-          onBrushed={setThrough}
+          brushed={brushes}
+          onBrushed={setBrushes}
         />
       )}
-      <Ways runs={kept.map((place) => keys[place] ?? '')} all={keys} metric={comparison.metric ?? ''} many={many} pointed={pointed} />
-      {many ? <Ranking comparison={comparison} order={kept} onPoint={(run) => setPointed(run)} /> : <SideBySide comparison={comparison} />}
+      <TrainingCurves
+        runs={filtered.map((index) => keys[index] ?? '')}
+        all={keys}
+        metric={comparison.metric ?? ''}
+        many={many}
+        hovered={hovered}
+      />
+      {many ? (
+        <Ranking comparison={comparison} order={filtered} onHover={(run) => setHovered(run)} />
+      ) : (
+        <SideBySide comparison={comparison} />
+      )}
     </>
   )
 }
 
-/** Ways draws how the runs got there: their loss, and the metric if they told it on the way. runs are in their order, the best one first. */
-function Ways({ runs, all, metric, many, pointed }: { runs: string[]; all: string[]; metric: string; many: boolean; pointed?: string }) {
+/**
+ * TrainingCurves plots the loss and, if it was logged during training, the ranking metric. runs is sorted best first.
+ */
+function TrainingCurves({
+  runs,
+  all,
+  metric,
+  many,
+  hovered,
+}: {
+  runs: string[]
+  all: string[]
+  metric: string
+  many: boolean
+  hovered?: string
+}) {
   const [zoom, setZoom] = useZoom()
   const name = lastPart(metric)
-  const wanted = [...new Set(['loss', `validation_${name}`, name])].filter((one) => one && one !== 'validation_')
-  const { data } = useCurves({ runs: all.slice(0, 200), metrics: wanted, zoom, smoothing: 0.01, width: 600 })
+  const metrics = [...new Set(['loss', `validation_${name}`, name])].filter((item) => item && item !== 'validation_')
+  const { data } = useCurves({ runs: all.slice(0, 200), metrics, zoom, smoothing: 0.01, width: 600 })
   const found = useMemo(() => {
-    const place = new Map(runs.map((run, i) => [run, i]))
-    const at = (run: RunOfCurves) => place.get(String(run.number)) ?? -1
+    const index = new Map(runs.map((run, i) => [run, i]))
+    const at = (run: CurveSet) => index.get(String(run.number)) ?? -1
     return (data?.runs ?? []).filter((run) => at(run) >= 0).sort((a, b) => at(a) - at(b))
   }, [data, runs])
-  const colored = useMemo(() => (many ? runs.slice(0, colors) : runs), [many, runs])
-  const told = [...new Set((data?.runs ?? []).flatMap((run) => (run.curves ?? []).map((curve) => curve.metric ?? '')))]
-  if (data && told.length === 0) return null
+  const colored = useMemo(() => (many ? runs.slice(0, maxColoredRuns) : runs), [many, runs])
+  const logged = [...new Set((data?.runs ?? []).flatMap((run) => (run.curves ?? []).map((curve) => curve.metric ?? '')))]
+  if (data && logged.length === 0) return null
   return (
-    <div className="compare-ways" aria-busy={!data}>
-      {!data && <div className="compare-awaited" />}
-      {told.slice(0, 2).map((one) => (
-        <MetricCurves key={one} runs={found} metric={one} colored={colored} zoom={zoom} onZoom={setZoom} pointed={pointed} />
+    <div className="compare-curves" aria-busy={!data}>
+      {!data && <div className="compare-placeholder" />}
+      {logged.slice(0, 2).map((item) => (
+        <MetricCurves key={item} runs={found} metric={item} colored={colored} zoom={zoom} onZoom={setZoom} hovered={hovered} />
       ))}
     </div>
   )

@@ -1,13 +1,16 @@
-import type { Answer } from '../../api'
+import type { ApiResponse } from '../../api'
 import type { Axis } from '../../chart'
 import { parameterName } from '../../ui'
 
-export type Comparison = Answer<'/compare'>
+export type Comparison = ApiResponse<'/compare'>
 export type Setting = NonNullable<Comparison['settings']>[number]
 
 export const lastPart = (name: string) => name.slice(name.lastIndexOf('.') + 1)
 
-/** valueOf returns the value of a metric in a run; undefined if it has none: JSON has no NaN, so that comes as a text. */
+/**
+ * valueOfMetric returns a run's value of a metric, or undefined if it is missing or NaN, which JSON encodes as a
+ * string.
+ */
 export function valueOfMetric(comparison: Comparison, metric: string | undefined, run: number): number | undefined {
   const value = comparison.metrics?.find((m) => m.name === metric)?.values?.[run]
   return typeof value === 'number' ? value : undefined
@@ -18,26 +21,26 @@ export function orderOf(comparison: Comparison): number[] {
   return [...new Set([...(comparison.ranking ?? []), ...(comparison.runs ?? []).keys()])]
 }
 
-/** isTold reports whether a setting says something when many runs are compared: a text that differs in each one does not. */
-export function isTold(setting: Setting): boolean {
+/** isInformative reports whether a parameter is numeric, or categorical with values that repeat across runs. */
+export function isInformative(setting: Setting): boolean {
   const values = setting.values ?? []
   return Boolean(setting.numeric) || new Set(values).size <= Math.max(2, values.length / 2)
 }
 
-/** most is how many settings stand beside each other. */
-const most = 6
+/** The maximum number of parameters shown as axes or columns. */
+const maxSettings = 6
 
-export const toldSettings = (comparison: Comparison) => (comparison.settings ?? []).filter(isTold).slice(0, most)
+export const informativeSettings = (comparison: Comparison) => (comparison.settings ?? []).filter(isInformative).slice(0, maxSettings)
 
-/** axesOf returns the settings that matter, and the metric behind them. */
+/** axesOf returns the axes of the parallel coordinates chart: the informative parameters, then the ranking metric. */
 export function axesOf(comparison: Comparison): Axis[] {
-  const axes: Axis[] = toldSettings(comparison)
+  const axes: Axis[] = informativeSettings(comparison)
     .map((setting) => ({
       name: parameterName(setting.name, setting.label),
       values: (setting.values ?? []).map((value) => (value === '' ? undefined : setting.numeric ? Number(value) : value)),
       logarithmic: setting.logarithmic,
     }))
-    .reverse() // What matters most stands beside the metric.
+    .reverse() // Put the most important parameter next to the metric.
   if (comparison.metric) {
     axes.push({
       name: lastPart(comparison.metric),
@@ -47,6 +50,6 @@ export function axesOf(comparison: Comparison): Axis[] {
   return axes
 }
 
-/** toldMetrics are those whose values differ, and the one that counts. */
-export const toldMetrics = (comparison: Comparison) =>
+/** informativeMetrics returns the ranking metric and all metrics that differ between runs. */
+export const informativeMetrics = (comparison: Comparison) =>
   (comparison.metrics ?? []).filter((metric) => metric.name === comparison.metric || new Set(metric.values).size > 1)

@@ -1,15 +1,15 @@
 import { useMemo } from 'react'
 import { type Column, parameterName, StateMark, Table } from '../../ui'
-import { type Comparison, lastPart, toldMetrics, toldSettings, valueOfMetric } from './order'
-import { written } from './written'
+import { formatterFor } from './format'
+import { type Comparison, informativeMetrics, informativeSettings, lastPart, valueOfMetric } from './order'
 
-/** others is how many metrics stand beside the one that counts. */
-const others = 3
+/** The number of metric columns in addition to the ranking metric. */
+const extraMetrics = 3
 
-/** Ranking has a row for each run, the best one first. */
-export function Ranking({ comparison, order, onPoint }: { comparison: Comparison; order: number[]; onPoint: (run: string) => void }) {
+/** Ranking is a table with one row per run, best first. */
+export function Ranking({ comparison, order, onHover }: { comparison: Comparison; order: number[]; onHover: (run: string) => void }) {
   const columns = useMemo<Column<number>[]>(() => {
-    const metrics = toldMetrics(comparison).slice(0, 1 + others)
+    const metrics = informativeMetrics(comparison).slice(0, 1 + extraMetrics)
     return [
       {
         key: 'run',
@@ -22,7 +22,7 @@ export function Ranking({ comparison, order, onPoint }: { comparison: Comparison
         ),
       },
       ...metrics.map((metric): Column<number> => {
-        const text = written(metric.values ?? [])
+        const format = formatterFor(metric.values ?? [])
         return {
           key: `metric ${metric.name}`,
           head: <span title={metric.name}>{lastPart(metric.name ?? '')}</span>,
@@ -30,11 +30,11 @@ export function Ranking({ comparison, order, onPoint }: { comparison: Comparison
           width: 'minmax(70px, 1fr)',
           cell: (i) => {
             const value = valueOfMetric(comparison, metric.name, i)
-            return metric.best?.includes(i) ? <b>{text(value)}</b> : text(value)
+            return metric.best?.includes(i) ? <b>{format(value)}</b> : format(value)
           },
         }
       }),
-      ...toldSettings(comparison).map(
+      ...informativeSettings(comparison).map(
         (setting): Column<number> => ({
           key: `setting ${setting.name}`,
           head: <span title={setting.name}>{parameterName(setting.name, setting.label)}</span>,
@@ -54,7 +54,7 @@ export function Ranking({ comparison, order, onPoint }: { comparison: Comparison
         columns={columns}
         rowKey={number}
         href={(i) => `/runs/${number(i)}`}
-        onPoint={(i) => onPoint(number(i))}
+        onHover={(i) => onHover(number(i))}
       />
     </>
   )

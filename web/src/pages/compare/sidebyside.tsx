@@ -1,14 +1,14 @@
 import { Link } from 'wouter'
-import { paintsOf, Swatch } from '../../chart'
+import { assignPaints, Swatch } from '../../chart'
 import { parameterName, StateMark } from '../../ui'
-import { type Comparison, type Setting, toldMetrics, valueOfMetric } from './order'
-import { written } from './written'
+import { formatterFor } from './format'
+import { type Comparison, informativeMetrics, type Setting, valueOfMetric } from './order'
 
-/** SideBySide has a column for each run: settings that differ, then data, then what came of it. */
+/** SideBySide is a table with one column per run. It lists the parameters, input data and metrics that differ. */
 export function SideBySide({ comparison }: { comparison: Comparison }) {
   const runs = comparison.runs ?? []
-  const paints = paintsOf(runs.map((run) => String(run.number)))
-  const part = (title: string, rows: readonly Setting[], short: (value: string) => string) =>
+  const paints = assignPaints(runs.map((run) => String(run.number)))
+  const section = (title: string, rows: readonly Setting[], short: (value: string) => string) =>
     rows.length > 0 && (
       <tbody>
         <tr>
@@ -49,22 +49,22 @@ export function SideBySide({ comparison }: { comparison: Comparison }) {
             })}
           </tr>
         </thead>
-        {part('Parameters that differ', comparison.settings ?? [], (value) => value)}
-        {part('Input data that differs', comparison.data ?? [], (digest) => digest.slice(0, 24))}
-        {toldMetrics(comparison).length > 0 && (
+        {section('Parameters that differ', comparison.settings ?? [], (value) => value)}
+        {section('Input data that differs', comparison.data ?? [], (digest) => digest.slice(0, 24))}
+        {informativeMetrics(comparison).length > 0 && (
           <tbody>
             <tr>
               <th colSpan={runs.length + 1} scope="rowgroup">
                 Metrics
               </th>
             </tr>
-            {toldMetrics(comparison).map((metric) => {
-              const text = written(metric.values ?? [])
+            {informativeMetrics(comparison).map((metric) => {
+              const format = formatterFor(metric.values ?? [])
               return (
                 <tr key={metric.name}>
                   <th scope="row">{metric.name}</th>
                   {runs.map((run, i) => {
-                    const value = text(valueOfMetric(comparison, metric.name, i))
+                    const value = format(valueOfMetric(comparison, metric.name, i))
                     return <td key={run.id}>{metric.best?.includes(i) ? <b title="Best value">{value}</b> : value}</td>
                   })}
                 </tr>

@@ -1,9 +1,9 @@
 import { useParams } from 'wouter'
-import { List } from './list'
-import { OneData } from './one'
+import { Dataset } from './dataset'
+import { DatasetList } from './list'
 import './data.css'
 
 export default function Data() {
   const { name } = useParams<{ name?: string }>()
-  return name ? <OneData key={name} name={name} /> : <List />
+  return name ? <Dataset key={name} name={name} /> : <DatasetList />
 }

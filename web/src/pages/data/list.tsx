@@ -1,18 +1,18 @@
 import { useQueryClient } from '@tanstack/react-query'
 import { useLocation } from 'wouter'
 import { prefetch, type Schemas, useGet } from '../../api'
-import { Answered, Bytes, type Column, Empty, Notice, Page, Table, Time } from '../../ui'
-import { Choose, Drop } from './drop'
-import { nameOf, useUpload } from './upload'
+import { Bytes, type Column, Empty, Notice, Page, QueryView, Table, Time } from '../../ui'
+import { DropZone, FileButton } from './filepicker'
+import { datasetName, useUpload } from './upload'
 
 type Version = Schemas['NamedVersion']
 
-/** newestOf returns the newest version of each name, the newest of all first. */
+/** newestOf returns the latest version of each name, most recently created first. */
 export function newestOf(versions: Version[]): Version[] {
   const newest = new Map<string, Version>()
-  for (const one of versions) {
-    const known = newest.get(one.name ?? '')
-    if (!known || (known.version ?? 0) < (one.version ?? 0)) newest.set(one.name ?? '', one)
+  for (const item of versions) {
+    const known = newest.get(item.name ?? '')
+    if (!known || (known.version ?? 0) < (item.version ?? 0)) newest.set(item.name ?? '', item)
   }
   return [...newest.values()].sort((a, b) => (b.created_at ?? '').localeCompare(a.created_at ?? ''))
 }
@@ -24,13 +24,13 @@ const columns: Column<Version>[] = [
   { key: 'time', head: 'Updated', cell: (v) => <Time at={v.created_at} />, width: '110px' },
 ]
 
-export function List() {
+export function DatasetList() {
   const query = useGet('/versions', { kind: 'data' })
   const client = useQueryClient()
   const [, navigate] = useLocation()
   const { upload, busy, error } = useUpload('/data/{name}/{file}')
   const add = async (file: File) => {
-    const name = nameOf(file.name)
+    const name = datasetName(file.name)
     if (await upload(file, { name, file: file.name })) navigate(`/data/${encodeURIComponent(name)}`)
   }
   const names = newestOf(query.data?.versions ?? [])
@@ -41,14 +41,14 @@ export function List() {
       title="Datasets"
       sentence={sentence}
       actions={
-        <Choose kind="full" busy={busy} onFile={add}>
+        <FileButton kind="full" busy={busy} onFile={add}>
           Upload dataset
-        </Choose>
+        </FileButton>
       }
     >
       {error && <Notice kind="error">{error}</Notice>}
-      <Drop says="Drop a file to create a dataset" onFile={add}>
-        <Answered query={query}>
+      <DropZone label="Drop a file to create a dataset" onFile={add}>
+        <QueryView query={query}>
           {() =>
             names.length === 0 ? (
               <Empty command="weir data add clicks clicks.csv">
@@ -61,12 +61,12 @@ export function List() {
                 columns={columns}
                 rowKey={(v) => v.name ?? ''}
                 href={(v) => `/data/${encodeURIComponent(v.name ?? '')}`}
-                onPoint={(v) => void prefetch(client, '/data/{data}/profile', { data: `${v.name}@${v.version}` })}
+                onHover={(v) => void prefetch(client, '/data/{data}/profile', { data: `${v.name}@${v.version}` })}
               />
             )
           }
-        </Answered>
-      </Drop>
+        </QueryView>
+      </DropZone>
     </Page>
   )
 }

@@ -1,31 +1,33 @@
-// Files of the person's own machine go to the store of the cluster.
+// Uploads local files to the cluster's blob store.
 import { useCallback, useState } from 'react'
-import { type Answer, addressOf, Failure } from '../../api'
+import { ApiError, type ApiResponse, apiURL } from '../../api'
 
-type Stored = { '/files/{name}': Answer<'/files/{name}', 'put'>; '/data/{name}/{file}': Answer<'/data/{name}/{file}', 'put'> }
+type Stored = { '/files/{name}': ApiResponse<'/files/{name}', 'put'>; '/data/{name}/{file}': ApiResponse<'/data/{name}/{file}', 'put'> }
 
-/** send stores a file and tells how much of it has arrived, from 0 to 1. fetch cannot tell that. */
-function send<P extends keyof Stored>(path: P, parameters: object, file: File, tell: (share: number) => void): Promise<Stored[P]> {
+/**
+ * send uploads a file and reports progress from 0 to 1. It uses XMLHttpRequest because fetch has no upload progress.
+ */
+function send<P extends keyof Stored>(path: P, parameters: object, file: File, onProgress: (share: number) => void): Promise<Stored[P]> {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest()
-    request.open('PUT', addressOf(path, parameters))
-    request.upload.onprogress = (event) => event.lengthComputable && tell(event.loaded / event.total)
-    request.onerror = () => reject(new Failure('Upload failed: cannot reach the cluster.', 'unreachable', 0))
+    request.open('PUT', apiURL(path, parameters))
+    request.upload.onprogress = (event) => event.lengthComputable && onProgress(event.loaded / event.total)
+    request.onerror = () => reject(new ApiError('Upload failed: cannot reach the cluster.', 'unreachable', 0))
     request.onload = () => {
-      let answer: { error?: string; code?: string } = {}
+      let response: { error?: string; code?: string } = {}
       try {
-        answer = JSON.parse(request.responseText)
+        response = JSON.parse(request.responseText)
       } catch {
-        answer = { error: request.responseText }
+        response = { error: request.responseText }
       }
-      if (request.status < 300) resolve(answer as Stored[P])
-      else reject(new Failure(answer.error || request.statusText, answer.code || 'unknown', request.status))
+      if (request.status < 300) resolve(response as Stored[P])
+      else reject(new ApiError(response.error || request.statusText, response.code || 'unknown', request.status))
     }
     request.send(file)
   })
 }
 
-/** useUpload stores one file after the other. busy says how far it is, error what went wrong. */
+/** useUpload uploads one file at a time. busy is a progress message, and error is the last failure's message. */
 export function useUpload<P extends keyof Stored>(path: P) {
   const [busy, setBusy] = useState('')
   const [error, setError] = useState('')
@@ -49,8 +51,8 @@ export function useUpload<P extends keyof Stored>(path: P) {
   return { upload, busy, error }
 }
 
-/** nameOf makes a name for a data set of that of a file: "Clicks 2026.csv.gz" is Clicks-2026. */
-export function nameOf(file: string): string {
+/** datasetName derives a dataset name from a file name: "Clicks 2026.csv.gz" becomes "Clicks-2026". */
+export function datasetName(file: string): string {
   const name = file
     .replace(/\..*$/, '')
     .replaceAll(/[^A-Za-z0-9_-]+/g, '-')

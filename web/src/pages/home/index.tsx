@@ -1,42 +1,42 @@
 import { useQueryClient } from '@tanstack/react-query'
 import { useState } from 'react'
 import { Link } from 'wouter'
-import { type Answer, prefetch, useGet } from '../../api'
-import { isNews, lastVisit, looked } from '../../looked'
-import { Answered, Button, Command, Duration, figure, Page, StateMark, Time, useKeys } from '../../ui'
+import { type ApiResponse, prefetch, useGet } from '../../api'
+import { Button, Command, Duration, formatNumber, Page, QueryView, StateMark, Time, useShortcuts } from '../../ui'
+import { isUnseen, lastVisit, markSeen } from '../../visits'
 import './home.css'
 
-type Overview = Answer<'/overview'>
-type News = NonNullable<Overview['failed']>[number]
+type Overview = ApiResponse<'/overview'>
+type Activity = NonNullable<Overview['failed']>[number]
 
-/** answerOf summarizes recent activity: "1 run failed, 2 running, 5 succeeded". */
-function answerOf(failed: number, running: number, finished: number): string {
+/** headline summarizes recent activity: "1 run failed, 2 in progress, 5 succeeded". */
+function headline(failed: number, running: number, finished: number): string {
   const parts = Object.entries({ failed, 'in progress': running, succeeded: finished })
     .filter(([, n]) => n > 0)
     .map(([state, n], i) => `${n.toLocaleString('en-US')} ${i > 0 ? '' : n === 1 ? 'run ' : 'runs '}${state}`)
   return parts.join(', ') || 'No new activity'
 }
 
-/** Sentence of a run; the step that it is about stands out. */
-function Told({ news: { run, explanation } }: { news: News }) {
+/** RunSummary is a one-sentence status of a run, with the step's name in bold. */
+function RunSummary({ activity: { run, explanation } }: { activity: Activity }) {
   const metric = run?.metrics?.[run.main_metric ?? '']
-  const text = explanation?.sentence || run?.failure || (typeof metric === 'number' ? `${run?.main_metric} ${figure(metric)}` : '')
+  const text = explanation?.sentence || run?.failure || (typeof metric === 'number' ? `${run?.main_metric} ${formatNumber(metric)}` : '')
   const step = explanation?.step
   const short = step && text.startsWith(step) ? step : ''
   return (
-    <span className="told" title={text}>
+    <span className="run-summary" title={text}>
       {short && <b>{short}</b>}
       {text.slice(short.length)}
     </span>
   )
 }
 
-/** Row is a run on one line, or on two of a phone. */
-function Row({ news }: { news: News }) {
+/** Row shows a run on one line, or on two lines on a phone. */
+function Row({ activity }: { activity: Activity }) {
   const client = useQueryClient()
-  const { run = {}, explanation } = news
-  const headway = explanation?.headway?.find(({ total }) => total)
-  const share = headway?.total ? (headway.done ?? 0) / headway.total : undefined
+  const { run = {}, explanation } = activity
+  const progress = explanation?.headway?.find(({ total }) => total)
+  const share = progress?.total ? (progress.done ?? 0) / progress.total : undefined
   return (
     <li>
       <Link
@@ -47,10 +47,10 @@ function Row({ news }: { news: News }) {
         }}
       >
         <StateMark state={run.state} />
-        <span className="who">
+        <span className="run-title">
           {run.workflow} <span className="faint">{run.number}</span>
         </span>
-        <Told news={news} />
+        <RunSummary activity={activity} />
         {share !== undefined && (
           <span className="share" role="progressbar" aria-label="Progress" aria-valuenow={Math.round(100 * share)}>
             <i style={{ width: `${100 * share}%` }} />
@@ -70,20 +70,20 @@ function List({
   children,
 }: {
   title: string
-  all: News[]
+  all: Activity[]
   total: number
   filter: string
   children?: React.ReactNode
 }) {
   if (all.length === 0) return null
   return (
-    <section className="news">
+    <section className="activity">
       <h2>
         {title} {children}
       </h2>
       <ul>
-        {all.map((news) => (
-          <Row key={news.run?.id} news={news} />
+        {all.map((activity) => (
+          <Row key={activity.run?.id} activity={activity} />
         ))}
       </ul>
       {total > all.length && (
@@ -110,24 +110,24 @@ function ClusterLine() {
   )
 }
 
-/** move puts the focus on the next link of the lists, or on the one before. */
-function move(by: number) {
-  const links = [...document.querySelectorAll<HTMLElement>('.news li a')]
+/** moveFocus moves the keyboard focus by the given number of rows, across all lists. */
+function moveFocus(by: number) {
+  const links = [...document.querySelectorAll<HTMLElement>('.activity li a')]
   const at = links.indexOf(document.activeElement as HTMLElement)
   links[Math.min(links.length - 1, Math.max(0, at + by))]?.focus()
 }
 
 export default function Home() {
   const [since] = useState(lastVisit)
-  const [, putAway] = useState(0)
+  const [, rerender] = useState(0)
   const overview = useGet('/overview', { since: since.toISOString() })
-  useKeys({ j: { does: 'Next run', run: () => move(1) }, k: { does: 'Previous run', run: () => move(-1) } })
+  useShortcuts({ j: { description: 'Next run', run: () => moveFocus(1) }, k: { description: 'Previous run', run: () => moveFocus(-1) } })
   const { failed = [], running = [], finished = [], total = 0, total_running = 0, total_finished = 0 } = overview.data ?? {}
-  const unseen = failed.filter(({ run }) => isNews(run?.number, run?.ended_at))
-  if (overview.data && total === 0) return <First />
+  const unseen = failed.filter(({ run }) => isUnseen(run?.number, run?.ended_at))
+  if (overview.data && total === 0) return <GettingStarted />
   return (
-    <Page title="Home" head={overview.data ? answerOf(unseen.length, total_running, total_finished) : 'Home'}>
-      <Answered query={overview}>
+    <Page title="Home" head={overview.data ? headline(unseen.length, total_running, total_finished) : 'Home'}>
+      <QueryView query={overview}>
         {() => (
           <>
             <List title="Failed" all={unseen} total={unseen.length} filter="state = 'failed'">
@@ -135,8 +135,8 @@ export default function Home() {
                 kind="quiet"
                 title="Hide these failures in this browser. They remain on the Runs page."
                 onClick={() => {
-                  looked(...unseen.map(({ run }) => String(run?.number)))
-                  putAway((n) => n + 1)
+                  markSeen(...unseen.map(({ run }) => String(run?.number)))
+                  rerender((n) => n + 1)
                 }}
               >
                 Dismiss
@@ -151,14 +151,14 @@ export default function Home() {
             )}
           </>
         )}
-      </Answered>
+      </QueryView>
       <ClusterLine />
     </Page>
   )
 }
 
-/** First invites to the first run. */
-function First() {
+/** GettingStarted replaces the home page until the cluster has a run. */
+function GettingStarted() {
   return (
     <Page title="Home" head="No runs yet">
       <p className="sentence">To train your first model, you need a CSV file with a header row and a column to predict.</p>

@@ -1,21 +1,21 @@
 import { useState } from 'react'
 import { Link } from 'wouter'
 import { type Schemas, useGet } from '../../api'
-import { Answered, Button, type Column, Page, Table, Time, useParameter } from '../../ui'
-import { Deploy } from '../serving/deploy'
-import { Alias, RemoveVersion } from './change'
+import { Button, type Column, Page, QueryView, Table, Time, useParameter } from '../../ui'
+import { DeployDialog } from '../serving/deploy'
+import { AliasDialog, RemoveVersion } from './dialogs'
 import './models.css'
+import { TestPrediction } from './predict'
 import { lastPart, Score } from './score'
-import { Try } from './try'
 
 type Version = Schemas['ModelVersion']
 
-/** Model shows its versions as a line in time, and lets people ask one of them. */
+/** Model is the page of one model: its versions, newest first, and a form to test the selected version. */
 export function Model({ name }: { name: string }) {
   const query = useGet('/models/{model}', { model: name })
   const versions = (query.data?.versions ?? []).toReversed()
   const [number, setNumber] = useParameter('version')
-  const chosen = versions.find((v) => String(v.version) === number) ?? versions[0]
+  const selected = versions.find((v) => String(v.version) === number) ?? versions[0]
   const [open, setOpen] = useState<'deploy' | 'alias' | 'remove'>()
   const next = new Map(versions.map((v, i) => [v.version, versions[i + 1]]))
   const columns: Column<Version>[] = [
@@ -24,7 +24,7 @@ export function Model({ name }: { name: string }) {
       head: 'Version',
       width: '72px',
       cell: (v) => (
-        <button type="button" className="models-version" aria-pressed={v === chosen} onClick={() => setNumber(String(v.version))}>
+        <button type="button" className="models-version" aria-pressed={v === selected} onClick={() => setNumber(String(v.version))}>
           {v.version}
         </button>
       ),
@@ -53,58 +53,60 @@ export function Model({ name }: { name: string }) {
       width: 'minmax(70px, 1fr)',
       cell: (v) => v.deployments?.map((d) => <Link key={d} href={`/serving/${encodeURIComponent(d)}`}>{`${d} `}</Link>),
     },
-    { key: 'data', head: 'Source', width: 'minmax(80px, 1.5fr)', cell: (v) => <MadeFrom version={v} /> },
+    { key: 'data', head: 'Source', width: 'minmax(80px, 1.5fr)', cell: (v) => <Provenance version={v} /> },
     { key: 'made', head: 'Created', align: 'right', width: '92px', cell: (v) => <Time at={v.created_at} /> },
   ]
   return (
     <Page
       title={name}
-      sentence={chosen && sentenceOf(name, versions)}
+      sentence={selected && summarize(name, versions)}
       actions={
-        chosen && (
+        selected && (
           <>
             <Button
-              kind={chosen.deployments?.length ? 'plain' : 'full'}
-              title={`weir deploy ${name}@${chosen.version}`}
+              kind={selected.deployments?.length ? 'plain' : 'full'}
+              title={`weir deploy ${name}@${selected.version}`}
               onClick={() => setOpen('deploy')}
             >
-              Deploy version {chosen.version}
+              Deploy version {selected.version}
             </Button>
-            <Button title={`weir model alias ${name} champion ${chosen.version}`} onClick={() => setOpen('alias')}>
-              {chosen.aliases?.length ? 'Edit aliases' : 'Add alias'}
+            <Button title={`weir model alias ${name} champion ${selected.version}`} onClick={() => setOpen('alias')}>
+              {selected.aliases?.length ? 'Edit aliases' : 'Add alias'}
             </Button>
-            <Button kind="quiet" title={`weir model rm ${name}@${chosen.version}`} onClick={() => setOpen('remove')}>
+            <Button kind="quiet" title={`weir model rm ${name}@${selected.version}`} onClick={() => setOpen('remove')}>
               Delete
             </Button>
           </>
         )
       }
     >
-      <Answered query={query}>
+      <QueryView query={query}>
         {() => (
           <div className="models-split">
             <section aria-label="Versions" className="models-line">
               <Table name="Versions" rows={versions} columns={columns} rowKey={(v) => String(v.version)} />
             </section>
-            {chosen && <Try key={`${name}@${chosen.version}`} name={`${name}@${chosen.version}`} version={chosen.version ?? 0} />}
+            {selected && (
+              <TestPrediction key={`${name}@${selected.version}`} name={`${name}@${selected.version}`} version={selected.version ?? 0} />
+            )}
           </div>
         )}
-      </Answered>
-      {open === 'deploy' && chosen && (
-        <Deploy
-          name={chosen.deployments?.[0] ?? versions.flatMap((v) => v.deployments ?? [])[0] ?? name}
+      </QueryView>
+      {open === 'deploy' && selected && (
+        <DeployDialog
+          name={selected.deployments?.[0] ?? versions.flatMap((v) => v.deployments ?? [])[0] ?? name}
           model={name}
-          first={chosen.version}
+          initial={selected.version}
           onClose={() => setOpen(undefined)}
         />
       )}
-      {open === 'alias' && chosen && <Alias version={chosen} all={versions} onClose={() => setOpen(undefined)} />}
-      {open === 'remove' && chosen && <RemoveVersion version={chosen} onClose={() => setOpen(undefined)} />}
+      {open === 'alias' && selected && <AliasDialog version={selected} all={versions} onClose={() => setOpen(undefined)} />}
+      {open === 'remove' && selected && <RemoveVersion version={selected} onClose={() => setOpen(undefined)} />}
     </Page>
   )
 }
 
-function MadeFrom({ version: v }: { version: Version }) {
+function Provenance({ version: v }: { version: Version }) {
   const data = v.lineage?.made_from?.map((use) => `${use.name}@${use.version}`).join(', ')
   return (
     <>
@@ -114,7 +116,7 @@ function MadeFrom({ version: v }: { version: Version }) {
   )
 }
 
-function sentenceOf(name: string, versions: Version[]): string {
+function summarize(name: string, versions: Version[]): string {
   const served = versions.filter((v) => v.deployments?.length).map((v) => v.version)
   const names = [...new Set(versions.flatMap((v) => v.deployments ?? []))]
   const best = versions.find(
@@ -123,9 +125,9 @@ function sentenceOf(name: string, versions: Version[]): string {
   return [
     `${name} has ${versions.length === 1 ? '1 version' : `${versions.length} versions`}.`,
     served.length === 0 && 'No version is deployed.',
-    served.length === 1 && `Version ${served[0]} is deployed as ${list(names)}.`,
-    served.length > 1 && `Versions ${list(served)} are deployed as ${list(names)}.`,
-    // Not "the best": the versions may have been scored on different records.
+    served.length === 1 && `Version ${served[0]} is deployed as ${joinList(names)}.`,
+    served.length > 1 && `Versions ${joinList(served)} are deployed as ${joinList(names)}.`,
+    // Avoid "the best": the versions may have been scored on different test sets.
     versions.length > 1 &&
       best &&
       `Version ${best.version} has the ${best.lower_is_better ? 'lowest' : 'highest'} ${lastPart(best.metric)}.`,
@@ -134,9 +136,9 @@ function sentenceOf(name: string, versions: Version[]): string {
     .join(' ')
 }
 
-/** list writes "1, 2 and 3", and no more than a person reads. */
-function list(words: unknown[]): string {
-  const some = words.length > 4 ? [...words.slice(0, 3), `${words.length - 3} more`] : words
+/** joinList formats items as "1, 2 and 3", abbreviating lists of more than four. */
+function joinList(items: unknown[]): string {
+  const some = items.length > 4 ? [...items.slice(0, 3), `${items.length - 3} more`] : items
   return some.length < 2 ? String(some[0]) : `${some.slice(0, -1).join(', ')} and ${some.at(-1)}`
 }
 

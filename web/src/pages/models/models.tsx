@@ -2,7 +2,7 @@ import { useQueryClient } from '@tanstack/react-query'
 import { useDeferredValue } from 'react'
 import { Link } from 'wouter'
 import { prefetch, type Schemas, useGet } from '../../api'
-import { Answered, Button, type Column, Empty, Page, Table, Time, useParameter } from '../../ui'
+import { Button, type Column, Empty, Page, QueryView, Table, Time, useParameter } from '../../ui'
 import './models.css'
 import { Score } from './score'
 
@@ -20,7 +20,7 @@ const columns: Column<Summary>[] = [
     key: 'score',
     head: 'Primary metric',
     align: 'right',
-    plain: true, // it names the metric
+    plain: true, // the cell includes the metric's name
     width: 'minmax(110px, 1fr)',
     cell: (m) => m.newest && <Score version={m.newest} />,
   },
@@ -39,35 +39,35 @@ const columns: Column<Summary>[] = [
   { key: 'made', head: 'Updated', align: 'right', plain: true, width: '92px', cell: (m) => <Time at={m.newest?.created_at} /> },
 ]
 
-/** Models lists them, a page of a hundred at a time. */
+/** Models lists the registered models, 100 per page. */
 export function Models() {
   const client = useQueryClient()
   const [search, setSearch] = useParameter('search')
   const [after, setAfter] = useParameter('after')
-  const wanted = useDeferredValue(search)
-  const query = useGet('/models', { summaries: true, limit: 100, search: wanted || undefined, after: after || undefined })
-  const shown = query.data?.summaries ?? []
+  const deferredSearch = useDeferredValue(search)
+  const query = useGet('/models', { summaries: true, limit: 100, search: deferredSearch || undefined, after: after || undefined })
+  const visible = query.data?.summaries ?? []
   const total = query.data?.total ?? 0
-  const served = shown.filter((m) => m.deployments?.length).length
+  const served = visible.filter((m) => m.deployments?.length).length
   return (
     <Page
       title="Models"
       sentence={
         query.data &&
         total > 0 &&
-        !wanted &&
+        !deferredSearch &&
         `${total} registered ${total === 1 ? 'model' : 'models'}${total <= 100 ? `, ${served || 'none'} deployed` : ''}.`
       }
     >
-      <Answered query={query}>
+      <QueryView query={query}>
         {() =>
-          total === 0 && !wanted ? (
+          total === 0 && !deferredSearch ? (
             <Empty command="weir model push NAME FILE">
               The model registry is empty. Register a trained model with an <code>export</code> step in a workflow, or import one:
             </Empty>
           ) : (
             <>
-              {(total > 20 || wanted) && (
+              {(total > 20 || deferredSearch) && (
                 <input
                   className="models-search"
                   type="search"
@@ -77,29 +77,29 @@ export function Models() {
                   onChange={(event) => setSearch(event.target.value)}
                 />
               )}
-              {shown.length === 0 && (
+              {visible.length === 0 && (
                 <Empty>
-                  No models match “{wanted}”. <Button onClick={() => setSearch('')}>Clear search</Button>
+                  No models match “{deferredSearch}”. <Button onClick={() => setSearch('')}>Clear search</Button>
                 </Empty>
               )}
               <Table
                 name="Models"
-                rows={shown}
+                rows={visible}
                 columns={columns}
                 rowKey={(m) => m.model ?? ''}
                 href={(m) => `/models/${encodeURIComponent(m.model ?? '')}`}
-                onPoint={(m) => prefetch(client, '/models/{model}', { model: m.model ?? '' })}
+                onHover={(m) => prefetch(client, '/models/{model}', { model: m.model ?? '' })}
               />
               {total > 100 && (
                 <p className="models-pages">
                   {after && <Button onClick={() => setAfter('')}>First page</Button>}
-                  {shown.length === 100 && <Button onClick={() => setAfter(shown.at(-1)?.model ?? '')}>Next page</Button>}
+                  {visible.length === 100 && <Button onClick={() => setAfter(visible.at(-1)?.model ?? '')}>Next page</Button>}
                 </p>
               )}
             </>
           )
         }
-      </Answered>
+      </QueryView>
     </Page>
   )
 }

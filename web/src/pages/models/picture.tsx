@@ -2,16 +2,18 @@ import type { Schemas } from '../../api'
 
 type Input = Schemas['ModelInput']
 
-/** sideOf returns the side of the square that a record fills if all its values are numbers, such as pixels; else 0. */
-export function sideOf(inputs: Input[]): number {
+/**
+ * imageSide returns the side length if the inputs are all numeric and could be the pixels of a square image, else 0.
+ */
+export function imageSide(inputs: Input[]): number {
   const side = Math.sqrt(inputs.length)
   return Number.isInteger(side) && inputs.every((input) => input.kind === 'number') ? side : 0
 }
 
-/** Picture draws numbers as a square of greys. */
+/** Picture draws values as a square grayscale image. */
 export function Picture({ side, values }: { side: number; values: number[] }) {
-  const least = Math.min(...values)
-  const range = Math.max(...values) - least || 1
+  const min = Math.min(...values)
+  const range = Math.max(...values) - min || 1
   return (
     <svg
       className="models-picture"
@@ -23,7 +25,7 @@ export function Picture({ side, values }: { side: number; values: number[] }) {
       {values.map((value, i) => {
         const x = i % side
         const y = Math.floor(i / side)
-        return <rect key={`${x} ${y}`} x={x} y={y} width="1" height="1" fillOpacity={(value - least) / range} />
+        return <rect key={`${x} ${y}`} x={x} y={y} width="1" height="1" fillOpacity={(value - min) / range} />
       })}
     </svg>
   )

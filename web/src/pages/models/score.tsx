@@ -1,16 +1,19 @@
 import type { Schemas } from '../../api'
-import { figure } from '../../ui'
+import { formatNumber } from '../../ui'
 
 type Version = Schemas['ModelVersion']
 
-/** lastPart says "accuracy" of "evaluate.accuracy". */
+/** lastPart returns the display name of a metric: "accuracy" for "evaluate.accuracy". */
 export const lastPart = (metric = ''): string => metric.slice(metric.lastIndexOf('.') + 1).replaceAll('_', ' ')
 
-/** Score is the main metric of the run that made a version, and how it compares with another version. head is what the column says already. */
+/**
+ * Score shows a version's primary metric and whether it is better or worse than that of the version before. The
+ * metric's name is omitted if it equals the column header, head.
+ */
 export function Score({ version, before, head }: { version: Version; before?: Version; head?: string }) {
   if (!version.metric) return null
   const score = Number(version.score)
-  const text = figure(Number(score.toPrecision(4)))
+  const text = formatNumber(Number(score.toPrecision(4)))
   let change = ''
   const comparable = before?.metric === version.metric && !version.direction_unknown && Number.isFinite(score - Number(before?.score))
   if (comparable && Number(before?.score) !== score)

@@ -2,31 +2,31 @@ import { useQuery } from '@tanstack/react-query'
 import { lazy, Suspense, useMemo, useRef, useState } from 'react'
 import { useLocation } from 'wouter'
 import { get, type Schemas, useGet, usePost } from '../../api'
-import { Button, Command, Notice, Page, Waiting } from '../../ui'
-import type { Known, Schema } from './complete'
+import { Button, Command, Notice, Page, Skeleton } from '../../ui'
+import type { CompletionData, Schema } from './complete'
 import { isRun, useDraft } from './draft'
 import { Field } from './form'
 
 type Problem = Schemas['DraftProblem']
 
-// Its libraries are larger than all else of the console.
+// Loaded lazily, because CodeMirror is larger than the rest of the console.
 const Editor = lazy(() => import('./editor').then(({ Editor }) => ({ default: Editor })))
 
 interface ComposeProps {
-  /** A run or a registered workflow, or nothing. */
+  /** The run or registered workflow to start from, or ''. */
   base: string
-  /** The text to begin with, if there is no base. */
+  /** The initial YAML if there is no base. */
   text: string
-  /** What a first workflow predicts, and from which data. */
+  /** The label column and the dataset of a generated starter workflow. */
   label?: string
   data?: string
 }
 
-/** shellWord quotes a text for a shell, if it must be. */
-const shellWord = (text: string) => (/^[\w./:@%+,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
+/** shellQuote quotes a shell argument if necessary. */
+const shellQuote = (text: string) => (/^[\w./:@%+,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
 
-/** save gives the text to the person as a file. */
-function save(text: string) {
+/** download saves the text as workflow.yaml. */
+function download(text: string) {
   const link = document.createElement('a')
   link.href = URL.createObjectURL(new Blob([text], { type: 'text/yaml' }))
   link.download = 'workflow.yaml'
@@ -34,14 +34,14 @@ function save(text: string) {
   URL.revokeObjectURL(link.href)
 }
 
-/** problemOf finds what is said of an input. */
+/** problemOf returns the validation message for an input or setting, without its subject. */
 function problemOf(name: string, problems: Problem[]): string | undefined {
   const setting = name.replace(/^[^.]*\./, '')
   // A message names its subject first, followed by a space or a colon.
   const subjects = [`input ${name}`, ...(setting === name ? [] : [setting])]
   const prefixes = subjects.flatMap((subject) => [`${subject} `, `${subject}: `])
   for (const { message = '' } of problems) {
-    const prefix = prefixes.find((one) => message.startsWith(one))
+    const prefix = prefixes.find((item) => message.startsWith(item))
     if (prefix) return message.slice(prefix.length)
   }
   return undefined
@@ -52,9 +52,9 @@ export function Compose({ base, text, label, data }: ComposeProps) {
   const { checked } = draft
   const [, navigate] = useLocation()
   const [note, setNote] = useState('')
-  const [again, setAgain] = useState(false)
+  const [rerunAll, setRerunAll] = useState(false)
   const submit = usePost('/runs')
-  const plan = usePost('/schedules')
+  const schedule = usePost('/schedules')
   const versions = useGet('/versions', { kind: 'data' })
   const models = useGet('/models')
   const schema = useQuery({
@@ -63,61 +63,61 @@ export function Compose({ base, text, label, data }: ComposeProps) {
     staleTime: Number.POSITIVE_INFINITY,
   })
   const jump = useRef<(problem: Problem) => void>(() => {})
-  const first = useRef<Map<string, string>>(undefined)
-  if (!first.current && checked)
-    first.current = new Map(
-      [...(checked.inputs ?? []), ...(checked.settings ?? [])].map((one) => [one.name ?? '', JSON.stringify(one.value)]),
+  const initialValues = useRef<Map<string, string>>(undefined)
+  if (!initialValues.current && checked)
+    initialValues.current = new Map(
+      [...(checked.inputs ?? []), ...(checked.settings ?? [])].map((item) => [item.name ?? '', JSON.stringify(item.value)]),
     )
 
-  const known = useMemo<Known>(() => {
-    const names = (all: { name?: string; version?: number }[]) => [...new Set(all.map((one) => `${one.name}@latest`))]
+  const known = useMemo<CompletionData>(() => {
+    const names = (all: { name?: string; version?: number }[]) => [...new Set(all.map((item) => `${item.name}@latest`))]
     return {
       schema: schema.data as Schema | undefined,
       inputs: checked?.inputs ?? [],
       steps: checked?.steps ?? [],
       columns: checked?.columns ?? [],
       data: names(versions.data?.versions ?? []),
-      models: names((models.data?.versions ?? []).map((one) => ({ name: one.model }))),
+      models: names((models.data?.versions ?? []).map((item) => ({ name: item.model }))),
     }
   }, [schema.data, checked, versions.data, models.data])
 
   const problems = checked?.problems ?? []
-  const mistakes = problems.filter((problem) => !problem.warning)
+  const errors = problems.filter((problem) => !problem.warning)
   const inputs = checked?.inputs ?? []
   const missing = inputs.filter((input) => input.value === undefined || input.value === '')
-  const isLike = isRun(base)
-  const isNew = ([name, value]: [string, unknown]) => first.current?.get(name) !== JSON.stringify(value)
+  const isClone = isRun(base)
+  const isNew = ([name, value]: [string, unknown]) => initialValues.current?.get(name) !== JSON.stringify(value)
   const changedInputs = Object.entries(draft.changed).filter(isNew)
   const changedSettings = Object.entries(draft.settings).filter(isNew)
   const changes = [...changedInputs, ...changedSettings]
-  const steps = new Set(checked?.settings?.map((one) => one.name?.split('.')[0]))
-  const same = isLike && !draft.edited && changes.length === 0
-  const ready = checked && mistakes.length === 0 && missing.length === 0 && !draft.waiting
+  const steps = new Set(checked?.settings?.map((item) => item.name?.split('.')[0]))
+  const unchanged = isClone && !draft.edited && changes.length === 0
+  const ready = checked && errors.length === 0 && missing.length === 0 && !draft.waiting
 
   const start = () =>
     submit.mutate(
-      // Taking over what the other run did and doing all again exclude each other.
-      { body: { ...draft.request(), note, ...(same ? { anew: true } : again ? { like: '', fresh: true } : {}) } },
-      { onSuccess: (answer) => navigate(`/runs/${answer.run?.number}`) },
+      // Reusing the base run's results (like) and rerunning all steps (fresh) are mutually exclusive.
+      { body: { ...draft.request(), note, ...(unchanged ? { anew: true } : rerunAll ? { like: '', fresh: true } : {}) } },
+      { onSuccess: (response) => navigate(`/runs/${response.run?.number}`) },
     )
   const flags = [
-    ...changedInputs.map(([name, value]) => `-p ${name}=${shellWord(String(value))}`),
-    ...changedSettings.map(([name, value]) => `--set ${name}=${shellWord(String(value))}`),
+    ...changedInputs.map(([name, value]) => `-p ${name}=${shellQuote(String(value))}`),
+    ...changedSettings.map(([name, value]) => `--set ${name}=${shellQuote(String(value))}`),
   ]
-  const byName = isLike && !draft.edited && !again
-  const command = same
+  const byName = isClone && !draft.edited && !rerunAll
+  const command = unchanged
     ? `weir run reproduce ${base}`
     : byName
       ? ['weir submit --from-run', base, ...flags].join(' ')
-      : `weir submit workflow.yaml${again ? ' --fresh' : isLike ? ` --from-run ${base}` : ''}`
+      : `weir submit workflow.yaml${rerunAll ? ' --fresh' : isClone ? ` --from-run ${base}` : ''}`
 
   let sentence = 'Review the parameters, then start the run.'
-  if (mistakes.length > 0) sentence = `Fix ${mistakes.length} ${mistakes.length === 1 ? 'error' : 'errors'} to start the run.`
+  if (errors.length > 0) sentence = `Fix ${errors.length} ${errors.length === 1 ? 'error' : 'errors'} to start the run.`
   else if (missing.length > 0) sentence = `Enter a value for ${missing.map((input) => input.name).join(', ')}.`
-  else if (same) sentence = `No changes from run ${base}. Starting reruns all steps except exports and deployments.`
-  else if (isLike && !draft.edited)
-    sentence = `Based on run ${base}, with ${changes.map(([name, value]) => `${name} = ${value}`).join(', ')}. ${again ? 'All' : 'Only the affected'} steps are rerun.`
-  else if (isLike) sentence = `Based on run ${base}, with an edited workflow.`
+  else if (unchanged) sentence = `No changes from run ${base}. Starting reruns all steps except exports and deployments.`
+  else if (isClone && !draft.edited)
+    sentence = `Based on run ${base}, with ${changes.map(([name, value]) => `${name} = ${value}`).join(', ')}. ${rerunAll ? 'All' : 'Only the affected'} steps are rerun.`
+  else if (isClone) sentence = `Based on run ${base}, with an edited workflow.`
   else if (label)
     sentence = `This workflow trains a model to predict ${label} from the other columns of ${data}. Its comments explain each setting.`
 
@@ -129,10 +129,10 @@ export function Compose({ base, text, label, data }: ComposeProps) {
         <>
           {(checked?.starts?.length ?? 0) > 0 && (
             <Button
-              busy={plan.isPending && 'Scheduling…'}
+              busy={schedule.isPending && 'Scheduling…'}
               disabled={!ready}
               title="weir schedule add workflow.yaml"
-              onClick={() => plan.mutate({ body: { run: draft.request() } }, { onSuccess: () => navigate('/schedules') })}
+              onClick={() => schedule.mutate({ body: { run: draft.request() } }, { onSuccess: () => navigate('/schedules') })}
             >
               {`Schedule: ${checked?.starts?.join('; ')}`}
             </Button>
@@ -143,7 +143,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
         </>
       }
     >
-      {[draft.error, submit.error, plan.error].map(
+      {[draft.error, submit.error, schedule.error].map(
         (error) =>
           error && (
             <Notice key={error.message} kind="error">
@@ -151,7 +151,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
             </Notice>
           ),
       )}
-      {!checked && !draft.error && <Waiting rows={10} />}
+      {!checked && !draft.error && <Skeleton rows={10} />}
       {checked && (
         <div className="new-compose">
           <form
@@ -166,7 +166,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
               <Field
                 key={input.name}
                 input={input}
-                untouched={first.current?.get(input.name ?? '') === JSON.stringify(input.value)}
+                untouched={initialValues.current?.get(input.name ?? '') === JSON.stringify(input.value)}
                 problem={problemOf(input.name ?? '', problems)}
                 data={known.data}
                 onChange={(value, file) => draft.set(input.name ?? '', value, file)}
@@ -177,7 +177,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
                 key={setting.name}
                 input={setting}
                 label={steps.size === 1 ? setting.name?.replace(/^[^.]*\./, '') : setting.name}
-                untouched={first.current?.get(setting.name ?? '') === JSON.stringify(setting.value)}
+                untouched={initialValues.current?.get(setting.name ?? '') === JSON.stringify(setting.value)}
                 problem={problemOf(setting.name ?? '', problems)}
                 data={[]}
                 onChange={(value) => draft.setSetting(setting.name ?? '', value)}
@@ -201,11 +201,11 @@ export function Compose({ base, text, label, data }: ComposeProps) {
               <input
                 id="again"
                 type="checkbox"
-                checked={again || same}
-                disabled={same}
-                onChange={(event) => setAgain(event.target.checked)}
+                checked={rerunAll || unchanged}
+                disabled={unchanged}
+                onChange={(event) => setRerunAll(event.target.checked)}
               />
-              <span className="about">{same ? 'Always on when nothing has changed' : 'Ignore the step cache'}</span>
+              <span className="about">{unchanged ? 'Always on when nothing has changed' : 'Ignore the step cache'}</span>
             </div>
             {problems.length > 0 && (
               <ul className="new-problems" aria-label="Problems">
@@ -222,8 +222,8 @@ export function Compose({ base, text, label, data }: ComposeProps) {
             <p>
               <Command line={command} />
             </p>
-            {!same && !byName && (
-              <Button kind="quiet" onClick={() => save(draft.text)}>
+            {!unchanged && !byName && (
+              <Button kind="quiet" onClick={() => download(draft.text)}>
                 Download workflow.yaml
               </Button>
             )}

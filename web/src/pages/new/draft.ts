@@ -1,7 +1,7 @@
-// A workflow that somebody changes in a form and in an editor at once. Both speak to the same text: the cluster writes values of the form into
-// it, and says what the text means for the form.
+// The state of a workflow that is edited in a form and a text editor at once. The YAML text is the source of truth: the
+// server writes form values into it, validates it and returns the form's fields.
 import { useCallback, useEffect, useRef, useState } from 'react'
-import { type Body, type Failure, post, type Schemas } from '../../api'
+import { type ApiError, type Body, post, type Schemas } from '../../api'
 
 export type Checked = Schemas['CheckWorkflowResponse']
 type File = Schemas['InputFile']
@@ -9,78 +9,80 @@ type File = Schemas['InputFile']
 export interface Draft {
   text: string
   checked?: Checked
-  error?: Failure
-  /** Inputs that were changed in the form, as JSON values. */
+  error?: ApiError
+  /** The inputs changed in the form, as JSON values. */
   changed: Record<string, unknown>
-  /** The same of settings, such as "train.optimizer.rate". */
+  /** The settings changed in the form, by names such as "train.optimizer.rate". */
   settings: Record<string, unknown>
-  /** The text was changed by hand, and says more than the form. */
+  /** Whether the text was edited directly, so that the form values no longer describe all changes. */
   edited: boolean
-  /** What the text does not say yet is under way. */
+  /** Whether a change is still waiting for validation. */
   waiting: boolean
   write: (text: string) => void
   set: (name: string, value: unknown, file?: File) => void
   setSetting: (name: string, value: unknown) => void
-  /** What starts a run of it. */
+  /** Returns the request body that submits the draft. */
   request: () => Body<'/runs'>
 }
 
-/** isRun tells a run from a registered workflow, which has a version: train@3. */
+/** isRun reports whether base is a run. A registered workflow has a version, as in train@3. */
 export const isRun = (base: string) => base !== '' && !base.includes('@')
 
-/** standsInText: the cluster writes names and addresses of data into the text, and leaves out paths. */
-const standsInText = (value: unknown) => typeof value === 'string' && (/^[^/]+@/.test(value) || value.includes('://'))
+/** isInlined reports whether the server writes a file input into the text. It inlines datasets and URLs, not paths. */
+const isInlined = (value: unknown) => typeof value === 'string' && (/^[^/]+@/.test(value) || value.includes('://'))
 
-/** unreadable: a line is half written. The form keeps what it had. */
-const unreadable = (answer: Checked) => !answer.steps?.length && Boolean(answer.problems?.length)
+/** isUnparsable reports whether the YAML could not be parsed, as in mid-edit. The form then keeps its fields. */
+const isUnparsable = (response: Checked) => !response.steps?.length && Boolean(response.problems?.length)
 
-/** How long a person pauses before the text is checked. */
-const pause = 250
+/** The debounce delay before validation, in milliseconds. */
+const debounceMs = 250
 
-/** useDraft begins with a base, which is a run or a registered workflow, or with a text. */
-export function useDraft(base: string, first: string): Draft {
-  const [text, setText] = useState(first)
+/** useDraft starts a draft from base, which is a run or a registered workflow, or from initialText. */
+export function useDraft(base: string, initialText: string): Draft {
+  const [text, setText] = useState(initialText)
   const [checked, setChecked] = useState<Checked>()
-  const [error, setError] = useState<Failure>()
+  const [error, setError] = useState<ApiError>()
   const [changed, setChanged] = useState<Record<string, unknown>>({})
   const [settings, setSettings] = useState<Record<string, unknown>>({})
-  const [edited, setEdited] = useState(Boolean(first))
+  const [edited, setEdited] = useState(Boolean(initialText))
   const [waiting, setWaiting] = useState(true)
   const files = useRef<File[]>([])
-  // Only the last answer counts.
-  const asked = useRef(0)
+  // Numbers the requests, so that stale responses can be ignored.
+  const lastRequest = useRef(0)
   const timer = useRef<ReturnType<typeof setTimeout>>(undefined)
 
   const check = useCallback(
-    (spec: string, inputs: Record<string, unknown>, after: number, settings: Record<string, unknown> = {}) => {
-      const number = ++asked.current
+    (spec: string, inputs: Record<string, unknown>, delay: number, settings: Record<string, unknown> = {}) => {
+      const number = ++lastRequest.current
       setWaiting(true)
       clearTimeout(timer.current)
       timer.current = setTimeout(async () => {
         try {
-          const answer = await post('/workflows/check', undefined, { spec, base, inputs, settings, files: files.current })
-          if (number !== asked.current) return
-          setChecked((before) => (before && unreadable(answer) ? { ...before, spec: answer.spec, problems: answer.problems } : answer))
-          setText(answer.spec ?? spec)
+          const response = await post('/workflows/check', undefined, { spec, base, inputs, settings, files: files.current })
+          if (number !== lastRequest.current) return
+          setChecked((before) =>
+            before && isUnparsable(response) ? { ...before, spec: response.spec, problems: response.problems } : response,
+          )
+          setText(response.spec ?? spec)
           setError(undefined)
         } catch (failure) {
-          if (number !== asked.current) return
-          setError(failure as Failure)
+          if (number !== lastRequest.current) return
+          setError(failure as ApiError)
         }
         setWaiting(false)
-      }, after)
+      }, delay)
     },
     [base],
   )
   useEffect(() => {
-    check(first, {}, 0)
+    check(initialText, {}, 0)
     return () => clearTimeout(timer.current)
-  }, [check, first])
+  }, [check, initialText])
 
-  // Paths of files are values of their own; everything else stands in the text.
+  // File paths are sent as separate inputs. All other values are in the text.
   const isFile = (name: string) => checked?.inputs?.find((input) => input.name === name)?.type === 'file'
   const filesOf = (values: Record<string, unknown>) =>
-    Object.fromEntries(Object.entries(values).filter(([name, value]) => isFile(name) && !standsInText(value)))
+    Object.fromEntries(Object.entries(values).filter(([name, value]) => isFile(name) && !isInlined(value)))
 
   return {
     text,
@@ -93,17 +95,17 @@ export function useDraft(base: string, first: string): Draft {
     write: (next) => {
       setText(next)
       setEdited(true)
-      check(next, filesOf(changed), pause)
+      check(next, filesOf(changed), debounceMs)
     },
     set: (name, value, file) => {
       const next = { ...changed, [name]: value }
-      if (file) files.current = [...files.current.filter((one) => one.path !== file.path), file]
+      if (file) files.current = [...files.current.filter((item) => item.path !== file.path), file]
       setChanged(next)
-      check(text, { ...filesOf(next), [name]: value }, pause)
+      check(text, { ...filesOf(next), [name]: value }, debounceMs)
     },
     setSetting: (name, value) => {
       setSettings({ ...settings, [name]: value })
-      check(text, filesOf(changed), pause, { [name]: value })
+      check(text, filesOf(changed), debounceMs, { [name]: value })
     },
     request: () => {
       const request: Body<'/runs'> = { base, files: files.current, ...(isRun(base) ? { like: base } : {}) }

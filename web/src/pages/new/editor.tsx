@@ -1,5 +1,5 @@
-// An editor for workflows: mistakes at their line, completion, undo. It stands in a shadow root, where its styles need no exception from the
-// content security policy.
+// A CodeMirror editor for workflows, with inline diagnostics, completion and undo. It is mounted in a shadow root,
+// where its styles need no exception in the content security policy.
 import { autocompletion, completionKeymap } from '@codemirror/autocomplete'
 import { defaultKeymap, history, historyKeymap, indentWithTab } from '@codemirror/commands'
 import { yaml } from '@codemirror/lang-yaml'
@@ -10,7 +10,7 @@ import { drawSelection, EditorView, highlightActiveLine, keymap, lineNumbers } f
 import { tags } from '@lezer/highlight'
 import { useEffect, useRef } from 'react'
 import type { Schemas } from '../../api'
-import { complete, type Known } from './complete'
+import { type CompletionData, complete } from './complete'
 
 type Problem = Schemas['DraftProblem']
 
@@ -20,17 +20,17 @@ const theme = EditorView.theme({
   '.cm-scroller': { fontFamily: 'var(--mono)', lineHeight: '20px', overflow: 'auto' },
   '.cm-content': { caretColor: 'var(--text)', padding: '4px 0' },
   '.cm-cursor': { borderLeftColor: 'var(--text)' },
-  '.cm-gutters': { background: 'var(--ground)', color: 'var(--faint)', border: 'none' },
+  '.cm-gutters': { background: 'var(--background)', color: 'var(--faint)', border: 'none' },
   '.cm-activeLine': { background: 'var(--raised)' },
-  '&.cm-focused > .cm-scroller > .cm-selectionLayer .cm-selectionBackground, .cm-selectionBackground': { background: 'var(--chosen)' },
+  '&.cm-focused > .cm-scroller > .cm-selectionLayer .cm-selectionBackground, .cm-selectionBackground': { background: 'var(--selected)' },
   '.cm-tooltip': {
-    background: 'var(--ground)',
+    background: 'var(--background)',
     color: 'var(--text)',
     border: 'none',
-    boxShadow: 'var(--floats)',
+    boxShadow: 'var(--shadow)',
     borderRadius: 'var(--radius)',
   },
-  '.cm-tooltip-autocomplete > ul > li[aria-selected]': { background: 'var(--chosen)', color: 'var(--text)' },
+  '.cm-tooltip-autocomplete > ul > li[aria-selected]': { background: 'var(--selected)', color: 'var(--text)' },
   '.cm-completionInfo': { maxWidth: '40ch', padding: '8px', fontFamily: 'var(--sans)', whiteSpace: 'normal' },
   '.cm-completionDetail': { color: 'var(--faint)', fontStyle: 'normal' },
   '.cm-diagnostic': { fontFamily: 'var(--sans)', padding: '6px 8px', maxWidth: '70ch', whiteSpace: 'pre-wrap' },
@@ -48,10 +48,10 @@ const highlight = HighlightStyle.define([
   { tag: [tags.propertyName, tags.definition(tags.propertyName)], fontWeight: '600' },
 ])
 
-/** spanOf finds the place of a problem, as far as the text still has it. */
+/** spanOf returns the document range of a problem, clamped in case the text has changed. */
 function spanOf(doc: Text, problem: Problem): { from: number; to: number } {
   const line = doc.line(Math.min(Math.max(problem.line ?? 1, 1), doc.lines))
-  // Columns count characters, offsets half of some.
+  // Columns count code points, whereas CodeMirror offsets count UTF-16 code units.
   const characters = [...line.text]
   const at = (column: number) => line.from + characters.slice(0, column).join('').length
   const from = at((problem.column ?? 1) - 1)
@@ -62,8 +62,8 @@ export interface EditorProps {
   text: string
   onChange: (text: string) => void
   problems: Problem[]
-  known: Known
-  /** Called with what moves the cursor to a problem. */
+  known: CompletionData
+  /** The editor sets this ref to a function that moves the cursor to a problem. */
   jump: { current: (problem: Problem) => void }
 }
 
@@ -72,10 +72,10 @@ export function Editor({ text, onChange, problems, known, jump }: EditorProps) {
   const view = useRef<EditorView | null>(null)
   const latest = useRef({ onChange, known })
   latest.current = { onChange, known }
-  // What was typed, from the text that the page has last given back. The page may still be at an earlier one while somebody types on.
+  // The document versions typed since the last text prop. The prop can lag behind fast typing and must not undo it.
   const typed = useRef<string[]>([])
 
-  // biome-ignore lint/correctness/useExhaustiveDependencies: the editor is made once; the effects below bring it up to date
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the editor is created once; the effects below update it
   useEffect(() => {
     const element = host.current
     if (!element) return
@@ -99,7 +99,7 @@ export function Editor({ text, onChange, problems, known, jump }: EditorProps) {
           keymap.of([...completionKeymap, ...lintKeymap, ...historyKeymap, ...defaultKeymap, indentWithTab]),
           EditorView.contentAttributes.of({ 'aria-label': 'Workflow', tabindex: '0' }),
           EditorView.updateListener.of((update) => {
-            if (!update.docChanged || update.transactions.some((one) => one.isUserEvent('form'))) return
+            if (!update.docChanged || update.transactions.some((item) => item.isUserEvent('form'))) return
             const now = update.state.doc.toString()
             typed.current.push(now)
             latest.current.onChange(now)
@@ -122,7 +122,7 @@ export function Editor({ text, onChange, problems, known, jump }: EditorProps) {
     typed.current = typed.current.slice(Math.max(typed.current.indexOf(text), 0))
     if (!editor || before === text || typed.current[0] === text) return
     typed.current = []
-    // Only what differs is replaced, so that the cursor and the scroll bar stay.
+    // Replace only the differing range, to preserve the cursor and the scroll position.
     let start = 0
     while (start < text.length && text[start] === before[start]) start++
     let end = 0
@@ -152,7 +152,7 @@ export function Editor({ text, onChange, problems, known, jump }: EditorProps) {
   }, [problems])
 
   return (
-    // biome-ignore lint/a11y/noStaticElementInteractions: keys that are typed here are none of the page
+    // biome-ignore lint/a11y/noStaticElementInteractions: only keeps typing from triggering page shortcuts
     <div
       className="new-editor"
       ref={host}

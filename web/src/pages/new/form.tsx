@@ -1,30 +1,30 @@
 import { useEffect, useId, useState } from 'react'
 import type { Schemas } from '../../api'
 import { Notice } from '../../ui'
-import { Choose } from '../data/drop'
+import { FileButton } from '../data/filepicker'
 import { useUpload } from '../data/upload'
 
 type Input = Schemas['DraftInput']
 type File = Schemas['InputFile']
 
-/** shown writes a value as a person types it. */
-function shown(value: unknown): string {
+/** formatInput converts a value to the text of its field. */
+function formatInput(value: unknown): string {
   if (value === undefined || value === null) return ''
   if (typeof value === 'object') return String((value as { $file?: string }).$file ?? JSON.stringify(value))
   return String(value).replace(/^\/stored\/[0-9a-f]{64}\//, '')
 }
 
-/** typed reads what a person has typed. What is no number goes as a text, and the cluster says what is wrong. */
-function typed(text: string, type?: string): unknown {
+/** parseInput converts a field's text to a value. An invalid number is sent as a string, for the server to report. */
+function parseInput(text: string, type?: string): unknown {
   if ((type === 'integer' || type === 'number') && text.trim() !== '' && Number.isFinite(Number(text))) return Number(text)
   return text
 }
 
 interface FieldProps {
   input: Input
-  /** In place of its name. */
+  /** Defaults to the input's name. */
   label?: string
-  /** It has the value with which the form began. */
+  /** Whether the field still has its initial value. */
   untouched: boolean
   problem?: string
   data: string[]
@@ -33,15 +33,15 @@ interface FieldProps {
 
 export function Field({ input, label, untouched, problem, data, onChange }: FieldProps) {
   const id = useId()
-  const [text, setText] = useState(shown(input.value))
+  const [text, setText] = useState(formatInput(input.value))
   const [typing, setTyping] = useState(false)
   useEffect(() => {
-    if (!typing) setText(shown(input.value))
+    if (!typing) setText(formatInput(input.value))
   }, [input.value, typing])
   const { upload, busy, error } = useUpload('/files/{name}')
   const change = (next: string) => {
     setText(next)
-    onChange(typed(next, input.type))
+    onChange(parseInput(next, input.type))
   }
   const common = { id, 'aria-describedby': `${id}-about`, 'aria-invalid': Boolean(problem), 'data-untouched': untouched, title: input.form }
   return (
@@ -79,7 +79,7 @@ export function Field({ input, label, untouched, problem, data, onChange }: Fiel
                   <option key={name} value={name} />
                 ))}
               </datalist>
-              <Choose
+              <FileButton
                 busy={busy}
                 onFile={async (file) => {
                   const stored = await upload(file, { name: file.name })
@@ -87,7 +87,7 @@ export function Field({ input, label, untouched, problem, data, onChange }: Fiel
                 }}
               >
                 Upload
-              </Choose>
+              </FileButton>
             </>
           )}
         </span>

@@ -1,10 +1,10 @@
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import { useLocation } from 'wouter'
-import { type Failure, post } from '../../api'
+import { type ApiError, post } from '../../api'
 import type { Advice } from './types'
 
-/** placeOf is what an advice opens in the console; undefined if it acts, or if only a person can do it. */
-export function placeOf(advice: Advice, run: number, model?: string): string | undefined {
+/** adviceLink returns the console URL that an advice opens, or undefined if it is an API request or a manual action. */
+export function adviceLink(advice: Advice, run: number, model?: string): string | undefined {
   switch (advice.kind) {
     case 'log': {
       const line = advice.line ? `#L${advice.line}` : ''
@@ -21,14 +21,14 @@ export function placeOf(advice: Advice, run: number, model?: string): string | u
   }
 }
 
-/** useAdvice does what the cluster advises, by the request that it names. A new run is opened. */
+/** useAdvice returns a mutation that sends an advice's API request, and opens the new run if it submits one. */
 export function useAdvice() {
   const client = useQueryClient()
   const [, navigate] = useLocation()
-  return useMutation<{ run?: { number?: number } }, Failure, Advice>({
+  return useMutation<{ run?: { number?: number } }, ApiError, Advice>({
     mutationFn: (advice) => post((advice.request?.path ?? '').replace(/^\/api\/v1/, '') as '/runs', undefined, advice.request?.body ?? {}),
-    onSuccess: (answer, advice) => {
-      if (advice.kind === 'submit' && answer.run?.number) navigate(`/runs/${answer.run.number}`)
+    onSuccess: (response, advice) => {
+      if (advice.kind === 'submit' && response.run?.number) navigate(`/runs/${response.run.number}`)
     },
     onSettled: () => client.invalidateQueries(),
   })

@@ -2,28 +2,28 @@ import type { Times } from './types'
 
 export type Span = NonNullable<NonNullable<NonNullable<Times['steps']>[number]>['spans']>[number]
 
-/** Axis is the common time of all steps. When a run had ended and nobody had retried it yet, no time goes by. */
+/** Axis is the time axis that a run's steps share. It omits the idle periods between a run's end and its retry. */
 export class Axis {
   readonly length: number
   private readonly begin: number
-  private readonly rests: { begin: number; end: number }[]
+  private readonly gaps: { begin: number; end: number }[]
 
   constructor(
     times: Times,
-    /** Milliseconds since the cluster said what it is: a run that goes on grows meanwhile. */
+    /** Milliseconds since the times were fetched, by which the axis of an active run is extended. */
     readonly passed: number,
   ) {
     this.begin = Date.parse(times.begin ?? '')
-    this.rests = (times.rests ?? []).map((rest) => ({ begin: Date.parse(rest.begin ?? ''), end: Date.parse(rest.end ?? '') }))
+    this.gaps = (times.rests ?? []).map((gap) => ({ begin: Date.parse(gap.begin ?? ''), end: Date.parse(gap.end ?? '') }))
     this.end = Date.parse(times.end ?? '') + passed
     this.length = Math.max(1, this.at(this.end))
   }
   readonly end: number
 
-  /** at is how many milliseconds of work lie before an instant. */
+  /** at returns the active milliseconds before an instant. */
   private at(instant: number): number {
     let past = instant - this.begin
-    for (const rest of this.rests) past -= Math.max(0, Math.min(instant, rest.end) - rest.begin)
+    for (const gap of this.gaps) past -= Math.max(0, Math.min(instant, gap.end) - gap.begin)
     return past
   }
 
@@ -31,8 +31,8 @@ export class Axis {
     return Math.min(1, Math.max(0, this.at(instant ? Date.parse(instant) : this.end) / this.length))
   }
 
-  /** restsAt has the places on the axis where time stood still. */
-  restsAt(): number[] {
-    return this.rests.map((rest) => this.at(rest.begin) / this.length)
+  /** gapPositions returns the positions of the omitted idle periods, from 0 to 1. */
+  gapPositions(): number[] {
+    return this.gaps.map((gap) => this.at(gap.begin) / this.length)
   }
 }

@@ -1,12 +1,12 @@
-// What a run has made and read, where it came from, and to where it can go back.
+// The Outputs tab of a run: its lineage, output files and values, logged artifacts, checkpoints and input files.
 import { Link } from 'wouter'
-import { type Answer, addressOf, useGet } from '../../api'
-import { Bytes, Empty, Figure, figure, Time } from '../../ui'
-import { Middle } from './middle'
+import { type ApiResponse, apiURL, useGet } from '../../api'
+import { Bytes, Empty, Figure, formatNumber, Time } from '../../ui'
+import { MiddleEllipsis } from './ellipsis'
 import { describeOutput } from './outputs'
 import type { Run } from './types'
 
-interface Made {
+interface Output {
   step: string
   name: string
   value: unknown
@@ -23,8 +23,8 @@ const isFile = (value: unknown): value is StoredFile => typeof value === 'object
 
 export interface FilesProps {
   run: Run
-  /** Files that programs have logged, and how many there are in all. */
-  logged: NonNullable<Answer<'/runs/{run}'>['files']>
+  /** The logged artifacts. The list may be truncated; total is the full count. */
+  logged: NonNullable<ApiResponse<'/runs/{run}'>['files']>
   total: number
   step: string
   active: boolean
@@ -33,23 +33,23 @@ export interface FilesProps {
 export function Files({ run, logged, total, step, active }: FilesProps) {
   const number = String(run.number)
   const checkpoints = useGet('/runs/{run}/checkpoints', { run: number }, { enabled: active })
-  const steps = (run.steps ?? []).filter((one) => !step || one.name === step)
-  const made: Made[] = steps.flatMap((one) =>
-    Object.entries((one.outputs ?? {}) as Record<string, unknown>).map(([name, value]) => ({
-      step: one.name ?? '',
+  const steps = (run.steps ?? []).filter((item) => !step || item.name === step)
+  const outputs: Output[] = steps.flatMap((item) =>
+    Object.entries((item.outputs ?? {}) as Record<string, unknown>).map(([name, value]) => ({
+      step: item.name ?? '',
       name,
       value,
-      description: describeOutput(one.operator ?? '', name),
+      description: describeOutput(item.operator ?? '', name),
     })),
   )
-  const files = made.filter((one) => isFile(one.value))
-  const plain = made.filter(({ value }) => value !== null && typeof value !== 'object' && value !== '')
+  const files = outputs.filter((item) => isFile(item.value))
+  const scalars = outputs.filter(({ value }) => value !== null && typeof value !== 'object' && value !== '')
   const points = (checkpoints.data?.checkpoints ?? []).filter((point) => !step || point.training?.endsWith(`/${step}`))
-  const read = step ? [] : (run.files ?? [])
+  const inputFiles = step ? [] : (run.files ?? [])
   return (
     <div className="run-files">
       <Lineage run={run} />
-      {files.length + plain.length + points.length + read.length + logged.length === 0 && (
+      {files.length + scalars.length + points.length + inputFiles.length + logged.length === 0 && (
         <Empty>{step ? `Step ${step} has no outputs.` : 'This run has no input or output files.'}</Empty>
       )}
       {files.length > 0 && (
@@ -59,13 +59,13 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
             {files.map(({ step, name, value }) => (
               <li className="run-file" key={`${step}.${name}`}>
                 <a
-                  href={addressOf('/runs/{run}/files/{output}', { run: number, output: `${step}.${name}` })}
+                  href={apiURL('/runs/{run}/files/{output}', { run: number, output: `${step}.${name}` })}
                   download
                   title={`weir run fetch ${number} ${step}.${name}`}
                 >
                   {step}.{name}
                 </a>
-                <Middle text={(value as StoredFile).$file + ((value as StoredFile).folder ? '/' : '')} />
+                <MiddleEllipsis text={(value as StoredFile).$file + ((value as StoredFile).folder ? '/' : '')} />
                 <Bytes value={(value as StoredFile).bytes} />
               </li>
             ))}
@@ -79,7 +79,7 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
             {logged.map(({ path = '', bytes }) => (
               <li className="run-file" key={path}>
                 <a
-                  href={addressOf('/runs/{run}/files/{output}', { run: number, output: path })}
+                  href={apiURL('/runs/{run}/files/{output}', { run: number, output: path })}
                   download
                   title={`weir run fetch ${number} '${path}'`}
                 >
@@ -89,7 +89,7 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
               </li>
             ))}
           </ul>
-          {total > logged.length && <p className="faint">{figure(total - logged.length)} more</p>}
+          {total > logged.length && <p className="faint">{formatNumber(total - logged.length)} more</p>}
         </section>
       )}
       {points.length > 0 && (
@@ -99,7 +99,7 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
             {points.map((point) => (
               <li className="run-file" key={`${point.training} ${point.lineage} ${point.version}`}>
                 <span>
-                  {point.training?.split('/')[1]} at step {figure(point.version ?? 0)}
+                  {point.training?.split('/')[1]} at step {formatNumber(point.version ?? 0)}
                 </span>
                 <span>{point.best && 'best'}</span>
                 <Bytes value={point.stored_bytes} />
@@ -109,13 +109,13 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
           </ul>
         </section>
       )}
-      {read.length > 0 && (
+      {inputFiles.length > 0 && (
         <section>
           <h2>Input files</h2>
           <ul>
-            {read.map((file) => (
+            {inputFiles.map((file) => (
               <li className="run-file" key={file.path}>
-                <Middle text={file.path ?? ''} />
+                <MiddleEllipsis text={file.path ?? ''} />
                 <span className="mono" title={`sha256 ${file.sha256}`}>
                   {file.sha256?.slice(0, 12)}
                 </span>
@@ -125,16 +125,16 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
           </ul>
         </section>
       )}
-      {plain.length > 0 && (
+      {scalars.length > 0 && (
         <section>
           <h2>Output values</h2>
           <ul>
-            {plain.map(({ step, name, value, description }) => (
+            {scalars.map(({ step, name, value, description }) => (
               <li className="run-file" key={`${step}.${name}`}>
                 <span>
                   {step}.{name}
                 </span>
-                {typeof value === 'number' ? <Figure value={value} /> : <Middle text={String(value)} />}
+                {typeof value === 'number' ? <Figure value={value} /> : <MiddleEllipsis text={String(value)} />}
                 {description && <span className="run-description faint">{description}</span>}
               </li>
             ))}
@@ -145,7 +145,7 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
   )
 }
 
-/** Lineage says what the run came from. */
+/** Lineage shows the parent run or schedule that started the run, and the versions that it uses. */
 function Lineage({ run }: { run: Run }) {
   const [parent] = (run.parent ?? '').split('/')
   const names = (run.names ?? []).filter((use) => use.version)

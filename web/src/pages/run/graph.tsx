@@ -1,17 +1,17 @@
-// Which step needs which, left to right. Only for runs whose steps branch: a chain is told by the list.
+// The dependency graph of a run's steps, laid out left to right. It is only shown for workflows that branch.
 import dagre from '@dagrejs/dagre'
 import { useMemo } from 'react'
 import { StateMark } from '../../ui'
-import { Middle } from './middle'
-import { needsOf } from './needs'
+import { needsOf } from './dependencies'
+import { MiddleEllipsis } from './ellipsis'
 import type { Run } from './types'
 
 const width = 132
 const height = 26
 
-export default function Graph({ run, chosen, onChoose }: { run: Run; chosen: string; onChoose: (step: string) => void }) {
+export default function Graph({ run, selected, onSelect }: { run: Run; selected: string; onSelect: (step: string) => void }) {
   const shape = (run.steps ?? []).map((step) => `${step.name}<${step.needs?.join(',')}`).join(';')
-  // biome-ignore lint/correctness/useExhaustiveDependencies: states change, the graph does not
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the layout depends on the graph's shape, not on step states
   const { nodes, edges, size } = useMemo(() => layout(run), [shape])
   return (
     <nav className="run-graph" aria-label="Step dependency graph">
@@ -26,12 +26,12 @@ export default function Graph({ run, chosen, onChoose }: { run: Run; chosen: str
             className="run-node"
             key={name}
             type="button"
-            aria-pressed={chosen === name}
-            onClick={() => onChoose(chosen === name ? '' : name)}
+            aria-pressed={selected === name}
+            onClick={() => onSelect(selected === name ? '' : name)}
             style={{ left: x - width / 2, top: y - height / 2, width, height }}
           >
             <StateMark state={run.steps?.find((step) => step.name === name)?.state} />
-            <Middle text={name} />
+            <MiddleEllipsis text={name} />
           </button>
         ))}
       </div>

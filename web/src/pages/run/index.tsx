@@ -1,20 +1,20 @@
-// The page of a run: first why it failed, how far it is or what came of it, then its steps, and what is known of each.
+// The page of one run: a status panel, the steps, and tabs for logs, metrics, parameters and outputs.
 import { useQueryClient } from '@tanstack/react-query'
 import { lazy, Suspense, useEffect, useState } from 'react'
 import { useParams } from 'wouter'
 import { useGet } from '../../api'
-import { Answered, Empty, Notice, Page, useKeys, useParameter, Waiting } from '../../ui'
-import { RunAnswer } from './answer'
-import { Change } from './change'
+import { Empty, Notice, Page, QueryView, Skeleton, useParameter, useShortcuts } from '../../ui'
+import { hasBranches } from './dependencies'
 import { Files, type FilesProps } from './files'
-import { Head, useActions } from './head'
+import { Header, useActions } from './header'
 import { EditLabels, Labels } from './labels'
 import { Log } from './log'
-import { branches } from './needs'
+import { RerunDialog } from './rerun'
 import { Settings } from './settings'
+import { RunStatus } from './status'
 import { Steps } from './steps'
 import { Tabs } from './tabs'
-import { ended, type Run } from './types'
+import { hasEnded, type Run } from './types'
 import './run.css'
 
 const Graph = lazy(() => import('./graph'))
@@ -22,62 +22,68 @@ const Metrics = lazy(() => import('./metrics').then((module) => ({ default: modu
 
 export default function RunPage() {
   const { run: name = '' } = useParams()
-  const found = useGet('/runs/{run}', { run: name })
-  if (found.error?.code === 'not_found' && !found.data)
+  const query = useGet('/runs/{run}', { run: name })
+  if (query.error?.code === 'not_found' && !query.data)
     return (
       <Page title={`Run ${name}`}>
-        <Notice kind="error">{found.error.message}</Notice>
+        <Notice kind="error">{query.error.message}</Notice>
         <Empty command="weir run ls">To list the existing runs:</Empty>
       </Page>
     )
-  if (!found.data?.run)
+  if (!query.data?.run)
     return (
       <Page title={`Run ${name}`}>
-        <Answered query={found}>{() => null}</Answered>
+        <QueryView query={query}>{() => null}</QueryView>
       </Page>
     )
-  return <Known run={found.data.run} files={found.data.files ?? []} total={found.data.total_files ?? 0} />
+  return <RunDetails run={query.data.run} files={query.data.files ?? []} total={query.data.total_files ?? 0} />
 }
 
 /** isBuiltIn reports whether the metrics of a step, or of the run if step is empty, come from the train operator. */
-const isBuiltIn = (run: Run, step: string) => Boolean(run.steps?.some((one) => one.operator === 'train' && (!step || one.name === step)))
+const isBuiltIn = (run: Run, step: string) => Boolean(run.steps?.some((item) => item.operator === 'train' && (!step || item.name === step)))
 
-function Known({ run, files, total }: { run: Run; files: FilesProps['logged']; total: number }) {
-  const logged = Boolean(run.logged?.alone) // It has no steps and no processes.
+function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged']; total: number }) {
+  const logged = Boolean(run.logged?.alone) // A run logged by an external program has no steps or processes.
   const number = String(run.number)
-  const goesOn = !ended(run)
-  const told = useGet('/runs/{run}/cause', { run: number }, { every: goesOn ? 2000 : undefined })
+  const isActive = !hasEnded(run)
+  const explanation = useGet('/runs/{run}/cause', { run: number }, { pollMs: isActive ? 2000 : undefined })
   const times = useGet('/runs/{run}/times', { run: number })
-  // Whichever answer is newer makes the others follow.
+  // If the two responses disagree about the state, one is stale, so refetch all queries of the run.
   const client = useQueryClient()
-  const heard = told.data?.state ?? run.state
+  const explainedState = explanation.data?.state ?? run.state
   useEffect(() => {
-    if (heard !== run.state) void client.invalidateQueries({ predicate: ({ queryKey }) => String(queryKey[0]).startsWith('/runs/{run}') })
-  }, [heard, run.state, client])
+    if (explainedState !== run.state)
+      void client.invalidateQueries({ predicate: ({ queryKey }) => String(queryKey[0]).startsWith('/runs/{run}') })
+  }, [explainedState, run.state, client])
   const [tab, setTab] = useParameter('tab', logged ? 'metrics' : 'log')
   const [step, setStep] = useParameter('step')
   const [dialog, setDialog] = useState<'change' | 'labels'>()
-  const { actions, problem } = useActions({ run, told: told.data, onChange: () => setDialog('change'), onLabel: () => setDialog('labels') })
-  useKeys({
-    ...(logged ? {} : { l: { does: 'Show logs', run: () => setTab('log') } }),
-    m: { does: 'Show metrics', run: () => setTab('metrics') },
-    s: { does: 'Show parameters', run: () => setTab('settings') },
-    f: { does: 'Show files', run: () => setTab('files') },
+  const { actions, problem } = useActions({
+    run,
+    explanation: explanation.data,
+    onChange: () => setDialog('change'),
+    onLabel: () => setDialog('labels'),
+  })
+  useShortcuts({
+    ...(logged ? {} : { l: { description: 'Show logs', run: () => setTab('log') } }),
+    m: { description: 'Show metrics', run: () => setTab('metrics') },
+    s: { description: 'Show parameters', run: () => setTab('settings') },
+    f: { description: 'Show files', run: () => setTab('files') },
   })
   return (
-    <Page title={`${run.workflow} ${run.logged?.name ?? ''} ${number}`} head={<Head run={run} />} actions={actions}>
+    <Page title={`${run.workflow} ${run.logged?.name ?? ''} ${number}`} head={<Header run={run} />} actions={actions}>
       <Labels run={run} />
       {problem}
-      <Answered query={told} rows={run.state === 'failed' ? 8 : 2}>
-        {(answer) => <RunAnswer told={answer} onChange={run.state === 'failed' ? () => setDialog('change') : undefined} />}
-      </Answered>
-      {branches(run) && (
+      <QueryView query={explanation} rows={run.state === 'failed' ? 8 : 2}>
+        {(response) => <RunStatus explanation={response} onChange={run.state === 'failed' ? () => setDialog('change') : undefined} />}
+      </QueryView>
+      {hasBranches(run) && (
         <Suspense fallback={null}>
-          <Graph run={run} chosen={step} onChoose={setStep} />
+          <Graph run={run} selected={step} onSelect={setStep} />
         </Suspense>
       )}
       <div className={logged ? undefined : 'run-columns'}>
-        {!logged && <Steps run={run} times={times.data} askedAt={times.dataUpdatedAt} chosen={step} onChoose={setStep} />}
+        {!logged && <Steps run={run} times={times.data} fetchedAt={times.dataUpdatedAt} selected={step} onSelect={setStep} />}
         <Tabs
           open={tab}
           onOpen={setTab}
@@ -97,7 +103,7 @@ function Known({ run, files, total }: { run: Run; files: FilesProps['logged']; t
               key: 'metrics',
               name: 'Metrics',
               body: () => (
-                <Suspense fallback={<Waiting />}>
+                <Suspense fallback={<Skeleton />}>
                   <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} />
                 </Suspense>
               ),
@@ -105,7 +111,7 @@ function Known({ run, files, total }: { run: Run; files: FilesProps['logged']; t
             {
               key: 'settings',
               name: 'Parameters',
-              body: (active) => <Settings run={run} before={told.data?.compared_with ?? 0} step={step} active={active} />,
+              body: (active) => <Settings run={run} before={explanation.data?.compared_with ?? 0} step={step} active={active} />,
             },
             {
               key: 'files',
@@ -115,7 +121,7 @@ function Known({ run, files, total }: { run: Run; files: FilesProps['logged']; t
           ]}
         />
       </div>
-      {dialog === 'change' && <Change run={run} onClose={() => setDialog(undefined)} />}
+      {dialog === 'change' && <RerunDialog run={run} onClose={() => setDialog(undefined)} />}
       {dialog === 'labels' && <EditLabels run={run} onClose={() => setDialog(undefined)} />}
     </Page>
   )

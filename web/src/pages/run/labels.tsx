@@ -1,12 +1,12 @@
-// What people say of a run: tags and a note.
+// Displays and edits a run's tags and note.
 import { type FormEvent, useState } from 'react'
 import { Link } from 'wouter'
 import { usePost } from '../../api'
 import { Button, Command, Dialog, Notice } from '../../ui'
-import { type Run, told } from './types'
+import { type Run, userTags } from './types'
 
 export function Labels({ run }: { run: Run }) {
-  const tags = told(run.tags)
+  const tags = userTags(run.tags)
   if (tags.length === 0 && !run.note) return null
   return (
     <p className="run-labels">
@@ -20,9 +20,9 @@ export function Labels({ run }: { run: Run }) {
   )
 }
 
-/** EditLabels changes tags, written as on the command line, and the note. */
+/** EditLabels is a dialog for the note and the tags, which are written as name=value like in the CLI. */
 export function EditLabels({ run, onClose }: { run: Run; onClose: () => void }) {
-  const before = told(run.tags)
+  const before = userTags(run.tags)
   const [text, setText] = useState(before.map(([name, value]) => `${name}=${value}`).join('\n'))
   const [note, setNote] = useState(run.note ?? '')
   const label = usePost('/runs/{run}/labels')
@@ -30,12 +30,12 @@ export function EditLabels({ run, onClose }: { run: Run; onClose: () => void }) 
     .split('\n')
     .map((line) => line.trim())
     .filter(Boolean)
-  const wrong = lines.find((line) => !/^[^=]+=./.test(line))
+  const invalid = lines.find((line) => !/^[^=]+=./.test(line))
   const tags = Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)]))
-  for (const [name] of before) tags[name] ??= '' // An empty value takes a tag away.
+  for (const [name] of before) tags[name] ??= '' // An empty value removes the tag.
   const save = (event: FormEvent) => {
     event.preventDefault()
-    if (!wrong) label.mutate({ parameters: { run: String(run.number) }, body: { tags, note } }, { onSuccess: onClose })
+    if (!invalid) label.mutate({ parameters: { run: String(run.number) }, body: { tags, note } }, { onSuccess: onClose })
   }
   return (
     <Dialog title="Edit tags and note" onClose={onClose}>
@@ -48,10 +48,10 @@ export function EditLabels({ run, onClose }: { run: Run; onClose: () => void }) 
           <span>Note</span>
           <input value={note} onChange={(event) => setNote(event.target.value)} />
         </label>
-        {wrong && <Notice>Invalid tag “{wrong}”. Use name=value, such as team=ads.</Notice>}
+        {invalid && <Notice>Invalid tag “{invalid}”. Use name=value, such as team=ads.</Notice>}
         {label.error && <Notice kind="error">{label.error.message}</Notice>}
         <p className="run-advice">
-          <Button kind="full" submit disabled={Boolean(wrong)} busy={label.isPending && 'Saving…'}>
+          <Button kind="full" submit disabled={Boolean(invalid)} busy={label.isPending && 'Saving…'}>
             Save
           </Button>
           <Button onClick={onClose}>Cancel</Button>

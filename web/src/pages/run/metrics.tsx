@@ -1,42 +1,44 @@
-// The tab Metrics of a run: the loss and the metric that counts large, the rest small; other runs beside it.
+// The Metrics tab of a run: large charts for the loss and the score, small ones for the rest, and other runs overlaid.
 import { type FormEvent, useMemo, useState } from 'react'
 import { useGet } from '../../api'
-import { MetricCurves, paintsOf, type RunOfCurves, Swatch, useCurves, useZoom } from '../../chart'
-import { Button, Command, Empty, Figure, Notice, useParameter, Waiting } from '../../ui'
+import { assignPaints, type CurveSet, MetricCurves, Swatch, useCurves, useZoom } from '../../chart'
+import { Button, Command, Empty, Figure, Notice, Skeleton, useParameter } from '../../ui'
 import './metrics.css'
 
-/** large is how many charts stand above the others. */
-const large = 2
+/** The number of large charts. */
+const largeCharts = 2
 
 export function Metrics({ run, step, builtIn }: { run: string; step: string; builtIn: boolean }) {
   const [zoom, setZoom] = useZoom()
-  const [besideText, setBeside] = useParameter('with')
+  const [overlayText, setOverlay] = useParameter('with')
   const [smoothing, setSmoothing] = useParameter('smoothing', '1')
   const [axis, setAxis] = useParameter('axis')
-  const [wanted, setWanted] = useParameter('metric')
-  const beside = useMemo(() => besideText.split(',').filter(Boolean), [besideText])
+  const [search, setSearch] = useParameter('metric')
+  const overlaid = useMemo(() => overlayText.split(',').filter(Boolean), [overlayText])
   const { data, error, isPlaceholderData } = useCurves({
-    runs: [run, ...beside],
+    runs: [run, ...overlaid],
     step,
     zoom,
     smoothing: Number(smoothing) / 100 || undefined,
   })
   const before = useGet('/runs/{run}/cause', { run }).data?.compared_with
 
-  if (!data) return error ? <Notice kind="error">{error.message}</Notice> : <Waiting rows={8} />
+  if (!data) return error ? <Notice kind="error">{error.message}</Notice> : <Skeleton rows={8} />
   const found = data.runs ?? []
   const [own] = found
   const names = namesOf(found)
   if (own?.problem && names.length === 0) return <Empty command={own.over ? undefined : `weir run metrics ${run} -f`}>{own.problem}.</Empty>
   // The train operator logs its learning rate as "rate".
   const titleOf = (name: string) => (builtIn && name === 'rate' ? 'learning_rate' : name)
-  const words = wanted.toLowerCase().split(/\s+/)
-  const shown = names.filter((name) => words.every((word) => titleOf(name).toLowerCase().includes(word)))
-  // What was told once has no curve: it is a figure.
-  const once = shown.filter((name) => found.every((run) => !run.problem && run.over && valuesOf(run, name).length < 2))
-  const drawn = shown.filter((name) => !once.includes(name))
-  // The loss and the scores matter; where there are none, all charts are small.
-  const top = drawn.filter((name) => found.some((run) => run.curves?.some((curve) => curve.metric === name && curve.score))).slice(0, large)
+  const words = search.toLowerCase().split(/\s+/)
+  const visible = names.filter((name) => words.every((word) => titleOf(name).toLowerCase().includes(word)))
+  // A metric with a single value is shown as a number instead of a chart.
+  const scalars = visible.filter((name) => found.every((run) => !run.problem && run.over && valuesOf(run, name).length < 2))
+  const drawn = visible.filter((name) => !scalars.includes(name))
+  // Only the loss and the scores get large charts.
+  const top = drawn
+    .filter((name) => found.some((run) => run.curves?.some((curve) => curve.metric === name && curve.score)))
+    .slice(0, largeCharts)
   const rest = drawn.filter((name) => !top.includes(name))
   const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log' }
   return (
@@ -46,8 +48,8 @@ export function Metrics({ run, step, builtIn }: { run: string; step: string; bui
           type="search"
           placeholder="Search metrics"
           aria-label="Search metrics"
-          value={wanted}
-          onChange={(event) => setWanted(event.target.value)}
+          value={search}
+          onChange={(event) => setSearch(event.target.value)}
         />
         <label>
           Smoothing
@@ -67,20 +69,20 @@ export function Metrics({ run, step, builtIn }: { run: string; step: string; bui
           </Button>
         )}
       </div>
-      <Beside runs={found} before={before} onChange={(runs) => setBeside(runs.join(','))} />
-      {shown.length === 0 && (
+      <OverlayRuns runs={found} before={before} onChange={(runs) => setOverlay(runs.join(','))} />
+      {visible.length === 0 && (
         <Empty>
-          No metrics match “{wanted}”. Available metrics: {names.map(titleOf).join(', ')}.
+          No metrics match “{search}”. Available metrics: {names.map(titleOf).join(', ')}.
         </Empty>
       )}
-      {once.length > 0 && (
-        <dl className="metrics-once">
-          {once.map((name) => (
+      {scalars.length > 0 && (
+        <dl className="metrics-scalars">
+          {scalars.map((name) => (
             <div key={name}>
               <dt title={name}>{titleOf(name)}</dt>
               {found.map((run, i) => {
                 const [value] = valuesOf(run, name)
-                // biome-ignore lint/suspicious/noArrayIndexKey: runs keep their places
+                // biome-ignore lint/suspicious/noArrayIndexKey: the order of the runs is stable
                 return <dd key={i}>{value === undefined ? <span className="faint">–</span> : <Figure value={value} />}</dd>
               })}
             </div>
@@ -98,27 +100,29 @@ export function Metrics({ run, step, builtIn }: { run: string; step: string; bui
         ))}
       </div>
       <Command
-        line={['weir run metrics', run, step && `--step ${step}`, wanted && shown[0] && `--metric ${shown[0]}`].filter(Boolean).join(' ')}
+        line={['weir run metrics', run, step && `--step ${step}`, search && visible[0] && `--metric ${visible[0]}`]
+          .filter(Boolean)
+          .join(' ')}
       />
     </div>
   )
 }
 
-/** valuesOf returns the values of a metric, as they are drawn. */
-function valuesOf(run: RunOfCurves, metric: string): number[] {
+/** valuesOf returns a metric's downsampled values. */
+function valuesOf(run: CurveSet, metric: string): number[] {
   return (run.curves?.find((curve) => curve.metric === metric)?.last_values ?? []).map(Number)
 }
 
-/** namesOf returns the metrics of all runs, in the order of the first one that has them. */
-function namesOf(runs: readonly RunOfCurves[]): string[] {
+/** namesOf returns the metric names of all runs, in order of first appearance. */
+function namesOf(runs: readonly CurveSet[]): string[] {
   return [...new Set(runs.flatMap((run) => (run.curves ?? []).map((curve) => curve.metric ?? '')))]
 }
 
-/** Beside names the runs that are drawn, and takes others. */
-function Beside({ runs, before, onChange }: { runs: readonly RunOfCurves[]; before?: number; onChange: (others: string[]) => void }) {
+/** OverlayRuns lists the plotted runs and lets the user add or remove runs. */
+function OverlayRuns({ runs, before, onChange }: { runs: readonly CurveSet[]; before?: number; onChange: (others: string[]) => void }) {
   const [typed, setTyped] = useState('')
   const keys = runs.map((run, i) => String(run.number || `?${i}`))
-  const paints = paintsOf(keys)
+  const paints = assignPaints(keys)
   const others = keys.slice(1)
   const add = (event: FormEvent) => {
     event.preventDefault()
@@ -127,7 +131,7 @@ function Beside({ runs, before, onChange }: { runs: readonly RunOfCurves[]; befo
     setTyped('')
   }
   return (
-    <div className="chart-tools metrics-beside">
+    <div className="chart-tools metrics-overlay">
       {runs.length > 1 &&
         runs.map((run, i) => {
           const paint = paints.get(keys[i] ?? '')

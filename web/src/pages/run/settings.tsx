@@ -1,14 +1,14 @@
-// With what a run worked: first what differs from the run before, then the rest.
+// The Parameters tab of a run: the differences from the previous comparable run, then the unchanged parameters.
 import { Link } from 'wouter'
 import { useGet } from '../../api'
-import { Answered, Command, parameterName } from '../../ui'
+import { Command, parameterName, QueryView } from '../../ui'
 import type { Run } from './types'
 
 export interface SettingsProps {
   run: Run
-  /** The run to compare with; 0 for none. */
+  /** The number of the run to compare with, or 0. */
   before: number
-  /** Empty for all. */
+  /** The step to show, or '' for all steps. */
   step: string
   active: boolean
 }
@@ -17,9 +17,9 @@ export function Settings({ run, before, step, active }: SettingsProps) {
   const number = String(run.number)
   const compared = useGet('/compare', { runs: before ? [number, String(before)] : [number], all: true }, { enabled: active })
   return (
-    <Answered query={compared}>
+    <QueryView query={compared}>
       {({ settings = [], data = [] }) => {
-        // Inputs belong to no step: any may use them.
+        // Inputs have no step prefix. They are always shown, because any step can use them.
         const all = step ? settings.filter(({ name = '' }) => !name.includes('.') || name.startsWith(`${step}.`)) : [...settings, ...data]
         const differs = before ? all.filter((row) => row.values?.[0] !== row.values?.[1]) : []
         const same = before ? all.filter((row) => row.values?.[0] === row.values?.[1]) : all
@@ -55,7 +55,7 @@ export function Settings({ run, before, step, active }: SettingsProps) {
           </div>
         )
       }}
-    </Answered>
+    </QueryView>
   )
 }
 
@@ -78,7 +78,7 @@ function Values({ head, rows }: { head?: string[]; rows: string[][] }) {
           <tr key={name}>
             <th scope="row">{parameterName(name)}</th>
             {values.map((value, i) => (
-              // biome-ignore lint/suspicious/noArrayIndexKey: columns keep their places
+              // biome-ignore lint/suspicious/noArrayIndexKey: the order of the columns is stable
               <td key={i}>{value || <span className="faint">–</span>}</td>
             ))}
           </tr>

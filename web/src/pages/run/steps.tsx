@@ -1,24 +1,24 @@
-// Steps as rows with bars on one time axis: order, length and blame at once.
+// A Gantt chart of a run's steps, which shows their order, duration and result on one time axis.
 import { useEffect, useState } from 'react'
 import { Link } from 'wouter'
-import { duration, figure, StateMark, wordOf } from '../../ui'
+import { formatDuration, formatNumber, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
-import { Middle } from './middle'
+import { MiddleEllipsis } from './ellipsis'
 import type { Run, Step, Times } from './types'
 
 export interface StepsProps {
   run: Run
   times?: Times
-  /** When the times came, by the clock of this browser. */
-  askedAt: number
-  chosen: string
-  onChoose: (step: string) => void
+  /** When times was fetched, by the browser's clock. */
+  fetchedAt: number
+  selected: string
+  onSelect: (step: string) => void
 }
 
-export function Steps({ run, times, askedAt, chosen, onChoose }: StepsProps) {
-  const goesOn = run.state === 'running' || run.state === 'pending'
-  const now = useNow(goesOn)
-  const axis = times?.begin ? new Axis(times, goesOn ? Math.max(0, now - askedAt) : 0) : undefined
+export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps) {
+  const isActive = run.state === 'running' || run.state === 'pending'
+  const now = useNow(isActive)
+  const axis = times?.begin ? new Axis(times, isActive ? Math.max(0, now - fetchedAt) : 0) : undefined
   const order = new Map(times?.steps?.map((step, i) => [step.step, i]))
   const last = order.size
   const steps = [...(run.steps ?? [])].sort((a, b) => (order.get(a.name) ?? last) - (order.get(b.name) ?? last))
@@ -26,30 +26,30 @@ export function Steps({ run, times, askedAt, chosen, onChoose }: StepsProps) {
     <section className="run-steps" aria-label="Steps">
       <ul>
         {steps.map((step) => {
-          const told = times?.steps?.find((one) => one.step === step.name)
+          const timing = times?.steps?.find((item) => item.step === step.name)
           const { name = '', state } = step
-          const open = chosen === name
+          const open = selected === name
           return (
             <li key={name}>
               <button
                 className="run-step"
                 type="button"
                 aria-pressed={open}
-                onClick={() => onChoose(open ? '' : name)}
-                title={step.reason || wordOf(state ?? '')}
+                onClick={() => onSelect(open ? '' : name)}
+                title={step.reason || stateLabel(state ?? '')}
               >
                 <StateMark state={state} />
-                <Middle text={name} />
-                {axis && told && !step.reused_from ? (
-                  <Bars spans={told.spans ?? []} marks={told.marks ?? []} axis={axis} state={state} />
+                <MiddleEllipsis text={name} />
+                {axis && timing && !step.reused_from ? (
+                  <Bars spans={timing.spans ?? []} marks={timing.marks ?? []} axis={axis} state={state} />
                 ) : (
                   <Idle step={step} />
                 )}
                 <span className="run-length">
                   {axis &&
-                    told?.spans?.some((span) => span.what === 'worked') &&
+                    timing?.spans?.some((span) => span.what === 'worked') &&
                     !step.reused_from &&
-                    duration(worked(told.spans ?? [], axis))}
+                    formatDuration(activeTime(timing.spans ?? [], axis))}
                 </span>
               </button>
               {open && <Detail step={step} />}
@@ -60,10 +60,10 @@ export function Steps({ run, times, askedAt, chosen, onChoose }: StepsProps) {
       {axis && (
         <p className="run-axis faint" aria-hidden>
           <span>0</span>
-          <span>{duration(axis.length)}</span>
+          <span>{formatDuration(axis.length)}</span>
         </p>
       )}
-      {!goesOn && times?.summary && <p className="faint">{times.summary}</p>}
+      {!isActive && times?.summary && <p className="faint">{times.summary}</p>}
       {steps
         .filter((step) => step.ledger?.summary)
         .map((step) => (
@@ -75,7 +75,7 @@ export function Steps({ run, times, askedAt, chosen, onChoose }: StepsProps) {
   )
 }
 
-/** useNow ticks once a second while something goes on. */
+/** useNow returns the current time, updated every second while ticking is true. */
 function useNow(ticking: boolean): number {
   const [now, setNow] = useState(Date.now())
   useEffect(() => {
@@ -86,8 +86,8 @@ function useNow(ticking: boolean): number {
   return now
 }
 
-/** worked is how long all tries of a step took, in milliseconds. */
-function worked(spans: Span[], axis: Axis): number {
+/** activeTime returns the total duration of a step's attempts, in milliseconds. */
+function activeTime(spans: Span[], axis: Axis): number {
   let sum = 0
   for (const span of spans) if (span.what === 'worked') sum += (axis.share(span.end) - axis.share(span.begin)) * axis.length
   return sum
@@ -106,11 +106,11 @@ function Bars({
   axis: Axis
   state?: string
 }) {
-  const tries = spans.filter((span) => span.what === 'worked')
+  const attempts = spans.filter((span) => span.what === 'worked')
   return (
-    <span className="run-bars" role="img" aria-label={tellTries(tries, state)}>
-      {axis.restsAt().map((share) => (
-        <i key={share} className="run-rest" style={{ left: percent(share) }} title="The run stopped here and was retried later" />
+    <span className="run-bars" role="img" aria-label={describeAttempts(attempts, state)}>
+      {axis.gapPositions().map((share) => (
+        <i key={share} className="run-gap" style={{ left: percent(share) }} title="The run stopped here and was retried later" />
       ))}
       {spans.map((span) => (
         <i
@@ -118,12 +118,12 @@ function Bars({
           className="run-bar"
           data-what={span.what}
           data-result={span.what === 'worked' ? span.result || 'running' : undefined}
-          title={tellSpan(span, tries.length)}
+          title={describeSpan(span, attempts.length)}
           style={{ left: percent(axis.share(span.begin)), width: percent(axis.share(span.end) - axis.share(span.begin)) }}
         />
       ))}
       {marks
-        .filter((mark) => mark.what === 'lost' && !spans.some((span) => span.end === mark.time)) // With that the try ended anyway.
+        .filter((mark) => mark.what === 'lost' && !spans.some((span) => span.end === mark.time)) // The end of an attempt is already visible.
         .map((mark) => (
           <i key={mark.time} className="run-notch" style={{ left: percent(axis.share(mark.time)) }} title={mark.text} />
         ))}
@@ -131,27 +131,27 @@ function Bars({
   )
 }
 
-function tellSpan(span: Span, tries: number): string {
-  const took = span.end ? duration(Date.parse(span.end) - Date.parse(span.begin ?? '')) : ''
+function describeSpan(span: Span, attempts: number): string {
+  const took = span.end ? formatDuration(Date.parse(span.end) - Date.parse(span.begin ?? '')) : ''
   if (span.what === 'waited') return took ? `waited ${took}` : 'waiting'
-  const which = tries > 1 ? `attempt ${span.attempt}: ` : ''
+  const which = attempts > 1 ? `attempt ${span.attempt}: ` : ''
   return `${which}${span.result || 'running'}${took && ` after ${took}`}${span.reason ? `: ${span.reason}` : ''}`
 }
 
-function tellTries(tries: Span[], state = ''): string {
-  return tries.length > 1 ? `${wordOf(state)}, ${tries.length} attempts` : wordOf(state)
+function describeAttempts(attempts: Span[], state = ''): string {
+  return attempts.length > 1 ? `${stateLabel(state)}, ${attempts.length} attempts` : stateLabel(state)
 }
 
 function Idle({ step }: { step: Step }) {
-  const words = step.reused_from
+  const label = step.reused_from
     ? `cached from run ${step.reused_from.split('/')[0]}`
     : step.state === 'waiting' && step.needs?.length
       ? `waiting for ${step.needs.join(', ')}`
-      : step.reason || wordOf(step.state ?? '')
-  return <span className="run-idle faint">{words}</span>
+      : step.reason || stateLabel(step.state ?? '')
+  return <span className="run-idle faint">{label}</span>
 }
 
-/** Detail has what belongs to one step alone: why it is as it is, and the runs that it has started. */
+/** Detail shows the reason for a step's state, the run whose outputs it reused, and its child runs. */
 function Detail({ step }: { step: Step }) {
   const children = step.children?.list ?? []
   const best = bestOf(step.children)
@@ -167,11 +167,11 @@ function Detail({ step }: { step: Step }) {
       {children.length > 0 && (
         <ul>
           {children.map((child, i) => (
-            // biome-ignore lint/suspicious/noArrayIndexKey: they keep their places
+            // biome-ignore lint/suspicious/noArrayIndexKey: the order of the child runs is stable
             <li className="run-child" key={i} data-best={child === best || undefined} title={child === best ? 'Best run' : undefined}>
               <StateMark state={child.state} />
               {child.number ? <Link href={`/runs/${child.number}`}>run {child.number}</Link> : <span className="faint">not started</span>}
-              <Middle text={each(child.each)} />
+              <MiddleEllipsis text={formatLoopValue(child.each)} />
               <span className="run-length">{step.children?.score && score(child.outputs?.[step.children.score])}</span>
             </li>
           ))}
@@ -181,7 +181,7 @@ function Detail({ step }: { step: Step }) {
   )
 }
 
-/** bestOf returns the run that a loop has chosen: the first of the best ones of its last round. */
+/** bestOf returns the child run that a sweep selected: the best of its last round, or the first of them in a tie. */
 function bestOf(children: Step['children']) {
   const { list = [], score = '', best } = children ?? {}
   if (!best) return undefined
@@ -192,15 +192,15 @@ function bestOf(children: Step['children']) {
 }
 
 function score(value: unknown): string {
-  return typeof value === 'number' ? figure(value) : ''
+  return typeof value === 'number' ? formatNumber(value) : ''
 }
 
-/** each tells the value of a loop, which is JSON: "rate=0.1, units=64". */
-function each(json = ''): string {
+/** formatLoopValue formats a child run's JSON loop value: "rate=0.1, units=64". */
+function formatLoopValue(json = ''): string {
   if (!json) return ''
   const value: unknown = JSON.parse(json)
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return typeof value === 'string' ? value : json
   return Object.entries(value)
-    .map(([name, one]) => `${name}=${typeof one === 'string' ? one : JSON.stringify(one)}`)
+    .map(([name, item]) => `${name}=${typeof item === 'string' ? item : JSON.stringify(item)}`)
     .join(', ')
 }

@@ -3,14 +3,14 @@ import { type KeyboardEvent, type ReactNode, useRef } from 'react'
 export interface Tab {
   key: string
   name: string
-  /** It is drawn once it was open, and stays as it was left. */
+  /** Renders the panel. A panel is mounted when first opened, and stays mounted to keep its state. */
   body: (active: boolean) => ReactNode
 }
 
 export function Tabs({ tabs, open, onOpen }: { tabs: Tab[]; open: string; onOpen: (key: string) => void }) {
   const seen = useRef(new Set<string>())
   seen.current.add(open)
-  const press = (event: KeyboardEvent<HTMLDivElement>) => {
+  const onKeyDown = (event: KeyboardEvent<HTMLDivElement>) => {
     const by = event.key === 'ArrowRight' ? 1 : event.key === 'ArrowLeft' ? -1 : 0
     if (!by) return
     const next = tabs[(tabs.findIndex((tab) => tab.key === open) + by + tabs.length) % tabs.length]
@@ -20,7 +20,7 @@ export function Tabs({ tabs, open, onOpen }: { tabs: Tab[]; open: string; onOpen
   }
   return (
     <div className="run-tabs">
-      <div role="tablist" aria-label="Run details" onKeyDown={press}>
+      <div role="tablist" aria-label="Run details" onKeyDown={onKeyDown}>
         {tabs.map(({ key, name }) => (
           <button
             key={key}

@@ -1,10 +1,10 @@
 import type { ReactNode } from 'react'
 import { Link } from 'wouter'
-import { type Column, Duration, duration, figure, parameterName, StateMark, Time } from '../../ui'
-import { told } from '../run/types'
+import { type Column, Duration, formatDuration, formatNumber, parameterName, StateMark, Time } from '../../ui'
+import { userTags } from '../run/types'
 import type { Row, Summary } from './list'
 
-/** splitField divides "params.rate" into its kind and its name, which may stand in backticks. */
+/** splitField splits a field such as "params.rate" into its kind and its name, which may be quoted with backticks. */
 export function splitField(field: string): { kind: string; name: string } {
   const at = field.indexOf('.')
   if (at < 0) return { kind: 'attributes', name: field }
@@ -13,51 +13,54 @@ export function splitField(field: string): { kind: string; name: string } {
 
 export const lastPart = (name: string) => name.slice(name.lastIndexOf('.') + 1)
 
-function show(value: unknown): ReactNode {
+function formatValue(value: unknown): ReactNode {
   if (value === undefined || value === null) return null
   if (typeof value === 'string' && /^\/|:\/\//.test(value)) return <span title={value}>{value.replace(/\/+$/, '').split('/').at(-1)}</span>
   return typeof value === 'object' ? JSON.stringify(value) : String(value)
 }
 
-/** readField returns what a run has in a field, as people read it. */
+/** readField returns a run's value of a field, formatted for display. */
 function readField(run: Summary, field: string): ReactNode {
   const { kind, name } = splitField(field)
-  if (kind === 'params') return show(run.params?.[name])
+  if (kind === 'params') return formatValue(run.params?.[name])
   if (kind === 'tags') return run.tags?.[name]
   if (kind === 'metrics') {
     const value = run.metrics?.[name]
-    return typeof value === 'number' ? figure(value) : value
+    return typeof value === 'number' ? formatNumber(value) : value
   }
-  if (name === 'duration') return run.started_at && run.ended_at && duration(Date.parse(run.ended_at) - Date.parse(run.started_at))
+  if (name === 'duration') return run.started_at && run.ended_at && formatDuration(Date.parse(run.ended_at) - Date.parse(run.started_at))
   const instants: Record<string, string | undefined> = { submitted: run.submitted_at, started: run.started_at, ended: run.ended_at }
   if (name in instants) return <Time at={instants[name]} />
-  return show((run as Record<string, unknown>)[name])
+  return formatValue((run as Record<string, unknown>)[name])
 }
 
-/** mainOf returns the number by which a run is judged. */
-function mainOf(run: Summary): number | undefined {
+/** primaryMetric returns the value of a run's primary metric. */
+function primaryMetric(run: Summary): number | undefined {
   const value = run.metrics?.[run.main_metric ?? '']
   return typeof value === 'number' ? value : undefined
 }
 
-/** judgedBy returns the last part of the metric by which most runs are judged: a sweep has that of its best run, and one that goes on may have its loss. */
-function judgedBy(rows: readonly (Row | undefined)[]): string | undefined {
+/**
+ * commonMetricName returns the most frequent short name among the rows' primary metrics. These can differ: a sweep has
+ * the metric of its best run, and an active run may only have its loss.
+ */
+function commonMetricName(rows: readonly (Row | undefined)[]): string | undefined {
   const votes = new Map<string, number>()
   for (const row of rows) {
-    if (!row || mainOf(row.run) === undefined) continue
+    if (!row || primaryMetric(row.run) === undefined) continue
     const name = lastPart(row.run.main_metric ?? '')
     votes.set(name, (votes.get(name) ?? 0) + 1)
   }
   return [...votes].sort(([, a], [, b]) => b - a)[0]?.[0]
 }
 
-/** scaleOf says how runs are compared by that metric: the ends of the bar, and as many digits as tell them apart. */
+/** scaleOf returns the range of the most common primary metric, and the decimals needed to distinguish its values. */
 function scaleOf(rows: readonly (Row | undefined)[]) {
-  const name = judgedBy(rows)
+  const name = commonMetricName(rows)
   let low = Number.POSITIVE_INFINITY
   let high = Number.NEGATIVE_INFINITY
   rows.forEach((row) => {
-    const value = row && mainOf(row.run)
+    const value = row && primaryMetric(row.run)
     if (value === undefined || lastPart(row?.run.main_metric ?? '') !== name) return
     low = Math.min(low, value)
     high = Math.max(high, value)
@@ -67,19 +70,19 @@ function scaleOf(rows: readonly (Row | undefined)[]) {
   return { low, spread, digits, name }
 }
 
-export interface Choices {
+export interface ColumnOptions {
   rows: readonly (Row | undefined)[]
-  telling: readonly string[]
-  chosen: readonly string[]
+  distinguishing: readonly string[]
+  extra: readonly string[]
   opened: ReadonlySet<string>
   onToggle: (id: string) => void
-  /** The field that the list is sorted by, and how. */
+  /** The current sort field and direction. */
   sorted?: { field: string; by: 'up' | 'down' }
   onSort: (field: string) => void
 }
 
-/** columnsOf returns the columns of the list. */
-export function columnsOf({ rows, telling, chosen, opened, onToggle, sorted, onSort }: Choices): Column<Row>[] {
+/** columnsOf returns the columns of the run table. */
+export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorted, onSort }: ColumnOptions): Column<Row>[] {
   const scale = scaleOf(rows)
   const sort = (field: string) => ({ by: sorted?.field === field ? sorted.by : undefined, onSort: () => onSort(field) })
   const field = (name: string): Column<Row> => ({
@@ -117,7 +120,7 @@ export function columnsOf({ rows, telling, chosen, opened, onToggle, sorted, onS
             </button>
           )}
           {run.note && <span className="faint">{run.note}</span>}
-          {told(run.tags).map(([name, value]) => (
+          {userTags(run.tags).map(([name, value]) => (
             <span key={name} className="faint">
               {name}={value}
             </span>
@@ -125,7 +128,7 @@ export function columnsOf({ rows, telling, chosen, opened, onToggle, sorted, onS
         </span>
       ),
     },
-    ...[...new Set([...telling, ...chosen])].filter((name) => name !== 'user').map(field),
+    ...[...new Set([...distinguishing, ...extra])].filter((name) => name !== 'user').map(field),
     scale.name !== undefined && {
       key: 'metric',
       head: scale.name,
@@ -133,20 +136,20 @@ export function columnsOf({ rows, telling, chosen, opened, onToggle, sorted, onS
       align: 'right',
       sort: sort(`metrics.${scale.name}`),
       cell: ({ run }) => {
-        const value = mainOf(run)
+        const value = primaryMetric(run)
         if (value === undefined) return null
         const own = lastPart(run.main_metric ?? '')
         if (own !== scale.name || run.main_metric_direction_unknown)
           return (
             <span title={`${run.main_metric} ${value}`}>
-              <span className="faint">{own}</span> {figure(value)}
+              <span className="faint">{own}</span> {formatNumber(value)}
             </span>
           )
         const part = scale.spread > 0 ? (value - scale.low) / scale.spread : 1
         return (
           <span className="runs-metric" title={`${run.main_metric} ${value}. A longer bar is better.`}>
             <i style={{ width: `${Math.round(4 + 44 * (run.main_metric_lower ? 1 - part : part))}px` }} />
-            {scale.digits === undefined ? figure(value) : value.toFixed(scale.digits)}
+            {scale.digits === undefined ? formatNumber(value) : value.toFixed(scale.digits)}
           </span>
         )
       },

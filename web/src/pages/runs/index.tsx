@@ -2,19 +2,22 @@ import { useQueries, useQueryClient } from '@tanstack/react-query'
 import { lazy, type ReactNode, Suspense, useCallback, useLayoutEffect, useMemo, useRef, useState } from 'react'
 import { useLocation } from 'wouter'
 import { get, prefetch, usePost } from '../../api'
-import { Answered, Button, Command, Empty, Notice, Page, Table, useKeys, useParameter } from '../../ui'
-import { ColumnChooser } from './choosecolumns'
+import { Button, Command, Empty, Notice, Page, QueryView, Table, useParameter, useShortcuts } from '../../ui'
+import { ColumnChooser } from './columnchooser'
 import { columnsOf } from './columns'
 import { type Row, useRuns } from './list'
-import { Search, useReading } from './search'
+import { Search, useParsedFilter } from './search'
 import './runs.css'
 
-const Chosen = lazy(() => import('./chosen'))
+const Selection = lazy(() => import('./selection'))
 
 const listOf = (text: string) => (text ? text.split(',') : [])
 
-/** Above stays above the list. When it comes, the row that somebody has just chosen stays under the pointer, as far as there is room. */
-function Above({ children }: { children: ReactNode }) {
+/**
+ * SelectionPanel appears above the table. On mount it scrolls the page, as far as possible, to keep the row that was
+ * just selected under the pointer.
+ */
+function SelectionPanel({ children }: { children: ReactNode }) {
   const element = useRef<HTMLElement>(null)
   useLayoutEffect(() => {
     const height = element.current?.offsetHeight ?? 0
@@ -22,14 +25,14 @@ function Above({ children }: { children: ReactNode }) {
     if (row) scrollBy(0, Math.max(0, Math.min(height, row.top - height - row.height)))
   }, [])
   return (
-    <section className="runs-chosen" aria-label="Selected runs" ref={element}>
+    <section className="runs-selection" aria-label="Selected runs" ref={element}>
       {children}
     </section>
   )
 }
 
-/** NothingFits offers to drop the condition that keeps most runs away. */
-function NothingFits({ parts, onChange }: { parts: { text?: string; without?: string }[]; onChange: (filter: string) => void }) {
+/** NoMatches is the empty state of a filter. It offers to remove the condition that excludes the most runs. */
+function NoMatches({ parts, onChange }: { parts: { text?: string; without?: string }[]; onChange: (filter: string) => void }) {
   const totals = useQueries({
     queries: parts.map(({ without = '' }) => ({
       queryKey: ['/runs', { filter: without, count: true }],
@@ -37,15 +40,15 @@ function NothingFits({ parts, onChange }: { parts: { text?: string; without?: st
     })),
     combine: (results) => results.map(({ data }) => data?.total ?? 0),
   })
-  const most = Math.max(...totals)
-  const narrowest = parts[totals.indexOf(most)]
+  const max = Math.max(...totals)
+  const narrowest = parts[totals.indexOf(max)]
   return (
     <Empty>
       No runs match this filter.{' '}
-      {most > 0 && narrowest && (
+      {max > 0 && narrowest && (
         <Button
           onClick={() => onChange(narrowest.without ?? '')}
-        >{`Remove ${narrowest.text} (${most.toLocaleString('en-US')} ${most === 1 ? 'run' : 'runs'})`}</Button>
+        >{`Remove ${narrowest.text} (${max.toLocaleString('en-US')} ${max === 1 ? 'run' : 'runs'})`}</Button>
       )}
     </Empty>
   )
@@ -57,13 +60,13 @@ export default function Runs() {
   const input = useRef<HTMLInputElement>(null)
   const [filter, setFilter] = useParameter('q')
   const [columnsText, setColumns] = useParameter('columns')
-  const [chosenText, setChosen] = useParameter('chosen')
+  const [selectedText, setSelected] = useParameter('chosen')
   const [current, setCurrent] = useState<Row>()
   const extra = useMemo(() => listOf(columnsText), [columnsText])
-  const chosen = useMemo(() => new Set(listOf(chosenText)), [chosenText])
+  const selected = useMemo(() => new Set(listOf(selectedText)), [selectedText])
   const list = useRuns(filter, extra)
-  const { data: reading } = useReading(filter)
-  const parts = filter ? (reading?.parts ?? []) : []
+  const { data: parsed } = useParsedFilter(filter)
+  const parts = filter ? (parsed?.parts ?? []) : []
   const retry = usePost('/runs/{run}/retry')
 
   const order = parts.find(({ text }) => text?.startsWith('order by '))
@@ -74,30 +77,30 @@ export default function Runs() {
     const next = sorted?.field !== field ? `order by ${field} desc` : sorted.by === 'down' ? `order by ${field}` : ''
     setFilter(`${rest} ${next}`.trim())
   }
-  const compare = () => navigate(`/compare?runs=${[...chosen].join(',')}`)
-  const choose = useCallback((next: Set<string>) => setChosen([...next].join(',')), [setChosen])
+  const compare = () => navigate(`/compare?runs=${[...selected].join(',')}`)
+  const select = useCallback((next: Set<string>) => setSelected([...next].join(',')), [setSelected])
 
-  useKeys({
-    '/': { does: 'Filter runs', run: () => input.current?.focus() },
-    ...(chosen.size > 1 ? { c: { does: 'Compare selected runs', run: compare } } : {}),
+  useShortcuts({
+    '/': { description: 'Filter runs', run: () => input.current?.focus() },
+    ...(selected.size > 1 ? { c: { description: 'Compare selected runs', run: compare } } : {}),
     ...(current
       ? {
-          l: { does: 'Open the logs of the highlighted run', run: () => navigate(`/runs/${current.run.number}?tab=log`) },
-          r: { does: 'Retry the highlighted run', run: () => retry.mutate({ parameters: { run: String(current.run.number) } }) },
+          l: { description: 'Open the logs of the highlighted run', run: () => navigate(`/runs/${current.run.number}?tab=log`) },
+          r: { description: 'Retry the highlighted run', run: () => retry.mutate({ parameters: { run: String(current.run.number) } }) },
         }
       : {}),
   })
 
   const columns = columnsOf({
     rows: list.rows,
-    telling: list.telling,
-    chosen: extra,
+    distinguishing: list.telling,
+    extra,
     opened: list.opened,
     onToggle: list.toggle,
     sorted,
     onSort,
   })
-  const nothing = list.data && list.total === 0
+  const isEmpty = list.data && list.total === 0
   return (
     <Page
       title="Runs"
@@ -114,26 +117,26 @@ export default function Runs() {
           ))}
         </p>
       )}
-      {chosen.size > 0 && (
-        <Above>
+      {selected.size > 0 && (
+        <SelectionPanel>
           <Suspense>
-            <Chosen runs={[...chosen]} rows={list.rows} onCompare={compare} onClear={() => setChosen('')} />
+            <Selection runs={[...selected]} rows={list.rows} onCompare={compare} onClear={() => setSelected('')} />
           </Suspense>
-        </Above>
+        </SelectionPanel>
       )}
       {retry.error && <Notice kind="error">{retry.error.message}</Notice>}
-      <Answered query={list}>
+      <QueryView query={list}>
         {() =>
-          nothing && parts.length === 0 ? (
+          isEmpty && parts.length === 0 ? (
             <Empty>
               No runs yet. To start one, submit a workflow: <Command line="weir submit FILE" />
             </Empty>
-          ) : nothing ? (
-            <NothingFits parts={parts} onChange={setFilter} />
+          ) : isEmpty ? (
+            <NoMatches parts={parts} onChange={setFilter} />
           ) : (
             <>
               {list.data?.hint && <p className="faint">{list.data.hint}</p>}
-              <div className="runs-later" aria-live="polite">
+              <div className="runs-new" aria-live="polite">
                 {list.later > 0 && (
                   <Button onClick={list.letIn}>
                     {list.later === 1 ? 'Show 1 new run' : `Show ${list.later.toLocaleString('en-US')} new runs`}
@@ -146,16 +149,16 @@ export default function Runs() {
                 rowKey={({ run }) => String(run.number)}
                 href={({ run }) => `/runs/${run.number}`}
                 columns={columns}
-                selected={chosen}
-                onSelect={choose}
+                selected={selected}
+                onSelect={select}
                 onShow={list.show}
                 onCurrent={setCurrent}
-                onPoint={({ run }) => void prefetch(client, '/runs/{run}', { run: String(run.number) })}
+                onHover={({ run }) => void prefetch(client, '/runs/{run}', { run: String(run.number) })}
               />
             </>
           )
         }
-      </Answered>
+      </QueryView>
     </Page>
   )
 }

@@ -1,36 +1,36 @@
 import { useQueries, useQueryClient } from '@tanstack/react-query'
 import { useCallback, useMemo, useRef, useState } from 'react'
-import { type Answer, type Failure, get, useGet } from '../../api'
+import { type ApiError, type ApiResponse, get, useGet } from '../../api'
 
-export type RunList = Answer<'/runs'>
+export type RunList = ApiResponse<'/runs'>
 export type Summary = NonNullable<RunList['summaries']>[number]
 
-/** Row is a run in the list, or one that a step of the run above it has started. */
+/** Row is a top-level run, or a child run listed below its parent. */
 export interface Row {
   run: Summary
   child: boolean
 }
 
 const pageSize = 100
-const mostChildren = 1000
+const maxChildren = 1000
 const order = 'number desc'
 
 /**
- * useRuns lists the runs that fit a filter, those parts of it that stand in the window. New runs wait until they are let in, so that nothing
- * moves under the pointer.
+ * useRuns fetches the visible pages of the runs that match a filter. Runs submitted after the first response are only
+ * counted until showNew is called, so that rows do not move under the pointer.
  */
 export function useRuns(filter: string, columns: readonly string[]) {
   const client = useQueryClient()
   const [range, setRange] = useState<[number, number]>([0, 0])
   const [opened, setOpened] = useState<ReadonlySet<string>>(new Set())
-  const asked = `${filter}\n${columns.join()}`
-  // What the first answer has fixed: up to which run the list goes, and which settings tell its runs apart.
-  const fixed = useRef<{ asked: string; newest?: number; telling?: string[] }>({ asked })
-  if (fixed.current.asked !== asked) fixed.current = { asked }
+  const listKey = `${filter}\n${columns.join()}`
+  // The first response pins the newest run to list, and the parameters that distinguish the runs (telling).
+  const pinned = useRef<{ listKey: string; newest?: number; telling?: string[] }>({ listKey })
+  if (pinned.current.listKey !== listKey) pinned.current = { listKey }
 
-  const ask = async (skip: number, signal?: AbortSignal): Promise<RunList> => {
-    const mine = fixed.current
-    const answer = await get(
+  const fetchPage = async (skip: number, signal?: AbortSignal): Promise<RunList> => {
+    const pin = pinned.current
+    const response = await get(
       '/runs',
       {
         summaries: true,
@@ -38,48 +38,48 @@ export function useRuns(filter: string, columns: readonly string[]) {
         skip,
         filter,
         order,
-        newest: mine.newest,
-        columns: [...columns, ...(mine.telling ?? [])],
-        telling: mine.telling ? 0 : 2,
+        newest: pin.newest,
+        columns: [...columns, ...(pin.telling ?? [])],
+        telling: pin.telling ? 0 : 2,
       },
       signal,
     )
-    mine.newest ??= answer.newest
-    mine.telling ??= answer.telling ?? []
-    return { ...answer, newest: mine.newest, telling: mine.telling }
+    pin.newest ??= response.newest
+    pin.telling ??= response.telling ?? []
+    return { ...response, newest: pin.newest, telling: pin.telling }
   }
   const query = (page: number) => ({
     queryKey: ['/runs', { filter, columns, page }],
-    queryFn: ({ signal }: { signal: AbortSignal }) => ask(page * pageSize, signal),
+    queryFn: ({ signal }: { signal: AbortSignal }) => fetchPage(page * pageSize, signal),
   })
-  const first = useQueries({ queries: [query(0)] })[0] as { data?: RunList; error: Failure | null }
+  const first = useQueries({ queries: [query(0)] })[0] as { data?: RunList; error: ApiError | null }
   const total = first.data?.total ?? 0
   const from = Math.max(1, Math.floor(range[0] / pageSize))
   const to = first.data ? Math.min(Math.ceil(range[1] / pageSize), Math.ceil(total / pageSize)) : 0
   const numbers = Array.from({ length: Math.max(0, to - from) }, (_, i) => from + i)
   const others = useQueries({ queries: numbers.map(query), combine: (results) => results.map(({ data }) => data) })
 
-  // Runs that came since. What the cluster tells renews it.
+  // Count the runs submitted since then. The change feed invalidates this query.
   const newest = first.data?.newest ?? 0
-  const later = useGet('/runs', { summaries: true, limit: 1, after: newest, filter }, { enabled: newest > 0 })
-  const letIn = useCallback(() => {
-    fixed.current.newest = undefined
+  const newRuns = useGet('/runs', { summaries: true, limit: 1, after: newest, filter }, { enabled: newest > 0 })
+  const showNew = useCallback(() => {
+    pinned.current.newest = undefined
     void client.invalidateQueries({ queryKey: ['/runs'] })
   }, [client])
 
   const ids = useMemo(() => [...opened], [opened])
   const children = useQueries({
     queries: ids.map((id) => ({
-      queryKey: ['/runs', { of: id, columns, telling: fixed.current.telling }],
+      queryKey: ['/runs', { of: id, columns, telling: pinned.current.telling }],
       queryFn: ({ signal }: { signal: AbortSignal }) =>
         get(
           '/runs',
           {
             summaries: true,
             children: true,
-            limit: mostChildren,
+            limit: maxChildren,
             filter: `parent like '${id}/%' order by number`,
-            columns: [...columns, ...(fixed.current.telling ?? [])],
+            columns: [...columns, ...(pinned.current.telling ?? [])],
           },
           signal,
         ),
@@ -89,11 +89,11 @@ export function useRuns(filter: string, columns: readonly string[]) {
 
   const rows = useMemo(() => {
     const rows: (Row | undefined)[] = new Array(total)
-    const put = (page: number, answer?: RunList) => {
-      for (const [i, run] of (answer?.summaries ?? []).entries()) rows[page * pageSize + i] = { run, child: false }
+    const put = (page: number, response?: RunList) => {
+      for (const [i, run] of (response?.summaries ?? []).entries()) rows[page * pageSize + i] = { run, child: false }
     }
     put(0, first.data)
-    for (const [i, answer] of others.entries()) put(from + i, answer)
+    for (const [i, response] of others.entries()) put(from + i, response)
     for (const [i, list] of children.entries()) {
       const at = rows.findIndex((row) => row?.run.id === ids[i])
       if (at >= 0) rows.splice(at + 1, 0, ...list.map((run) => ({ run, child: true })))
@@ -106,8 +106,8 @@ export function useRuns(filter: string, columns: readonly string[]) {
     data: first.data,
     rows,
     total,
-    later: later.data?.total ?? 0,
-    letIn,
+    later: newRuns.data?.total ?? 0,
+    letIn: showNew,
     telling: first.data?.telling ?? [],
     opened,
     toggle: (id: string) =>

@@ -1,16 +1,16 @@
 import { keepPreviousData, useQuery } from '@tanstack/react-query'
 import { useDeferredValue, useEffect, useRef, useState } from 'react'
-import { type Answer, type Failure, get } from '../../api'
+import { type ApiError, type ApiResponse, get } from '../../api'
 
-type Reading = Answer<'/filter'>
-type Proposal = NonNullable<Reading['proposals']>[number]
+type ParsedFilter = ApiResponse<'/filter'>
+type Suggestion = NonNullable<ParsedFilter['proposals']>[number]
 
-/** useReading says what a filter means, and how it can go on at the cursor. */
-export function useReading(text: string, cursor = text.length) {
-  const asked = { text: text.slice(0, cursor), rest: text.slice(cursor) }
-  return useQuery<Reading, Failure>({
-    queryKey: ['/filter', asked],
-    queryFn: ({ signal }) => get('/filter', asked, signal),
+/** useParsedFilter has the server parse a filter and suggest completions at the cursor. */
+export function useParsedFilter(text: string, cursor = text.length) {
+  const params = { text: text.slice(0, cursor), rest: text.slice(cursor) }
+  return useQuery<ParsedFilter, ApiError>({
+    queryKey: ['/filter', params],
+    queryFn: ({ signal }) => get('/filter', params, signal),
     placeholderData: keepPreviousData,
     staleTime: 10_000,
   })
@@ -18,22 +18,22 @@ export function useReading(text: string, cursor = text.length) {
 
 interface Props {
   value: string
-  /** Called with each text that is a whole filter. */
+  /** Called whenever the text is a valid filter. */
   onChange: (value: string) => void
   input: React.RefObject<HTMLInputElement | null>
 }
 
-/** Search takes a filter in the grammar of 'weir run ls', and completes names and values. */
+/** Search is an input for filters in the syntax of 'weir run ls', with completion of names and values. */
 export function Search({ value, onChange, input }: Props) {
   const [text, setText] = useState(value)
   const [cursor, setCursor] = useState(value.length)
   const [open, setOpen] = useState(false)
   const [at, setAt] = useState(-1)
   const sent = useRef(value)
-  const [typed, place] = [useDeferredValue(text), useDeferredValue(cursor)]
-  const { data: reading, isPlaceholderData } = useReading(typed, place)
-  const proposals = open ? (reading?.proposals ?? []) : []
-  const isRead = !isPlaceholderData && typed === text
+  const [typed, typedCursor] = [useDeferredValue(text), useDeferredValue(cursor)]
+  const { data: parsed, isPlaceholderData } = useParsedFilter(typed, typedCursor)
+  const suggestions = open ? (parsed?.proposals ?? []) : []
+  const isParsed = !isPlaceholderData && typed === text
 
   useEffect(() => {
     if (value !== sent.current) {
@@ -42,15 +42,15 @@ export function Search({ value, onChange, input }: Props) {
       setCursor(value.length)
     }
   }, [value])
-  // A whole filter holds at once.
+  // Apply a valid filter immediately.
   useEffect(() => {
-    if (!isRead || reading?.error || text === sent.current) return
+    if (!isParsed || parsed?.error || text === sent.current) return
     sent.current = text
     onChange(text)
-  }, [isRead, reading, text, onChange])
+  }, [isParsed, parsed, text, onChange])
 
-  const take = (proposal: Proposal) => {
-    const before = /[(%]$/.test(proposal.filter ?? '') ? `${proposal.filter}` : `${proposal.filter} `
+  const accept = (suggestion: Suggestion) => {
+    const before = /[(%]$/.test(suggestion.filter ?? '') ? `${suggestion.filter}` : `${suggestion.filter} `
     setText(before + text.slice(cursor).trimStart())
     setCursor(before.length)
     setAt(-1)
@@ -60,7 +60,7 @@ export function Search({ value, onChange, input }: Props) {
   const keys: Record<string, () => boolean> = {
     ArrowDown: () => {
       setOpen(true)
-      setAt(Math.min(proposals.length - 1, at + 1))
+      setAt(Math.min(suggestions.length - 1, at + 1))
       return true
     },
     ArrowUp: () => {
@@ -73,14 +73,14 @@ export function Search({ value, onChange, input }: Props) {
       return true
     },
     Tab: () => {
-      const proposal = proposals[Math.max(0, at)]
-      if (!proposal || !text) return false
-      take(proposal)
+      const suggestion = suggestions[Math.max(0, at)]
+      if (!suggestion || !text) return false
+      accept(suggestion)
       return true
     },
     Enter: () => {
-      const proposal = proposals[at] ?? (isRead && reading?.error ? proposals[0] : undefined)
-      if (proposal) take(proposal)
+      const suggestion = suggestions[at] ?? (isParsed && parsed?.error ? suggestions[0] : undefined)
+      if (suggestion) accept(suggestion)
       else setOpen(false)
       return true
     },
@@ -92,10 +92,10 @@ export function Search({ value, onChange, input }: Props) {
         type="text"
         role="combobox"
         aria-label="Filter runs"
-        aria-expanded={proposals.length > 0}
+        aria-expanded={suggestions.length > 0}
         aria-controls="proposals"
         aria-activedescendant={at >= 0 ? `proposal-${at}` : undefined}
-        aria-invalid={Boolean(text && isRead && reading?.error && !open)}
+        aria-invalid={Boolean(text && isParsed && parsed?.error && !open)}
         placeholder="Filter by workflow name or expression, such as metrics.auc > 0.7 and params.epochs = 10"
         spellCheck={false}
         autoComplete="off"
@@ -115,28 +115,28 @@ export function Search({ value, onChange, input }: Props) {
           if (keys[event.key]?.()) event.preventDefault()
         }}
       />
-      {proposals.length > 0 && (
-        <div id="proposals" className="runs-proposals" role="listbox" aria-label="Suggestions">
-          {proposals.map((proposal, i) => (
+      {suggestions.length > 0 && (
+        <div id="proposals" className="runs-suggestions" role="listbox" aria-label="Suggestions">
+          {suggestions.map((suggestion, i) => (
             <div
-              key={proposal.text}
+              key={suggestion.text}
               id={`proposal-${i}`}
               role="option"
               aria-selected={i === at}
               tabIndex={-1}
               onPointerDown={(event) => {
-                event.preventDefault() // The field keeps the focus.
-                take(proposal)
+                event.preventDefault() // Keep the focus in the input.
+                accept(suggestion)
               }}
             >
-              <code>{proposal.text}</code> <small>{proposal.detail}</small>
+              <code>{suggestion.text}</code> <small>{suggestion.detail}</small>
             </div>
           ))}
         </div>
       )}
-      {text && isRead && reading?.error && !open && (
-        <p className="runs-mistake" role="status">
-          Invalid filter at column {reading.column}: {reading.error}
+      {text && isParsed && parsed?.error && !open && (
+        <p className="runs-error" role="status">
+          Invalid filter at column {parsed.column}: {parsed.error}
         </p>
       )}
     </div>

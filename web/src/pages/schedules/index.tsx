@@ -2,30 +2,30 @@ import { useState } from 'react'
 import { Link } from 'wouter'
 import { type Schemas, useGet, usePost } from '../../api'
 import {
-  Answered,
   Button,
   Command,
   Dialog,
-  duration,
   Empty,
+  formatDuration,
+  formatTime,
   Menu,
   Notice,
   Page,
+  QueryView,
   StateMark,
+  stateLabel,
   Time,
-  time,
   useParameter,
-  wordOf,
 } from '../../ui'
 import './schedules.css'
 
 type Schedule = Schemas['Schedule']
 type Action = 'pause' | 'resume' | 'trigger' | 'remove'
 
-/** inOrder puts what starts next first, then what waits for something else than a time, then what is paused. */
-function inOrder(a: Schedule, b: Schedule): number {
-  const place = (s: Schedule) => `${s.paused ? 2 : s.next ? 0 : 1}${s.next ?? ''}${s.name}`
-  return place(a).localeCompare(place(b))
+/** compareSchedules orders schedules by their next run, followed by event-triggered and then paused schedules. */
+function compareSchedules(a: Schedule, b: Schedule): number {
+  const sortKey = (s: Schedule) => `${s.paused ? 2 : s.next ? 0 : 1}${s.next ?? ''}${s.name}`
+  return sortKey(a).localeCompare(sortKey(b))
 }
 
 const zoneFormat = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' })
@@ -33,14 +33,14 @@ const zoneFormat = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' })
 /** zoneAt returns the browser's time zone at an instant, such as "CET". It can differ from the zone of a schedule. */
 const zoneAt = (at: string) => zoneFormat.formatToParts(new Date(at)).find((part) => part.type === 'timeZoneName')?.value ?? ''
 
-/** sentenceOf says what starts next, and what has failed. */
-function sentenceOf(schedules: Schedule[]): string {
+/** summarize describes the failed schedules and the next scheduled run. */
+function summarize(schedules: Schedule[]): string {
   const [first] = schedules
   if (!first) return ''
   const failed = schedules.filter((s) => s.run_state === 'failed' || s.problem)
   const next =
     first.next && !first.paused
-      ? `Next run: ${first.name}, ${time(first.next)} ${zoneAt(first.next)}.`
+      ? `Next run: ${first.name}, ${formatTime(first.next)} ${zoneAt(first.next)}.`
       : first.paused
         ? 'All schedules are paused.'
         : 'All active schedules are waiting for a trigger.'
@@ -52,10 +52,10 @@ function sentenceOf(schedules: Schedule[]): string {
 export default function Schedules() {
   const query = useGet('/schedules')
   const [only] = useParameter('name')
-  const schedules = (query.data?.schedules ?? []).filter((s) => !only || s.name === only).sort(inOrder)
+  const schedules = (query.data?.schedules ?? []).filter((s) => !only || s.name === only).sort(compareSchedules)
   return (
-    <Page title="Schedules" sentence={sentenceOf(schedules)}>
-      <Answered query={query}>
+    <Page title="Schedules" sentence={summarize(schedules)}>
+      <QueryView query={query}>
         {() =>
           schedules.length === 0 ? (
             <Empty command="weir schedule add nightly.yaml">
@@ -70,19 +70,19 @@ export default function Schedules() {
             </ul>
           )
         }
-      </Answered>
+      </QueryView>
     </Page>
   )
 }
 
-const doing: Record<Action, string> = { pause: 'Pausing…', resume: 'Resuming…', trigger: 'Starting…', remove: 'Deleting…' }
+const busyLabels: Record<Action, string> = { pause: 'Pausing…', resume: 'Resuming…', trigger: 'Starting…', remove: 'Deleting…' }
 
 function Row({ schedule }: { schedule: Schedule }) {
   const { name = '', next, paused, run_number: number, run_state: state } = schedule
   const change = usePost('/schedules/{name}/{action}')
   const [removing, setRemoving] = useState(false)
   const act = (action: Action) => change.mutate({ parameters: { name, action } })
-  const busy = change.isPending && doing[change.variables?.parameters?.action as Action]
+  const busy = change.isPending && busyLabels[change.variables?.parameters?.action as Action]
   const waiting = schedule.waiting?.length ?? 0
   return (
     <li>
@@ -95,7 +95,7 @@ function Row({ schedule }: { schedule: Schedule }) {
           <span className="faint">paused</span>
         ) : next ? (
           <>
-            Next run: <Time at={next} /> {zoneAt(next)} <span className="faint">(in {duration(Date.parse(next) - Date.now())})</span>
+            Next run: <Time at={next} /> {zoneAt(next)} <span className="faint">(in {formatDuration(Date.parse(next) - Date.now())})</span>
           </>
         ) : (
           <span className="faint">waiting for a trigger</span>
@@ -106,7 +106,7 @@ function Row({ schedule }: { schedule: Schedule }) {
           <>
             Last run: <StateMark state={state} /> <Link href={`/runs/${number}`}>run {number}</Link>{' '}
             <span className="faint">
-              {wordOf(state ?? '')}, <Time at={schedule.run_at} />
+              {stateLabel(state ?? '')}, <Time at={schedule.run_at} />
             </span>
           </>
         ) : (

@@ -1,11 +1,11 @@
 import { useState } from 'react'
 import { useGet, usePost } from '../../api'
 import { Button, Command, Dialog } from '../../ui'
-import { Refusal } from './act'
+import { ErrorNotice } from './action'
 import './serving.css'
 
-/** ways are how a version can begin, with the settings of a deploy step and the flag of the command. */
-const ways = [
+/** The rollout strategies, each with its settings for a deploy step and its CLI flag. */
+const strategies = [
   { name: 'Immediate: switch all traffic once the version is loaded', settings: {}, flag: '' },
   { name: 'Canary: shift traffic gradually, roll back on errors or high latency', settings: { canary: {} }, flag: ' --canary' },
   { name: 'Traffic split: send 10% of requests until you promote or roll back', settings: { traffic: 0.1 }, flag: ' --traffic 0.1' },
@@ -16,22 +16,22 @@ const ways = [
 export interface DeployProps {
   name: string
   model: string
-  /** The version that answers now. */
-  now?: number
-  /** The version that is chosen at first; else the newest one that does not answer. */
-  first?: number
+  /** The current version. */
+  current?: number
+  /** The preselected version. Defaults to the newest version other than the current one. */
+  initial?: number
   onClose: () => void
 }
 
-/** Deploy lets another version answer, or tries it first. */
-export function Deploy({ name, model, now, first, onClose }: DeployProps) {
+/** DeployDialog deploys a model version with a choice of rollout strategy. */
+export function DeployDialog({ name, model, current, initial, onClose }: DeployProps) {
   const versions = useGet('/models/{model}', { model })
   const list = versions.data?.versions?.toReversed() ?? []
-  const [chosen, setChosen] = useState(first ? String(first) : '')
-  const [way, setWay] = useState(0)
+  const [selected, setSelected] = useState(initial ? String(initial) : '')
+  const [strategy, setStrategy] = useState(0)
   const deploy = usePost('/deployments')
-  const version = chosen || String(list.find((v) => v.version !== now)?.version ?? list[0]?.version ?? '')
-  const { settings, flag } = ways[way] ?? { settings: {}, flag: '' }
+  const version = selected || String(list.find((v) => v.version !== current)?.version ?? list[0]?.version ?? '')
+  const { settings, flag } = strategies[strategy] ?? { settings: {}, flag: '' }
   return (
     <Dialog title={`Deploy to ${name}`} onClose={onClose}>
       <form
@@ -43,26 +43,26 @@ export function Deploy({ name, model, now, first, onClose }: DeployProps) {
       >
         <label>
           Version of {model}
-          <select value={version} onChange={(event) => setChosen(event.target.value)}>
+          <select value={version} onChange={(event) => setSelected(event.target.value)}>
             {list.map((v) => (
               <option key={v.version} value={v.version}>
                 {v.version}
                 {v.aliases?.length ? ` (${v.aliases.join(', ')})` : ''}
-                {v.version === now ? ' (current)' : ''}
+                {v.version === current ? ' (current)' : ''}
               </option>
             ))}
           </select>
         </label>
         <fieldset>
           <legend>Rollout strategy</legend>
-          {ways.map((one, i) => (
-            <label key={one.name}>
-              <input type="radio" name="way" checked={way === i} onChange={() => setWay(i)} /> {one.name}
+          {strategies.map((item, i) => (
+            <label key={item.name}>
+              <input type="radio" name="way" checked={strategy === i} onChange={() => setStrategy(i)} /> {item.name}
             </label>
           ))}
         </fieldset>
         <p className="faint">Replicas, request logging and other deployment settings are unchanged.</p>
-        <Refusal error={deploy.error} />
+        <ErrorNotice error={deploy.error} />
         <Button kind="full" submit disabled={!version} busy={deploy.isPending && 'Deploying…'}>
           Deploy version {version}
         </Button>

@@ -1,28 +1,28 @@
 import { useState } from 'react'
 import { Link } from 'wouter'
 import { type Schemas, useGet } from '../../api'
-import { Answered, Button, type Column, Command, Menu, Notice, Page, share, Table, Time } from '../../ui'
-import { Act } from './act'
-import { Deploy } from './deploy'
-import { Load } from './load'
-import { eventName, number } from './numbers'
-import { Records } from './records'
-import { Remove, Scale } from './rest'
+import { Button, type Column, Command, formatPercent, Menu, Notice, Page, QueryView, Table, Time } from '../../ui'
+import { ActionButton } from './action'
+import { DeployDialog } from './deploy'
+import { RemoveDialog, ScaleDialog } from './dialogs'
+import { Drift } from './drift'
+import { eventName, toNumber } from './format'
+import { TrafficCharts } from './traffic'
 import './serving.css'
-import { Trial } from './trial'
+import { Rollout } from './rollout'
 
 type Note = Schemas['DeploymentNote']
 
-/** Deployment tells how one goes: the sentence, the trial with its decisions, curves, records, history. */
+/** Deployment is the page of one deployment: its status, rollout, traffic charts, data drift, history and endpoints. */
 export function Deployment({ name }: { name: string }) {
-  const query = useGet('/deployments/{name}/summary', { name }, { every: 2000 })
+  const query = useGet('/deployments/{name}/summary', { name }, { pollMs: 2000 })
   const signature = useGet('/models/{model}/signature', { model: name })
   const [open, setOpen] = useState<'deploy' | 'scale' | 'remove'>()
   const d = query.data?.deployment
   const notes = d?.notes ?? []
   const before = d?.trial ? undefined : d?.earlier?.at(-1)
   const replicas = d?.least_replicas === d?.most_replicas ? String(d?.replicas ?? 1) : `${d?.least_replicas}..${d?.most_replicas}`
-  const log = number(d?.settings?.log)
+  const log = toNumber(d?.settings?.log)
   return (
     <Page
       title={name}
@@ -45,13 +45,13 @@ export function Deployment({ name }: { name: string }) {
         </>
       }
     >
-      <Answered query={query}>
-        {(shown) => (
+      <QueryView query={query}>
+        {(summary) => (
           <>
-            <Rejections versions={shown.versions ?? []} />
-            <Trial shown={shown} />
+            <Rejections versions={summary.versions ?? []} />
+            <Rollout summary={summary} />
             {before && (
-              <Act
+              <ActionButton
                 deployment={name}
                 action="rollback"
                 label={`Roll back to ${before.model === d?.model ? '' : `${before.model} `}version ${before.version}`}
@@ -59,8 +59,8 @@ export function Deployment({ name }: { name: string }) {
                 command={`weir deployment rollback ${name}`}
               />
             )}
-            <Load name={name} command={signature.data?.curl} notes={notes} />
-            <Records name={name} />
+            <TrafficCharts name={name} command={signature.data?.curl} notes={notes} />
+            <Drift name={name} />
             <section aria-label="History">
               <h2>History</h2>
               <Table
@@ -71,7 +71,7 @@ export function Deployment({ name }: { name: string }) {
                 keyboard={false}
               />
             </section>
-            <section aria-label="Endpoints" className="serving-where">
+            <section aria-label="Endpoints" className="serving-endpoints">
               <h2>Endpoints</h2>
               <p>
                 {plural(d?.replicas ?? 0, 'replica', 'replicas')} of{' '}
@@ -79,19 +79,19 @@ export function Deployment({ name }: { name: string }) {
                 {d?.least_replicas !== d?.most_replicas && ` (autoscaling from ${d?.least_replicas} to ${d?.most_replicas})`}. Send requests
                 to any of these URLs:
               </p>
-              {d?.addresses?.map((address) => (
-                <p key={address}>
-                  <Command line={`${d.closed && !address.startsWith('127.') ? 'https' : 'http'}://${address}/v2/models/${name}/infer`} />
+              {d?.addresses?.map((url) => (
+                <p key={url}>
+                  <Command line={`${d.closed && !url.startsWith('127.') ? 'https' : 'http'}://${url}/v2/models/${name}/infer`} />
                 </p>
               ))}
-              <p>{log > 0 ? `The request log records ${share(log)} of requests.` : 'Request logging is off.'}</p>
+              <p>{log > 0 ? `The request log records ${formatPercent(log)} of requests.` : 'Request logging is off.'}</p>
             </section>
           </>
         )}
-      </Answered>
-      {open === 'deploy' && <Deploy name={name} model={d?.model ?? name} now={d?.version} onClose={() => setOpen(undefined)} />}
-      {open === 'scale' && <Scale name={name} now={replicas} onClose={() => setOpen(undefined)} />}
-      {open === 'remove' && <Remove name={name} onClose={() => setOpen(undefined)} />}
+      </QueryView>
+      {open === 'deploy' && <DeployDialog name={name} model={d?.model ?? name} current={d?.version} onClose={() => setOpen(undefined)} />}
+      {open === 'scale' && <ScaleDialog name={name} current={replicas} onClose={() => setOpen(undefined)} />}
+      {open === 'remove' && <RemoveDialog name={name} onClose={() => setOpen(undefined)} />}
     </Page>
   )
 }
@@ -102,7 +102,7 @@ function Rejections({ versions }: { versions: Schemas['VersionFigures'][] }) {
     (v) =>
       v.top_rejection && (
         <Notice key={`${v.version} ${v.shadow}`}>
-          Version {v.version} rejected {share(number(v.rejected))} of its recent requests as invalid. Most frequent error:{' '}
+          Version {v.version} rejected {formatPercent(toNumber(v.rejected))} of its recent requests as invalid. Most frequent error:{' '}
           <code>
             {v.top_rejection.status} {v.top_rejection.message}
           </code>
@@ -111,7 +111,7 @@ function Rejections({ versions }: { versions: Schemas['VersionFigures'][] }) {
   )
 }
 
-const plural = (n: number, one: string, many: string) => (n === 1 ? `1 ${one}` : `${n} ${many}`)
+const plural = (n: number, singular: string, pluralForm: string) => (n === 1 ? `1 ${singular}` : `${n} ${pluralForm}`)
 
 const detailsOf = (note: Note) => note.text?.replace(/^promoted\b/, 'promoted from candidate')
 

@@ -2,17 +2,19 @@ import { useQueryClient } from '@tanstack/react-query'
 import { useDeferredValue } from 'react'
 import { Link } from 'wouter'
 import { prefetch, type Schemas, useGet } from '../../api'
-import { Answered, Button, type Column, Empty, Page, StateMark, share, Table, useParameter } from '../../ui'
-import { milliseconds, number, perSecond } from './numbers'
+import { Button, type Column, Empty, formatPercent, Page, QueryView, StateMark, Table, useParameter } from '../../ui'
+import { milliseconds, perSecond, toNumber } from './format'
 import './serving.css'
 import { stateOf } from './state'
 
-type Shown = Schemas['ShowDeploymentResponse']
+type DeploymentSummary = Schemas['ShowDeploymentResponse']
 
-const rateOf = (d: Shown) => (d.versions ?? []).filter((v) => !v.shadow).reduce((sum, v) => sum + number(v.requests_per_second), 0)
-const worstOf = (d: Shown, field: 'failed' | 'rejected' | 'p99_seconds') => Math.max(0, ...(d.versions ?? []).map((v) => number(v[field])))
+const rateOf = (d: DeploymentSummary) =>
+  (d.versions ?? []).filter((v) => !v.shadow).reduce((sum, v) => sum + toNumber(v.requests_per_second), 0)
+const worstOf = (d: DeploymentSummary, field: 'failed' | 'rejected' | 'p99_seconds') =>
+  Math.max(0, ...(d.versions ?? []).map((v) => toNumber(v[field])))
 
-const columns: Column<Shown>[] = [
+const columns: Column<DeploymentSummary>[] = [
   { key: 'state', head: '', width: '16px', cell: (d) => <StateMark state={stateOf(d)} title={stateTitles[stateOf(d)]} /> },
   {
     key: 'name',
@@ -28,7 +30,7 @@ const columns: Column<Shown>[] = [
     head: 'Errors',
     align: 'right',
     width: '56px',
-    cell: (d) => (rateOf(d) > 0 ? share(worstOf(d, 'failed')) : ''),
+    cell: (d) => (rateOf(d) > 0 ? formatPercent(worstOf(d, 'failed')) : ''),
   },
   {
     key: 'rejected',
@@ -36,7 +38,7 @@ const columns: Column<Shown>[] = [
     head: '4xx',
     align: 'right',
     width: '56px',
-    cell: (d) => (rateOf(d) > 0 ? share(worstOf(d, 'rejected')) : ''),
+    cell: (d) => (rateOf(d) > 0 ? formatPercent(worstOf(d, 'rejected')) : ''),
   },
   {
     key: 'p99',
@@ -50,27 +52,27 @@ const columns: Column<Shown>[] = [
 
 const stateTitles: Record<string, string> = { running: 'rollout in progress', succeeded: 'serving', failed: 'unavailable' }
 
-/** Deployments lists all that answers, a page of a hundred at a time. */
+/** Deployments lists the deployments, 100 per page. */
 export function Deployments() {
   const client = useQueryClient()
   const [name, setName] = useParameter('name')
   const [after, setAfter] = useParameter('after')
-  const wanted = useDeferredValue(name)
-  const query = useGet('/deployments', { shown: true, limit: 100, name: wanted || undefined, after: after || undefined }, { every: 5000 })
-  const shown = query.data?.shown ?? []
+  const search = useDeferredValue(name)
+  const query = useGet('/deployments', { shown: true, limit: 100, name: search || undefined, after: after || undefined }, { pollMs: 5000 })
+  const deployments = query.data?.shown ?? []
   const total = query.data?.total ?? 0
   return (
-    <Page title="Serving" sentence={query.data && total > 0 && sentenceOf(shown, total)}>
-      <Answered query={query}>
+    <Page title="Serving" sentence={query.data && total > 0 && summarize(deployments, total)}>
+      <QueryView query={query}>
         {() =>
-          total === 0 && !wanted ? (
+          total === 0 && !search ? (
             <Empty command="weir deploy MODEL@latest">
               No deployments yet. A deployment serves a model version at a named endpoint. Create one with a <code>deploy</code> step in a
               workflow, or with the CLI:
             </Empty>
           ) : (
             <>
-              {(total > 100 || wanted) && (
+              {(total > 100 || search) && (
                 <input
                   className="serving-search"
                   type="search"
@@ -80,48 +82,51 @@ export function Deployments() {
                   onChange={(event) => setName(event.target.value.trim())}
                 />
               )}
-              {shown.length === 0 && (
+              {deployments.length === 0 && (
                 <Empty>
-                  No deployment named “{wanted}”. <Button onClick={() => setName('')}>Clear search</Button>
+                  No deployment named “{search}”. <Button onClick={() => setName('')}>Clear search</Button>
                 </Empty>
               )}
               <Table
                 name="Deployments"
-                rows={shown}
+                rows={deployments}
                 columns={columns}
                 rowKey={(d) => d.deployment?.name ?? ''}
                 href={(d) => `/serving/${encodeURIComponent(d.deployment?.name ?? '')}`}
-                onPoint={(d) => prefetch(client, '/deployments/{name}/summary', { name: d.deployment?.name ?? '' })}
+                onHover={(d) => prefetch(client, '/deployments/{name}/summary', { name: d.deployment?.name ?? '' })}
               />
               {total > 100 && (
                 <p className="serving-pages">
                   {after && <Button onClick={() => setAfter('')}>First page</Button>}
-                  {shown.length === 100 && <Button onClick={() => setAfter(shown.at(-1)?.deployment?.name ?? '')}>Next page</Button>}
+                  {deployments.length === 100 && (
+                    <Button onClick={() => setAfter(deployments.at(-1)?.deployment?.name ?? '')}>Next page</Button>
+                  )}
                 </p>
               )}
             </>
           )
         }
-      </Answered>
+      </QueryView>
     </Page>
   )
 }
 
-function sentenceOf(shown: Shown[], total: number): string {
-  const silent = shown.filter((d) => stateOf(d) === 'failed').map((d) => d.deployment?.name)
-  const tried = shown.filter((d) => d.deployment?.trial).map((d) => d.deployment?.name)
-  const rate = shown.reduce((sum, d) => sum + rateOf(d), 0)
-  const some = (names: (string | undefined)[]) => names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
+function summarize(deployments: DeploymentSummary[], total: number): string {
+  const unavailable = deployments.filter((d) => stateOf(d) === 'failed').map((d) => d.deployment?.name)
+  const rollingOut = deployments.filter((d) => d.deployment?.trial).map((d) => d.deployment?.name)
+  const rate = deployments.reduce((sum, d) => sum + rateOf(d), 0)
+  const abbreviate = (names: (string | undefined)[]) =>
+    names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
   const parts = [
-    silent.length > 0
-      ? `${some(silent)} ${silent.length === 1 ? 'is' : 'are'} unavailable.`
+    unavailable.length > 0
+      ? `${abbreviate(unavailable)} ${unavailable.length === 1 ? 'is' : 'are'} unavailable.`
       : total === 1
         ? '1 deployment is serving.'
         : total === 2
           ? 'Both deployments are serving.'
           : `All ${total} deployments are serving.`,
   ]
-  if (tried.length > 0) parts.push(`Rollout in progress for ${some(tried)}.`)
+  if (rollingOut.length > 0) parts.push(`Rollout in progress for ${abbreviate(rollingOut)}.`)
   parts.push(rate > 0 ? `Throughput: ${perSecond(rate)} requests/s.` : 'No traffic in the last minute.')
   return parts.join(' ')
 }

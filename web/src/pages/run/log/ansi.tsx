@@ -1,9 +1,9 @@
-// Colours of terminals, as styles of text. Nothing of a log ever becomes HTML.
+// Renders ANSI color sequences as styled spans. Log text is never interpreted as HTML.
 import type { ReactNode } from 'react'
 
 export interface Piece {
   text: string
-  /** Names of classes, such as "ansi-1 ansi-bold". */
+  /** CSS class names, such as "ansi-1 ansi-bold". */
   style: string
 }
 
@@ -15,23 +15,23 @@ interface Style {
   underline?: boolean
 }
 
-// Sequences that colour, then those that do anything else: move the cursor, set a title, name a link.
-// biome-ignore lint/suspicious/noControlCharactersInRegex: that is what they begin with
+// Matches SGR (color) sequences, whose codes it captures, and all other escapes, such as cursor movement and titles.
+// biome-ignore lint/suspicious/noControlCharactersInRegex: escape sequences start with ESC
 const sequences = /\u001b\[([\d;]*)m|\u001b\[[0-?]*[ -/]*[@-~]|\u001b\][^\u0007\u001b]*(?:\u0007|\u001b\\)?|\u001b./g
 
-/** shown leaves out what a progress bar has written over, as a terminal does. */
-export function shown(line: string): string {
+/** afterLastReturn drops text that a carriage return overwrote, such as earlier states of a progress bar. */
+export function afterLastReturn(line: string): string {
   const parts = line.split('\r').filter(Boolean)
   return parts.at(-1) ?? ''
 }
 
-/** plain is the text without its colours. */
-export function plain(line: string): string {
-  return shown(line).replace(sequences, '')
+/** stripAnsi returns a line's visible text without escape sequences. */
+export function stripAnsi(line: string): string {
+  return afterLastReturn(line).replace(sequences, '')
 }
 
 export function pieces(line: string): Piece[] {
-  const text = shown(line)
+  const text = afterLastReturn(line)
   const found: Piece[] = []
   let style: Style = {}
   let from = 0
@@ -41,13 +41,13 @@ export function pieces(line: string): Piece[] {
   for (const match of text.matchAll(sequences)) {
     add(match.index)
     from = match.index + match[0].length
-    if (match[1] !== undefined) style = after(style, match[1])
+    if (match[1] !== undefined) style = applyCodes(style, match[1])
   }
   add(text.length)
   return found
 }
 
-function after(before: Style, codes: string): Style {
+function applyCodes(before: Style, codes: string): Style {
   const style = { ...before }
   const list = codes.split(';').map(Number)
   for (let i = 0; i < list.length; i++) {
@@ -64,7 +64,7 @@ function after(before: Style, codes: string): Style {
     else if (code >= 90 && code <= 97) style.color = code - 90
     else if (code === 39) style.color = undefined
     else if (code === 38 || code === 48) {
-      // One of 256 colours, or red, green and blue. Only the first 16 have a name here.
+      // A 256-color or RGB code. Only the first 16 colors have a CSS class.
       const named = list[i + 1] === 5 ? list[i + 2] : undefined
       if (code === 38) style.color = named !== undefined && named < 16 ? named % 8 : undefined
       i += list[i + 1] === 5 ? 2 : 4
@@ -74,16 +74,16 @@ function after(before: Style, codes: string): Style {
 }
 
 function classes(style: Style): string {
-  const names = style.color ? [`ansi-${style.color}`] : [] // 0 is black: the text as it is
+  const names = style.color ? [`ansi-${style.color}`] : [] // 0 (black) uses the default text color
   for (const key of ['bold', 'faint', 'italic', 'underline'] as const) if (style[key]) names.push(`ansi-${key}`)
   return names.join(' ')
 }
 
-/** colored is a line as a person reads it; what was searched for is marked. */
-export function colored(line: string, search = ''): ReactNode {
+/** renderLine renders a log line with its colors and highlights the matches of search. */
+export function renderLine(line: string, search = ''): ReactNode {
   const list = pieces(line)
   const whole = list.map((piece) => piece.text).join('')
-  const hits = search ? places(whole, search) : []
+  const hits = search ? findMatches(whole, search) : []
   if (hits.length === 0 && list.every((piece) => !piece.style)) return whole
   const out: ReactNode[] = []
   let at = 0
@@ -113,8 +113,8 @@ function Part({ text, style }: { text: string; style: string }) {
   return style ? <span className={style}>{text}</span> : text
 }
 
-/** places finds a text as the cluster does: capital and small letters are the same, unless it has capital ones. */
-function places(text: string, search: string): (readonly [number, number])[] {
+/** findMatches returns the ranges that match search. Like the server, it ignores case unless search has uppercase. */
+function findMatches(text: string, search: string): (readonly [number, number])[] {
   const exact = search !== search.toLowerCase()
   const within = exact ? text : text.toLowerCase()
   const found: (readonly [number, number])[] = []

@@ -1,34 +1,34 @@
 import { memo } from 'react'
-import { duration } from '../../../ui'
-import { colored } from './ansi'
+import { formatDuration } from '../../../ui'
+import { renderLine } from './ansi'
 import type { Line } from './store'
 
 const clock = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
 const milliseconds = (at: string) => `${clock.format(new Date(at))}.${String(new Date(at).getMilliseconds()).padStart(3, '0')}`
 
-/** pause is how long nothing is written before that is worth a mark, in milliseconds. */
-const pause = 60_000
+/** A gap between lines of at least this many milliseconds is marked. */
+const minGapMs = 60_000
 
-/** letterOf names a process by its place: A, B, … Z, AA. */
+/** letterOf returns the label for a process index: A, B, … Z, AA. */
 export function letterOf(process: number): string {
   return (process >= 26 ? letterOf(Math.floor(process / 26) - 1) : '') + String.fromCharCode(65 + (process % 26))
 }
 
 export interface LogLineProps {
   line?: Line
-  /** When the line above was written. */
+  /** The timestamp of the previous line. */
   before?: string
-  /** Several processes write: each has a letter. */
+  /** Whether to show the letter of the process, as when the log has several. */
   lettered: boolean
-  chosen: boolean
-  guilty: boolean
+  selected: boolean
+  isRootCause: boolean
   hit: boolean
   search: string
   onNumber: (line: number, range: boolean) => void
   onProcess: (task: string) => void
 }
 
-/** LogLine is one line with its number, whose process wrote it, and on hover when. */
+/** LogLine shows one line with its number, its process and, on hover, its timestamp. */
 export const LogLine = memo(function LogLine(props: LogLineProps) {
   const { line, before, search } = props
   if (!line) return <div className="log-line" aria-hidden />
@@ -37,11 +37,11 @@ export const LogLine = memo(function LogLine(props: LogLineProps) {
   return (
     <div
       className="log-line"
-      data-chosen={props.chosen || undefined}
-      data-guilty={props.guilty || undefined}
+      data-selected={props.selected || undefined}
+      data-root-cause={props.isRootCause || undefined}
       data-hit={props.hit || undefined}
     >
-      {since >= pause && <div className="log-gap">No output for {duration(since)}</div>}
+      {since >= minGapMs && <div className="log-gap">No output for {formatDuration(since)}</div>}
       <a
         className="log-number"
         href={`#L${number}`}
@@ -65,11 +65,11 @@ export const LogLine = memo(function LogLine(props: LogLineProps) {
           {letterOf(line.process ?? 0)}
         </button>
       )}
-      <span className="log-text">{colored(line.text ?? '', search)}</span>
+      <span className="log-text">{renderLine(line.text ?? '', search)}</span>
       {line.time && (
         <span className="log-time" aria-hidden>
           {milliseconds(line.time)}
-          {since > 0 && ` +${duration(since)}`}
+          {since > 0 && ` +${formatDuration(since)}`}
         </span>
       )}
     </div>

@@ -1,5 +1,6 @@
-// Scrolls through millions of lines of any height. Browsers cap the height of elements, so the scroll bar stands for positions, and only
-// the lines around the one at the top edge are there. That one and how much of it is hidden say where we are.
+// A virtual scroller for millions of lines of variable height. Browsers cap the height of elements, so the scroll bar
+// maps to line positions instead of pixels, and only the lines near the viewport are rendered. The scroll state is the
+// line at the top edge and the number of its pixels that are hidden.
 import {
   type KeyboardEvent,
   type ReactNode,
@@ -12,15 +13,15 @@ import {
   useState,
 } from 'react'
 
-/** lineHeight is that of a line that does not break, in pixels. */
+/** The height of an unwrapped line, in pixels. */
 const lineHeight = 18
-/** around is how many lines are there above and below the view, so that their heights are known before they come into it. */
-const around = 30
-/** tallest is less than what any browser allows. */
-const tallest = 8_000_000
+/** The number of lines rendered on each side of the viewport, so that they can be measured before they appear. */
+const overscan = 30
+/** The maximum height of the spacer in pixels, which is below every browser's limit. */
+const maxSpacerHeight = 8_000_000
 
 export interface ScrollerHandle {
-  /** Shows a position below the upper third. */
+  /** Scrolls so that a position is a third of the way down the viewport. */
   jump: (position: number) => void
   toEnd: () => void
   focus: () => void
@@ -29,9 +30,9 @@ export interface ScrollerHandle {
 export interface ScrollerProps {
   name: string
   total: number
-  /** Draws one line; it gets its position as a key. */
+  /** Renders one line. The element must use the position as its key. */
   line: (position: number) => ReactNode
-  /** Says what is in view, and whether that is the end. */
+  /** Receives the visible range and whether it is at the end. */
   onView: (from: number, to: number, atEnd: boolean) => void
   ref?: Ref<ScrollerHandle>
 }
@@ -41,23 +42,23 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
   const layer = useRef<HTMLDivElement>(null)
   const [height, setHeight] = useState(400)
   const [, redraw] = useReducer((n: number) => n + 1, 0)
-  // The line at the top edge and how many pixels of it are hidden; or the end, wherever that is.
+  // The top line and its hidden pixels. If end is set, the view sticks to the end instead.
   const at = useRef({ top: 1, offset: 0, end: true })
-  const shift = useRef(0) // pixels to go once the lines around a new place are there
-  const expected = useRef(0) // the scroll bar as it was set here
-  const held = useRef<ReturnType<typeof setTimeout>>(undefined) // set while somebody moves the bar
+  const shift = useRef(0) // pixels to scroll once the lines around a jump target are rendered
+  const expected = useRef(0) // the last known scrollTop, to ignore scroll events caused by layout
+  const dragTimer = useRef<ReturnType<typeof setTimeout>>(undefined) // set while the user drags the scroll bar
   const touched = useRef(false)
 
   const visible = Math.ceil(height / lineHeight)
   const first = at.current.end ? Math.max(1, total - visible) : Math.min(at.current.top, Math.max(1, total))
-  const from = Math.max(1, first - around)
-  const to = Math.min(total, first + visible + around)
-  const spacer = Math.max(height, Math.min(total * lineHeight, tallest))
+  const from = Math.max(1, first - overscan)
+  const to = Math.min(total, first + visible + overscan)
+  const spacer = Math.max(height, Math.min(total * lineHeight, maxSpacerHeight))
 
   const heightOf = (position: number) => (layer.current?.children[position - from] as HTMLElement | undefined)?.offsetHeight ?? lineHeight
   const topOf = (position: number) => (layer.current?.children[position - from] as HTMLElement | undefined)?.offsetTop ?? 0
 
-  /** leaveEnd finds out which line the end has put at the top edge. */
+  /** leaveEnd converts the stick-to-end state into an explicit top line and offset. */
   const leaveEnd = () => {
     const hidden = Math.max(0, (layer.current?.offsetHeight ?? 0) - height)
     let top = from
@@ -65,7 +66,7 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
     at.current = { top, offset: hidden - topOf(top), end: false }
   }
 
-  /** move goes by pixels, and says whether there was anywhere to go. */
+  /** move scrolls by a number of pixels. It returns false if the view is already at that limit. */
   const move = (pixels: number): boolean => {
     if (pixels > 0 && at.current.end) return false
     if (at.current.end) leaveEnd()
@@ -79,8 +80,8 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
     return true
   }
 
-  /** place puts the lines where they belong, and the scroll bar where we are. */
-  const place = () => {
+  /** layout positions the rendered lines and the scroll bar according to the scroll state. */
+  const layout = () => {
     const lines = layer.current
     const box = outer.current
     if (!lines || !box) return
@@ -97,14 +98,14 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
     }
     lines.style.transform = `translateY(${Math.min(0, y)}px)`
     const { top, offset, end } = at.current
-    if (!held.current) {
+    if (!dragTimer.current) {
       const share = end ? 1 : (top - 1 + offset / heightOf(top)) / Math.max(1, total - visible)
       box.scrollTop = Math.min(1, share) * (spacer - height)
       expected.current = box.scrollTop
     }
     onView(first, Math.min(total, first + visible), end)
   }
-  useLayoutEffect(place)
+  useLayoutEffect(layout)
 
   useEffect(() => {
     const box = outer.current
@@ -125,28 +126,29 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
   }
   useImperativeHandle(ref, () => ({ jump, toEnd, focus: () => outer.current?.focus() }))
 
-  // A wheel moves by pixels. Where there is no more to see the page goes on, so the listener has to be able to refuse.
-  const turn = useRef<(event: WheelEvent) => void>(undefined)
-  turn.current = (event) => {
+  // The wheel scrolls by pixels, and scrolls the page once the log is at its limit. That requires preventDefault, and
+  // therefore a listener that is not passive.
+  const onWheel = useRef<(event: WheelEvent) => void>(undefined)
+  onWheel.current = (event) => {
     if (event.ctrlKey || event.deltaY === 0) return
     const unit = event.deltaMode === 1 ? lineHeight : event.deltaMode === 2 ? height : 1
     if (move(event.deltaY * unit)) event.preventDefault()
   }
   useEffect(() => {
     const box = outer.current
-    const listener = (event: WheelEvent) => turn.current?.(event)
+    const listener = (event: WheelEvent) => onWheel.current?.(event)
     box?.addEventListener('wheel', listener, { passive: false })
     return () => box?.removeEventListener('wheel', listener)
   }, [])
 
-  const scrolled = () => {
+  const onScroll = () => {
     const box = outer.current
     if (!box || Math.abs(box.scrollTop - expected.current) < 1) return
     const pixels = box.scrollTop - expected.current
     expected.current = box.scrollTop
-    clearTimeout(held.current)
-    held.current = setTimeout(() => {
-      held.current = undefined // Setting the bar before would take it from whoever moves it.
+    clearTimeout(dragTimer.current)
+    dragTimer.current = setTimeout(() => {
+      dragTimer.current = undefined // Setting scrollTop any earlier would interrupt the drag.
       redraw()
     }, 200)
     if (touched.current && Math.abs(pixels) < height) {
@@ -158,15 +160,15 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
     redraw()
   }
 
-  const press = (event: KeyboardEvent) => {
+  const onKeyDown = (event: KeyboardEvent) => {
     if (event.target !== outer.current || event.altKey || event.ctrlKey || event.metaKey) return
-    const leap = height - 2 * lineHeight
+    const pageHeight = height - 2 * lineHeight
     const steps: Record<string, () => void> = {
       ArrowDown: () => move(2 * lineHeight),
       ArrowUp: () => move(-2 * lineHeight),
-      PageDown: () => move(leap),
-      PageUp: () => move(-leap),
-      ' ': () => move(event.shiftKey ? -leap : leap),
+      PageDown: () => move(pageHeight),
+      PageUp: () => move(-pageHeight),
+      ' ': () => move(event.shiftKey ? -pageHeight : pageHeight),
       Home: () => jump(1),
       End: toEnd,
     }
@@ -183,10 +185,10 @@ export function Scroller({ name, total, line, onView, ref }: ScrollerProps) {
       className="log-scroller"
       ref={outer}
       aria-label={name}
-      // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls by keys
+      // biome-ignore lint/a11y/noNoninteractiveTabindex: the region scrolls by keyboard
       tabIndex={0}
-      onScroll={scrolled}
-      onKeyDown={press}
+      onScroll={onScroll}
+      onKeyDown={onKeyDown}
       onPointerDown={(event) => {
         touched.current = event.pointerType === 'touch'
       }}

@@ -1,20 +1,20 @@
-// What is known of a log: a window of lines by their positions, renewed while the run goes on.
-import { type Answer, Failure, get } from '../../../api'
+// A client-side cache of log lines, indexed by position. It loads pages on demand and polls while the run is active.
+import { ApiError, type ApiResponse, get } from '../../../api'
 
-export type Line = NonNullable<Answer<'/runs/{run}/log'>['lines']>[number]
-export type Process = NonNullable<Answer<'/runs/{run}/log'>['processes']>[number]
+export type Line = NonNullable<ApiResponse<'/runs/{run}/log'>['lines']>[number]
+export type Process = NonNullable<ApiResponse<'/runs/{run}/log'>['processes']>[number]
 export type Filter = { run: string; step?: string; task_id?: string }
 
-/** page is how many lines are asked for at once. */
-const page = 400
-/** kept is how many lines stay in memory. */
-const kept = 40_000
-/** again is how often a log that goes on is asked for, in milliseconds. */
-const again = 1000
+/** The number of lines per request. */
+const pageSize = 400
+/** Above this many cached lines, those far from the view are evicted. */
+const maxCachedLines = 40_000
+/** The polling interval for an active run, in milliseconds. */
+const pollMs = 1000
 
-interface Known {
+interface CachedLine {
   line: Line
-  /** It has its place for good. */
+  /** Whether the line's position is final. Late lines from other processes can still move unsettled lines. */
   settled: boolean
 }
 
@@ -23,13 +23,13 @@ export class LogStore {
   over = false
   firstError = 0
   processes: Process[] = []
-  /** Set if the cluster refuses. */
+  /** The message of the last API error, or ''. */
   problem = ''
-  /** The first answer has come. */
-  begun = false
+  /** Whether the first request has completed. */
+  loaded = false
 
-  private readonly lines = new Map<number, Known>()
-  private readonly asking = new Set<number>()
+  private readonly lines = new Map<number, CachedLine>()
+  private readonly inFlight = new Set<number>()
   private view: readonly [number, number] = [1, 1]
   private readonly watchers = new Set<() => void>()
   private timer?: ReturnType<typeof setTimeout>
@@ -40,10 +40,10 @@ export class LogStore {
     this.filter = filter
   }
 
-  /** subscribe and snapshot are for useSyncExternalStore. Only a log that is watched is asked for. */
+  /** subscribe and snapshot implement useSyncExternalStore. The store only polls while it has subscribers. */
   subscribe = (watcher: () => void) => {
     this.watchers.add(watcher)
-    if (this.watchers.size === 1) void this.follow()
+    if (this.watchers.size === 1) void this.poll()
     return () => {
       this.watchers.delete(watcher)
       if (this.watchers.size === 0) clearTimeout(this.timer)
@@ -55,71 +55,71 @@ export class LogStore {
     return this.lines.get(position)?.line
   }
 
-  /** show says which positions are in view, and asks for those that are missing. */
+  /** show sets the visible range and fetches the pages that are missing from it. */
   show(from: number, to: number) {
     this.view = [from, to]
-    for (let first = from - ((from - 1) % page); first <= Math.min(to, this.total); first += page) {
-      for (let position = Math.max(first, from); position < first + page && position <= Math.min(to, this.total); position++) {
+    for (let first = from - ((from - 1) % pageSize); first <= Math.min(to, this.total); first += pageSize) {
+      for (let position = Math.max(first, from); position < first + pageSize && position <= Math.min(to, this.total); position++) {
         if (this.lines.has(position)) continue
-        void this.ask({ from: first, limit: page }, first)
+        void this.fetchLines({ from: first, limit: pageSize }, first)
         break
       }
     }
   }
 
-  /** find returns the position of a line by its number. */
+  /** find returns the position of the line with the given number, or 0 if the request fails. */
   async find(line: number): Promise<number> {
-    const answer = await this.ask({ line, limit: page })
-    return answer?.from ?? 0
+    const response = await this.fetchLines({ line, limit: pageSize })
+    return response?.from ?? 0
   }
 
-  /** renew asks again although the log was over: the run goes on after a retry. */
-  renew = () => {
-    if (this.watchers.size > 0 && this.begun) void this.follow()
+  /** resume restarts polling, which is needed when a finished run is retried. */
+  resume = () => {
+    if (this.watchers.size > 0 && this.loaded) void this.poll()
   }
 
-  /** follow asks for the newest lines, again and again until the run is over. */
-  private async follow() {
+  /** poll fetches the newest lines and reschedules itself until the run has finished. */
+  private async poll() {
     clearTimeout(this.timer)
     const atEnd = this.view[1] >= this.total
-    // Whoever looks at the end needs its lines; others only how many there are.
-    await this.ask({ from: 0, limit: atEnd || !this.begun ? page : 1, processes: true }, 0)
-    if (this.isLoose()) await this.ask({ from: this.view[0], limit: page }, -1)
-    if (this.watchers.size > 0 && !this.over) this.timer = setTimeout(() => void this.follow(), document.hidden ? 5 * again : again)
+    // Unless the end is visible, only the total is needed.
+    await this.fetchLines({ from: 0, limit: atEnd || !this.loaded ? pageSize : 1, processes: true }, 0)
+    if (this.hasUnsettledLines()) await this.fetchLines({ from: this.view[0], limit: pageSize }, -1)
+    if (this.watchers.size > 0 && !this.over) this.timer = setTimeout(() => void this.poll(), document.hidden ? 5 * pollMs : pollMs)
   }
 
-  /** isLoose says whether lines in view may still get others between them. */
-  private isLoose(): boolean {
+  /** hasUnsettledLines reports whether any visible line can still change its position. */
+  private hasUnsettledLines(): boolean {
     for (let position = this.view[0]; position <= this.view[1]; position++) if (this.lines.get(position)?.settled === false) return true
     return false
   }
 
-  private async ask(
-    what: { from?: number; line?: number; limit: number; processes?: boolean },
+  private async fetchLines(
+    params: { from?: number; line?: number; limit: number; processes?: boolean },
     key?: number,
-  ): Promise<Answer<'/runs/{run}/log'> | undefined> {
-    if (key !== undefined && this.asking.has(key)) return undefined
-    if (key !== undefined) this.asking.add(key)
+  ): Promise<ApiResponse<'/runs/{run}/log'> | undefined> {
+    if (key !== undefined && this.inFlight.has(key)) return undefined
+    if (key !== undefined) this.inFlight.add(key)
     try {
-      const answer = await get('/runs/{run}/log', { ...this.filter, ...what })
-      this.take(answer)
+      const response = await get('/runs/{run}/log', { ...this.filter, ...params })
+      this.merge(response)
       this.problem = ''
-      return answer
+      return response
     } catch (error) {
-      if (error instanceof Failure && error.code !== 'unreachable') {
+      if (error instanceof ApiError && error.code !== 'unreachable') {
         this.problem = error.message
         this.over = error.status < 500
       }
       return undefined
     } finally {
-      if (key !== undefined) this.asking.delete(key)
-      this.begun = true
-      this.changed()
+      if (key !== undefined) this.inFlight.delete(key)
+      this.loaded = true
+      this.notify()
     }
   }
 
-  private take(answer: Answer<'/runs/{run}/log'>) {
-    const { lines = [], from = 0, total = 0, settled = 0, over = false, first_error = 0, processes } = answer
+  private merge(response: ApiResponse<'/runs/{run}/log'>) {
+    const { lines = [], from = 0, total = 0, settled = 0, over = false, first_error = 0, processes } = response
     this.total = Math.max(this.total, total)
     this.over = over
     this.firstError = first_error
@@ -127,13 +127,13 @@ export class LogStore {
     lines.forEach((line, i) => {
       this.lines.set(from + i, { line, settled: over || from + i <= settled })
     })
-    if (this.lines.size > kept) {
+    if (this.lines.size > maxCachedLines) {
       for (const position of this.lines.keys())
-        if (position < this.view[0] - kept / 4 || position > this.view[1] + kept / 4) this.lines.delete(position)
+        if (position < this.view[0] - maxCachedLines / 4 || position > this.view[1] + maxCachedLines / 4) this.lines.delete(position)
     }
   }
 
-  private changed() {
+  private notify() {
     this.version++
     for (const watcher of this.watchers) watcher()
   }

@@ -1,0 +1,191 @@
+import { useState } from 'react'
+import { type Schemas, useGet, usePost } from '../../api'
+import { Button, Command, formatNumber, formatPercent, QueryView } from '../../ui'
+import { ErrorNotice } from '../serving/action'
+import { imageSide, Picture } from './picture'
+
+type Input = Schemas['ModelInput']
+type Signature = Schemas['DescribeModelResponse']
+type PredictResponse = Schemas['PredictResponse']
+
+/** Models with more inputs than this are edited as JSON instead of one field per input. */
+const maxFields = 40
+
+/** TestPrediction is a form, prefilled with an example record, that requests a prediction from a model version. */
+export function TestPrediction({ name, version }: { name: string; version: number }) {
+  const [record, setRecord] = useState(0)
+  const query = useGet('/models/{model}/signature', { model: name, record })
+  return (
+    <section className="models-test" aria-label="Test prediction">
+      <h2>Test version {version}</h2>
+      <QueryView query={query}>
+        {(signature) => (
+          <Form
+            key={`${signature.source} ${signature.command} ${record}`}
+            name={name}
+            signature={signature}
+            onNext={() => setRecord(record + 1)}
+          />
+        )}
+      </QueryView>
+    </section>
+  )
+}
+
+function Form({ name, signature, onNext }: { name: string; signature: Signature; onNext: () => void }) {
+  const inputs = signature.takes ?? []
+  const [values, setValues] = useState(() => Object.fromEntries(inputs.map((input) => [input.name ?? '', input.example as unknown])))
+  const [text, setText] = useState(() => JSON.stringify(values))
+  const [inputError, setInputError] = useState('')
+  const predict = usePost('/models/{model}/predict')
+  const many = inputs.length > maxFields
+  const side = many ? imageSide(inputs) : 0
+  const send = () => {
+    let record: unknown = values
+    try {
+      if (many) record = JSON.parse(text)
+      setInputError('')
+    } catch (error) {
+      setInputError(`Invalid JSON: ${(error as Error).message}`)
+      return
+    }
+    predict.mutate({ parameters: { model: name }, body: { records: [record] as never } })
+  }
+  return (
+    <form
+      onSubmit={(event) => {
+        event.preventDefault()
+        send()
+      }}
+    >
+      {signature.about && <p>{signature.about}</p>}
+      <p className="faint">
+        {signature.source}{' '}
+        {signature.truth !== undefined && signature.truth !== '' && (
+          <button type="button" className="models-next" onClick={onNext}>
+            Next example
+          </button>
+        )}
+      </p>
+      {side > 0 && <Picture side={side} values={inputs.map((input) => Number(input.example))} />}
+      {many ? (
+        <details className="models-json" open={side === 0}>
+          <summary>Edit {inputs.length} input values as JSON</summary>
+          <textarea
+            rows={4}
+            value={text}
+            spellCheck={false}
+            aria-label="Input values as JSON"
+            onChange={(event) => setText(event.target.value)}
+          />
+        </details>
+      ) : (
+        <div className="models-fields">
+          {inputs.map((input) => (
+            <Field
+              key={input.name}
+              input={input}
+              value={values[input.name ?? '']}
+              onChange={(value) => setValues({ ...values, [input.name ?? '']: value })}
+            />
+          ))}
+        </div>
+      )}
+      <div className="models-submit">
+        <Button kind="full" submit busy={predict.isPending && 'Predicting…'}>
+          Predict
+        </Button>
+        {signature.command && !many && <Command line={signature.command} />}
+      </div>
+      {inputError && <p role="alert">{inputError}</p>}
+      <ErrorNotice error={predict.error} />
+      {predict.data && <Result response={predict.data} truth={signature.truth} label={signature.label} />}
+    </form>
+  )
+}
+
+/** Field edits one input. Numbers are sent as strings, which the model parses as it does values in data files. */
+function Field({ input, value, onChange }: { input: Input; value: unknown; onChange: (value: unknown) => void }) {
+  const name = input.name ?? ''
+  const structured = typeof value === 'object' && value !== null
+  const hint = input.deviation
+    ? `Training mean ± standard deviation: ${formatNumber(Number(Number(input.mean).toPrecision(3)))} ± ${formatNumber(Number(Number(input.deviation).toPrecision(2)))}`
+    : input.kind
+  return (
+    <label title={hint}>
+      <span>{name}</span>
+      <input
+        value={value === null || value === undefined ? '' : structured ? JSON.stringify(value) : String(value)}
+        placeholder={input.optional ? 'optional' : 'required'}
+        inputMode={input.kind === 'number' ? 'decimal' : undefined}
+        list={input.known?.length ? `known ${name}` : undefined}
+        onChange={(event) => onChange(parseInput(event.target.value, structured))}
+      />
+      {(input.known?.length ?? 0) > 0 && (
+        <datalist id={`known ${name}`}>
+          {input.known?.map((known) => (
+            <option key={known} value={known} />
+          ))}
+        </datalist>
+      )}
+    </label>
+  )
+}
+
+function parseInput(text: string, structured: boolean): unknown {
+  if (text === '') return null
+  if (!structured) return text
+  try {
+    return JSON.parse(text)
+  } catch {
+    return text // The server reports the invalid value.
+  }
+}
+
+/** topClasses keeps the first three classes, and up to ten that have a probability of at least 0.5%. */
+const topClasses = (classes: Schemas['ClassProbability'][] = []) =>
+  classes.slice(0, 10).filter((c, i) => i < 3 || Number(c.probability) >= 0.005)
+
+/** Result shows the prediction and, if known, the true label. */
+function Result({ response, truth, label }: { response: PredictResponse; truth?: string; label?: string }) {
+  const p = response.predictions?.[0]
+  if (!p) return null
+  const value = p.value === undefined || p.value === null ? undefined : Number(p.value)
+  const prediction = value !== undefined ? formatNumber(Number(value.toPrecision(5))) : p.label
+  const isCorrect = value === undefined && truth ? truth.trim() === p.label : undefined
+  return (
+    <div className="models-prediction" aria-live="polite">
+      {prediction && (
+        <p>
+          {label ? `Predicted ${label}` : 'Prediction'}: <strong>{prediction}</strong>
+          {truth && (isCorrect ? ' (matches the label)' : ` (actual: ${truth})`)}
+        </p>
+      )}
+      <dl>
+        {topClasses(p.probabilities).map((c) => (
+          <div key={c.name}>
+            <dt>{c.name || '(empty)'}</dt>
+            <dd>
+              <i style={{ width: `${100 * Number(c.probability)}%` }} />
+            </dd>
+            <dd>{formatPercent(Number(c.probability))}</dd>
+          </div>
+        ))}
+      </dl>
+      {Object.entries(p.outputs ?? {}).map(([name, output]) => (
+        <p key={name}>
+          {name}: <code>{JSON.stringify(output)}</code>
+        </p>
+      ))}
+      {(response.unknown?.length ?? 0) > 0 && (
+        <p>
+          {response.unknown?.length === 1 ? 'This column has a value that was' : 'These columns have values that were'} not seen in
+          training: {response.unknown?.map((column) => `“${column}”`).join(', ')}. An unseen value gives the model no information.
+        </p>
+      )}
+      <p className="faint">
+        {response.model}@{response.version} responded in {Math.max(1, Math.round(1000 * Number(response.seconds)))} ms.
+      </p>
+    </div>
+  )
+}

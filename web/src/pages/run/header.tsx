@@ -1,0 +1,107 @@
+import { useLocation } from 'wouter'
+import { usePost } from '../../api'
+import { Button, Duration, Menu, Notice, StateMark, Time, useShortcuts } from '../../ui'
+import { useAdvice } from './advice'
+import { type Explanation, hasEnded, type Run } from './types'
+
+/** Header shows a run's state, name, user, submission time and duration on one line. */
+export function Header({ run }: { run: Run }) {
+  return (
+    <span className="run-head">
+      <StateMark state={run.state} />
+      <span className="run-name">{[run.workflow, run.logged?.name].filter(Boolean).join(' / ')}</span>
+      <span>{run.number}</span>
+      <span className="run-notes">
+        {run.user && <span>{run.user}</span>}
+        <Time at={run.submitted_at} />
+        {(run.started_at || !run.ended_at) && <Duration from={run.started_at ?? run.submitted_at} to={run.ended_at} />}
+      </span>
+    </span>
+  )
+}
+
+export interface ActionsProps {
+  run: Run
+  explanation?: Explanation
+  onChange: () => void
+  onLabel: () => void
+}
+
+/** useActions returns the primary button for the run's state, a menu of the other actions, and their error notice. */
+export function useActions({ run, explanation, onChange, onLabel }: ActionsProps) {
+  const [, navigate] = useLocation()
+  const cancel = usePost('/runs/{run}/cancel')
+  const retry = usePost('/runs/{run}/retry')
+  const deploy = useAdvice()
+  const number = String(run.number)
+  const ended = hasEnded(run)
+  const logged = Boolean(run.logged?.alone) // An external program logged this run, so Weir cannot rerun it.
+  const canRetry = ended && !logged && run.state !== 'succeeded'
+  const parameters = { run: number }
+  const clone = () => navigate(`/new?like=${number}`)
+  const deployment = explanation?.advice?.find((advice) => advice.kind === 'deploy' && advice.request)
+
+  useShortcuts({
+    ...(canRetry ? { r: { description: 'Retry run', run: () => retry.mutate({ parameters }) } } : {}),
+    ...(ended && !logged ? { e: { description: 'Rerun with different parameters', run: onChange } } : {}),
+    t: { description: 'Edit tags and note', run: onLabel },
+  })
+
+  let main = !logged && (
+    <Button kind="full" onClick={clone} title={`weir submit --from-run ${number}`}>
+      Clone
+    </Button>
+  )
+  if (canRetry)
+    main = (
+      <Button
+        kind="full"
+        onClick={() => retry.mutate({ parameters })}
+        busy={retry.isPending && 'Starting…'}
+        title={`weir run retry ${number}`}
+      >
+        Retry
+      </Button>
+    )
+  else if (!ended)
+    main = (
+      <Button
+        kind="full"
+        onClick={() => cancel.mutate({ parameters })}
+        busy={(cancel.isPending || run.cancelling) && 'Canceling…'}
+        title={`weir run cancel ${number}`}
+      >
+        Cancel run
+      </Button>
+    )
+  else if (deployment)
+    main = (
+      <Button kind="full" onClick={() => deploy.mutate(deployment)} busy={deploy.isPending && 'Deploying…'} title={deployment.command}>
+        Deploy
+      </Button>
+    )
+  const items = [
+    ...(ended && !logged ? [{ label: 'Rerun with different parameters…', shortcut: 'e', onClick: onChange }] : []),
+    ...(logged ? [] : [{ label: 'Clone', title: `weir submit --from-run ${number}`, onClick: clone }]),
+    ...(explanation?.compared_with
+      ? [
+          {
+            label: `Compare with run ${explanation.compared_with}`,
+            title: `weir run compare ${number} ${explanation.compared_with}`,
+            onClick: () => navigate(`/compare?runs=${number},${explanation.compared_with}`),
+          },
+        ]
+      : []),
+    { label: 'Edit tags and note…', title: `weir run tag ${number} team=ads`, shortcut: 't', onClick: onLabel },
+  ]
+  const error = cancel.error ?? retry.error ?? deploy.error
+  return {
+    actions: (
+      <>
+        {main}
+        <Menu items={items} />
+      </>
+    ),
+    problem: error && <Notice kind="error">{error.message}</Notice>,
+  }
+}

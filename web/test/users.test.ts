@@ -1,0 +1,50 @@
+import { expect, test } from './harness'
+
+test('an admin assigns roles, revokes tokens and reads the audit log', async ({ page, weir, checkPage }) => {
+  await weir('team', 'add', 'vision')
+  await weir('token', 'create', '--for', 'anna', '--team', 'vision', '--note', 'her laptop')
+  await weir('token', 'create', '--for', 'nightly', '--right', 'viewer')
+  await page.goto('/people')
+  const vision = page.getByRole('region', { name: 'vision' })
+  await vision.getByLabel('Role of anna').selectOption('operator')
+  await expect(vision.getByLabel('Role of anna')).toHaveValue('operator')
+  expect(await weir('team', 'ls')).toMatch(/vision\s+anna\s+operator/)
+  await vision.getByLabel('New member of vision').fill('nobody')
+  await vision.getByRole('button', { name: 'Add' }).click()
+  await expect(vision.getByRole('alert')).toContainText('weir token create --user nobody')
+  await checkPage('people')
+
+  await page.getByRole('tab', { name: 'Tokens' }).click()
+  const token = page.getByRole('listitem').filter({ hasText: 'her laptop' })
+  await checkPage('people-tokens')
+  await token.getByRole('button', { name: /Revoke token/ }).click()
+  await expect(token).toHaveCount(0)
+
+  await page.getByRole('tab', { name: 'Audit log' }).click()
+  await expect(page.getByRole('listitem').filter({ hasText: 'CreateToken' }).first()).toContainText('user nightly, role viewer')
+  await checkPage('people-audit')
+})
+
+test('a node is drained and undrained', async ({ page }) => {
+  await page.goto('/cluster')
+  const node = page.getByRole('region', { name: 'Nodes' }).getByRole('listitem').first()
+  await node.getByRole('button', { name: 'Drain', exact: true }).click()
+  await node.getByRole('button', { name: 'Undrain' }).click()
+  await expect(node.getByRole('button', { name: 'Drain', exact: true })).toBeVisible()
+})
+
+test('a viewer sees no actions that would be denied', async ({ browser, weir, baseURL }) => {
+  const created = JSON.parse(await weir('token', 'create', '--for', 'eve', '--right', 'viewer', '-o', 'json'))
+  const page = await (await browser.newContext({ storageState: undefined, baseURL })).newPage()
+  await page.goto('/login')
+  await page.getByLabel(/^Or paste/).fill(created.token)
+  await page.getByRole('button', { name: 'Log in' }).click()
+  await expect(page.getByTitle('eve')).toBeVisible()
+  await page.goto('/cluster')
+  await expect(page.getByRole('region', { name: 'Nodes' }).getByRole('listitem').first()).toBeVisible()
+  await expect(page.getByRole('button', { name: 'Drain', exact: true })).toHaveCount(0)
+  await page.goto('/people')
+  await expect(page.getByRole('tab')).toHaveCount(2)
+  await page.getByRole('button', { name: 'Log out' }).click()
+  await expect(page).toHaveURL(/login/)
+})
