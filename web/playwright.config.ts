@@ -9,7 +9,6 @@ export default defineConfig({
   workers: 1, // the tests share one cluster, and each browser needs a CPU
   timeout: 180_000, // generous for busy machines; tests wait for events, never for a duration
   expect: { timeout: 20_000 }, // some assertions wait for a run to finish
-  retries: 1, // for a browser that dies; whoever needs it is named as flaky, and to be mended
   reporter: [['list']],
   use: {
     viewport: { width: 1280, height: 800 },

@@ -34,6 +34,9 @@ export function syncQueries(client: QueryClient): () => void {
 
   async function refetch(query: Query) {
     const key = query.queryHash
+    // refetchQueries restarts a request in flight only if the query has data. Otherwise it would join the initial
+    // request, whose response may predate the change, so that request has to finish first.
+    if (query.state.data === undefined) await query.promise?.catch(() => {})
     const start = performance.now()
     timers.delete(key)
     await client.refetchQueries({ queryKey: query.queryKey, exact: true, type: 'active' })
