@@ -1,4 +1,4 @@
-// Package mutation checks that the tests notice realistic bugs in permissions, teams, the queue, the step cache and
+// Package mutation checks that the tests detect realistic bugs in permissions, teams, the queue, the step cache and
 // rollouts.
 //
 // Each mutant in mutants_test.go replaces a piece of source text and names a test that must then fail. Mutants are applied

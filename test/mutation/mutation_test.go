@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// root is the directory of the module.
+// root is the module root.
 const root = "../.."
 
 // mutant is a bug that a test must catch.
@@ -21,13 +21,19 @@ type mutant struct {
 	name string
 	// file is relative to root, and must contain original exactly once.
 	file, original, replacement string
-	// test is the name of a test in the package of file.
+	// test is the name of a test in the package of file, or "dir.TestName" for a test in another package.
 	test string
 }
 
-func (m mutant) directory() string { return filepath.Join(root, filepath.Dir(m.file)) }
+// target returns the package directory, relative to root, and the name of the test that must catch the mutant.
+func (m mutant) target() (dir, test string) {
+	if dir, test, ok := strings.Cut(m.test, "."); ok {
+		return dir, test
+	}
+	return filepath.Dir(m.file), m.test
+}
 
-// source returns the content of the file with the bug.
+// source returns the content of the file with the mutation applied.
 func (m mutant) source(t *testing.T) string {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(root, m.file))
@@ -55,7 +61,8 @@ func TestMutantsApply(t *testing.T) {
 		if _, err := parser.ParseFile(token.NewFileSet(), m.file, m.source(t), parser.SkipObjectResolution); err != nil {
 			t.Error(err)
 		}
-		entries, err := os.ReadDir(m.directory())
+		dir, test := m.target()
+		entries, err := os.ReadDir(filepath.Join(root, dir))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,11 +70,11 @@ func TestMutantsApply(t *testing.T) {
 			if !strings.HasSuffix(entry.Name(), "_test.go") {
 				return false
 			}
-			content, err := os.ReadFile(filepath.Join(m.directory(), entry.Name()))
-			return err == nil && strings.Contains(string(content), "\nfunc "+m.test+"(")
+			content, err := os.ReadFile(filepath.Join(root, dir, entry.Name()))
+			return err == nil && strings.Contains(string(content), "\nfunc "+test+"(")
 		}
 		if !slices.ContainsFunc(entries, declaresTest) {
-			t.Errorf("%s: has no test %s; update the mutant in mutants_test.go", filepath.Dir(m.file), m.test)
+			t.Errorf("%s: has no test %s; update the mutant in mutants_test.go", dir, test)
 		}
 	})
 }
@@ -76,33 +83,35 @@ func TestMutantsAreCaught(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
 		t.Skip("builds a test binary for each mutant; set WEIR_SOAK=1")
 	}
-	controls, unchanged := t.TempDir(), make(map[string]string) // Binaries without a mutant, by directory.
+	controlDir := t.TempDir()
+	controls := make(map[string]string) // Paths of unmutated test binaries, by package directory.
 	forEachMutant(t, func(t *testing.T, m mutant) {
-		if unchanged[m.directory()] == "" {
-			unchanged[m.directory()] = build(t, m, filepath.Join(controls, filepath.Dir(m.file)))
+		dir, test := m.target()
+		if controls[dir] == "" {
+			controls[dir] = build(t, dir, filepath.Join(controlDir, dir))
 		}
-		if output, err := run(t, m, unchanged[m.directory()]); err != nil || !strings.Contains(output, "--- PASS: "+m.test+" ") {
-			t.Fatalf("%s does not pass without the mutant: %v\n%s", m.test, err, output)
+		if output, err := runTest(t, m, controls[dir]); err != nil || !strings.Contains(output, "--- PASS: "+test+" ") {
+			t.Fatalf("%s does not pass without the mutant: %v\n%s", test, err, output)
 		}
 		scratch := t.TempDir()
-		// A timeout or a crash outside the test is not a catch.
-		if output, _ := run(t, m, build(t, m, scratch, "-overlay", writeOverlay(t, m, scratch))); !strings.Contains(output, "--- FAIL: "+m.test+" ") {
-			t.Errorf("the mutant survives %s:\n%s", m.test, output)
+		// Require a FAIL line: a timeout, or a crash outside the test, does not count as catching the mutant.
+		if output, _ := runTest(t, m, build(t, dir, scratch, "-overlay", writeOverlay(t, m, scratch))); !strings.Contains(output, "--- FAIL: "+test+" ") {
+			t.Errorf("the mutant survives %s:\n%s", test, output)
 		}
 	})
 }
 
-// writeOverlay stores the mutated file in directory, and returns the path of the overlay that refers to it.
-func writeOverlay(t *testing.T, m mutant, directory string) string {
+// writeOverlay stores the mutated file in outDir, and returns the path of the overlay that refers to it.
+func writeOverlay(t *testing.T, m mutant, outDir string) string {
 	t.Helper()
 	original, err := filepath.Abs(filepath.Join(root, m.file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	mutated, overlay := filepath.Join(directory, "mutant.go"), filepath.Join(directory, "overlay.json")
-	description, err := json.Marshal(map[string]any{"Replace": map[string]string{original: mutated}})
+	mutated, overlay := filepath.Join(outDir, "mutant.go"), filepath.Join(outDir, "overlay.json")
+	overlayJSON, err := json.Marshal(map[string]any{"Replace": map[string]string{original: mutated}})
 	if err == nil {
-		err = os.WriteFile(overlay, description, 0o600)
+		err = os.WriteFile(overlay, overlayJSON, 0o600)
 	}
 	if err == nil {
 		err = os.WriteFile(mutated, []byte(m.source(t)), 0o600)
@@ -113,23 +122,26 @@ func writeOverlay(t *testing.T, m mutant, directory string) string {
 	return overlay
 }
 
-// build compiles the tests of the mutant's package into directory, and returns the path of the binary. Building separately
-// from running means that a compile error can never count as a catch. Optimization and symbols are left out to save time.
-func build(t *testing.T, m mutant, directory string, flags ...string) string {
+// build compiles the tests of the package in dir into outDir, and returns the path of the binary. Building separately
+// from running means that a compile error is never mistaken for a caught mutant. Optimization and symbols are
+// disabled to save time.
+func build(t *testing.T, dir, outDir string, flags ...string) string {
 	t.Helper()
-	binary := filepath.Join(directory, "package.test")
+	binary := filepath.Join(outDir, "package.test")
 	args := append([]string{"test", "-c", "-vet=off", "-gcflags=-N -l", "-ldflags=-s -w", "-o", binary}, flags...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Dir = m.directory()
+	cmd.Dir = filepath.Join(root, dir)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, output)
 	}
 	return binary
 }
 
-func run(t *testing.T, m mutant, binary string) (output string, err error) {
-	cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.timeout=2m", "-test.run=^"+m.test+"$")
-	cmd.Dir = m.directory()
+// runTest runs the mutant's test in the given test binary.
+func runTest(t *testing.T, m mutant, binary string) (output string, err error) {
+	dir, test := m.target()
+	cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.timeout=2m", "-test.run=^"+test+"$")
+	cmd.Dir = filepath.Join(root, dir)
 	combined, err := cmd.CombinedOutput()
 	return string(combined), err
 }
