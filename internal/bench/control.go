@@ -168,40 +168,25 @@ func (p *controlPlane) close() (err error) {
 // simulateNode acts as an agent that starts no processes. The quick node immediately reports its tasks as ended, and
 // the busy node reports them as running.
 func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client, name string, capacity *weirv1.Resources, registered chan<- struct{}) error {
-	stream, err := client.Node(ctx)
+	stream, order, err := register(ctx, client, &weirv1.Node{Name: name, Capacity: capacity, Numerics: kernel.Numerics, Edition: uint32(edition.Newest)})
 	if err != nil {
 		return err
 	}
+	registered <- struct{}{}
 	var sending sync.Mutex
 	send := func(report *weirv1.NodeReport) error {
 		sending.Lock()
 		defer sending.Unlock()
 		return stream.Send(report)
 	}
-	hello := &weirv1.NodeHello{Node: &weirv1.Node{Name: name, Capacity: capacity, Numerics: kernel.Numerics, Edition: uint32(edition.Newest)}}
-	if err := send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}); err != nil {
-		return err
-	}
 	ticks := time.Tick(time.Second)
 	p.nodes.Go(func() {
-		for {
-			if !wait.Tick(ctx, ticks) {
-				return
-			}
+		for wait.Tick(ctx, ticks) {
 			_ = send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}) // Recv reports any failure
 		}
 	})
 	known := make(map[string]bool)
-	for first := true; ; first = false {
-		order, err := stream.Recv()
-		if ctx.Err() != nil {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if first {
-			registered <- struct{}{}
-		}
+	for {
 		for _, id := range order.GetConfirmed() {
 			delete(known, id)
 		}
@@ -222,6 +207,25 @@ func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client,
 			if err := send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: status}}); err != nil {
 				return err
 			}
+		}
+		if order, err = stream.Recv(); ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// register opens a node's stream and returns it with the first order. It retries, as an agent does, because a new
+// cluster ends the streams when a coordinator joins or the leader changes.
+func register(ctx context.Context, client *control.Client, node *weirv1.Node) (stream weirv1.NodeService_ConnectClient, order *weirv1.NodeOrder, err error) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		if stream, err = client.Node(ctx); err == nil {
+			_ = stream.Send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: &weirv1.NodeHello{Node: node}}}) // Recv reports any failure
+			order, err = stream.Recv()
+		}
+		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {
+			return stream, order, err
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -25,11 +24,6 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 		t.Run(arguments[0], func(t *testing.T) {
 			arguments = slices.Concat([]string{"bench"}, arguments, []string{"--seconds", "0.001", "-o", "json"})
 			r := run(t, binary, os.Environ(), arguments...)
-			// The simulated nodes of the control benchmark do not reconnect after a leader change, which a busy machine
-			// can cause.
-			for attempt := 1; attempt < 5 && r.code != 0 && strings.Contains(r.stderr, "simulated node"); attempt++ {
-				r = run(t, binary, os.Environ(), arguments...)
-			}
 			if r.code != 0 {
 				t.Fatalf("exit code %d: %s", r.code, r.stderr)
 			}
