@@ -37,7 +37,7 @@ const (
 
 // peer is a client's connection to one server. One goroutine uses it at a time, except for reassign and interrupt.
 type peer struct {
-	// client is nil for the peer of a Seat or a serverLink; see direct.go.
+	// client is nil for the peer of a Seat or a serverLink.
 	client *Client
 	views  []partitionView // only for a Seat
 	// Canceling ctx closes the connection. It is a field because connections outlive the calls that open them.

@@ -24,7 +24,7 @@ func Zone(name string) (*time.Location, error) {
 	}
 	files, err := zip.NewReader(strings.NewReader(zoneinfo), int64(len(zoneinfo)))
 	if err != nil {
-		return nil, fmt.Errorf("moment: embedded time zone data: %w", err)
+		return nil, fmt.Errorf("datetime: embedded time zone data: %w", err)
 	}
 	similar := "Europe/Berlin"
 	for _, file := range files.File {
@@ -39,11 +39,11 @@ func Zone(name string) (*time.Location, error) {
 		}
 		content, err := file.Open()
 		if err != nil {
-			return nil, fmt.Errorf("moment: zone %s: %w", name, err)
+			return nil, fmt.Errorf("datetime: zone %s: %w", name, err)
 		}
 		data, err := io.ReadAll(content)
 		if err != nil {
-			return nil, fmt.Errorf("moment: zone %s: %w", name, err)
+			return nil, fmt.Errorf("datetime: zone %s: %w", name, err)
 		}
 		return time.LoadLocationFromTZData(name, data)
 	}

@@ -53,7 +53,7 @@ type chunkHeader struct {
 func Write(ctx context.Context, store blob.Store, run, step string, c Chunk) error {
 	for i := range c.Points { // One invalid point would make all of the step's metrics unreadable.
 		if err := c.Points[i].check(); err != nil {
-			return fmt.Errorf("points: %w", err)
+			return fmt.Errorf("metrics: %w", err)
 		}
 	}
 	if len(c.Points) >= minColumnarPoints {
@@ -61,7 +61,7 @@ func Write(ctx context.Context, store blob.Store, run, step string, c Chunk) err
 		s.add(c)
 		content, err := s.encodeColumns(columnsHeader{After: c.After})
 		if err != nil {
-			return fmt.Errorf("points: %w", err)
+			return fmt.Errorf("metrics: %w", err)
 		}
 		if len(content) <= maxChunkBytes {
 			_, err = create(ctx, store, run, step, nameOf(c.Lineage, s.First(), s.Last()), columnsSuffix, content)
@@ -76,7 +76,7 @@ func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk
 	for len(c.Points) > 0 {
 		content, written, err := encode(c, maxBytes)
 		if err != nil {
-			return fmt.Errorf("points: %w", err)
+			return fmt.Errorf("metrics: %w", err)
 		}
 		if _, err := create(ctx, store, run, step, nameOf(c.Lineage, c.Points[0].Step, c.Points[written-1].Step), linesSuffix, content); err != nil {
 			return err
@@ -200,7 +200,7 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("points: read %s: %w", key, err)
+		return fmt.Errorf("metrics: read %s: %w", key, err)
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func Compact(ctx context.Context, store blob.Store, run, step string) error {
 	}
 	content, err := s.encodeColumns(columnsHeader{Whole: true})
 	if err != nil {
-		return fmt.Errorf("points: %w", err)
+		return fmt.Errorf("metrics: %w", err)
 	}
 	if len(content) > maxChunkBytes {
 		return nil // The separate chunks remain readable, only more slowly.

@@ -33,7 +33,7 @@ func (r *Reader) Share(memory Shared) { r.shared = memory }
 // without losing data.
 func (r *Reader) Next(h *wire.Header) error {
 	if r.left != 0 {
-		panic(fmt.Sprintf("link: %d bytes of the last payload were not read", r.left))
+		panic(fmt.Sprintf("transport: %d bytes of the last payload were not read", r.left))
 	}
 	b, err := r.r.Peek(wire.HeaderBytes)
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *Reader) Next(h *wire.Header) error {
 // Payload reads the whole payload of the current frame into dst, which must have exactly the payload's length.
 func (r *Reader) Payload(dst []byte) error {
 	if len(dst) != r.left {
-		panic(fmt.Sprintf("link: cannot read a payload of %d bytes into a buffer of %d bytes", r.left, len(dst)))
+		panic(fmt.Sprintf("transport: cannot read a payload of %d bytes into a buffer of %d bytes", r.left, len(dst)))
 	}
 	return r.Part(dst)
 }
@@ -70,7 +70,7 @@ func (r *Reader) Payload(dst []byte) error {
 // unusable.
 func (r *Reader) Part(dst []byte) error {
 	if len(dst) > r.left {
-		panic(fmt.Sprintf("link: cannot read %d bytes when only %d remain in the payload", len(dst), r.left))
+		panic(fmt.Sprintf("transport: cannot read %d bytes when only %d remain in the payload", len(dst), r.left))
 	}
 	r.left -= len(dst)
 	if r.sharedPayload != nil {

@@ -117,7 +117,7 @@ func (w *Writer) setPayloadSize(h *wire.Header, parts [][]byte) int {
 		size += len(part)
 	}
 	if size > wire.MaxPayloadBytes {
-		panic(fmt.Sprintf("link: a payload of %d bytes is too large", size))
+		panic(fmt.Sprintf("transport: a payload of %d bytes is too large", size))
 	}
 	h.PayloadBytes = uint32(size)
 	w.pending += size

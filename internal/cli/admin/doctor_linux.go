@@ -17,6 +17,6 @@ func checkClock() finding {
 	case state == unix.TIME_ERROR:
 		return finding{"clock", "warning", "not synchronized; log timestamps from different machines will not line up"}
 	default:
-		return finding{"clock", "ok", "synchronised"}
+		return finding{"clock", "ok", "synchronized"}
 	}
 }

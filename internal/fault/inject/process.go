@@ -49,7 +49,7 @@ func killSelf() {
 		err = self.Kill()
 	}
 	if err != nil {
-		panic(fmt.Sprintf("harm: kill this process: %v", err))
+		panic(fmt.Sprintf("inject: kill this process: %v", err))
 	}
 	select {} // Signal delivery is asynchronous, and the caller must not continue in the meantime.
 }
@@ -93,7 +93,7 @@ func exhaustMemory() {
 		}
 		kept = append(kept, chunk)
 		if len(kept) > 8<<10 {
-			panic("harm: the memory limit is not enforced")
+			panic("inject: the memory limit is not enforced")
 		}
 	}
 }

@@ -118,11 +118,11 @@ func NewAuthority(secret string) (*Authority, error) {
 	}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("trust: create the CA certificate: %w", err)
+		return nil, fmt.Errorf("pki: create the CA certificate: %w", err)
 	}
 	certificate, err := x509.ParseCertificate(encoded)
 	if err != nil {
-		return nil, fmt.Errorf("trust: %w", err)
+		return nil, fmt.Errorf("pki: %w", err)
 	}
 	a := &Authority{stretched, key, certificate}
 	authorities[secret] = a
@@ -134,7 +134,7 @@ func deriveKey(seed []byte) (*ecdsa.PrivateKey, error) {
 	for attempt := byte(0); ; attempt++ { // A scalar exceeds the order of the curve with probability 2^-32.
 		scalar, err := hkdf.Key(sha256.New, seed, nil, "p256 "+string('0'+rune(attempt)), 32)
 		if err != nil {
-			return nil, fmt.Errorf("trust: %w", err)
+			return nil, fmt.Errorf("pki: %w", err)
 		}
 		if key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar); err == nil {
 			return key, nil
@@ -149,7 +149,7 @@ func (a *Authority) Digest() Digest { return digestOf(a.certificate.RawSubjectPu
 func (a *Authority) Derive(purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, a.seed, nil, "key for "+purpose, 32)
 	if err != nil {
-		panic(fmt.Sprintf("trust: derive a key: %v", err)) // fails only for an excessive key length
+		panic(fmt.Sprintf("pki: derive a key: %v", err)) // fails only for an excessive key length
 	}
 	return key
 }
@@ -161,11 +161,11 @@ func (a *Authority) Certificate() *x509.Certificate { return a.certificate }
 // the new certificate, then the CA certificate.
 func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string, now time.Time) ([][]byte, error) {
 	if subject.Role == "" || subject.Name == "" {
-		return nil, errors.New("trust: a certificate needs a role and a name")
+		return nil, errors.New("pki: a certificate needs a role and a name")
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("trust: %w", err)
+		return nil, fmt.Errorf("pki: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{OrganizationalUnit: []string{string(subject.Role)}, CommonName: subject.Name},
@@ -181,7 +181,7 @@ func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string
 	}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("trust: create a certificate for %s %s: %w", subject.Role, subject.Name, err)
+		return nil, fmt.Errorf("pki: create a certificate for %s %s: %w", subject.Role, subject.Name, err)
 	}
 	return [][]byte{encoded, a.certificate.Raw}, nil
 }
@@ -199,7 +199,7 @@ func (a *Authority) CrossSign(chain [][]byte, earlier []*Authority) ([][]byte, e
 		template.AuthorityKeyId = e.certificate.SubjectKeyId // All CAs have the same name, so OpenSSL distinguishes them by key id.
 		encoded, err := x509.CreateCertificate(rand.Reader, &template, e.certificate, a.certificate.PublicKey, e.key)
 		if err != nil {
-			return nil, fmt.Errorf("trust: cross-sign the next CA: %w", err)
+			return nil, fmt.Errorf("pki: cross-sign the next CA: %w", err)
 		}
 		extended, roots = append(extended, encoded), append(roots, e.certificate.Raw)
 	}
@@ -225,7 +225,7 @@ func (a *Authority) IssueWithKey(subject Identity, hosts []string, now time.Time
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("trust: generate a key: %w", err)
+		return nil, fmt.Errorf("pki: generate a key: %w", err)
 	}
 	return key, nil
 }
@@ -234,7 +234,7 @@ func NewKey() (*ecdsa.PrivateKey, error) {
 func Encode(c *tls.Certificate) ([]byte, error) {
 	key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
 	if err != nil {
-		return nil, fmt.Errorf("trust: %w", err)
+		return nil, fmt.Errorf("pki: %w", err)
 	}
 	var text []byte
 	for _, certificate := range c.Certificate {
@@ -247,7 +247,7 @@ func Encode(c *tls.Certificate) ([]byte, error) {
 func ParseKey(encoded []byte) (crypto.PublicKey, Digest, error) {
 	key, err := x509.ParsePKIXPublicKey(encoded)
 	if err != nil {
-		return nil, "", fmt.Errorf("trust: read a public key: %w", err)
+		return nil, "", fmt.Errorf("pki: read a public key: %w", err)
 	}
 	return key, digestOf(encoded), nil
 }

@@ -128,7 +128,7 @@ func NewSelfSigned() (*tls.Certificate, []byte, error) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().AddDate(10, 0, 0)}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("trust: create a certificate: %w", err)
+		return nil, nil, fmt.Errorf("pki: create a certificate: %w", err)
 	}
 	digest := sha256.Sum256(encoded)
 	return &tls.Certificate{Certificate: [][]byte{encoded}, PrivateKey: key}, digest[:], nil

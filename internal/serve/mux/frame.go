@@ -61,7 +61,7 @@ type header struct {
 	a, b      uint32
 }
 
-var errCorrupt = errors.New("link: corrupt frame")
+var errCorrupt = errors.New("mux: corrupt frame")
 
 func (h *header) append(b []byte) []byte {
 	le := binary.LittleEndian
