@@ -1,5 +1,5 @@
-// Package operator implements the built-in operators that run as a single function call: split, transform, check,
-// evaluate, compare, predict and export. The operators that train are in package worker, which also owns the session
+// Package operator implements the built-in operators that run as a single function call, such as split, evaluate
+// and export. The operators that train are in package worker, which also owns the session
 // with the coordinator; this package sees only a [Step]. Start with [Run], and with compare.go for a short operator.
 //
 // Each operator registers itself from its own file:
