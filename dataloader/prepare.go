@@ -2,6 +2,7 @@ package dataloader
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -184,9 +185,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isS
 			o.Separator = string(declared)
 		}
 	}
-	if o.Separator != "" {
-		candidates = o.Separator
-	}
+	candidates = cmp.Or(o.Separator, candidates)
 	if s.SkipRows != nil {
 		o.SkipLines = max(o.SkipLines, *s.SkipRows)
 	} else if rules.GivenHeader == nil {

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -75,10 +76,7 @@ var ErrNoLayout = errors.New("model: the model code has not reported its paramet
 
 // Title returns the program's name for messages.
 func (p *Program) Title() string {
-	if p.Class != "" {
-		return p.Class
-	}
-	return strings.Join(p.Command, " ")
+	return cmp.Or(p.Class, strings.Join(p.Command, " "))
 }
 
 // validate returns an error for the first setting that does not apply to a program.

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -147,9 +148,7 @@ func (f Facts) cause() *weirv1.Cause {
 	}
 	exit := task.GetExit()
 	c.Task, c.Process, c.Message = task, ProcessName(task.GetRole(), task.GetIndex()), f.exitMessage(step, task)
-	if task.GetEndedAt() != nil {
-		c.Time = task.GetEndedAt()
-	}
+	c.Time = cmp.Or(task.GetEndedAt(), c.Time)
 	c.Kind = kindOf(exit, c.Message)
 	if c.Kind == kindMemory {
 		c.UsedBytes, c.LimitBytes = exit.GetPeakMemoryBytes(), task.GetResources().GetMemoryBytes()

@@ -86,9 +86,7 @@ func (g *gang) nextAction(pods map[string]pod, now time.Time) action {
 	if scheduled == len(g.members) {
 		return actionStart
 	}
-	if reason != "" {
-		g.reason = reason
-	}
+	g.reason = cmp.Or(reason, g.reason)
 	if (scheduled > 0 || lost) && now.Sub(g.since) >= partialTimeout {
 		return actionRelease
 	}

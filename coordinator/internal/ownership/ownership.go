@@ -448,9 +448,7 @@ func (r *Registry) Run(ctx context.Context) {
 			if team != "" {
 				runErr = reader.SetOwner(ctx, r.term.Blobs(), run, team)
 			}
-			if runErr != nil {
-				err = runErr
-			}
+			err = cmp.Or(runErr, err)
 		}
 		if err != nil && ctx.Err() == nil {
 			r.term.Logger().Warn("cannot record the teams of older checkpoints; retrying later", "error", err)

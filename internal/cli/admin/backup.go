@@ -288,10 +288,7 @@ func restoreSecret(file, directory string) (string, error) {
 	if file == "" && os.Getenv("WEIR_TOKEN") != "" && !bootstrap.FileExists(filepath.Join(directory, bootstrap.SecretFile)) {
 		return os.Getenv("WEIR_TOKEN"), nil
 	}
-	path := file
-	if path == "" {
-		path = filepath.Join(directory, bootstrap.SecretFile)
-	}
+	path := cmp.Or(file, filepath.Join(directory, bootstrap.SecretFile))
 	content, err := os.ReadFile(path)
 	if file == "" && errors.Is(err, fs.ErrNotExist) {
 		return "", nil

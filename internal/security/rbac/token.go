@@ -20,9 +20,7 @@ func (c Caller) NewTokenScope(user string, wanted, held TokenScope) (TokenScope,
 		if held.Team != "" && wanted.Team != "" && wanted.Team != held.Team {
 			return TokenScope{}, fmt.Errorf("this token is limited to team %s and cannot create tokens for other teams", held.Team)
 		}
-		if held.Team != "" {
-			wanted.Team = held.Team
-		}
+		wanted.Team = cmp.Or(held.Team, wanted.Team)
 		if held.MaxRole != None && (wanted.MaxRole == None || wanted.MaxRole > held.MaxRole) {
 			wanted.MaxRole = held.MaxRole
 		}

@@ -1,6 +1,7 @@
 package parquet
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -98,9 +99,7 @@ func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
 // chunkRange returns the offset and size of a column chunk, after checking that it is inside the file.
 func chunkRange(column *format.ColumnMetaData, fileBytes int64) (first, size int64, err error) {
 	first, size = column.DataPageOffset, column.TotalCompressedSize
-	if column.DictionaryPageOffset != 0 {
-		first = column.DictionaryPageOffset
-	}
+	first = cmp.Or(column.DictionaryPageOffset, first)
 	if first < 0 || size < 0 || first > fileBytes || size > fileBytes-first {
 		return 0, 0, fmt.Errorf("corrupt Parquet file: the column's byte range %d to %d is outside the file (%d bytes)", first, first+size, fileBytes)
 	}
