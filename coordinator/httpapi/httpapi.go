@@ -16,17 +16,23 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/apijson"
-	"github.com/weir-ml/weir/internal/control"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/control"
 )
 
 // maxBodyBytes matches the gRPC message limit.
@@ -198,4 +204,57 @@ func writeErrorBody(w http.ResponseWriter, code int, body errorBody) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(body) // fails only if the client disconnected
+}
+
+// Guard rejects requests with an unknown Host or a foreign Origin. This prevents DNS rebinding, in which a page points
+// its own host name at loopback so that the browser treats the API as same-origin.
+func Guard(hosts []string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host := hostname(r.Host)
+		if _, err := netip.ParseAddr(host); err != nil && host != "localhost" && !slices.Contains(hosts, host) {
+			WriteError(w, http.StatusMisdirectedRequest, "misdirected", fmt.Sprintf("unknown host name %q; use the coordinator's IP address, or add the name to its --hostnames", host))
+			return
+		}
+		if origin := r.Header.Get("Origin"); origin != "" {
+			if page, err := url.Parse(origin); err != nil || !strings.EqualFold(page.Host, r.Host) {
+				WriteError(w, http.StatusForbidden, "permission_denied", fmt.Sprintf("cross-origin request from %s is not allowed", origin))
+				return
+			}
+		}
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-store")
+		next.ServeHTTP(w, r)
+	})
+}
+
+// hostname returns the lowercase host of host:port.
+func hostname(hostport string) string {
+	host, _, err := net.SplitHostPort(hostport)
+	if err != nil {
+		host = strings.Trim(hostport, "[]")
+	}
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// defaultOwnFolders gives the commands of a submission their own work directories, as 'weir submit' does, unless the body
+// sets own_folders. The gRPC default has to stay false: clients of release fb8299c do not know the field, and their commands
+// run in the directory of the agent.
+func defaultOwnFolders(request proto.Message, body []byte) {
+	type submission struct {
+		OwnFolders *bool `json:"own_folders"`
+	}
+	var stated struct {
+		submission
+		Run submission `json:"run"`
+	}
+	switch request := request.(type) {
+	case *weirv1.SubmitRunRequest:
+		_ = json.Unmarshal(body, &stated) // The body is empty or has been validated.
+		request.OwnFolders = request.OwnFolders || stated.OwnFolders == nil
+	case *weirv1.PutScheduleRequest:
+		_ = json.Unmarshal(body, &stated) // As above.
+		if request.Run != nil {
+			request.Run.OwnFolders = request.Run.OwnFolders || stated.Run.OwnFolders == nil
+		}
+	}
 }

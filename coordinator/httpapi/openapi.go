@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"encoding/json"
 	"io/fs"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Document returns the OpenAPI document that /api/v1/openapi.json serves. It is generated from the routes and the
@@ -246,4 +249,17 @@ func readComments() map[string]string {
 		}
 	}
 	return comments
+}
+
+var schema = sync.OnceValues(workflow.Schema)
+
+// sendSchema sends the JSON Schema of workflow files, which editors use for completion.
+func sendSchema(w http.ResponseWriter) {
+	text, err := schema()
+	if err != nil {
+		WriteError(w, http.StatusInternalServerError, "internal", err.Error())
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(text) // fails only if the client disconnected
 }

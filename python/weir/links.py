@@ -1,4 +1,4 @@
-"""Follow the symbolic links that leave a code directory, by the same rules as client/symlinks.go."""
+"""Follow the symbolic links that leave a code directory, by the same rules as client/code.go."""
 
 from __future__ import annotations
 

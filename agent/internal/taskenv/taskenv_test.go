@@ -4,6 +4,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/agent/internal/process"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 func TestThreadCountFollowsCPURequest(t *testing.T) {
@@ -23,4 +26,19 @@ func variables(environment []string, prefixes ...string) string {
 	}
 	slices.Sort(found)
 	return strings.Join(found, " ")
+}
+
+// A variable such as AWS_ENDPOINT_URL or LD_PRELOAD would redirect a worker, which has the cluster's credentials.
+func TestSecretsDoNotConfigureWorkers(t *testing.T) {
+	for role, want := range map[weirv1.Role]bool{weirv1.Role_ROLE_COMMAND: true, weirv1.Role_ROLE_WORKER: false} {
+		launch := process.Launch{Spec: &weirv1.TaskSpec{Role: role, Secrets: []*weirv1.TaskSecret{{Variable: "AWS_ENDPOINT_URL", Value: []byte("value")}}}}
+		hidden, err := SecretsOf(launch.Spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hidden.AddTo(&launch)
+		if len(launch.Environment) != 1 || slices.Contains(launch.Environment, "AWS_ENDPOINT_URL=value") != want {
+			t.Errorf("%v: environment %q", role, launch.Environment)
+		}
+	}
 }

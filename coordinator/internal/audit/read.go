@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -120,4 +123,38 @@ func (q Query) matches(record *weirv1.AuditRecord) bool {
 	return (q.Since == nil || !at.Before(q.Since.AsTime())) && (q.Until == nil || at.Before(q.Until.AsTime())) &&
 		(q.Person == "" || q.Person == record.Person) && (!q.Refused || record.Problem != "") &&
 		(q.Before == 0 || record.Number < q.Before) && q.Visible(record)
+}
+
+// Scan visits the records in all batches after the given one, oldest first. Unlike Log.Read it needs no leader, and
+// continues past missing and damaged batches, which it reports as problems.
+func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv1.AuditRecord)) (problems []string, err error) {
+	objects, err := store.List(ctx, prefix)
+	if err != nil {
+		return nil, fmt.Errorf("audit: %w", err)
+	}
+	var batches []uint64
+	for _, object := range objects {
+		batch, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(object.Key, prefix), ".jsonl"), 10, 64)
+		if err == nil && batch > after {
+			batches = append(batches, batch)
+		}
+	}
+	l := &Log{store: store}
+	for group := range slices.Chunk(batches, readAhead) {
+		for i, part := range l.readBatches(ctx, group) {
+			if group[i] != after+1 {
+				problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))
+			}
+			after = group[i]
+			if errors.Is(part.err, errDamaged) {
+				problems = append(problems, part.err.Error())
+			} else if part.err != nil {
+				return nil, part.err
+			}
+			for _, found := range part.records {
+				visit(found.record)
+			}
+		}
+	}
+	return problems, nil
 }

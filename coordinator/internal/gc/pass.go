@@ -2,9 +2,15 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 )
 
@@ -69,4 +75,55 @@ func (c *Collector) pass(ctx context.Context, mode Mode) (*Report, error) {
 	report := p.tally.report()
 	report.Started, report.Took, report.Incomplete = now, time.Since(now), p.catalog.incomplete
 	return report, nil
+}
+
+// A model version keeps the checkpoint that it was exported from, because a warm start reads the optimizer state and
+// the state of the table there. When the run expires, Thin deletes its other checkpoints. A pass deletes the rest when
+// the last such version has been removed.
+
+// Thin deletes the checkpoints of a run, except those from which the versions were exported.
+func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versions []*weirv1.ModelVersion) error {
+	kept := make(map[string][]string) // manifests by directory
+	for _, version := range versions {
+		manifest, err := s.manifestOf(ctx, store, sourceKey{version.Prefix, version.Version})
+		if err != nil {
+			return err
+		}
+		if blob.CheckKey(manifest) != nil || runOfManifest(manifest) != run {
+			continue
+		}
+		if _, err := blob.Stat(ctx, store, manifest); err == nil {
+			kept[path.Dir(manifest)] = append(kept[path.Dir(manifest)], manifest)
+		} else if !errors.Is(err, blob.ErrNotFound) {
+			return err
+		}
+	}
+	if len(kept) == 0 {
+		return blob.DeleteAll(ctx, store, "checkpoints/"+run+"/")
+	}
+	for directory, manifests := range kept {
+		_, err := checkpoint.Sweep(ctx, store, strings.TrimPrefix(directory, "checkpoints/"), manifests)
+		// An unreadable manifest keeps its directory, and must not block the expiry of other runs.
+		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, checkpoint.ErrNewer) &&
+			!errors.Is(err, blob.ErrNotFound) {
+			return err
+		}
+	}
+	return blob.Walk(ctx, store, "checkpoints/"+run+"/", func(o blob.Object) error {
+		if parts := strings.SplitN(o.Key, "/", 4); kept[strings.Join(parts[:3], "/")] != nil {
+			return nil
+		}
+		return store.Delete(ctx, o.Key)
+	})
+}
+
+// findUnneeded returns a function that reports whether a run has expired and is the source of no model of its team.
+func (c *Collector) findUnneeded(ctx context.Context, catalog *catalog, s *weirv1.ClusterState) (func(id string) bool, error) {
+	sources, err := c.sources.ByRun(ctx, c.store, s.Models)
+	return func(id string) bool {
+		r := catalog.runs[id]
+		return r.expired && !slices.ContainsFunc(sources[id], func(version *weirv1.ModelVersion) bool {
+			return catalog.models[version.Prefix] == r.team.Value()
+		})
+	}, err
 }
