@@ -130,7 +130,7 @@ def describe_class(name: str, node: ast.ClassDef, exported: bool) -> Iterator[st
         yield signature(name, constructor)
     yield from docstring(name, node)
     if isinstance(constructor, ast.FunctionDef) and ast.get_docstring(constructor):
-        yield from list(docstring(name, constructor))[1:]  # Its summary adds nothing to that of the class.
+        yield from list(docstring(name, constructor))[1:]  # Skip the summary, which repeats that of the class.
     for member in node.body:
         if not isinstance(member, ast.FunctionDef) or member.name.startswith("_") or (path := f"{node.name}.{member.name}") in INTERNAL:
             continue
@@ -172,7 +172,7 @@ def describe(entry: str, modules: dict[str, str]) -> Iterator[str]:
         return
     body = parse(module or modules[short]).body
     node = find(body, short)
-    if isinstance(node, ast.Assign) and isinstance(node.value, ast.Call):  # _alone(Cluster.method), or an instance
+    if isinstance(node, ast.Assign) and isinstance(node.value, ast.Call):  # a wrapped Cluster method, or an instance
         owner, _, method = ast.unparse(node.value.args[0] if node.value.args else node.value.func).partition(".")
         node = find(body, owner)
         if method and isinstance(node, ast.ClassDef):

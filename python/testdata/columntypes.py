@@ -1,4 +1,4 @@
-"""Prints the columns of table.csv as Weir's data frame has them, and checks the other formats."""
+"""Prints the columns of table.csv as frames.read parses them, and checks the JSONL and TSV formats."""
 
 import json
 import sys

@@ -28,7 +28,7 @@ def tell(report: weir.File, errors: list[float]) -> None:
     print(report, errors)
 
 
-class Net:  # as a module of PyTorch, which this test does without
+class Net:  # a stand-in for a PyTorch module, so that the test does not need PyTorch
     def forward(self, x: object) -> object:
         return x
 

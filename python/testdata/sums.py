@@ -27,6 +27,6 @@ def sums(a: int = 1, names: str = "x"):
     with weir.when((all_["sum"] > 40) & ~(all_["mean"] == 0)):
         big = add(least(other), least(turn.b))
     with weir.when(all_["sum"] <= 40):
-        small = add(big)  # needs what was skipped, or is skipped itself
+        small = add(big)  # always skipped: either by its condition, or because big was skipped
         add(small)
     return {"least": least(turn.b), "big": big, "small": small, "all": other}

@@ -1,4 +1,4 @@
-"""Gives directories to a parameter of the kind weir.Table, and checks that each is read whole or refused."""
+"""Passes directories to a weir.Table parameter, and checks that each is either read completely or rejected."""
 
 import sys
 import warnings

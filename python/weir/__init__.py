@@ -5,7 +5,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-if TYPE_CHECKING:  # What editors and type checkers see. FROM below says the same for programs.
+if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same names for use at run time.
     from weir import steps as steps
     from weir.client import Answer as Answer
     from weir.client import Client as Client
@@ -52,7 +52,7 @@ if TYPE_CHECKING:  # What editors and type checkers see. FROM below says the sam
     from weir.workflows import when as when
     from weir.workflows import workflow as workflow
 
-# The module of each name. It is imported when somebody asks for the name: "import weir" takes no time, and needs no PyTorch.
+# The public names by module. A module is imported on first access, so "import weir" is fast and does not need PyTorch.
 FROM = {
     "client": "Answer Client",
     "cluster": "Cluster deploy init models predict push run runs submit train",
@@ -63,7 +63,7 @@ FROM = {
     "kinds": "File Folder Model Table",
     "operators": "operator",
     "run": "Line Run Runs",
-    "steps": "",  # a module for people
+    "steps": "",  # The module itself is public.
     "learned": "features load",
     "loop": "DistributedOptimizer",
     "saving": "checkpoint",
@@ -80,7 +80,7 @@ def __getattr__(name: str) -> Any:
 
         try:
             return version("weir-ml")
-        except PackageNotFoundError:  # It came with the binary, or is used where it lies.
+        except PackageNotFoundError:  # The package was extracted from the binary, or runs from a source tree.
             return "unknown"
     if name in FROM and not FROM[name]:
         return import_module(f"weir.{name}")

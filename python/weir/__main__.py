@@ -57,7 +57,7 @@ def _describe(reference: str) -> int:
     file, _, name = reference.partition(":")
     path = Path(file)
     found: Any = None
-    told = contextlib.redirect_stdout(sys.stderr)  # What the file prints is no part of the answer.
+    told = contextlib.redirect_stdout(sys.stderr)  # Keep the file's own output out of the JSON.
     try:
         if name or _has_workflow(path):
             with told:

@@ -25,7 +25,7 @@ def call(function: Operator[..., Any], words: Sequence[str]) -> None:
 
     File outputs are written to the current directory. Other outputs are passed to later steps as values.
     """
-    if len(words) == 1 and words[0].startswith("@"):  # The agent has moved long arguments to a file.
+    if len(words) == 1 and words[0].startswith("@"):  # The agent passes long argument lists in a file.
         words = json.loads(Path(words[0][1:]).read_text("utf-8"))
     arguments = {name: _read(function.parameters[name], name, text) for name, text in _pairs(function, words).items()}
     outputs = function.hand_on(function.function(**arguments))
@@ -98,8 +98,8 @@ def _take(path: Path, target: Path) -> None:
 
     def link(source: str, to: str) -> None:
         try:
-            os.link(os.path.realpath(source), to)  # A relative symbolic link would not work from the new place.
-        except OSError:  # on another disk
+            os.link(os.path.realpath(source), to)  # A relative symlink would break at the new location.
+        except OSError:  # for example, across file systems
             shutil.copy2(source, to)
 
     if path.is_dir():
@@ -124,11 +124,11 @@ def told(error: BaseException, function: Any = None) -> str:
         if not own and hasattr(function, "function"):
             place = place_of(function.function)
             own = [_near(traceback.FrameSummary(place.file, place.line, function.__name__))]
-        if own:  # else it is our error
+        if own:  # Otherwise the bug is in this package, so keep the full traceback.
             found.stack = traceback.StackSummary.from_list(own)
         cause = found.__cause__ or found.__context__
         if cause and all(_is_foreign(call.filename) for call in cause.stack):
-            found.__cause__ = found.__context__ = cause = None  # of a library, for those who write it
+            found.__cause__ = found.__context__ = cause = None  # Drop causes that are internal to a library.
         found = cause
     return "".join(whole.format())
 
@@ -137,7 +137,7 @@ def _near(call: traceback.FrameSummary) -> traceback.FrameSummary:
     """Return a frame with its path relative to the current directory."""
     path = Path(call.filename)
     if path.is_relative_to(Path.cwd()):
-        call.line  # noqa: B018 - it is read now, while the path is whole
+        call.line  # noqa: B018 - caches the source line before the path is shortened
         call.filename = str(path.relative_to(Path.cwd()))
     return call
 
@@ -150,7 +150,7 @@ def _is_foreign(file: str) -> bool:
 
 def fail(error: BaseException, function: Any = None) -> int:
     """Print an error's traceback and return the exit code."""
-    if isinstance(error, ModuleNotFoundError) and "WEIR_STEP" in os.environ:  # The file was written where the module is.
+    if isinstance(error, ModuleNotFoundError) and "WEIR_STEP" in os.environ:  # The node lacks a module that the author had.
         error.msg = (
             f"{error.msg}; install it on this node for {sys.executable}, or set the agent's WEIR_PYTHON to an interpreter that has it"
         )

@@ -17,8 +17,8 @@ from weir.errors import NoOutput
 from weir.servers import Servers
 
 LOCAL = "http://localhost:8000"
-SHOWN = 20  # records of an answer in a notebook
-CLASSES = 10  # whose probabilities have a column there
+SHOWN = 20  # records of a response that a notebook displays
+CLASSES = 10  # With more classes, a notebook displays only the highest probability.
 
 
 @dataclass(frozen=True, repr=False)
@@ -40,11 +40,8 @@ class Answer(Mapping[str, list[Any]]):
     model: str
     version: str
     digest: str
-    # Names the answer in feedback; empty unless a version is being tried.
     prediction: str
-    # The classes that the probabilities belong to, in their order; empty if the model predicts a number.
     classes: list[str] = field(default_factory=list)
-    # Columns with values that the model has never seen, such as "city", and their share of all values of categories.
     unknown_categories: str = ""
     unknown_share: float = 0
 
@@ -109,10 +106,10 @@ class Client:
             timeout: The time limit for a request in seconds, including retries and failover.
         """
         token = token or context.known()["token"]
-        # The secret of a cluster is not for gateways, and those on this machine ask for nothing.
+        # Never send a cluster secret to a gateway. Gateways on this machine need no authentication.
         self._servers = Servers("gateway", addresses or (LOCAL,), timeout, token=token if trust.authority(token) else "")
-        self._classes: dict[str, list[str]] = {}  # by the digest of a version
-        self._inputs: dict[str, list[dict[str, Any]]] = {}  # by the name that was asked for
+        self._classes: dict[str, list[str]] = {}  # cached by model version digest
+        self._inputs: dict[str, list[dict[str, Any]]] = {}  # cached by the requested model name
 
     def predict(self, model: str, records: Any, *, key: str = "") -> Answer:
         """Request predictions for a batch of records.
@@ -261,11 +258,11 @@ def _tensor(name: str, column: Any) -> dict[str, Any]:
     values = [_plain(value) for value in (column.tolist() if hasattr(column, "tolist") else column)]
     shape = [len(values)]
     lists = [value for value in values if isinstance(value, list)]
-    if any(len(row) != len(lists[0]) or any(isinstance(x, str) for x in row) for row in lists):  # tags, say
+    if any(len(row) != len(lists[0]) or any(isinstance(x, str) for x in row) for row in lists):  # lists such as tags
         values = ["|".join(map(str, value)) if isinstance(value, list) else value for value in values]
     elif lists:
         inner: Any = lists[0]
-        while isinstance(inner, list):  # The server checks that all other lists are nested alike.
+        while isinstance(inner, list):  # The server checks that the other lists have the same shape.
             shape.append(len(inner))
             inner = inner[0] if inner else None
     is_text = any(isinstance(value, str) for value in values)
@@ -274,7 +271,7 @@ def _tensor(name: str, column: Any) -> dict[str, Any]:
 
 def _plain(value: Any) -> Any:
     """Convert a value for JSON: a missing value becomes None, and an unsupported type becomes a string."""
-    if hasattr(value, "tolist"):  # of numpy
+    if hasattr(value, "tolist"):  # a NumPy value
         value = value.tolist()
     if isinstance(value, (list, tuple)):
         return [_plain(element) for element in value]

@@ -267,7 +267,7 @@ class Cluster:
         while len(found) < limit:
             answer = self.call("GET", "/runs", summaries="true", filter=filter, limit=limit - len(found), page_token=page)
             found += answer["summaries"]
-            if answer["hint"]:  # such as a name that no run has
+            if answer["hint"]:  # for example, the filter uses a name that no run has
                 warnings.warn(answer["hint"], stacklevel=2)
             page = answer["next_page_token"]
             if not page:
@@ -390,5 +390,5 @@ def _user() -> str:
         return name
     try:
         return getuser()
-    except (KeyError, OSError):  # in a container without names
+    except (KeyError, OSError):  # The UID has no passwd entry, as in some containers.
         return ""

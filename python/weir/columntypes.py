@@ -1,4 +1,4 @@
-"""Infer CSV column types by the rules of Weir's reader. TestPythonFramesHaveTheTypesOfTheReader compares the two."""
+"""Infer CSV column types by the rules of Weir's reader. TestPythonColumnTypesMatchDataloader compares the two."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ if TYPE_CHECKING:
     import pandas
 
 MISSING = ["", "NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL", "n/a", "#NA", "#N/A N/A", "-NaN", "-nan", "\\N"]
-# These are missing values only among numbers or booleans.
+# These count as missing values only in numeric or boolean columns.
 PLACEHOLDERS = ["None", "?", "-", ".", "na", "N/a", "n.a.", "N.A.", "none", "Null", "--", "\N{EN DASH}", "\N{EM DASH}"]
 PLACEHOLDERS += ["#DIV/0!", "#VALUE!", "#REF!", "#NAME?", "#NUM!", "#NULL!", "#SPILL!", "#CALC!"]
 
 _BOOLEANS = ["true", "True", "TRUE", "false", "False", "FALSE"]
-# Unlike Weir, this does not take 2024_01 for a number: it is more likely a code.
+# Unlike the Go reader, this does not parse 2024_01 as a number, because it is more likely an identifier.
 _NUMBER = r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|inf)"
 _CODE = r"[+-]?0[0-9]+"
 
@@ -37,6 +37,6 @@ def read_csv(read: Callable[..., pandas.DataFrame]) -> pandas.DataFrame:
         markers[name] = ["", *written[missing]]
     frame = read(dtype=types, na_values=markers, keep_default_na=False)
     for name in numbers:
-        if frame[name].dtype.kind not in "iuf":  # pandas gives up on integers of 2**63 or more beside a missing value.
+        if frame[name].dtype.kind not in "iuf":  # pandas cannot parse integers >= 2**63 in a column with missing values.
             frame[name] = frame[name].mask(frame[name].isin(markers[name])).astype(float)
     return frame

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from weir.errors import NoTable
 
-# Table formats with a transaction log, by a pattern below their root. The Go package "directory" has the same list.
+# Table formats with a transaction log, keyed by a glob relative to the table's root. The Go package "directory" has the
+# same list.
 FORMATS = {
     "_delta_log/[0-9]*": "Delta Lake",
     "metadata/*.metadata.json*": "Apache Iceberg",

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 MARKS = {"succeeded": ("✓", "#2e7d32"), "failed": ("✗", "#c62828"), "cancelled": ("–", "#757575"), "running": ("●", "#1565c0")}
-WIDTH, HEIGHT = 260, 90  # of a curve
-PLACES = 200  # across a curve; more points than that are drawn by their means
+WIDTH, HEIGHT = 260, 90  # chart size in pixels
+PLACES = 200  # per chart; longer series are downsampled by averaging
 
 
 def table(names: Iterable[str], rows: Iterable[Iterable[object]], style: str = "") -> str:

@@ -48,7 +48,7 @@ class Embedding(torch.nn.Module):
         self.name = category
         self.rows: torch.nn.Parameter | None = None
         self._places: dict[int, int] = {}
-        self._learned = False  # Then a value without a row says nothing.
+        self._learned = False  # In a trained model, unknown values get a zero row.
 
     def forward(self, *keys: object) -> torch.Tensor:
         """Return the embeddings of the current batch. Call the module without arguments."""

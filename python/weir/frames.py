@@ -18,7 +18,7 @@ from weir.errors import NoTable
 if TYPE_CHECKING:
     import pandas
 
-SHOWN = 50  # rows of a table in a notebook
+SHOWN = 50  # rows of a table that a notebook displays
 
 
 class Rows(list[dict[str, Any]]):
@@ -77,7 +77,7 @@ def read(path: Path) -> pandas.DataFrame:
         if _plain_name(path).endswith((".parquet", ".jsonl", ".ndjson")):
             return _with_exact_integers(_read(path), path)
         frame = _with_exact_integers(columntypes.read_csv(partial(_read, path)), path)
-    except (ValueError, OSError) as error:  # such as a text that is none
+    except (ValueError, OSError) as error:  # for example, binary data in a text format
         raise NoTable(
             f"{path.name}: pandas cannot read it as a table ({error}); save the file and open it with a reader for its format"
         ) from error
@@ -154,7 +154,7 @@ def write(frame: Any, name: str) -> Path:
     try:
         frame.to_parquet(f"{name}.parquet", index=False)
         return Path(f"{name}.parquet")
-    except ImportError:  # pyarrow is not there
+    except ImportError:  # pyarrow is not installed.
         frame.to_csv(f"{name}.csv", index=False)
         return Path(f"{name}.csv")
 
@@ -193,7 +193,7 @@ def folder() -> Path:
     return Path(made.name)
 
 
-_kept: list[tempfile.TemporaryDirectory[str]] = []  # deleted when this list goes
+_kept: list[tempfile.TemporaryDirectory[str]] = []  # Each directory is deleted when it is garbage collected.
 
 
 def _pandas() -> Any:

@@ -18,9 +18,10 @@ import numpy as np
 
 from weir.optimizers import Optimizer, Values
 
-ANSWERS, LINES, MEMORY = 3, 4, 5  # descriptors in a step "replicate": of what Weir says, of what this program says, and of memory for both
+# File descriptors in a replicate step: responses from the worker, requests to it, and the shared memory.
+ANSWERS, LINES, MEMORY = 3, 4, 5
 PAGE = 4096
-AVERAGE_RATE = 0.1  # Servers move a running average by this fraction of the mean distance that replicas send.
+AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
 CONTROL_EDITION = 3
 
 
@@ -41,11 +42,11 @@ class Gang:
 
     rank: int
     size: int
-    version: int  # of the values: the number of steps that have been made
-    values: Values  # of all tensors, one behind the other
+    version: int  # the parameter version, which is the number of completed steps
+    values: Values  # all tensors, concatenated
     gradient: Values
-    stop: float = math.inf  # step at which the loop must end early, because successive halving pauses the job
-    controls = True  # whether a step can have a control; not in runs of editions 1 and 2
+    stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
+    controls = True  # whether step accepts a control message; false in editions 1 and 2
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
         """Join the job at its current step and adopt its parameters. The first replica to join supplies the initial values.
@@ -81,7 +82,7 @@ class Alone(Gang):
         if records == 0:
             return
         mean = self.gradient / np.float32(records)
-        absent = set(control["absent"] if control else ())  # Its writes are in the values already.
+        absent = set(control["absent"] if control else ())  # The control's writes are already in self.values.
         for i, (place, optimizer) in enumerate(self._tensors):
             if i not in absent:
                 optimizer.update(
@@ -100,7 +101,7 @@ class Together(Gang):
         self._lines: TextIO = os.fdopen(LINES, "w", encoding="utf-8", buffering=1)
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        second = -(-start.nbytes // PAGE) * PAGE  # where the gradients begin
+        second = -(-start.nbytes // PAGE) * PAGE  # The gradient starts on a page boundary.
         memory = mmap.mmap(MEMORY, second + start.nbytes)
         self.values = np.frombuffer(memory, np.float32, start.size)
         self.gradient = np.frombuffer(memory, np.float32, start.size, second)
@@ -123,7 +124,7 @@ class Together(Gang):
     def _ask(self, verb: str, **content: Any) -> dict[str, Any]:
         self._lines.write(json.dumps({"verb": verb, **content}) + "\n")
         line = self._answers.readline()
-        if not line:  # This replica is somebody else's now.
+        if not line:  # The worker closed the pipe, because this replica was reassigned.
             raise SystemExit(0)
         answer: dict[str, Any] = json.loads(line)
         if "error" in answer:

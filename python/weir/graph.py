@@ -43,7 +43,7 @@ class Scope:
     """Steps that can refer to each other: those of a workflow or of a loop in it."""
 
     steps: list[Step] = field(default_factory=list)
-    owner: Step | None = None  # the step that consists of these
+    owner: Step | None = None  # the loop or nested workflow that contains these steps
 
     def around(self) -> list[Scope]:
         """Return this scope and its enclosing scopes."""
@@ -66,12 +66,12 @@ class Step:
     name: str
     scope: Scope
     place: Place
-    # "split", say; empty for one that consists of others.
+    # The built-in operator, such as "split". Empty for a Python function or a step with nested steps.
     operator: str = ""
     settings: Mapping[str, Any] = field(default_factory=dict)
-    # What stands beside operator and with: retries, after and so on.
+    # The step's other fields, such as retries and after.
     options: dict[str, Any] = field(default_factory=dict)
-    # The function of a person that it runs, and its arguments.
+    # The user function that the step calls, and its arguments.
     function: Operator[..., Any] | None = None
     arguments: Mapping[str, Any] = field(default_factory=dict)
     inner: Scope | None = None
@@ -88,7 +88,7 @@ class Step:
 class Outputs:
     """The outputs of a step, by name."""
 
-    # The kinds by name. Without any, the function that makes them decides.
+    # The output kinds by name. If empty, any name is accepted, because the outputs are known only at run time.
     _kinds: Mapping[str, str] = {}
 
     def __init__(self, step: Step, kinds: Mapping[str, Kind] | None = None) -> None:
@@ -120,7 +120,7 @@ class Graph:
     def __init__(self) -> None:
         self.root = Scope()
         self.scope = self.root
-        self._options: list[dict[str, Any]] = [{}]  # for the steps that are written now, the innermost last
+        self._options: list[dict[str, Any]] = [{}]  # a stack of options for new steps, innermost last
         self._marks: list[Reference] = []
         self._names: set[str] = set()
 

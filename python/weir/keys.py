@@ -30,9 +30,9 @@ class KeyValue:
     def __init__(self) -> None:
         self._gang: Gang = gang()
         self._initial: dict[str, Values] = {}
-        self._places: dict[str, slice] = {}  # in the memory of the gang; empty before the first step
+        self._places: dict[str, slice] = {}  # each key's range in the gang's vector; empty before the first step
         self._pushed: set[str] = set()
-        self._exchanged = False  # in this step
+        self._exchanged = False  # whether this step's pushes have been sent
         self._optimizer: dict[str, Any] = {"name": REPLACE, "rate": 1.0}
 
     @property
@@ -104,7 +104,8 @@ class KeyValue:
                 array = _array(part)
                 if array.shape != shape:
                     raise ValueError(f"key {name}: expected shape {shape}, got {array.shape}")
-                self._gang.gradient[place] += array.reshape(-1) + np.float32(0)  # never -0
+                # Adding 0 turns -0, which means "not pushed", into +0.
+                self._gang.gradient[place] += array.reshape(-1) + np.float32(0)
             self._pushed.add(name)
 
     def pull(self, key: Key | Sequence[Key], out: Any = None, priority: int = 0) -> Any:
@@ -134,7 +135,7 @@ class KeyValue:
         """Finish this step's pushes and wait for all other replicas to do the same."""
         if not self._places or self._exchanged:
             return
-        self._gang.step(1 if self.rank == 0 else 0, float("nan"))  # The sum counts, and not the mean.
+        self._gang.step(1 if self.rank == 0 else 0, float("nan"))  # A total weight of 1 makes the servers' mean a sum.
         self._clear()
         self._pushed.clear()
         self._exchanged = True
@@ -187,7 +188,7 @@ def _pairs(key: Any, value: Any) -> list[tuple[str, Any]]:
 
 
 def _array(value: Any) -> Values:
-    if hasattr(value, "detach"):  # of PyTorch
+    if hasattr(value, "detach"):  # a PyTorch tensor
         value = value.detach().cpu().numpy()
     return np.asarray(value, np.float32)
 

@@ -35,11 +35,11 @@ else:
 class Kind:
     """The type of a value that is passed between steps."""
 
-    # "table", "file", "folder" and "model" are files; "number", "integer", "boolean", "string" and "list" are values; "any" is whatever
-    # comes. The operators of Weir know others, such as "dataset".
+    # A file kind ("table", "file", "folder", "model"), a value kind ("number", "integer", "boolean", "string", "list")
+    # or "any". Built-in operators have more kinds, such as "dataset".
     name: str
     optional: bool = False
-    # Of a list of files: the kind of each, such as "table". Loops make such lists.
+    # For a list of files, such as a loop's output, the kind of each element.
     items: str = ""
 
     @property

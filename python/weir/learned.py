@@ -74,7 +74,7 @@ def features(folder: str | os.PathLike[str], table: Any) -> torch.Tensor:
     rows = len(next(iter(columns.values()), ()))
     numbers, raw = [], torch.zeros(rows)
     for feature in schema.get("features") or []:
-        if feature.get("indicator"):  # of the column before it
+        if feature.get("indicator"):  # the missing-value indicator of the previous column
             numbers.append(raw.isnan().float())
             continue
         raw = torch.tensor([float("nan") if value is None or value == "" else _number(value) for value in columns[feature["name"]]])
@@ -111,6 +111,6 @@ def _tensors(path: Path) -> dict[str, torch.Tensor]:
         if end == first:
             found[name] = torch.empty(shape, dtype=datatype)
             continue
-        part = content[begin + first : begin + end]  # a copy, so that each tensor begins where it may
+        part = content[begin + first : begin + end]  # Slicing copies, which aligns the tensor.
         found[name] = torch.frombuffer(part, dtype=datatype).view(shape)
     return found

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-ENTRIES = 10_000  # files and directories behind one link
+ENTRIES = 10_000  # the maximum number of files and directories behind one link
 SOURCES = (".py", ".sh", ".R", ".jl", ".js", ".rb", ".pl", ".sql")
 
 
@@ -16,7 +16,7 @@ SOURCES = (".py", ".sh", ".R", ".jl", ".js", ".rb", ".pl", ".sql")
 class Target:
     """The content behind symbolic links."""
 
-    budget: int  # bytes that may still be added
+    budget: int  # remaining bytes
     names: list[str] = field(default_factory=list)  # entries below linked directories
     links: set[str] = field(default_factory=set)  # links that are archived as their targets
 

@@ -59,7 +59,7 @@ def run(workflow: Workflow, arguments: Mapping[str, Any]) -> Results:
         if name not in arguments and default is None:
             raise TypeError(f"{workflow.name}: missing required input {name}")
         inputs[name] = arguments.get(name, (folder or Path()) / default if kind.is_file and default else default)
-        if frames.is_frame(inputs[name]):  # as a submission uploads it
+        if frames.is_frame(inputs[name]):  # Use a file, as a submission does.
             inputs[name] = frames.as_file(inputs[name])
         inputs[name] = transfer.literal(inputs[name])
     here = _Here(flow, workflow, inputs, folder)
@@ -82,7 +82,7 @@ class Skipped(Exception):
 
 
 class _Far:
-    """An output of a step that ran on the cluster."""
+    """An output of a step that ran on the cluster. It is downloaded on access."""
 
     def __init__(self, run: Run, name: str) -> None:
         self._run, self._name = run, name
@@ -123,18 +123,20 @@ class _Here:
     def __init__(self, flow: graph.Graph, workflow: Workflow, inputs: Mapping[str, Any], folder: Path | None) -> None:
         self.flow, self.folder = flow, folder
         self._workflow, self._inputs = workflow, inputs
-        # What each step has made by name, None if it was skipped. Those of the cluster have _Far values.
+        # Each step's outputs by name, or None if it was skipped. Steps that ran on the cluster have _RemoteOutput
+        # values.
         self.made: dict[Step, dict[str, Any] | None] = {}
-        # Steps of the cluster: all of them so far, since later ones may need them again, and those that wait.
+        # The cluster steps that were submitted, which later steps may depend on, and those that are queued.
         self._sent: list[Step] = []
         self._waiting: list[Step] = []
-        self._each: dict[str, Any] = {}  # the values of all enclosing loops, by reference
-        # All references of the workflow with the steps that have them. A run tells of its loops only what its outputs name.
+        self._each: dict[str, Any] = {}  # the variables of all enclosing loops, by reference name
+        # Every reference in the workflow, with the step that contains it. A run exposes a loop's results only through
+        # workflow outputs, so these determine which outputs a submission declares.
         self.asked: list[tuple[Step | None, Reference]] = []
 
     def take(self, step: Step) -> None:
         """Run a step, or queue it for the next submission to the cluster."""
-        if step.inner is not None and "each" not in step.options:  # a workflow within this one
+        if step.inner is not None and "each" not in step.options:  # a nested workflow
             for inner in step.inner.steps:
                 self.take(inner)
         elif not _is_here(step):
@@ -168,7 +170,7 @@ class _Here:
         """Evaluate a step's condition."""
         when = step.options.get("when", True)
         if isinstance(when, str):
-            return when == "always"  # A failure ends everything here.
+            return when == "always"  # A local run stops at the first failure, so "failed" never holds.
         return bool(when.value(self.resolve) if isinstance(when, Expression) else when)
 
     def resolve(self, value: Any, kind: Kind = ANY) -> Any:
@@ -189,7 +191,7 @@ class _Here:
                 return self._inputs[names[0]]
             if where == "each":
                 return self._each[".".join(reference.names)]
-            return 0 if where == "run" else ""  # There is no run, and a failure ends everything here.
+            return 0 if where == "run" else ""  # A local run has no number and no failure details.
         made, name = self.made[reference.step], ".".join(reference.names)
         if made is None:
             raise Skipped
@@ -242,7 +244,7 @@ class _Here:
     def send(self) -> None:
         """Submit the queued steps. Earlier steps that they depend on are included and come from the step cache."""
         needed = list(self._waiting)
-        for step in needed:  # It grows meanwhile.
+        for step in needed:  # The list grows during iteration.
             for other in self._needs(step):
                 if (whole := whole_of(other, self._sent)) and whole not in needed:
                     needed.append(whole)
@@ -279,7 +281,7 @@ class _Writer(Writer):
         super().__init__(here.flow, here.folder)
         self._here, self._steps = here, steps
         self.inputs: dict[str, Any] = {}
-        self._models: dict[str, str] = {}  # Inputs by the steps that hand them on: operators take models of steps alone.
+        self._models: dict[str, str] = {}  # input names by pass-through step; operators accept models only as step outputs
         self.outputs = {f"loop{place}": asked[1] for place, asked in enumerate(here.asked) if self._leaves_loop(*asked)}
 
     def _leaves_loop(self, step: Step | None, reference: Reference) -> bool:

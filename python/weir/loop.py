@@ -60,8 +60,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._gang: Gang = gang()
         self._module = parameters if isinstance(parameters, torch.nn.Module) else None
         self._wrapped = parameters if isinstance(parameters, torch.optim.Optimizer) else None
-        self._kind = ""  # the class of the wrapped optimizer
-        self._frozen: list[torch.Tensor] = []  # parameters that the servers do not have
+        self._kind = ""  # the class name of the wrapped optimizer
+        self._frozen: list[torch.Tensor] = []  # parameters that are not stored on the servers
         if self._wrapped is not None:
             if optimizer is not None or rate is not None or settings:
                 raise TypeError(
@@ -84,15 +84,15 @@ class DistributedOptimizer(torch.optim.Optimizer):
         # Optimizer.__init__ would copy the groups, which must stay those of the wrapped optimizer.
         self.__setstate__({"defaults": {"lr": rate} if self._wrapped is None else self._wrapped.defaults, "state": defaultdict(dict)})
         self._notes = Notes()
-        self._watch_states()  # already now, since the script may keep a reference to one
+        self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.
         self._kept: dict[str, Any] = {}
         self._joined = False
-        self._calls = 0  # of step in this iteration
-        self._displaced = False  # The version is not the one that follows the last iteration: after a restart or a rollback.
-        self._replaying = False  # This iteration repeats the one that made the version.
-        self._watch: Watch | None = None  # after a restart
-        self._carried: Carried | None = None  # until the first step after a restart
-        self._changes: Changes | None = None  # with several replicas, until a change is found
+        self._calls = 0  # calls of step in this iteration
+        self._displaced = False  # whether a restart or rollback has changed the version since the last iteration
+        self._replaying = False  # whether this iteration replays the one that produced the current version
+        self._watch: Watch | None = None  # set after a restart
+        self._carried: Carried | None = None  # set from a restart until the next step
+        self._changes: Changes | None = None  # set with several replicas, until it detects a change
 
     @property
     def rank(self) -> int:
@@ -207,7 +207,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._wrapped._opt_called = True  # Otherwise its schedulers warn that they were called before the optimizer.
         self._calls += 1
         if self.state is not self._states[0] or self._wrapped is not None and self._wrapped.state is not self._states[1]:
-            self._state_used()  # It was assigned, as load_state_dict does.
+            self._state_used()  # The attribute was reassigned, as load_state_dict does.
         if self._calls > 1 and self._watch:
             self._notes.add(Note.STEPS)
         with torch.no_grad():
@@ -279,7 +279,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._states = [moments.watch(optimizer) for optimizer in (self, self._wrapped) if optimizer is not None]
 
     def _state_used(self) -> None:
-        if self._spec["name"] not in ("sgd", "torch_sgd"):  # These have no state.
+        if self._spec["name"] not in ("sgd", "torch_sgd"):  # Plain SGD has no state.
             self._notes.add(Note.OPTIMIZER_STATE)
 
     def _wrapped_parameters(self) -> dict[str, torch.Tensor]:
@@ -392,7 +392,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
             return
         writes, checksum = vector.take_writes()
         if not isinstance(self._gang, Together) and expected & (expected - 1):
-            # Nothing restores the state of a script that runs alone. It is stored at powers of two, to report errors as a cluster does.
+            # A local run never restores its state. It still serializes the state at powers of two, to raise the same
+            # errors as a cluster.
             self._gang.step(records, loss, control)
             vector.read()
             return

@@ -8,9 +8,9 @@ import re
 import textwrap
 from typing import Any
 
-WIDTH = 120  # of a line; what is longer gets several
+WIDTH = 120  # Longer fields are split over several lines.
 _PLAIN = re.compile(r"(\.{0,2}/)?[A-Za-z_][\w./@*+-]*( [\w./@*+=<>()-]+)*|--?[A-Za-z][\w-]*|\d+([KMGT]iB|ms|[smhd])", re.ASCII)
-_WHOLE: dict[str, Any] = {"break_long_words": False, "break_on_hyphens": False}  # words, for textwrap
+_WHOLE: dict[str, Any] = {"break_long_words": False, "break_on_hyphens": False}  # textwrap options
 _WORDS = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 
 
@@ -56,7 +56,7 @@ def scalar(value: Any, inner: bool) -> str:
     if isinstance(value, (int, float)):
         if not math.isfinite(value):
             raise ValueError(f"workflow values must be finite, got {value}")
-        return re.sub(r"^(-?\d+)e", r"\1.0e", repr(value))  # Some readers of YAML take 1e-05 for a text.
+        return re.sub(r"^(-?\d+)e", r"\1.0e", repr(value))  # Some YAML parsers read 1e-05 as a string.
     if not inner and re.fullmatch(r"\$\{[\w.]+\}" if not isinstance(value, Verbatim) else r"[A-Za-z(](?!.*(: | #)).*", value):
         return str(value)
     if _PLAIN.fullmatch(value) and value.lower() not in _WORDS:

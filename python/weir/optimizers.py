@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 Values = NDArray[np.float32]
 
-# What each takes besides its rate, with the defaults.
+# Each optimizer's hyperparameters other than the learning rate, with their defaults.
 SETTINGS: dict[str, dict[str, float]] = {
     "sgd": {},
     "momentum": {"momentum": 0.9},
@@ -19,10 +19,10 @@ SETTINGS: dict[str, dict[str, float]] = {
     "adam": {"beta1": 0.9, "beta2": 0.999, "epsilon": 1e-8},
     "ftrl": {"beta": 1.0},
 }
-REPLACE = "replace"  # puts the gradient in the place of the values, for those who only want sums
-NOBODY = np.float32(-0.0)  # the gradient of values that stay then; a sum is -0 only if all that it adds up are
+REPLACE = "replace"  # a pseudo-optimizer that overwrites each value with the summed gradient
+NOBODY = np.float32(-0.0)  # With REPLACE, this gradient leaves a value unchanged. A sum is -0 only if all of its terms are.
 COMMON = ("l1", "l2", "weight_decay")
-# The optimizers of torch.optim that the servers have, with their number of state values per parameter.
+# The torch.optim optimizers that the servers implement, with the number of state values per parameter.
 TORCH_SLOTS = {
     "torch_sgd": 0, "torch_momentum": 1, "torch_adagrad": 1, "torch_adam": 2, "torch_amsgrad": 3,
     "torch_rmsprop": 1, "torch_rmsprop_full": 3,
@@ -54,7 +54,7 @@ class Optimizer:
             dict.fromkeys(COMMON, 0.0) | SETTINGS.get(self.name, {}) | {k: v for k, v in spec.items() if k != "schedule"}
         )
         self.state: list[Values] = []
-        self.count = 0  # of updates
+        self.count = 0  # updates applied so far
 
     def update(self, step: int, w: Values, g: Values, group: Mapping[str, Any] | None = None) -> None:
         """Apply training step `step`, counted from 1. `group` has the hyperparameters that a script set for this step."""
@@ -76,7 +76,7 @@ class Optimizer:
             return
         g = g + np.float32(s["l2"]) * w
         w *= np.float32(1 - rate * s["weight_decay"])
-        own: Any = rate  # of each parameter, by which l1 counts
+        own: Any = rate  # the per-parameter learning rate, which scales the L1 penalty
         match self.name:
             case "sgd":
                 w -= rate * g

@@ -29,13 +29,13 @@ def cluster() -> Cluster:
         )
     folder = frames.folder()
     lock = (folder / "lock").open("w")
-    fcntl.flock(lock, fcntl.LOCK_EX)  # until this program ends: then the cluster does, too
+    fcntl.flock(lock, fcntl.LOCK_EX)  # The cluster exits when the lock is released, which happens when this process exits.
     _locks.append(lock)
     environment = {
         **os.environ,
         "WEIR_CONTEXT": str(folder / "context.json"),
         "WEIR_WHILE_LOCKED": lock.name,
-        "WEIR_PYTHON": sys.executable,  # functions in loops see the packages that are here
+        "WEIR_PYTHON": sys.executable,  # Functions in loops get the packages of this interpreter.
     }
     command = [program, "dev", "--port", "0", "--serve-port", "0", "--dir", str(folder / "dev")]
     running = subprocess.Popen(
@@ -45,7 +45,7 @@ def cluster() -> Cluster:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        start_new_session=True,  # Ctrl-C is for this program alone.
+        start_new_session=True,  # Keep Ctrl-C from reaching the cluster.
     )
     assert running.stdout is not None
     told: deque[str] = deque(maxlen=20)
@@ -66,7 +66,7 @@ _locks: list[IO[str]] = []
 
 def _end(running: subprocess.Popen[str]) -> None:
     running.terminate()
-    with contextlib.suppress(subprocess.TimeoutExpired):  # It ends without us, too.
+    with contextlib.suppress(subprocess.TimeoutExpired):  # Releasing the lock stops it anyway.
         running.wait(20)
 
 

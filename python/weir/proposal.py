@@ -19,7 +19,7 @@ from weir.spec import Spec
 if TYPE_CHECKING:
     from weir.cluster import Cluster
 
-# Where a workflow has what train calls by a short name.
+# The workflow setting for each keyword argument of train.
 SETTINGS = {
     "epochs": "train.epochs",
     "batch": "train.batch",
@@ -31,7 +31,7 @@ SETTINGS = {
 }
 ARGUMENTS = "train.model.arguments"
 DATA_SET = re.compile(r"[a-z0-9][a-z0-9-]*(@[a-z0-9_-]+)?")
-FILLED = ("inputs", "outputs")  # parameters of a constructor that follow from the data
+FILLED = ("inputs", "outputs")  # constructor parameters that are derived from the data
 
 
 def plan(
@@ -53,7 +53,7 @@ def plan(
     wishes = {SETTINGS[key]: value for key, value in given.items() if value is not None} | dict(settings)
     if isinstance(optimizer := wishes.get("train.optimizer"), str):
         wishes["train.optimizer"] = {"name": optimizer}
-    # A parameter of the constructor may have a name that train has, too.
+    # Constructor arguments whose names collide with those of train are passed in settings.
     arguments = {**wishes.pop(ARGUMENTS, {}), **arguments}
     code = _code_of(model, arguments, [*given, "learning_rate", "label", "deploy", "name", "settings", "tags", "note", "fresh"])
     if code and arguments:
@@ -123,7 +123,7 @@ def _propose(cluster: Cluster, data: Any, request: dict[str, Any]) -> tuple[str,
     try:
         answer = cluster.call("POST", "/workflows/propose", request | ({"categorical": categorical} if categorical else {}))
     except Invalid as error:
-        if not categorical or not str(error).startswith("there is no categorical;"):  # as an earlier release responds
+        if not categorical or not str(error).startswith("there is no categorical;"):  # Older coordinators reject the field.
             raise
         answer = cluster.call("POST", "/workflows/propose", request)
         answer["notes"].append(f"{', '.join(categorical)}: this coordinator ignores categorical types; upgrade it, or set 'categories'")

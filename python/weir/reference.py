@@ -12,9 +12,9 @@ from weir.kinds import ANY, Kind
 if TYPE_CHECKING:
     from weir.graph import Step
 
-Names = Callable[["Reference"], str]  # says how a reference is written, such as steps.clean.table
+Names = Callable[["Reference"], str]  # formats a reference, such as steps.clean.table
 
-# The operators of conditions: how tightly each binds, and what it does here.
+# The precedence and the local implementation of each operator in conditions.
 _OPERATORS: dict[str, tuple[int, Callable[[Any, Any], Any]]] = {
     "or": (1, lambda a, b: a or b),
     "and": (2, lambda a, b: a and b),
@@ -146,9 +146,9 @@ class Reference(Expression):
 
     def __init__(self, step: Step | None, names: tuple[str, ...], kind: Kind = ANY) -> None:
         super().__init__("")
-        # The step that makes it; none for inputs and for the values of a loop.
+        # The step that produces the value, or None for workflow inputs and loop variables.
         self.step = step
-        # Where it is found: ("inputs", "rate"), ("each", "rate"), or what the step calls it.
+        # The path of the value: ("inputs", "rate"), ("each", "rate"), or the name of the step's output.
         self.names = names
         self.kind = kind
 

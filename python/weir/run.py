@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
     from weir.cluster import Cluster
 
-PREFIX = "/api/v1"  # of the HTTP interface
+PREFIX = "/api/v1"  # path prefix of the HTTP API
 ENDED = ("succeeded", "failed", "cancelled")
-GROUPS = ("tags", "metrics", "params")  # of what a run is known by, in the order of their columns
-SILENCE = 60.0  # seconds after which a stream that says nothing is taken for dead; it beats each 15
+GROUPS = ("tags", "metrics", "params")  # groups of summary columns, in display order
+SILENCE = 60.0  # seconds after which an idle stream is considered dead; the server sends a heartbeat every 15
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ class Line:
     """
 
     time: str
-    # Of the process: "<run>/<step>/<try>/<role>/<place>/<start>".
+    # The format is "<run>/<step>/<attempt>/<role>/<index>/<start>".
     task: str
     stream: str
     text: str
@@ -91,7 +91,6 @@ class Run(Mapping[str, Any]):
         self._take(content)
 
     def _take(self, content: dict[str, Any]) -> None:
-        # All that the cluster tells of it, as "weir run show -o json" prints it.
         self.content = content
         self.id: str = content["id"]
         self.number: int = content["number"]
@@ -103,7 +102,7 @@ class Run(Mapping[str, Any]):
     def __getitem__(self, output: str) -> Any:
         if output not in self._outputs:
             raise NoOutput(f"run {self.number} (last known state: {self.state})", output, self._outputs)
-        if _is_stored(self._outputs[output]):  # It was too large for the response that described the run.
+        if _is_stored(self._outputs[output]):  # The value was too large to be inlined in the run.
             self._outputs[output] = json.loads(self.cluster.send("GET", f"/runs/{self.id}/files/{quote(output, safe='')}"))
         return self._outputs[output]
 
@@ -141,12 +140,12 @@ class Run(Mapping[str, Any]):
             try:
                 for line in self.cluster.servers.lines(f"{PREFIX}/runs/{self.id}/events", SILENCE):
                     news = json.loads(line)
-                    if "error" in news:  # such as a new leader
+                    if "error" in news:  # for example, after a leader change
                         break
                     self._take(news["run"])
                     told.tell(self, news["progress"])
             except OSError:
-                self.refresh()  # says what is wrong if no coordinator answers
+                self.refresh()  # raises Unreachable if no coordinator responds
             if self.state not in ENDED:
                 time.sleep(0.2)
         told.end(self)
@@ -165,9 +164,10 @@ class Run(Mapping[str, Any]):
         """Return the Python traceback of the user code that failed, if any."""
         try:
             cause = self.cluster.call("GET", f"/runs/{self.id}/cause")["cause"]
-        except (Refused, OSError):  # The reason itself is known.
+        except (Refused, OSError):  # The traceback is optional; the caller has the failure message.
             return []
-        lines = [str(line["text"]) for line in cause["lines"] if not line["text"].startswith("weir: ")]  # That is the reason again.
+        # Lines with this prefix repeat the failure message.
+        lines = [str(line["text"]) for line in cause["lines"] if not line["text"].startswith("weir: ")]
         starts = [place for place, line in enumerate(lines) if line.startswith("Traceback ")]
         return ["", *lines[starts[-1] :]] if starts else []
 
@@ -325,14 +325,14 @@ class _Teller:
     def __init__(self, to: TextIO | None) -> None:
         self._to = to
         self._in_notebook = to is not None and "ipykernel" in sys.modules
-        # What people put in place of standard output may not know what a terminal is.
+        # A replacement for sys.stdout may lack isatty.
         self._renews = self._in_notebook or getattr(to, "isatty", bool)()
         self._last = ""
-        self._display: Any = None  # in a notebook, which keeps its last text alone
+        self._display: Any = None  # the notebook display handle, which is updated in place
 
     def tell(self, run: Run, progress: list[dict[str, Any]]) -> None:
         busy = [step["name"] for step in run.content["steps"] if step["state"] == "running"]
-        if not busy:  # between two steps
+        if not busy:  # between steps
             return
         parts = [f"run {run.number}: {', '.join(busy)}"]
         if self._renews:
@@ -350,7 +350,7 @@ class _Teller:
             print(file=self._to)
         for step in run.content["steps"] if self._to else ():
             notes = step["outputs"].get("notes")
-            for note in notes if isinstance(notes, list) else ():  # A command may call something else so.
+            for note in notes if isinstance(notes, list) else ():  # A command may have an unrelated output named "notes".
                 print(f"note: {step['name']}: {note}", file=self._to)
 
     def _say(self, text: str) -> None:
@@ -374,4 +374,4 @@ class _Teller:
 
 
 def _number(value: float | str) -> str:
-    return f"{value:.4g}" if isinstance(value, (int, float)) else value  # NaN is a text
+    return f"{value:.4g}" if isinstance(value, (int, float)) else value  # JSON encodes NaN as a string.

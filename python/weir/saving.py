@@ -22,7 +22,7 @@ from typing import Any
 from weir import task
 
 SUFFIX = ".safetensors"
-NOTE = "weir"  # the entry of the file's metadata that says how its arrays belong together
+NOTE = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
 KINDS = {
     "bool": "BOOL", "uint8": "U8", "int8": "I8", "uint16": "U16", "int16": "I16", "uint32": "U32", "int32": "I32",
     "uint64": "U64", "int64": "I64", "float16": "F16", "bfloat16": "BF16", "float32": "F32", "float64": "F64",
@@ -72,7 +72,7 @@ class Checkpoint:
         names = [int(path.stem) for _, path in self._entries() if path.stem.isdigit()]
         name = f"{max(names, default=0) + 1:012d}"
         unfinished = self.folder / f".{name}"
-        if unfinished.is_dir():  # An earlier program was interrupted here.
+        if unfinished.is_dir():  # left by an interrupted save
             shutil.rmtree(unfinished)
         unfinished.unlink(missing_ok=True)
         if isinstance(state, Path):
@@ -82,7 +82,7 @@ class Checkpoint:
         else:
             name += SUFFIX
             write(unfinished, state)
-        # Whoever looks knows by this time that nobody writes to it any more.
+        # Backdate the entry, so that it is not mistaken for a write in progress.
         os.utime(unfinished, (0, time.time() - 1))
         unfinished.rename(self.folder / name)
         self._saved_at = time.monotonic()
@@ -90,7 +90,7 @@ class Checkpoint:
     def _entries(self) -> Iterator[tuple[int, Path]]:
         for path in self.folder.iterdir():
             if not path.name.startswith("."):
-                with contextlib.suppress(FileNotFoundError):  # Weir deletes old ones at any time.
+                with contextlib.suppress(FileNotFoundError):  # Weir may delete old checkpoints at any time.
                     yield path.stat().st_ctime_ns, path
 
 
@@ -116,7 +116,7 @@ def write(path: Path, state: Any) -> None:
     arrays: dict[str, tuple[str, list[int], Any]] = {}
     note = json.dumps(_pack(state, "", arrays))
     header: dict[str, Any] = {"__metadata__": {NOTE: note}}
-    # Those with the longest values come first, so that each begins at a multiple of its own.
+    # Sort by decreasing element size, so that every array is aligned.
     ordered = sorted(arrays.items(), key=lambda item: -int(re.sub(r"\D", "", item[1][0]) or 8))
     offset = 0
     for name, (kind, shape, content) in ordered:
@@ -132,7 +132,7 @@ def write(path: Path, state: Any) -> None:
 
 def read(path: Path) -> Any:
     """Read a value that `write` stored."""
-    content = bytearray(path.read_bytes())  # Arrays are views of it, which may be written.
+    content = bytearray(path.read_bytes())  # The arrays are writable views of this buffer.
     (length,) = struct.unpack_from("<Q", content)
     header = json.loads(content[8 : 8 + length])
 
@@ -144,8 +144,9 @@ def read(path: Path) -> Any:
     return _unpack(json.loads(header["__metadata__"][NOTE]), find)
 
 
-# A value that JSON does not have is an object with one of these names: "$array" and "$tensor" name an array, "$number" one without
-# dimensions, "$pairs" has a dictionary whose keys are no texts.
+# A value that JSON cannot represent is encoded as an object with one special key: "$array", "$tensor" and "$number" (a
+# NumPy scalar) name an array, "$pairs" holds a dictionary with non-string keys, and "$tuple" and "$bytes" hold those
+# types.
 
 
 def _pack(value: Any, place: str, arrays: dict[str, tuple[str, list[int], Any]]) -> Any:

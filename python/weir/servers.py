@@ -14,8 +14,8 @@ from urllib.parse import SplitResult, urlsplit
 from weir import trust
 from weir.errors import Unreachable, refused
 
-CONNECT = 2.0  # seconds that one of several addresses has to take a connection
-CHUNK = 1 << 20  # bytes of a file that are sent at once
+CONNECT = 2.0  # seconds; applies when there are other addresses to try
+CHUNK = 1 << 20  # buffer size for uploads and downloads
 
 Body = bytes | IO[bytes] | None
 
@@ -26,16 +26,16 @@ class Servers:
     def __init__(
         self, kind: str, addresses: Sequence[str], timeout: float, header: Mapping[str, str] | None = None, token: str = ""
     ) -> None:
-        self.kind = kind  # for messages
+        self.kind = kind  # "gateway" or "coordinator", for error messages
         self.addresses = [urlsplit(a if "://" in a else f"http://{a}") for a in addresses]
-        # In seconds: how long a question may wait for its answer, whatever dies meanwhile.
+        # The time limit for a request in seconds, including retries and failover.
         self.timeout = timeout
         self._header = dict(header or {})
         if token:
             self._header["Authorization"] = f"Bearer {token}"
         self._authority = trust.authority(token)
-        self._idle: deque[_Line] = deque()  # Each question takes one for itself, and gives it back.
-        self._turn = 0  # the address that has answered last
+        self._idle: deque[_Line] = deque()  # A request holds one connection exclusively and then returns it.
+        self._turn = 0  # the index of the address that responded last
         self._answered = False
 
     def ask(
@@ -136,7 +136,7 @@ class _Line:
             if response.will_close:
                 self.close()
             return response, answer
-        except BaseException:  # After Ctrl-C, too: the next question must not get this answer.
+        except BaseException:  # Includes Ctrl-C: the next request must not read this response.
             self.close()
             self.turn = (self.turn + 1) % len(self.addresses)
             raise
@@ -149,7 +149,7 @@ class _Line:
         return self._connection.getresponse()
 
     def _connect(self, timeout: float) -> http.client.HTTPConnection:
-        # A machine that is gone refuses nothing. So it gets little time if there are others.
+        # Connecting to a dead host hangs instead of failing, so use a short timeout if there are other addresses.
         patience = min(timeout, CONNECT) if len(self.addresses) > 1 else timeout
         connection: http.client.HTTPConnection
         if self._authority:

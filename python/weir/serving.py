@@ -17,7 +17,8 @@ from weir.run import Run
 if TYPE_CHECKING:
     from weir.cluster import Cluster
 
-# A step hands the file on, since that is what "export" takes.
+# The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
+# through.
 PUSH = """apiVersion: weir/v1
 kind: Workflow
 name: push
@@ -44,7 +45,7 @@ def _await_change(cluster: Cluster, change: int) -> None:
     while True:
         asked = time.monotonic()
         status = cluster.call("GET", "/deployments", change=change, what="deploying", limit=1)
-        if not status["total"]:  # The coordinator has waited a few seconds for the gateways.
+        if not status["total"]:  # The coordinator has already waited a few seconds for the gateways.
             lagging = status.get("lagging_gateways")
             if not lagging:
                 return
@@ -69,7 +70,7 @@ def deploy(cluster: Cluster, model: str | int | Run, name: str, settings: Mappin
         if versions:
             newest = max(versions, key=lambda version: str(version["created_at"]))
             wish["model"] = f"{newest['model']}@{newest['version']}"
-        else:  # Its training has checkpoints.
+        else:  # The run has registered no model, so serve its checkpoints.
             wish["follow_run"] = run.id
     if name:
         wish["name"] = name

@@ -23,11 +23,12 @@ from typing import Any
 class Source:
     """The source of a function or class. Other machines receive the files and pass the reference to `load`."""
 
-    # Path of its file below the folder and its name there, such as "flats.py:clean".
+    # The file's path relative to the directory, and the name in that file, such as "flats.py:clean".
     reference: str
-    # The folder of the file; None if the code comes from a notebook.
+    # The code directory, or None if the code comes from a notebook.
     folder: Path | None
-    # What no folder has: texts by path. For a notebook these are the definitions of its cells that are needed, and modules beside it.
+    # In-memory source files by path. For a notebook, these are the required cell definitions and the local modules that
+    # they import.
     files: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -112,7 +113,7 @@ def _import_file(folder: Path, path: str) -> ModuleType:
         module = importlib.import_module(dotted)
         if file_of(module) == folder / path:
             return module
-        dotted = f"_{dotted}"  # Another module has this name, such as one of Python's own.
+        dotted = f"_{dotted}"  # The name is taken by another module, such as one in the standard library.
     specification = importlib.util.spec_from_file_location(re.sub(r"\W", "_", dotted), folder / path)
     if specification is None or specification.loader is None:
         raise ImportError(f"{path} cannot be imported")
@@ -138,18 +139,18 @@ class _Cells:
     """The definitions in a notebook, from which the dependencies of a function or class are extracted."""
 
     def __init__(self, cells: Iterable[str], values: Mapping[str, Any]) -> None:
-        self._values = values  # as they are now
+        self._values = values  # the current values of the notebook's globals
         self._statements: list[tuple[ast.stmt, str]] = []
         self._binds: dict[str, list[int]] = {}
         for cell in cells:
             try:
                 body = ast.parse(cell).body
-            except SyntaxError:  # It was no Python, and did nothing.
+            except SyntaxError:  # The cell failed to run, so it defined nothing.
                 continue
             for statement in body:
                 for name in _bound(statement):
                     if name not in self._binds or not _changes(statement):
-                        self._binds[name] = []  # What it was before does not matter.
+                        self._binds[name] = []  # A new binding supersedes the earlier ones.
                     self._binds[name].append(len(self._statements))
                 self._statements.append((statement, _text(cell, statement)))
 
@@ -187,7 +188,7 @@ def _text(cell: str, statement: ast.stmt) -> str:
     first = min([statement.lineno, *(decorator.lineno for decorator in getattr(statement, "decorator_list", []))])
     lines = cell.splitlines()[first - 1 : statement.end_lineno]
     if first == statement.lineno and statement.col_offset or ";" in lines[-1]:
-        return ast.unparse(statement)  # It shares a line with others.
+        return ast.unparse(statement)  # The statement shares a line with other statements.
     return "\n".join(lines)
 
 
@@ -217,7 +218,7 @@ def _used(statement: ast.stmt) -> set[str]:
         table = tables.pop()
         names |= {s.get_name() for s in table.get_symbols() if s.is_referenced() and (s.is_global() or table.get_type() == "module")}
         tables += table.get_children()
-    for node in ast.walk(statement):  # Annotations may be texts.
+    for node in ast.walk(statement):  # Annotations may be strings.
         for annotation in (getattr(node, "annotation", None), getattr(node, "returns", None)):
             if isinstance(annotation, ast.Constant) and isinstance(annotation.value, str):
                 names |= {name.id for name in ast.walk(ast.parse(annotation.value, mode="eval")) if isinstance(name, ast.Name)}

@@ -17,13 +17,13 @@ from weir.graph import Place
 class Spec:
     """A generated workflow: the in-memory equivalent of the files that `weir submit` reads."""
 
-    name: str  # of its file
+    name: str  # the file name
     text: str
-    # Relative paths begin there, and commands see its files. None: they see those below alone.
+    # The base of relative paths, and the code directory of commands. If None, commands get only `files`.
     folder: Path | None
-    # Files of the code that no folder has, by path.
+    # In-memory source files by path.
     files: Mapping[str, str] = field(default_factory=dict)
-    # Where a person has written each line.
+    # The source map: the location in user code of each line of `text`.
     places: list[Place | None] = field(default_factory=list)
 
     def explain(self, message: str) -> str:
@@ -36,7 +36,7 @@ class Spec:
                 told.append(f"{place}: {line[found.end() :]}")
                 if written := linecache.getline(place.file, place.line).rstrip():
                     told.append(f"  {place.line} | {written.strip()}")
-            elif not told or not re.match(r"  +\d* \| ", line):  # The excerpt is of a file that nobody has seen.
+            elif not told or not re.match(r"  +\d* \| ", line):  # Drop excerpts of the generated YAML, which the user has not seen.
                 told.append(line)
         return "\n".join(told)
 

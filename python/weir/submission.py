@@ -22,11 +22,11 @@ if TYPE_CHECKING:
     from weir.cluster import Cluster
     from weir.workflows import Workflow
 
-CODE = 64 << 20  # bytes that the folder of each command may get
-LARGE = 1 << 20  # bytes from which an input is no code
-LOOK = 64 << 20  # bytes of a table that say what is in it
-SMALL = 1 << 20  # bytes of a file that is stored without asking whether the nodes see it
-# The moment that all files of an archive have, so that equal folders have equal archives: 1980, as for commands.
+CODE = 64 << 20  # size limit of a command's code directory
+LARGE = 1 << 20  # Larger input files are excluded from the code.
+LOOK = 64 << 20  # how much of a table is uploaded for profiling
+SMALL = 1 << 20  # Files up to this size are uploaded without checking whether the nodes can read them.
+# The modification time of all archive entries (1980, as in the CLI), so that equal directories produce equal archives.
 TIME = 315532800
 
 
@@ -48,7 +48,7 @@ def _prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[st
             request["workflows"][path] = (folder / path).read_text("utf-8")
     files: list[dict[str, Any]] = []
     for needed in needs["files"]:
-        if "://" in needed["path"]:  # The nodes read it where it is.
+        if "://" in needed["path"]:  # The nodes read URLs directly.
             continue
         if needed["input"] in tables:
             files.append(tables[needed["input"]])
@@ -88,7 +88,7 @@ def read(workflow: str | os.PathLike[str] | Workflow | Spec) -> Spec:
 
 
 def _value(name: str, value: Any) -> Any:
-    if hasattr(value, "item") and not getattr(value, "ndim", 0):  # a number of numpy
+    if hasattr(value, "item") and not getattr(value, "ndim", 0):  # a NumPy scalar
         return value.item()
     if isinstance(value, os.PathLike):
         return os.fspath(value)
@@ -116,7 +116,8 @@ def store_table(cluster: Cluster, table: Any) -> str:
         root = next(parent for parent in (Path(table), *Path(table).parents) if parent in path.parents)
         if any(file.parent != root for file in files):
             return _store_tree(cluster, root, files)
-    if path.stat().st_size > LOOK and path.suffix in (".csv", ".tsv", ".jsonl"):  # The nodes may see the whole of it.
+    # The nodes may be able to read the full file in place.
+    if path.stat().st_size > LOOK and path.suffix in (".csv", ".tsv", ".jsonl"):
         beginning = frames.folder() / path.name
         with path.open("rb") as content:
             beginning.write_bytes(content.read(LOOK).rpartition(b"\n")[0] + b"\n")
@@ -144,7 +145,7 @@ def find(path: Path) -> list[Path]:
     """Return the files that a path selects: the file itself, a directory's files, or the matches of a glob."""
     if path.is_dir():
         return directories.files_of(path)
-    for literal in (path, *path.parents):  # The longest leading part that matches as written is no pattern.
+    for literal in (path, *path.parents):  # The longest prefix that exists literally is not treated as a pattern.
         pattern = Path(glob.escape(str(literal)), path.relative_to(literal))
         if found := glob.glob(str(pattern)):  # noqa: PTH207 - the pattern may be absolute
             matches = [match for match in sorted(map(Path, found)) if not (match.is_dir() and directories.is_hidden(match))]
@@ -230,7 +231,7 @@ def archive_code(spec: Spec, path: str, hidden: set[Path]) -> bytes:
                 f"{folder}: the code directory is copied for every command and exceeds the limit of {CODE >> 20} MiB; move "
                 f"large files such as {name} out of it",
             )
-        del sizes[name]  # People keep data beside their workflow.
+        del sizes[name]  # Large files next to a workflow are usually data.
     return _archive(folder, sizes.keys() - more.keys(), more, linked.links)
 
 

@@ -64,8 +64,8 @@ def _write(variable: str, values: dict[str, Any], anew: bool = False) -> None:
         print(text)
         return
     with Path(path).open("w" if anew else "a", encoding="utf-8") as file:
-        file.write(text + "\n")  # in one piece: it is read while it grows
+        file.write(text + "\n")  # A single write, because the file is read while it grows.
 
 
 def _plain(value: Any) -> Any:
-    return value.tolist() if hasattr(value, "tolist") else value  # of numpy or torch
+    return value.tolist() if hasattr(value, "tolist") else value  # a NumPy or PyTorch value

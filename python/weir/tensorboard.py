@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from weir.cluster import Cluster
 
-PAUSE = 1.0  # seconds between two looks for news
+PAUSE = 1.0  # seconds
 
 
 def write(cluster: Cluster, run: str, folder: str | os.PathLike[str]) -> None:
@@ -41,7 +41,7 @@ class _Following:
         try:
             while not self.read():
                 time.sleep(PAUSE)
-        except Exception as error:  # Nobody waits for this thread.
+        except Exception as error:  # No caller joins this thread, so warn instead of raising.
             warnings.warn(f"run {self._run}: stopped updating the TensorBoard event files: {error}", stacklevel=1)
 
     def _write(self, file: dict[str, Any]) -> None:

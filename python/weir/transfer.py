@@ -1,4 +1,4 @@
-"""Convert values between the functions of a local run as a cluster does between steps. Start with `sent` and `received`."""
+"""Convert values between the functions of a local run as a cluster does between steps. Start with `as_output` and `as_argument`."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def _paths(value: Any) -> Any:
     return os.fspath(value) if isinstance(value, os.PathLike) else value
 
 
-_outputs: set[Path] = set()  # Input files are read in place, as on a node that has them.
+_outputs: set[Path] = set()  # Files that functions returned. Input files are read in place, as on a node.
 
 
 def _copy(path: Path, target: Path) -> Path:

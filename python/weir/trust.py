@@ -17,8 +17,8 @@ from typing import Any
 
 from weir.errors import Unreachable
 
-DIGEST = 32  # letters and digits
-ROLES = {"coordinator", "node"}  # who may answer
+DIGEST = 32  # base32 characters
+ROLES = {"coordinator", "node"}  # the certificate roles that are accepted for a server
 
 
 def authority(token: str) -> str:
@@ -37,7 +37,7 @@ class Connection(http.client.HTTPSConnection):
 
     def connect(self) -> None:
         address = (self.host, self.port, self._authority)
-        if _known(*address) is None:  # Nothing is said on this connection but who the other side is.
+        if _known(*address) is None:  # Fetch the certificate chain over an unverified connection that carries no data.
             with socket.create_connection((self.host, self.port), self.timeout) as plain, _unchecked().wrap_socket(plain) as met:
                 _remember(address, _chain(met))
         checked = _known(*address)
@@ -73,7 +73,7 @@ def _remember(address: tuple[str, int, str], chain: list[bytes]) -> None:
 def _trusting(certificate: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False  # Addresses change. What counts is who the authority says it is.
+    context.check_hostname = False  # Addresses change, so the certificate's role is checked instead.
     context.load_verify_locations(cadata=certificate)
     return context
 
@@ -90,14 +90,15 @@ def _chain(met: ssl.SSLSocket) -> list[bytes]:
     """Return the certificate chain that the peer presented."""
     if sys.version_info >= (3, 13):
         return list(met.get_unverified_chain())
-    inner: Any = met._sslobj  # type: ignore[attr-defined]  # Python 3.10 to 3.12 have it here alone.
+    inner: Any = met._sslobj  # type: ignore[attr-defined]  # private in Python 3.10 to 3.12
     return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in inner.get_unverified_chain() or ()]
 
 
 def _digest(certificate: bytes) -> str:
     """Return the digest of a certificate's public key, in the format of tokens."""
-    fields = _parts(_parts(certificate)[0])  # of what is signed
-    key = fields[6 if fields[0][0] == 0xA0 else 5]  # behind version, number, algorithm, issuer, validity and subject
+    fields = _parts(_parts(certificate)[0])  # the fields of TBSCertificate
+    # It follows the optional version, serial number, algorithm, issuer, validity and subject.
+    key = fields[6 if fields[0][0] == 0xA0 else 5]
     return base64.b32encode(hashlib.sha256(key).digest()).decode().lower()[:DIGEST]
 
 

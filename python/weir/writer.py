@@ -14,7 +14,7 @@ from weir.notation import Verbatim
 from weir.reference import Expression, Reference
 from weir.spec import Mistake
 
-# What a function hands on as files, by kind: see weir.call.store.
+# The glob that matches a function's file output, by kind. See weir.call.store.
 PATTERNS = {"table": "{}.*", "model": "{}.*", "file": "{}/*", "folder": "{}"}
 
 
@@ -60,7 +60,7 @@ class Writer:
             self._add(f"{step.name}:", indent, step.place)
             try:
                 self._step(step, indent + 2)
-            except Mistake:  # of a step within
+            except Mistake:  # A nested step has already added its location.
                 raise
             except (TypeError, ValueError) as error:
                 raise Mistake(f"{step.place}: {error}") from error
@@ -69,7 +69,8 @@ class Writer:
         def write(name: str, value: Any) -> None:
             self.field(name, value, indent, step.place, step.scope)
 
-        options = {"where" if name == "nodes" else name: value for name, value in step.options.items()}  # transform has a setting "where"
+        # "where" is also a setting of transform, so Python calls the option "nodes".
+        options = {"where" if name == "nodes" else name: value for name, value in step.options.items()}
         processes = options.pop("processes", None)
         description, when, after = (options.pop(name, None) for name in ("description", "when", "after"))
         if description:
@@ -134,7 +135,7 @@ class Writer:
             return {str(name): self._resolve(item, scope) for name, item in value.items() if item is not None}
         if isinstance(value, (list, tuple, set, range)):
             return [self._resolve(item, scope) for item in value]
-        if hasattr(value, "forward") and isinstance(value, type):  # a model of PyTorch
+        if hasattr(value, "forward") and isinstance(value, type):  # a PyTorch module class
             return self._bring(value).replace(".py:", ":")
         raise TypeError(f"cannot use {value!r} in a workflow: unsupported type {type(value).__name__}")
 

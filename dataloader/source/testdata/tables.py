@@ -24,7 +24,7 @@ import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 
 REGIONS = ["north", "São Paulo", "a/b", "x=y", "50%", "a+b: c", None]
-# DuckDB guesses these from the first file, which may have no quotes.
+# DuckDB infers these options from the first file, which may contain no quotes.
 QUOTING = {"parquet": "", "csv": ", quote = '\"', escape = '\"'"}
 cases: list[dict[str, Any]] = []
 
@@ -98,7 +98,7 @@ def delta_tables(rng: random.Random, root: Path) -> None:
                 deltalake.write_deltalake(path, data, mode="overwrite" if action == "overwrite" else "append", schema_mode="merge")
         expect(path, deltalake.DeltaTable(path).to_pyarrow_table())
 
-    # The feature alone is harmless: this writer still rewrites the files.
+    # Enabling deletion vectors is harmless here, because this writer still rewrites the files.
     path = root / "delta-feature"
     data = table(rng)
     deltalake.write_deltalake(path, data, configuration={"delta.enableDeletionVectors": "true"})
@@ -120,7 +120,8 @@ def partitions(rng: random.Random, root: Path) -> None:
         path = root / f"duck-{kind}"
         duckdb.sql(f"copy data to '{path}' (format {kind}, partition_by (day, region))")
         expect(path, duckdb.sql(f"from read_{kind}('{path}/*/*/*', hive_partitioning = true{QUOTING[kind]})").to_arrow_table())
-    pl.DataFrame(data).write_parquet(root / "polars", partition_by=["year"])  # which also stores the column
+    # Polars also stores the partition column in the files.
+    pl.DataFrame(data).write_parquet(root / "polars", partition_by=["year"])
     expect(root / "polars", pl.read_parquet(root / "polars").to_arrow())
 
 

@@ -36,8 +36,10 @@ def describe(path: str) -> tuple[str, str]:
 
 
 def installed(path: str) -> list[str]:
-    """Returns the files of a distribution with their digests, without those that differ between equal installations:
-    scripts, bytecode and metadata."""
+    """Returns a distribution's files with their digests.
+
+    Scripts, bytecode and metadata are omitted, because they differ between identical installations.
+    """
     if os.path.isfile(path + "/installed-files.txt"):  # setup.py install records no digests.
         return [str(os.stat(path + "/installed-files.txt").st_mtime_ns)]
     lines = read(path + "/RECORD", -1).splitlines()
@@ -45,7 +47,7 @@ def installed(path: str) -> list[str]:
 
 
 def modules(roots: list[str], covered: set[str]) -> list[str]:
-    """Returns the modules below directories with their content, except below the paths that distributions cover."""
+    """Returns the names and contents of the modules under `roots`, except for the paths in `covered`."""
     found, visited, count = [], set(), 0
     pending = [(root, "") for root in reversed(roots)]
     while pending:
@@ -85,7 +87,7 @@ def code_digest(distributions: list[str]) -> str:
     import hashlib
 
     digest = hashlib.sha256()
-    covered = {os.path.join(root, "weir") for root in roots}  # The agent's own package; editions cover what it computes.
+    covered = {os.path.join(root, "weir") for root in roots}  # Skip the agent's copy of weir; editions version its behavior.
     for path in distributions:
         files, directory = installed(path), os.path.split(path)[0]
         digest.update("".join(line + "\n" for line in files).encode("utf-8", "replace"))

@@ -1,4 +1,4 @@
-"""Writes small ONNX models, and beside each one some records with the answers of onnxruntime."""
+"""Writes small ONNX models, each with a JSON file of sample inputs and onnxruntime's outputs."""
 
 import json
 import pathlib
@@ -24,13 +24,13 @@ random = np.random.default_rng(0)
 
 
 def encode(values):
-    if isinstance(values, list):  # a mapping for each record, which Weir has as a row
+    if isinstance(values, list):  # one mapping per record, which Weir represents as a row
         values = np.array([[*row.values()] for row in values], np.float32)
     return {"shape": list(values.shape), "type": str(values.dtype), "values": values.ravel().tolist()}
 
 
 def answer(name):
-    """Writes what onnxruntime says of made-up records."""
+    """Writes random inputs for a model, and onnxruntime's outputs for them."""
     session = onnxruntime.InferenceSession(FOLDER / f"{name}.onnx", providers=["CPUExecutionProvider"])
     feeds = {}
     for tensor in session.get_inputs():
@@ -68,7 +68,7 @@ class Recurrent(nn.Module):
 
 
 class Indices(nn.Module):
-    """What takes values by their places, and adds up along letters."""
+    """Exercises indexing operators (TopK, Gather, Trilu, CumSum) and Einsum."""
 
     def forward(self, x):
         records, steps, _ = x.shape
@@ -80,7 +80,7 @@ class Indices(nn.Module):
 
 
 def write_traced():
-    """Models with operators that the usual exporter writes otherwise."""
+    """Writes models with the TorchScript exporter, which emits different operators than the default exporter."""
     torch.manual_seed(0)
     bag = nn.Sequential(nn.EmbeddingBag(20, 4), nn.Linear(4, 2))
     models = {
@@ -122,14 +122,14 @@ def write_torch():
         model.eval()
         path = FOLDER / f"{name}.onnx"
         torch.onnx.export(model, (example,), path, verbose=False)
-        # Notes about the source would be most of the file.
+        # Strip the source metadata, which would be most of the file.
         written = onnx.load(path, load_external_data=False)
         for part in [written.graph, *written.graph.node, *written.graph.value_info]:
             del part.metadata_props[:]
             part.doc_string = ""
         del written.graph.value_info[:]
         path.write_bytes(written.SerializeToString())
-        if not (weights := FOLDER / f"{name}.onnx.data").stat().st_size:  # They are in the model if there are few.
+        if not (weights := FOLDER / f"{name}.onnx.data").stat().st_size:  # Small weights are stored inline.
             weights.unlink()
         answer(name)
     torch.onnx.export(Transformer().eval(), (torch.randint(0, 20, (1, 5)),), FOLDER / "torch-transformer-traced.onnx", dynamo=False)
@@ -137,7 +137,7 @@ def write_torch():
 
 
 class Image(nn.Module):
-    """Has running averages, constants, and two weights that are equal in the beginning."""
+    """Has running averages, constants, and two weights with equal initial values."""
 
     def __init__(self):
         super().__init__()
@@ -152,7 +152,7 @@ class Image(nn.Module):
 
 
 class Journey(nn.Module):
-    """Sees rows of categories."""
+    """Has two embeddings of categorical columns."""
 
     def __init__(self):
         super().__init__()
@@ -166,7 +166,7 @@ class Journey(nn.Module):
 
 
 def write_network():
-    """Writes modules as a training exports them, without their values, and an example with those of another version."""
+    """Writes modules as a training job exports them, without parameter values, and an example with modified values."""
     from weir.training.export import network
     from weir.training.values import Values
 

@@ -1,7 +1,7 @@
 """Prints test cases for ONNX operators, one JSON object per line: python node_cases.py SEED OPERATOR...
 
-They are the node cases of the standard, variants of these with other types, constant inputs and extreme values, and
-random attributes for what the standard has few cases of. A case lists the results that count as correct.
+The cases are the ONNX standard's node tests, variants of them with other types, constant inputs and extreme values, and
+random attributes for operators that the standard barely covers. Each case lists its acceptable results.
 """
 
 import base64
@@ -33,7 +33,8 @@ BINARY = {"Add", "Sub", "Mul", "Div", "Mod", "Pow", "Max", "Min", "Sum", "PRelu"
 BINARY |= {"Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual"}
 # Operators whose first input is a size or a count.
 SIZED = {"ConstantOfShape", "Range", "Loop", "If"}
-# onnxruntime rounds large integers to float64 in these, and Clip makes infinity finite. The standard's reference counts too.
+# In these operators, onnxruntime rounds large integers to float64 or clips infinity, so the result of the ONNX
+# reference implementation is also accepted.
 DISPUTED = ("Reduce", "Pow", "Clip")
 
 
@@ -71,7 +72,7 @@ def compare(name: str, model: onnx.ModelProto, inputs: list[Array]) -> None:
     except Exception:
         return
     if model.graph.node[0].op_type.startswith(DISPUTED):
-        with contextlib.suppress(ValueError, TypeError):  # It rejects negative exponents, and logarithms of integers.
+        with contextlib.suppress(ValueError, TypeError):  # The reference rejects negative exponents and logarithms of integers.
             results.append(ReferenceEvaluator(model).run(None, feed))
     emit(name, model, inputs, results)
 
@@ -145,7 +146,7 @@ def standard(rng: np.random.Generator, operators: set[str]) -> Iterator[Case]:
         try:
             onnx.shape_inference.infer_shapes(model, strict_mode=True)
         except onnx.shape_inference.InferenceError:
-            continue  # It needs a later version.
+            continue  # The case needs a newer opset.
         if case.name == "test_averagepool_2d_ceil_last_window_starts_on_pad":  # Its result has only four digits.
             yield case.name, model, inputs
         else:

@@ -13,13 +13,13 @@ from torch.utils.data import DataLoader, IterableDataset
 
 
 def derive(*parts: object) -> int:
-    """Return a seed of 63 bits that depends only on the parts."""
+    """Return a 63-bit seed that depends only on `parts`."""
     return int.from_bytes(hashlib.sha256(" ".join(map(str, parts)).encode()).digest()[:8], "little") >> 1
 
 
 def seed_all(seed: int) -> None:
     """Seed the global generators of PyTorch, NumPy and Python."""
-    torch.default_generator.manual_seed(seed)  # torch.manual_seed looks for other devices, which is slow.
+    torch.default_generator.manual_seed(seed)  # torch.manual_seed probes for other devices, which is slow.
     if torch.cuda.is_initialized():
         torch.cuda.manual_seed_all(seed)
     np.random.seed(seed & 0xFFFFFFFF)
@@ -70,10 +70,10 @@ class Batches:
             raise ValueError(f"opt.batches: epochs must be at least 1, got {epochs}")
         self._loader, self._epochs, self._seed, self._rank, self._steps = loader, epochs, seed, rank, steps
         self._sampler = loader.sampler if loader.batch_sampler is None else loader.batch_sampler
-        self._samplers = [self._sampler]  # and those that it wraps
+        self._samplers = [self._sampler]  # the sampler and the samplers that it wraps
         while (inner := getattr(self._samplers[-1], "sampler", None)) is not None and inner is not self._samplers[-1]:
             self._samplers.append(inner)
-        self._shares = size  # into which the batches of an epoch are divided
+        self._shares = size  # the number of shards of an epoch's batches
         for sampler in self._samplers:
             if (replicas := getattr(sampler, "num_replicas", 1)) > 1:
                 if (replicas, getattr(sampler, "rank", rank)) != (size, rank):
@@ -100,11 +100,11 @@ class Batches:
             if step != expected:
                 batches = self._load(step)
             batch, expected = next(batches), step + 1
-            seed_all(derive(self._seed, step, self._rank))  # after loading, which seeds too
+            seed_all(derive(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 
     def _load(self, first: int) -> Iterator[Any]:
-        """Return the batches from a step on, without loading the earlier ones."""
+        """Return the batches from step `first` onward, without loading the earlier ones."""
         loader = self._loader
         same = ("num_workers", "pin_memory", "timeout", "multiprocessing_context", "prefetch_factor")
         seeking = DataLoader(

@@ -1,4 +1,4 @@
-"""Detect what a script does to gradients between two steps, where that changes the result."""
+"""Detect gradient handling that makes a script's result differ from an uninterrupted DistributedDataParallel run."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Any
 
 import torch
 
-_FIRST_STEPS, _INTERVAL = 4, 16  # Changes measures the first steps, and then one step per interval.
-_TOLERANCE = 1e-4  # of the binary logarithm of a ratio of norms
+_FIRST_STEPS, _INTERVAL = 4, 16  # ChangeDetector measures the first steps, and then one step per interval.
+_TOLERANCE = 1e-4  # in log2 of the ratio of the gradient norms
 
 
 class Carried:
@@ -48,9 +48,9 @@ class Changes:
     def __init__(self, parameters: Iterable[torch.Tensor]) -> None:
         self._parameters = list(parameters)
         self._hooks: list[Any] = []
-        self._after_backward: dict[torch.Tensor, tuple[torch.Tensor, int, float]] = {}  # gradient, its _version and its norm
-        self._factor: float | None = None  # binary logarithm, in the first step that was measured
-        self._written = False  # whether the script writes to gradients at all; if so, every step is measured
+        self._after_backward: dict[torch.Tensor, tuple[torch.Tensor, int, float]] = {}  # the gradient, its _version and its norm
+        self._factor: float | None = None  # log2 of the norm ratio in the first measured step
+        self._written = False  # whether the script writes to gradients; if so, every step is measured
         self._steps = 0
 
     def start(self) -> None:

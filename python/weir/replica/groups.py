@@ -14,7 +14,7 @@ Group = Mapping[str, Any]
 
 SUPPORTED = ("SGD", "Adam", "AdamW", "Adagrad", "RMSprop")
 
-# Keys of a group that are passed on as numbers or as switches, with the servers' names.
+# The numeric group keys with their names on the servers, and the boolean keys.
 _NUMBERS = {
     "lr": "rate", "eps": "epsilon", "momentum": "momentum", "dampening": "dampening", "lr_decay": "rate_decay",
     "initial_accumulator_value": "initial_sum",
@@ -59,7 +59,7 @@ def algorithm(kind: str, groups: Sequence[Group]) -> str:
 
 
 def constant(kind: str, groups: Sequence[Group]) -> dict[str, Any]:
-    """Return the optimizer for a run of edition 1 or 2, whose servers take no hyperparameters from a step."""
+    """Return the optimizer for a run of edition 1 or 2, whose servers do not accept per-step hyperparameters."""
     group = groups[0]
     unsupported = [key for key in ("dampening", "rate_decay", "initial_sum", *_SWITCHES) if group[key]]
     unsupported += ["RMSprop"] * (kind == "RMSprop") + ["several parameter groups"] * (len(groups) > 1)
@@ -71,7 +71,7 @@ def constant(kind: str, groups: Sequence[Group]) -> dict[str, Any]:
 
 
 def is_customized(optimizer: torch.optim.Optimizer) -> bool:
-    """Report whether an optimizer has a step method or step hooks of its own, which the servers do not run."""
+    """Report whether an optimizer overrides step or has step hooks, which the servers do not run."""
     original = getattr(torch.optim, type(optimizer).__name__)
     hooks = (getattr(optimizer, f"_optimizer_step_{when}_hooks", None) for when in ("pre", "post"))
     return _unwrapped(type(optimizer).step) is not _unwrapped(original.step) or any(hooks)

@@ -14,7 +14,7 @@ _DIFFERS = "so the result can differ from that of a run without the failure"
 
 
 class Note(enum.Enum):
-    """A warning. Its position is that of its flag in the version, so add new ones at the end."""
+    """A warning. A member's position is the index of its flag in the parameter vector, so add new members at the end."""
 
     RANDOM = (
         f"a replica was restarted and the loop draws random numbers, {_DIFFERS}; "
@@ -78,12 +78,12 @@ class Note(enum.Enum):
     )
 
 
-FLAGS = 32  # values of the version that are reserved for notes
+FLAGS = 32  # elements of the parameter vector that are reserved for flags
 _ALL = list(Note)
 
 
 class Notes:
-    """The notes of all replicas. Each has a flag in the version, so that it survives restarts and reaches replica 0."""
+    """The notes of all replicas. Each has a flag in the parameter vector, so it survives restarts and reaches replica 0."""
 
     def __init__(self) -> None:
         self._known: set[Note] = set()
@@ -95,7 +95,8 @@ class Notes:
         self._known.add(note)
         if path := os.environ.get("WEIR_NOTES"):
             Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known]), "utf-8")
-        warnings.warn_explicit(note.value, RuntimeWarning, "weir.DistributedOptimizer", 0)  # No line of the script is the cause.
+        # No single line of the script is the cause.
+        warnings.warn_explicit(note.value, RuntimeWarning, "weir.DistributedOptimizer", 0)
 
     def send(self, distances: Values) -> None:
         """Set the flags of the known notes. Flags are running averages, which a negative distance increases."""

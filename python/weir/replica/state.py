@@ -15,7 +15,7 @@ import torch
 
 from weir.optimizers import Values
 
-_MAX_EXACT_BYTES = 16 << 10  # of a tensor that cannot be averaged; it is sent with every step
+_MAX_EXACT_BYTES = 16 << 10  # size limit for a tensor that cannot be averaged, since it is sent with every step
 _HEADER = struct.Struct("<II")  # length and CRC-32 of the pickle
 _PLAIN = (int, float, str, tuple, torch.Tensor)  # types of the hyperparameters that are stored
 
@@ -44,12 +44,12 @@ def members(module: torch.nn.Module, parameters: bool) -> Iterator[Member]:
 
 
 class State:
-    """Collects and restores loop state. Float tensors are stored as running averages, and the rest as replica 0's pickle."""
+    """Collects and restores loop state. Float tensors are stored as running averages, and the rest is pickled by replica 0."""
 
     def __init__(
         self, trained: Mapping[str, torch.Tensor], modules: Sequence[torch.nn.Module], named: bool, kept: Mapping[str, Any]
     ) -> None:
-        """Track `modules`, which contain the trained parameters. If `named` is set, there is one, and its buffers keep their names."""
+        """Track `modules`, which contain the trained parameters. `named` means that there is one, whose buffers keep their names."""
         self._trained = list(trained.values())
         self._objects = {name: item for name, item in kept.items() if not isinstance(item, torch.nn.Module)}
         roots = [("" if named else None, module) for module in modules]
@@ -58,7 +58,7 @@ class State:
         self.averages: dict[str, Member] = {}
         self._exact: list[Member] = []
         seen = {id(tensor) for tensor in self._trained}
-        self.keys: set[tuple[int, str]] = set()  # of the members that are stored
+        self.keys: set[tuple[int, str]] = set()  # the keys of the stored members
         for prefix, root in roots:
             for path, module in root.named_modules(prefix=prefix or ""):
                 for member in members(module, parameters=bool(prefix)):
@@ -87,7 +87,7 @@ class State:
         return True
 
     def dump(self, groups: Sequence[Mapping[str, Any]], writes: int) -> bytes:
-        """Return the current state. writes is a checksum of the writes to parameters."""
+        """Serialize the current state. `writes` is a checksum of the script's writes to parameters."""
         shared = {
             "groups": [{key: value for key, value in group.items() if isinstance(value, _PLAIN)} for group in groups],
             "requires_grad": [tensor.requires_grad for tensor in self._trained],
@@ -155,7 +155,7 @@ class _Pickler(pickle.Pickler):
 
 
 def dumps(item: Any) -> bytes:
-    """Pickle equal values to equal bytes: partitions may receive parts of one pickle from two processes."""
+    """Pickle deterministically, because partitions may receive parts of one pickle from two different processes."""
     file = io.BytesIO()
     pickler = _Pickler(file, protocol=4)
     pickler.fast = True  # The memo would record which objects are identical.
@@ -164,7 +164,7 @@ def dumps(item: Any) -> bytes:
 
 
 def capacity(dumped: bytes) -> int:
-    """Return the number of values to reserve for a state that may still grow to twice its size, and 2 KiB more."""
+    """Return the number of float32 values to reserve, which lets the state grow to twice its size plus 2 KiB."""
     unit = 4096
     return -(-(len(dumped) + 1024 + _HEADER.size) // unit) * unit
 
@@ -182,7 +182,7 @@ def encode(dumped: bytes, values: Values) -> int:
 
 
 def decode(values: Values) -> bytes | None:
-    """Return the dump that encode stored, or None if it is damaged."""
+    """Return the dump that `encode` stored, or None if it is corrupt."""
     head = _HEADER.size // 2
     length, checksum = _HEADER.unpack(values[:head].astype("<u2").tobytes())
     dumped = values[head : head + (length + 1) // 2].astype("<u2").tobytes()[:length]

@@ -1,4 +1,4 @@
-"""Move a replica's tensors to and from the flat vector of its gang."""
+"""Copy a replica's tensors to and from its gang's flat parameter vector."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _memcmp.argtypes = (ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
 
 
 class Vector:
-    """Trained parameters, running averages, the flags of notes and the encoded state, in this order."""
+    """The parameter vector: trained parameters, running averages, note flags and the encoded state, in that order."""
 
     def __init__(
         self,
@@ -30,7 +30,7 @@ class Vector:
         optimizer: Mapping[str, Any],
         steps: int,
     ) -> None:
-        """Join the gang. reserved is the number of values after the tensors."""
+        """Join the gang. `reserved` is the number of values that follow the tensors."""
         self._trained, self._averages = list(trained.values()), list(averages.values())
         tensors = [*trained.items(), *((name, member.tensor) for name, member in averages.items())]
         start = torch.cat(
@@ -39,7 +39,7 @@ class Vector:
         shapes = [Tensor(name, tuple(tensor.shape)) for name, tensor in tensors]
         gang.join(shapes, start.numpy(), optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
         self.values, self._gradient = gang.values, gang.gradient
-        self._places: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # position, values and gradient of each tensor
+        self._places: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # each tensor's offset, values and gradient
         first = 0
         for shape in shapes:
             values, gradient = (
@@ -88,7 +88,8 @@ class Vector:
             current = parameter.detach().cpu()
             expected = values.to(current.dtype)
             if not torch.equal(current, expected):
-                values.copy_(torch.where(current == expected, values, current.float()))  # The servers keep the more precise values.
+                # Unchanged elements keep their float32 precision.
+                values.copy_(torch.where(current == expected, values, current.float()))
                 writes.append({"first": first, "count": values.numel()})
                 checksum = zlib.crc32(values.numpy().tobytes(), checksum)
         return writes, checksum

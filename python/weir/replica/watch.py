@@ -1,4 +1,4 @@
-"""Detect, after a restart, that a loop depends on state which the restart lost."""
+"""Detect, after a restart, that a loop depends on state that the restart lost."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Watch:
         self.scan()
 
     def scan(self) -> None:
-        """Start to observe the objects that exist now."""
+        """Create probes for the objects that currently exist."""
         self._probes = [(note, probe, probe()) for note, probe in self._find()]
 
     def is_due(self) -> bool:
@@ -67,7 +67,7 @@ class Watch:
 
 
 def _variables() -> Iterator[Any]:
-    """Yield the values of the variables of all callers outside of this package."""
+    """Yield the values of the local and global variables of all callers outside this package."""
     frame = inspect.currentframe()
     while frame:
         if not frame.f_globals.get("__name__", "").startswith("weir."):

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 Array = NDArray[Any]
 
-# The file descriptors that a program gets. Standard output is left to whatever the model prints.
+# The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
 REQUESTS, ANSWERS, MEMORY = 3, 4, 5
 
 DATATYPES = {
@@ -66,7 +66,7 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
                         answer = {"error": f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"}
             except Refusal as refusal:
                 answer = {"error": str(refusal), "refused": True}
-            except Exception as error:  # The program goes on, whatever the model has done.
+            except Exception as error:  # An error in the model must not terminate the process.
                 traceback.print_exc()
                 answer = {"error": f"{type(error).__name__}: {error}"}
             answers.write(json.dumps(answer) + "\n")

@@ -12,7 +12,7 @@ from onnxruntime.capi.onnxruntime_pybind11_state import Fail, InvalidArgument, R
 
 from weir.runtime import Array, Refusal, serve
 
-# What onnxruntime calls the types of tensors.
+# The protocol's datatype for each onnxruntime tensor type.
 TYPES = {
     "float": "FP32", "double": "FP64", "float16": "FP16", "string": "BYTES", "bool": "BOOL",
     "int8": "INT8", "int16": "INT16", "int32": "INT32", "int64": "INT64",
@@ -40,7 +40,7 @@ class Graph:
         try:
             outputs = self.session.run(None, dict(zip(self.inputs, inputs, strict=True)))
         except (InvalidArgument, Fail, RuntimeException) as error:
-            # The model has passed a probe before it was registered, so the values of the request are the cause.
+            # The model passed a test request when it was registered, so this request's values must be the cause.
             raise Refusal(str(error)) from error
         return [rows(output) if isinstance(output, list) else output for output in outputs]
 

@@ -26,7 +26,7 @@ class Module:
         package, _, name = self.description["class"].partition(":")
         kind = getattr(importlib.import_module(package), name)
         self.module = kind(**self.description.get("arguments", {}))
-        load_model(self.module, folder / "model.safetensors")  # It also restores tied weights, which the file has once.
+        load_model(self.module, folder / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
 
     def describe(self) -> dict[str, Any]:

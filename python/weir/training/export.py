@@ -16,9 +16,10 @@ from weir.training.faults import Fault, brief
 from weir.training.forward import answer, declared, widen
 from weir.training.sample import Sample
 
-# The newest version of the operators that the exporter writes for all modules.
+# The newest ONNX opset that the exporter supports for all modules.
 _OPERATORS = 18
-# More than one, since a size of 1 has a meaning of its own in many shapes. The graph is checked with another number.
+# The batch size for tracing. Size 1 is special in broadcasting, so it is avoided. The graph is verified with a
+# different size.
 _RECORDS = 3
 
 
@@ -31,8 +32,8 @@ class _Function(torch.nn.Module):
     def __init__(self, module: torch.nn.Module, values: Mapping[str, torch.Tensor], outputs: int) -> None:
         super().__init__()
         self.outputs = outputs
-        self._of = (module,)  # Within a tuple, it is no part of this module.
-        self._buffers.update(values)  # register_buffer takes no names with points.
+        self._of = (module,)  # The tuple keeps it from being registered as a submodule.
+        self._buffers.update(values)  # register_buffer rejects names that contain dots.
 
     def forward(self, features: torch.Tensor, *embedded: torch.Tensor) -> torch.Tensor:
         return widen(answer(self._of[0], features, embedded), self.outputs)
@@ -53,7 +54,7 @@ def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample:
     module.eval()
     try:
         return _export(_Function(module, values, outputs), names, inputs)
-    except Exception as error:  # What exporters lack, they say in many ways.
+    except Exception as error:  # The exporter raises many exception types for unsupported operations.
         lacking = re.search(r"operator '(?:aten::)?(\w+)'", str(error))
         raise Fault(f"ONNX has no operator for {lacking[1]}" if lacking else brief(error).partition("\n")[0]) from None
     finally:
@@ -70,10 +71,11 @@ def _unflatten(tensor: torch.Tensor, dim: int, sizes: Sequence[int]) -> torch.Te
 def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Tensor]) -> bytes:
     """Call the TorchScript exporter, which takes 0.1 s and needs no other package. The newer exporter takes 10 s."""
     file = io.BytesIO()
-    silent = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)  # It prints the graph of what it cannot write.
+    # On failure, the exporter prints the whole graph.
+    silent = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
     free = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
     with _without_package(), silent, free, warnings.catch_warnings(), torch.random.fork_rng(devices=[]):
-        warnings.simplefilter("ignore")  # They are about the exporter itself, and about shapes that the module looks at.
+        warnings.simplefilter("ignore")  # The warnings concern the exporter itself, and shapes that the module inspects.
         torch.onnx.export(
             function,
             tuple(inputs),
@@ -83,7 +85,7 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
             input_names=list(names),
             output_names=["outputs"],
             dynamic_axes={name: {0: "records"} for name in [*names, "outputs"]},
-            # All versions share the graph. So no value may become part of it, and equal ones are not the same.
+            # All model versions share the graph, so parameters must not be embedded, folded or deduplicated.
             export_params=False,
             keep_initializers_as_inputs=True,
             do_constant_folding=False,

@@ -7,7 +7,7 @@ import traceback
 from pathlib import Path
 from typing import Any
 
-# What Python and PyTorch put between a call and the function that is called.
+# PyTorch's frames between a call of a module and its forward method.
 _CALLS = {"_call_impl", "_wrapped_call_impl"}
 _OWN = str(Path(__file__).parent.parent)
 
@@ -52,7 +52,7 @@ def _shorten(told: traceback.TracebackException | None) -> None:
     if told is None:
         return
     here = f"{Path.cwd()}/"
-    if isinstance(name := getattr(told, "filename", None), str):  # of a syntax error
+    if isinstance(name := getattr(told, "filename", None), str):  # a SyntaxError
         told.filename = name.removeprefix(here)
     told.stack[:] = [frame for frame in told.stack if _is_of_user(frame)]
     for frame in told.stack:

@@ -38,7 +38,7 @@ def widen(outputs: torch.Tensor, count: int) -> torch.Tensor:
 
 def declared(module: torch.nn.Module) -> dict[str, Embedding]:
     """Return a module's `weir.Embedding` submodules."""
-    if "weir.embedding" not in sys.modules:  # Nobody has made one.
+    if "weir.embedding" not in sys.modules:  # No Embedding can exist yet.
         return {}
     from weir.embedding import embeddings
 
@@ -46,7 +46,7 @@ def declared(module: torch.nn.Module) -> dict[str, Embedding]:
 
 
 def _rows(outputs: Any, records: int) -> torch.Tensor:
-    outputs = getattr(outputs, "logits", outputs)  # as the models of transformers say it
+    outputs = getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
     if not isinstance(outputs, torch.Tensor):
         raise Fault(f"forward returned {type(outputs).__name__}; return a single tensor with one row per record")
     if outputs.dim() == 1:

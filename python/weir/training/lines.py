@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from weir.training.module import Trainee
     from weir.training.step import Step
 
-# The file descriptors that a program gets. Standard output is left to whatever the model prints.
+# The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
 REQUESTS, ANSWERS, MEMORY = 3, 4, 5
 
-# The end of the memory is for stacks.
+# The space for stack dumps at the end of the shared memory.
 STACK_BYTES = 1 << 16
 
-# How a request for a gradient begins, and what is behind all else in it.
+# The prefix of a gradient request, and its last two fields.
 _GRADIENT, _STEP, _SEED = b'{"verb":"gradient",', b',"step":', b',"seed":'
 _MOST_STEPS = 256
 
@@ -36,7 +36,7 @@ class Program:
 
     def __init__(self) -> None:
         self.trainee: Trainee | None = None
-        self.steps: dict[bytes, Step] = {}  # by the texts of their requests
+        self.steps: dict[bytes, Step] = {}  # cached by the request's text without the step and seed
 
     def describe(self, request: Request) -> Request:
         from weir.training import module
@@ -67,7 +67,8 @@ class Program:
         absent = trainee.values.absent()
         if math.isfinite(loss):
             return {"loss": loss, "absent": absent}
-        return {"loss": str(loss), "absent": absent, "reason": trainee.blame(step, draws)}  # JSON has no such numbers.
+        # JSON cannot represent NaN or infinity.
+        return {"loss": str(loss), "absent": absent, "reason": trainee.blame(step, draws)}
 
     def outputs(self, request: Request) -> Request:
         self._described().answer(request)
@@ -85,7 +86,7 @@ def main() -> None:
         os.set_inheritable(file, False)
     _tell_stacks()
     if "" in sys.path:
-        sys.path[sys.path.index("")] = str(Path.cwd())  # The model's files are found wherever it goes.
+        sys.path[sys.path.index("")] = str(Path.cwd())  # Imports must keep working if the model changes directory.
     with os.fdopen(REQUESTS, "rb") as requests, os.fdopen(ANSWERS, "wb", 0) as answers:
         serve(requests, answers)
 
@@ -112,6 +113,6 @@ def serve(requests: IO[bytes], answers: IO[bytes]) -> None:
                 if request["verb"] not in verbs:
                     raise faults.Fault(f"protocol error: unknown verb {request['verb']}")
                 answer = verbs[request["verb"]](request)
-        except BaseException as error:  # An exit in the middle of a model would tell nobody why.
+        except BaseException as error:  # Includes SystemExit, so that the worker can report the reason.
             answer = faults.tell(error)
         answers.write(json.dumps(answer).encode() + b"\n")

@@ -17,8 +17,8 @@ class Loss:
     def __init__(self, own: Callable[..., Any] | None, classes: int) -> None:
         self.own = own if callable(own) else None
         self.classes = classes
-        self.adds = False  # set for a function that gives a sum
-        self.per_record = False  # whether its last result had a value for each record
+        self.adds = False  # whether the custom loss returns a sum
+        self.per_record = False  # whether the custom loss last returned one value per record
 
     def sum(self, outputs: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
         """Return the summed loss for logits or regression values of shape [records, outputs]."""
@@ -26,7 +26,7 @@ class Loss:
         if self.classes and not one:
             target = target.long()
         elif outputs.dtype is not target.dtype:
-            target = target.to(outputs.dtype)  # Classes of two are a logit's target.
+            target = target.to(outputs.dtype)  # A single logit needs its binary target as a float.
         if one:
             outputs = outputs.squeeze(1)
         if self.own is not None:

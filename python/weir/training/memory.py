@@ -25,7 +25,7 @@ class Memory:
         if place["bytes"] == 0:
             return torch.empty(0, dtype=datatype)
         if self.mapped is None or len(self.mapped) < end:
-            self.mapped = mmap.mmap(self.descriptor, 0)  # What still looks at the old mapping sees the same memory.
+            self.mapped = mmap.mmap(self.descriptor, 0)  # Views of the old mapping remain valid and share the same memory.
         return torch.frombuffer(self.mapped, dtype=datatype, count=place["bytes"] // datatype.itemsize, offset=place["offset"])
 
     def write(self, tensors: list[torch.Tensor]) -> int:

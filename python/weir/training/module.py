@@ -36,11 +36,11 @@ class Trainee:
         known = {"inputs": request["features"], "outputs": request["outputs"]}
         self.module = build(kind, request.get("arguments") or {}, known, request["seed"])
         self.embeddings = declared(self.module)
-        self.sample = Sample(request) if "sample" in request else None  # A process that only predicts has none.
+        self.sample = Sample(request) if "sample" in request else None  # Prediction-only processes get no sample.
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
-            with torch.no_grad():  # Lazy layers take their sizes from the first records.
+            with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
                 if request.get("lazy_from_data"):
-                    self.module.eval()  # Running averages must not see them.
+                    self.module.eval()  # This batch must not update running averages.
                 features, *embedded = lazy_inputs(request, self.sample, self.embeddings)
                 try:
                     answer(self.module, features, embedded)
@@ -55,7 +55,8 @@ class Trainee:
         self.loss = Loss(own, request["classes"])
         self.blamed = False
         self.compares = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
-        # Batch norm with momentum=None weighs a batch by the number of earlier ones: steps times its calls per step.
+        # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
+        # the layer's calls per step.
         norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
         self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
         self.calls = [1] * len(self.counters)
@@ -86,7 +87,7 @@ class Trainee:
             self.module.train()
         self.values.forget_gradients()
         share = 1.0
-        if self.compares and len(target) == 1:  # Batch norm refuses a record without others. Beside itself it has the same gradient.
+        if self.compares and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
             inputs, target, share = [torch.cat([part, part]) for part in inputs], torch.cat([target, target]), 0.5
         loss = self.loss.sum(answer(self.module, inputs[0], inputs[1:]), target)
         if share != 1:
@@ -100,7 +101,8 @@ class Trainee:
 
     def gradient(self, step: Step, seed: int, number: int | None = None) -> float:
         """Write the gradient of the summed loss and return that loss. `number` is the number of earlier steps."""
-        for _ in range(2):  # again if the calls per step were guessed wrong, so that the result does not depend on the guess
+        # Retry if the calls per step were estimated wrongly, so that the result does not depend on the estimate.
+        for _ in range(2):
             self.values.use(step.parameters)
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.sow(seed)

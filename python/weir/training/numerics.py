@@ -11,7 +11,7 @@ def settle(threads: int) -> None:
     """Make results depend only on the numerics class and the seed, as far as PyTorch allows."""
     torch.set_num_threads(threads)
     be_deterministic()
-    torch.utils.deterministic.fill_uninitialized_memory = False  # Who reads such memory is wrong anyway.
+    torch.utils.deterministic.fill_uninitialized_memory = False  # Only incorrect code reads such memory.
 
 
 def be_deterministic(warn_only: bool = False) -> None:

@@ -24,7 +24,7 @@ from typing import Any, NoReturn
 
 LISTENER, AGENT = 3, 4
 IDLE_SECONDS = 600.0
-NICE = 5  # as the other tasks of an agent
+NICE = 5  # the same as the agent's other tasks
 _PDEATHSIG, _DUMPABLE = 1, 4
 _FS, _NEWNS, _NEWPID = 0x200, 0x20000, 0x20000000
 _MOST_BYTES, _FILES = 1 << 18, 4
@@ -43,17 +43,17 @@ def main() -> None:
     with contextlib.suppress(OSError):
         os.nice(NICE)
     libc, me = ctypes.CDLL(None, use_errno=True), os.getpid()
-    with contextlib.suppress(ImportError):  # The program will say what it lacks.
+    with contextlib.suppress(ImportError):  # The child reports missing packages.
         import torch.onnx._internal.torchscript_exporter.utils  # noqa: F401
 
         import weir.training.module  # noqa: F401
     gc.collect()
-    gc.freeze()  # What all programs share stays shared.
+    gc.freeze()  # Keep the garbage collector from touching pages that the children share copy-on-write.
     listener = socket.socket(fileno=LISTENER)
     poll = selectors.DefaultSelector()
     poll.register(listener, selectors.EVENT_READ)
     poll.register(AGENT, selectors.EVENT_READ)
-    ends, bell = os.pipe()  # rings when a program has ended
+    ends, bell = os.pipe()  # a self-pipe that becomes readable on SIGCHLD
     os.set_blocking(bell, False)
     signal.set_wakeup_fd(bell, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
@@ -65,7 +65,7 @@ def main() -> None:
             return
         for key, _ in ready:
             if key.fileobj == AGENT:
-                return  # The programs end with this process.
+                return  # The children die with this process.
             if key.fileobj is listener:
                 with contextlib.suppress(BlockingIOError):
                     child = Child(listener.accept()[0])
@@ -76,16 +76,16 @@ def main() -> None:
                 children = [child for child in children if not _bury(child, poll)]
             elif key.data in children:
                 order, files = _receive(key.data.worker)
-                if order is None:  # The worker has gone.
+                if order is None:  # The worker disconnected.
                     poll.unregister(key.data.worker)
                     if key.data.pid:
-                        os.kill(key.data.pid, signal.SIGKILL)  # No other process has its number before _bury.
+                        os.kill(key.data.pid, signal.SIGKILL)  # The PID cannot be reused before _reap collects it.
                     else:
                         key.data.worker.close()
                         children.remove(key.data)
                 elif key.data.pid:
                     os.kill(key.data.pid, order["signal"])
-                elif (pid := _fork(libc, order.get("sandbox"))) is None:  # The worker then starts the program itself.
+                elif (pid := _fork(libc, order.get("sandbox"))) is None:  # The worker falls back to starting the process itself.
                     poll.unregister(key.data.worker)
                     key.data.worker.close()
                     children.remove(key.data)
@@ -102,8 +102,9 @@ def main() -> None:
                     _become(order, files)
                 else:
                     key.data.pid = pid
-                    # Done here because the group has no number in the child's PID namespace.
-                    with contextlib.suppress(OSError):  # Only an agent's workers have the session of this process.
+                    # The parent sets the process group, because its ID is not visible in the child's PID namespace.
+                    # This works only for an agent's workers, which share this process's session.
+                    with contextlib.suppress(OSError):
                         os.setpgid(pid, order["group"])
                     _tell(key.data.worker, {"pid": pid})
                 for file in files:
@@ -119,7 +120,7 @@ def _enter(libc: ctypes.CDLL, namespace: str, kind: int) -> None:
 def _fork(libc: ctypes.CDLL, sandbox: int | None) -> int | None:
     """Fork into the PID namespace of the process `sandbox`, if there is one. Return None on failure."""
     pid = None
-    with contextlib.suppress(OSError):  # The sandbox may have ended.
+    with contextlib.suppress(OSError):  # The sandbox may have exited.
         if sandbox:
             _enter(libc, f"/proc/{sandbox}/ns/pid", _NEWPID)
         pid = os.fork()
@@ -136,17 +137,17 @@ def _confine(libc: ctypes.CDLL, order: dict[str, Any], parent: int) -> None:
             if sandbox := order.get("sandbox"):
                 libc.unshare(_FS)  # setns needs this if a library has started a thread since the fork.
                 _enter(libc, f"/proc/{sandbox}/ns/mnt", _NEWNS)
-            if user := order.get("user"):  # The run has one of its own on this machine.
+            if user := order.get("user"):  # The run has a dedicated UID on this machine.
                 os.setgroups([])
                 os.setgid(user)
                 os.setuid(user)
-                libc.prctl(_DUMPABLE, 1)  # It may look at itself.
+                libc.prctl(_DUMPABLE, 1)  # setuid clears this flag, which access to /proc/self needs.
             libc.prctl(_PDEATHSIG, signal.SIGKILL)
             if int(stat.read().rpartition(b")")[2].split()[1]) == parent:
                 return
     except OSError:
         traceback.print_exc()
-    os._exit(1)  # If the parent has died, the worker starts another program with the same files.
+    os._exit(1)  # If the parent died, the worker starts a new process with the same descriptors.
 
 
 def _receive(worker: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
@@ -165,14 +166,14 @@ def _bury(child: Child, poll: selectors.BaseSelector) -> bool:
         return False
     code = os.waitstatus_to_exitcode(status)
     _tell(child.worker, {"how": f"exit status {code}" if code >= 0 else f"signal: {signal.strsignal(-code) or -code}"})
-    with contextlib.suppress(KeyError):  # The worker has gone before.
+    with contextlib.suppress(KeyError):  # The worker had already disconnected.
         poll.unregister(child.worker)
     child.worker.close()
     return True
 
 
 def _tell(worker: socket.socket, message: dict[str, Any]) -> None:
-    with contextlib.suppress(OSError):  # The worker may have gone.
+    with contextlib.suppress(OSError):  # The worker may have disconnected.
         worker.send(json.dumps(message).encode())
 
 
@@ -180,7 +181,8 @@ def _become(order: dict[str, Any], files: list[int]) -> NoReturn:
     """Run the training program that a worker requested in this process, then exit."""
     code = 1
     try:
-        # Descriptors 3 to 5 are the contract, 1 and 2 take what it prints. None of them may be written over before it was moved.
+        # The protocol uses descriptors 3 to 5, and output goes to 1 and 2. Move the received descriptors out of that
+        # range first, so that dup2 does not overwrite any of them.
         requests, answers, memory, output = [_move(file) for file in files]
         for file, to in (requests, 3), (answers, 4), (memory, 5), (output, 1), (output, 2):
             os.dup2(file, to, inheritable=to < 3)

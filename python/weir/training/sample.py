@@ -1,6 +1,6 @@
 """Training records with which a module is initialized, checked and exported.
 
-Synthetic features will not do: a module may expect token ids, positive weights or one-hot columns.
+Synthetic features are not enough, because a module may expect token IDs, positive weights or one-hot columns.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Sample:
 
 
 def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: Mapping[str, Any]) -> list[torch.Tensor]:
-    """Return the inputs from which lazy layers take their sizes."""
+    """Return the inputs from which lazy layers infer their sizes."""
     generator = torch.Generator().manual_seed(1)
     if not request.get("lazy_from_data"):  # Before edition 3, the initial running averages depend on these values.
         features = torch.randn(_MIN_RECORDS, request["features"], generator=generator)
@@ -44,7 +44,7 @@ def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: M
 
 
 def _with_embeddings(features: torch.Tensor, embeddings: Mapping[str, Any], generator: torch.Generator) -> list[torch.Tensor]:
-    """Append random rows for each embedding, and a mask for lists. Any row is a possible one, since rows are learned."""
+    """Append random rows for each embedding, and a mask for lists. Rows are learned, so any values are valid."""
     inputs = [features]
     for embedding in embeddings.values():
         length = [embedding.length] if embedding.length else []

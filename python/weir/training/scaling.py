@@ -36,7 +36,7 @@ class _Tracker(TorchFunctionMode):
 
     def __init__(self, features: torch.Tensor) -> None:
         super().__init__()
-        self.derived = {id(features): features}  # The references keep the ids unique.
+        self.derived = {id(features): features}  # Holding the tensors prevents their IDs from being reused.
         self.truncated = False
 
     def __torch_function__(

@@ -18,7 +18,7 @@ def sow(seed: int) -> None:
 
 
 def sow_torch(seed: int) -> None:
-    """Seed only PyTorch's CPU generator. `torch.manual_seed` looks for other devices, which is 100 times slower."""
+    """Seed only PyTorch's CPU generator. `torch.manual_seed` probes for other devices, which is 100 times slower."""
     torch.default_generator.manual_seed(seed)
 
 

@@ -17,7 +17,7 @@ class Step:
         self.inputs = [places.tensor(part) for part in request["inputs"]]
         self.target = places.tensor(request["target"])
         self.result = values.split(places.values(request["result"]))
-        # Embeddings want to know how their rows should change; a mask has no such place.
+        # Pairs of embedding rows and the region for their gradient. Masks have no such region.
         wanted = request.get("input_gradients") or []
         self.rows = [(part, places.values(place).view(part.shape)) for part, place in zip(self.inputs[1:], wanted, strict=False) if place]
         for part, _ in self.rows:

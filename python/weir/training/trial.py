@@ -1,4 +1,4 @@
-"""Check a module on a sample of the training data, so that mistakes show before the first training step."""
+"""Check a module on a sample of the training data, to report mistakes before the first training step."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def allow_nondeterminism() -> None:
 
 
 def _close(a: torch.Tensor, b: torch.Tensor, tolerance: float) -> bool:
-    """Report whether two tensors differ by at most a share of the largest value. It is false if either has a NaN."""
+    """Report whether two tensors differ by at most a fraction of the largest value. The result is false if either has a NaN."""
     return bool((a - b).abs().max() <= tolerance * a.abs().max())
 
 
 class Trial:
-    """The findings of one forward and backward pass on the sample."""
+    """Runs one forward and backward pass on the sample and collects warnings."""
 
     def __init__(self, trainee: Trainee, sample: Sample) -> None:
         self.trainee = trainee
@@ -95,7 +95,7 @@ class Trial:
         trainee = self.trainee
         try:
             growth, tolerance = self._growth(), 1e-3
-        except Exception:  # The loss may use what forward keeps only in training mode. Dropout then blurs the result.
+        except Exception:  # The loss may need state that forward sets only in training mode, where dropout adds noise.
             trainee.module.train()
             growth, tolerance = self._growth(), 0.25
         trainee.loss.adds = abs(growth - 2) < tolerance
@@ -120,13 +120,14 @@ class Trial:
                 outputs = answer(self.trainee.module, self.inputs[0], self.inputs[1:])
             for target in self._targets():
                 whole, again = (self._in_parts(outputs, target, [index]) for _ in range(2))
-                for first in (index < len(index) // 2, target == target.min()):  # Halves may have equal class shares.
+                # Also split by class, since halves may have equal class ratios.
+                for first in (index < len(index) // 2, target == target.min()):
                     if first.all():
                         continue
                     divided = self._in_parts(outputs, target, [index[first], index[~first]])
                     if any(_close(a, b, 1e-6) and not _close(a, c, 1e-3) for a, b, c in zip(whole, again, divided, strict=True)):
                         return True
-        except Exception:  # The module may reject small batches. Real errors show in the gradient of the whole sample.
+        except Exception:  # The module may reject small batches. Real errors surface in the gradient of the whole sample.
             return False
         return False
 

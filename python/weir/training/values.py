@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import torch
 
-# Servers move a running average by this part of the distance that replicas tell, once a version.
+# In each step, the servers move a running average by this fraction of the distance that the replicas report.
 AVERAGE_RATE = 0.1
 
 
@@ -37,7 +37,7 @@ class Values:
         """Load a vector into the module. Parameters become views of it, so nothing is copied."""
         address = vector.data_ptr()
         for parameter in self.learning.values():
-            if parameter.data_ptr() != address:  # It is another vector, or the module has moved the parameter.
+            if parameter.data_ptr() != address:  # The vector has changed, or the module has reallocated the parameter.
                 self._take(vector)
                 break
             address += 4 * parameter.numel()

@@ -14,7 +14,7 @@ TIGHTEST = 10_000  # the sample size for which the boundary is tuned
 
 
 def check_caps(pooled: np.ndarray, winsorized: dict[str, Any]) -> None:
-    """Caps are observed values outside SciPy's, at most two buckets farther from the mean than the farther one."""
+    """Checks that each cap is an observed value at or beyond SciPy's, and at most two buckets past SciPy's farthest cap."""
     share = (min(len(pooled) // 100, int((pooled != np.median(pooled)).sum()) // 10) + 0.5) / len(pooled)
     exact = stats.mstats.winsorize(pooled, limits=(share, share))
     farthest = np.abs(exact - exact.mean()).max() + 2 * BUCKET_WIDTH * np.abs(exact).max()

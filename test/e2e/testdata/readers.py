@@ -35,7 +35,7 @@ print("pandas", run.frame("lines.table").prediction.round(5).equals(pandas.Serie
 
 subprocess.run([WEIR, "model", "pull", "read", "model", "--format", "onnx"], check=True, stdout=subprocess.DEVNULL)
 answer = onnxruntime.InferenceSession("model/model.onnx").run(None, {"features": table[["a", "b"]].to_numpy(numpy.float32)})[0]
-print("onnxruntime", numpy.allclose(answer.ravel(), served, rtol=1e-4, atol=1e-5))  # It sums in another order.
+print("onnxruntime", numpy.allclose(answer.ravel(), served, rtol=1e-4, atol=1e-5))  # The summation order differs.
 weights = safetensors.numpy.load_file("model/weights.safetensors")
 print("safetensors", sum(tensor.size for tensor in weights.values()) > 100)
 

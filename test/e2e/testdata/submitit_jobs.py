@@ -72,7 +72,8 @@ def main() -> None:
     powers = plain.map_array(pow, [2, 3], [5, 2])
     failing = plain.submit(int, "seven")
 
-    # The limit is lowered once the job handles signals, so that its warning is due, and restored for its second start.
+    # Once the job handles signals, lower its time limit to trigger the warning signal. Then restore the limit for the
+    # requeued job.
     wait_for(Path("limited.running").exists)
     set_limit(limited, 1)
     wait_for(Path("limited.saving").exists)

@@ -35,7 +35,7 @@ with warnings.catch_warnings(record=True) as caught:
 messages = [str(warning.message) for warning in caught]
 assert any(message.startswith("column ticket: ignored.") for message in messages), messages
 assert any(message.startswith("column load: 7777777 ") for message in messages), messages
-assert run["evaluate.rmse"] < 2, run["evaluate.rmse"]  # The noise is 1, and the deviation of the label about 14.
+assert run["evaluate.rmse"] < 2, run["evaluate.rmse"]  # The noise has a standard deviation of 1, and the label of about 14.
 
 records = table.drop(columns=["ticket", "cost"])
 served = numpy.array(weir.predict("depots", records)["prediction"])

@@ -15,7 +15,7 @@ def activated(x, layer):
 
 
 def through(layers, image, tensors, x):
-    """The layers of a spec. Images are channels-last in Weir, and channels-first in PyTorch."""
+    """Applies the layers of a spec. Images are channels-last in Weir, and channels-first in PyTorch."""
     digits, first = len(str(len(layers) - 1)), None
     if image:
         height, width, channels = (image + [1])[:3]
@@ -40,7 +40,7 @@ def through(layers, image, tensors, x):
         elif kind == "batch_norm":
             dims = [d for d in range(x.dim()) if d != 1]
             mean, variance = (tensors[f"running/layer{i:0{digits}}/{name}"] for name in ("mean", "variance"))
-            # For running averages, the difference from the batch statistics takes the place of the gradient.
+            # For running averages, the difference from the batch statistics replaces the gradient.
             mean.grad = x.shape[0] * (mean - x.mean(dims)).detach()
             variance.grad = x.shape[0] * (variance - x.var(dims)).detach()
             x = F.batch_norm(x, None, None, weight, bias, training=True)

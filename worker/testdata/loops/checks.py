@@ -1,4 +1,4 @@
-"""What DistributedOptimizer cannot honour is refused or warns. These checks run without a cluster."""
+"""Checks that DistributedOptimizer raises an error or warns for each unsupported use. No cluster is needed."""
 
 import copy
 import warnings

@@ -21,7 +21,7 @@ def serve(path: str) -> None:
     import torch
 
     torch.set_num_threads(1)
-    torch.optim.SGD([torch.zeros(1)]).step()  # The first optimizer imports more.
+    torch.optim.SGD([torch.zeros(1)]).step()  # The first optimizer step triggers more imports.
     for module in "train", "checks", "routed":
         importlib.import_module(module)
     gc.freeze()

@@ -1,4 +1,4 @@
-"""Habits of PyTorch training loops. Each is a class whose hooks run unchanged with Weir and with plain PyTorch."""
+"""Common patterns of PyTorch training loops. Each is a class whose hooks run unchanged with Weir and with plain PyTorch."""
 
 import copy
 import random
@@ -32,9 +32,9 @@ def records(seed: int, count: int) -> Batch:
 
 
 class Habit:
-    """AdamW with a head that never gets a gradient."""
+    """The base pattern: AdamW, with one head that never receives a gradient."""
 
-    seed: int | None = None  # for steps
+    seed: int | None = None  # passed to opt.steps
     set_to_none = True
     scheduler: Any = None
     loader: Any = None
@@ -164,7 +164,7 @@ class Unfreezing(Habit):
 
 class AlternatingHeads(Habit):
     def head(self, step: int) -> int:
-        return (step + self.rank * (step % 5 == 0)) % 2  # In some steps only some replicas reach a head.
+        return (step + self.rank * (step % 5 == 0)) % 2  # In some steps, the replicas use different heads.
 
 
 class ZeroedGradients(Habit):
@@ -238,12 +238,12 @@ class ClippedMean(BatchNorm):
         return optim.SGD(self.net.parameters(), lr=0.1)
 
     def reduced(self) -> None:
-        if self.size > 1:  # A script that runs alone has no workflow.
+        if self.size > 1:  # A local run has no workflow to set clip_norm.
             nn.utils.clip_grad_norm_(self.net.parameters(), 0.5)
 
 
 class Named(BatchNorm):
-    """The form of DistributedOptimizer without an optimizer of PyTorch."""
+    """Uses one of Weir's optimizers by name instead of wrapping a torch.optim optimizer."""
 
     def wrap(self, distributed: Any) -> optim.Optimizer:
         if not isinstance(distributed, type):
@@ -304,7 +304,7 @@ class ShardedLoader(Dropout):
         self.loader = DataLoader(data, 4, sampler=DistributedSampler(data, self.size, self.rank))
 
 
-# Loops that a restart changes, which must produce a note.
+# Loops whose result changes after a restart. Each must produce a note.
 
 
 class UnseededDropout(Dropout):
@@ -343,7 +343,7 @@ class CarriedGradients(Habit):
             opt.zero_grad()
 
 
-# Loops that differ from DistributedDataParallel, which must produce a note.
+# Loops that differ from DistributedDataParallel. Each must produce a note.
 
 
 class ClippedNorm(Habit):

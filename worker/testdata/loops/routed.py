@@ -1,4 +1,4 @@
-"""A module for train whose parameters do not all get gradients. It logs its batches, so that plain PyTorch can repeat the training."""
+"""A module for the train operator in which some parameters get no gradient. It logs its batches for replay in plain PyTorch."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Trains a habit with Weir, or with plain PyTorch as the reference, and saves the whole state_dict."""
+"""Runs a training loop pattern with Weir, or with plain PyTorch as the reference, and saves the whole state_dict."""
 
 import json
 import os
@@ -24,7 +24,7 @@ def with_weir(name: str, rank: int, size: int) -> dict[str, list[float]]:
     habit = getattr(habits, name)(rank, size)
     opt = habit.wrap(weir.DistributedOptimizer)
     habit.prepare(opt)
-    _generator = getattr(habit, "generator", None)  # a variable of the script, as generators usually are
+    _generator = getattr(habit, "generator", None)  # Scripts usually hold a generator in a variable, where Weir looks for it.
     if habit.loader:
         loop = opt.batches(habit.loader, EPOCHS, seed=habit.seed)
     else:
@@ -40,7 +40,7 @@ def with_weir(name: str, rank: int, size: int) -> dict[str, list[float]]:
 
 
 def await_fault() -> None:
-    """Signals the test to inject its fault, if it has one, and waits until it has."""
+    """Signals the test to inject its fault, if any, and waits for the injection."""
     if path := os.environ.get("FAULT"):
         with socket.socket(socket.AF_UNIX) as connection:
             if connection.connect_ex(path) == 0:
@@ -63,7 +63,7 @@ def load(habit: habits.Habit, step: int) -> tuple[int, Any]:
 
 
 def with_torch(name: str, size: int) -> dict[str, list[float]]:
-    """Each replica has its own module and optimizer of PyTorch. Gradients and float buffers are averaged before the step."""
+    """Trains with one module and PyTorch optimizer per replica, averaging gradients and float buffers before each step."""
     replicas = [getattr(habits, name)(rank, size) for rank in range(size)]
     optimizers = [habit.wrap(lambda inner: inner) for habit in replicas]
     for habit, optimizer in zip(replicas, optimizers, strict=True):

@@ -1,4 +1,7 @@
-"""Computes gradients of the module of net.py as a script does, without Weir: each line says how many. Prints how long each took, in µs."""
+"""The benchmark baseline: computes gradients of net.Net in plain PyTorch.
+
+Each input line is a number of steps. The response line has the duration of each step in microseconds.
+"""
 
 import sys
 import time

@@ -1,4 +1,4 @@
-"""Modules that go wrong, each in its own way."""
+"""Modules that fail in different ways. The Go tests match line numbers of this file."""
 
 import ctypes
 import sys
@@ -13,7 +13,7 @@ class Base(nn.Module):
         self.out = nn.Linear(inputs, outputs)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
-        if self.training and len(x) == 5:  # not when it is tried
+        if self.training and len(x) == 5:  # not during the sanity check
             self.fail(x)
         return self.out(x)
 

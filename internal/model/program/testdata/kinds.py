@@ -1,4 +1,4 @@
-"""Modules that must give the same gradients although they are written in different ways, and some that are random."""
+"""Modules that are written differently but must produce the same gradients, and some that use randomness."""
 
 import random
 
@@ -47,7 +47,7 @@ class Own(Plain):
 
 
 class Moves(Plain):
-    """Lets its parameters and gradients go elsewhere each time."""
+    """Reallocates its parameters and gradients in every forward pass."""
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         self.zero_grad()
@@ -72,7 +72,7 @@ class Frozen(Plain):
 
 
 class Logit(nn.Module):
-    """Answers with the logit of the second class alone."""
+    """Returns only the logit of the second class."""
 
     def __init__(self, inputs: int) -> None:
         super().__init__()
@@ -83,7 +83,7 @@ class Logit(nn.Module):
 
 
 class Random(Plain):
-    """Draws from all that PyTorch users draw from."""
+    """Uses the random number generators of both PyTorch and Python."""
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         return self.out(functional.dropout(x, 0.5, self.training)) * (1 + random.random() * self.training)

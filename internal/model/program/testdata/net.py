@@ -40,7 +40,7 @@ class Sequence(nn.Module):
 
 
 class Centred(nn.Module):
-    """Looks at other records when it answers."""
+    """Its output for a record depends on the other records of the batch."""
 
     def __init__(self, inputs: int, outputs: int) -> None:
         super().__init__()
@@ -51,7 +51,7 @@ class Centred(nn.Module):
 
 
 class Inverse(nn.Module):
-    """Has an operator that no exporter knows."""
+    """Uses an operation that cannot be exported to ONNX."""
 
     def __init__(self, inputs: int, outputs: int) -> None:
         super().__init__()
@@ -63,7 +63,7 @@ class Inverse(nn.Module):
 
 
 class Bag(torch.nn.Module):
-    """Sees lists, whose order counts, a single value and numbers."""
+    """Combines an ordered list embedding, a single-value embedding and numeric features."""
 
     def __init__(self, inputs: int, outputs: int) -> None:
         super().__init__()

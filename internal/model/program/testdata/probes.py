@@ -1,4 +1,4 @@
-"""Modules that work only on inputs that can occur, and losses that depend on their forward pass."""
+"""Modules that work only on realistic inputs, and losses that depend on their forward pass."""
 
 import torch
 from torch import nn
@@ -48,7 +48,7 @@ class Contrastive(nn.Module):
 
 
 class Normalized(nn.Module):
-    """Its loss has a denominator that depends on the batch, unless it is in the advised form."""
+    """Its loss has a batch-dependent denominator, unless it has the recommended form."""
 
     def __init__(self, inputs: int, outputs: int, form: str) -> None:
         super().__init__()

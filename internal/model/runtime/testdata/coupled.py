@@ -25,7 +25,7 @@ class Net(nn.Module):
                 return x.softmax(0)
             case "centered":
                 return x - x.mean(0)
-        return x + torch.cat([torch.zeros_like(x[:1])] * 3 + [x])[:-3]  # Two records do not show this lag.
+        return x + torch.cat([torch.zeros_like(x[:1])] * 3 + [x])[:-3]  # A batch of two records does not reveal this lag.
 
 
 def write(path: Path, x: Any, y: Any) -> None:
@@ -36,7 +36,7 @@ def write(path: Path, x: Any, y: Any) -> None:
 
 
 def main() -> None:
-    import onnxruntime  # Late: the torch runtime imports this file too, and need not have it.
+    import onnxruntime  # Imported here because the torch runtime also imports this file and may lack the package.
 
     warnings.simplefilter("ignore")
     torch.manual_seed(1)

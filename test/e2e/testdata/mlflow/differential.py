@@ -1,7 +1,7 @@
-"""Gives Weir and MLflow's own SQL store the same random sequences of MlflowClient calls, and compares every result.
+"""Runs the same random sequences of MlflowClient calls against Weir and MLflow's SQL store, and compares every result.
 
-Usage: differential.py FIRST_SEED SEQUENCES CALLS, with MLFLOW_TRACKING_URI set to a cluster.
-Each comment that begins with "Documented" marks a difference that docs/guides/mlflow.md lists.
+Usage: differential.py FIRST_SEED SEQUENCES CALLS, with MLFLOW_TRACKING_URI set to a cluster. Each comment that begins
+with "Documented" marks a difference that docs/guides/mlflow.md lists.
 """
 
 import contextlib
@@ -67,7 +67,7 @@ class Store:
         return value
 
     def plain(self, value: Any, key: str = "") -> Any:
-        """Returns a result as comparable data, with placeholders for ids, and without the times of the server."""
+        """Returns a result as comparable data, with placeholders for IDs and without server-side timestamps."""
         if isinstance(value, str):
             for placeholder, actual in self.ids.items():
                 if value == actual if key == "experiment_id" else len(actual) > 20:
@@ -97,7 +97,7 @@ def pick(entity: Any, names: str) -> dict[str, Any]:
 
 def fields(entity: Any) -> dict[str, Any]:
     if isinstance(entity, Run):
-        # Documented: the user is the one who is signed in.
+        # Documented: mlflow.user is the authenticated user.
         tags = {key: value for key, value in entity.data.tags.items() if key != "mlflow.user"}
         inputs = sorted((i.dataset.name, i.dataset.digest, [(t.key, t.value) for t in i.tags]) for i in entity.inputs.dataset_inputs)
         info = pick(entity.info, "run_id run_name experiment_id status start_time end_time lifecycle_stage")
@@ -144,7 +144,7 @@ class Sequence:
     def both(self, method: str, *arguments: Any, makes: str = "", view: Callable[[Any], Any] = lambda x: x, **options: Any) -> Any:
         """Calls both stores, and returns the common result, or None after an error."""
         self.trace.append(f"{method}{arguments} {options or ''}"[:400])
-        time.sleep(0.001)  # Orders by time need distinct milliseconds.
+        time.sleep(0.001)  # Sorting by time needs distinct milliseconds.
         results = [store.call(method, list(arguments), options) for store in self.stores]
         failed = [isinstance(result, Failure) for result in results]
         self.counts["calls"] += 1
@@ -166,7 +166,7 @@ class Sequence:
 
     def pages(self, method: str, *arguments: Any, **options: Any) -> None:
         """Compares all pages of a search."""
-        # Documented: only searches of runs have a largest page size.
+        # Documented: only run searches have a maximum page size.
         options["max_results"] = 10**6 if method == "search_runs" and self.chance(0.02) else self.one([2, 3, 100, 100])
         while self.both(method, *arguments, view=lambda page: [bool(page.token), *page] if page else [], **options) and self.last[0].token:
             for store, page in zip(self.stores, self.last, strict=True):
@@ -281,7 +281,7 @@ class Sequence:
             case 2:
                 self.both("set_terminated", run, self.one(STATUSES[2:]), 20_000 + self.random.randrange(3))
             case 3:
-                # Documented: a run has an end time exactly if its status is a final one.
+                # Documented: a run has an end time if and only if its status is terminal.
                 ended = (self.both("get_run", run) or {}).get("end_time")
                 self.both("update_run", run, self.one([None, *(STATUSES[2:] if ended else STATUSES[:2])]), self.one([None, *STRINGS[:5]]))
             case 4 | 5:

@@ -1,4 +1,4 @@
-"""Writes seeded random values into strings, once in this process and once on a cluster, and reads a large output."""
+"""Interpolates seeded random values into strings, locally and on a cluster, compares the results, and reads a large output."""
 
 import random
 import sys

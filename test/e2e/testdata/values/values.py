@@ -1,4 +1,4 @@
-"""Passes seeded random values between functions, once in this process and once on a cluster, and compares what arrives."""
+"""Passes seeded random values between functions, locally and on a cluster, and compares the values received."""
 
 import hashlib
 import random
@@ -41,7 +41,7 @@ class Values(NamedTuple):
 @weir.operator
 def make(seed: int) -> Values:
     draw = random.Random(seed)
-    size = [5, 400, 20_000][seed % 3]  # in the state, in the blob store, and too long for a command line
+    size = [5, 400, 20_000][seed % 3]  # stored inline, stored as a blob, and too long for a command line
     path = Path("same-name.txt")
     path.write_text(str(seed))
     return Values(

@@ -17,7 +17,7 @@ from typing import Any
 
 import duckdb
 
-Pair = tuple[str, str]  # a formula, and the same in SQL
+Pair = tuple[str, str]  # a formula and its SQL equivalent
 
 MACROS = """
 create macro finite(x) as case when isfinite(x) then x end; -- An infinite or undefined number is missing.
@@ -146,7 +146,8 @@ def real(depth: int) -> Pair:
             lambda: form("({} / {})", "({} / nullif({}, 0))", integer(d), integer(d)),
             lambda: same(rng.choice(["abs", "floor", "ceil", "round"]) + "({})", real(d)),
             lambda: same("round({}, " + str(rng.randrange(-2, 1)) + ")", real(d)),
-            lambda: form("round({}, 2)", "(round({} * 100) / 100)", real(d)),  # DuckDB rounds 2.675 down, as its float is.
+            # DuckDB rounds 2.675 down, because the nearest float is smaller.
+            lambda: form("round({}, 2)", "(round({} * 100) / 100)", real(d)),
             lambda: form("sqrt({})", "finite(try(sqrt({})))", real(d)),
             lambda: form("seconds({})", "epoch({})", time(d)),
             lambda: either(real, d),
@@ -155,7 +156,7 @@ def real(depth: int) -> Pair:
 
 
 def inexact(depth: int) -> Pair:
-    """The last bits of these differ, so nothing that jumps, such as floor, is applied to them."""
+    """Returns a formula whose last bits differ between implementations, so no discontinuous function may be applied to it."""
     exponent = same(f"({rng.choice([-3, -0.5, 0, 0.5, 1.7, 2, 3])})")
     return rng.choice(
         [
