@@ -11,7 +11,7 @@ import (
 func TestPythonEmbeddingsLookUpRecordsOfANotebook(t *testing.T) {
 	command := exec.CommandContext(t.Context(), python.With(t, "torch"), "-c", `
 import torch
-from weir.embedding import Embedding, embeddings, feeding, records
+from weir.embedding import Embedding, embeddings, supply_rows, records
 
 class Net(torch.nn.Module):
     def __init__(self):
@@ -36,7 +36,7 @@ assert net.city.rows.grad.tolist() == [[4], [2]]
 
 assert list(embeddings(net)) == ["city", "items"]
 seen = torch.ones(1, 3, 2), torch.tensor([[0.0, 1.0, 1.0]])
-with feeding({"items": seen, "city": (torch.ones(1, 1), None)}):
+with supply_rows({"items": seen, "city": (torch.ones(1, 1), None)}):
     assert net()[0] is seen[0] and net()[1].tolist() == [[False, True, True]]
 
 for call, words in {

@@ -21,11 +21,11 @@ class Frame:  # as pandas has them
     def reset_index(self, level):
         return Frame([*level, *self.columns])
 
-print(frames.columned(Frame(["area"], "day", None)).columns)
-print(frames.columned(Frame(["day", "area"], "day")).columns)
+print(frames.normalize(Frame(["area"], "day", None)).columns)
+print(frames.normalize(Frame(["day", "area"], "day")).columns)
 for wrong in [Frame(["area", "day", "area"], None), Frame(SimpleNamespace(nlevels=2))]:
     try:
-        frames.columned(wrong)
+        frames.normalize(wrong)
     except ValueError as error:
         print(error)
 `)
@@ -50,7 +50,7 @@ func TestRunsAreComparedInNotebooks(t *testing.T) {
 	command := exec.CommandContext(t.Context(), python, "-c", `
 import re, socket, weir
 from types import SimpleNamespace
-from weir.run import Run, Runs, _Teller
+from weir.run import Run, Runs, _ProgressPrinter
 
 def summary(number, rate, metrics):
     times = {"started_at": "2026-03-01T12:00:00.123456789Z", "ended_at": None}
@@ -67,13 +67,13 @@ for name in ["auc", "evaluate.acu", "x"]:
     except KeyError as error:
         print(error)
 print(run.get("x"))
-teller = _Teller(SimpleNamespace(write=lambda text: print(repr(text)), flush=lambda: None))
-teller.end(run)
+printer = _ProgressPrinter(SimpleNamespace(write=lambda text: print(repr(text)), flush=lambda: None))
+printer.finish(run)
 loss = {"kind": "task_lost", "step": "train", "message": "worker 0 ran out of memory"}
 odd = {"name": "train", "state": "running", "outputs": {"notes": ["the model does not look at city"]}}
 run = Run(None, {"id": "S", "number": 2, "workflow": "ads", "state": "running", "steps": [odd], "outputs": {}, "events": [loss]})
-teller.tell(run, [])
-teller.end(run)
+printer.update(run, [])
+printer.finish(run)
 with socket.socket() as deaf:  # It is bound and does not listen, so it refuses.
     deaf.bind(("127.0.0.1", 0))
     address = f"127.0.0.1:{deaf.getsockname()[1]}"

@@ -14,7 +14,7 @@ import numpy as np
 import weir
 import weir.gang
 
-class Beside(weir.gang.Alone):
+class Beside(weir.gang.LocalGang):
     """Has another replica, which pushes 5 for the first key alone."""
     def step(self, records, loss):
         self.gradient += np.array([5, -0.0, -0.0], np.float32)

@@ -13,7 +13,7 @@ import (
 func TestNotationKeepsValues(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-c", `
 import json, random
-from weir import notation
+from weir import yamlformat
 
 draw = random.Random(7)
 PARTS = ["a", "7", "0", ".", "-", " ", ":", "#", "'", '"', "\\", "{", "}", "[", "]", ",", "$", "&", "*", "!", "|", ">", "%", "@", "~", "_", "+", "e", "\n", "\t", "ü", "null", "true", "no", "1e5", "0x1", "MiB", "12:30", "=", "<<", "?", "(", ")"]
@@ -28,7 +28,7 @@ def value(depth):
 
 for _ in range(1500):
     made = value(3)
-    print(json.dumps(["\n".join(notation.field("value", made, 2 * draw.randrange(3))), made]))`)
+    print(json.dumps(["\n".join(yamlformat.field("value", made, 2 * draw.randrange(3))), made]))`)
 	if !ok {
 		t.Fatal(got)
 	}

@@ -79,7 +79,7 @@ func TestPythonOptimizersOfTorchAreTranslated(t *testing.T) {
 	program := exec.Command(python.With(t, "torch"), "-c", `
 import copy
 import torch, weir
-from weir.gang import Alone
+from weir.gang import LocalGang
 import weir.loop
 
 def train(net, optimizer, steps):
@@ -99,7 +99,7 @@ for make in [
     lambda p: torch.optim.AdamW(p, lr=0.05),
     lambda p: torch.optim.Adagrad(p, lr=0.3),
 ]:
-    weir.loop.gang = Alone  # each training is a program of its own
+    weir.loop.gang = LocalGang  # each training is a program of its own
     own, other = copy.deepcopy(first), copy.deepcopy(first)
     optimizer = weir.DistributedOptimizer(make(own.parameters()))
     a, b = train(own, optimizer, optimizer.steps(30)), train(other, make(other.parameters()), range(30))

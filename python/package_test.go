@@ -22,7 +22,7 @@ listed = {
     for node in block.body if isinstance(node, ast.ImportFrom) and node.module != "weir"
     for alias in node.names
 }
-print(sorted(set(listed.items()) ^ {(name, module) for module, names in weir.FROM.items() for name in names.split()}))
+print(sorted(set(listed.items()) ^ {(name, module) for module, names in weir._EXPORTS.items() for name in names.split()}))
 import weir.run
 print(callable(weir.run), callable(weir.train), weir.Run.__name__)
 try:

@@ -19,8 +19,8 @@ class Net:
     def __init__(self, inputs, outputs, batch, hidden=3): ...
     def forward(self, x): ...
 
-found = source.of(Net)
-print(found.reference, found.folder, found.files["Net.py"].splitlines()[0])
+found = source.locate(Net)
+print(found.reference, found.directory, found.files["Net.py"].splitlines()[0])
 for model, arguments in [
     (Net, {}), (Net, {"batch": 2, "hiden": 3}), (Net, {"batch": 2, "hidden": object()}), (int, {}), (Net(1, 2, 3), {}), (None, {"lable": "price"}),
 ]:

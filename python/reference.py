@@ -34,10 +34,10 @@ SECTIONS = {
 INTERNAL = {
     "Cluster.send",
     "Embedding.extra_repr",
-    "Embedding.learned",
+    "Embedding.load_rows",
     "Workflow.bind",
     "Workflow.spec",
-    "Workflow.draw",
+    "Workflow.trace",
     "Workflow.inputs",
 }
 

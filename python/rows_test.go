@@ -33,10 +33,10 @@ func TestPythonFindsTheRowsOfATraining(t *testing.T) {
 	}
 	command := exec.CommandContext(t.Context(), python, "-c", `
 import json, sys
-from weir import rows
+from weir import rowhash
 
-keys = [rows.key("city", text.strip() or None) for text in json.load(sys.stdin)]
-print(json.dumps([[key, rows.initial(key, 6, 1 << 40 | 7)] for key in keys]))
+keys = [rowhash.key("city", text.strip() or None) for text in json.load(sys.stdin)]
+print(json.dumps([[key, rowhash.initial(key, 6, 1 << 40 | 7)] for key in keys]))
 `)
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	command.Stdin = strings.NewReader(string(input))

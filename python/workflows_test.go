@@ -196,18 +196,18 @@ except ValueError as error:
 func TestModelsOfTheProcessReachTheCluster(t *testing.T) {
 	yaml, ok := interpret(t, "testdata", "-c", `
 import weir
-from weir import frames, private
+from weir import devcluster, frames
 
 class Cluster:
     def submit(self, spec, inputs):
         print(spec.text)
         raise SystemExit
 
-private.cluster = Cluster
+devcluster.cluster = Cluster
 
 @weir.operator
 def fit() -> weir.Model:
-    path = frames.folder() / "forest.onnx"
+    path = frames.temp_directory() / "forest.onnx"
     path.write_bytes(b"weights")
     return path
 
@@ -233,7 +233,7 @@ func TestCompiledFilesAreNoCode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, ok := interpret(t, folder, "-c", "from pathlib import Path; from weir import submission; print(sorted(submission._code_of(Path())))")
+	got, ok := interpret(t, folder, "-c", "from pathlib import Path; from weir import submission; print(sorted(submission._code_files(Path())))")
 	if want := "['flats.py', 'lib/sizes.py']\n"; !ok || got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -35,10 +35,10 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.kinds import Folder as Folder
     from weir.kinds import Model as Model
     from weir.kinds import Table as Table
-    from weir.learned import features as features
-    from weir.learned import load as load
     from weir.loop import DistributedOptimizer as DistributedOptimizer
     from weir.operators import operator as operator
+    from weir.pretrained import features as features
+    from weir.pretrained import load as load
     from weir.run import Line as Line
     from weir.run import Run as Run
     from weir.run import Runs as Runs
@@ -53,7 +53,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.workflows import workflow as workflow
 
 # The public names by module. A module is imported on first access, so "import weir" is fast and does not need PyTorch.
-FROM = {
+_EXPORTS = {
     "client": "Answer Client",
     "cluster": "Cluster deploy init models predict push run runs submit train",
     "declare": "model",
@@ -64,14 +64,14 @@ FROM = {
     "operators": "operator",
     "run": "Line Run Runs",
     "steps": "",  # The module itself is public.
-    "learned": "features load",
+    "pretrained": "features load",
     "loop": "DistributedOptimizer",
     "saving": "checkpoint",
     "task": "output report should_stop",
     "workflows": "each failure step when workflow",
 }
-_MODULES = {name: module for module, names in FROM.items() for name in names.split()}
-__all__ = sorted({*_MODULES, *(module for module, names in FROM.items() if not names)})
+_MODULES = {name: module for module, names in _EXPORTS.items() for name in names.split()}
+__all__ = sorted({*_MODULES, *(module for module, names in _EXPORTS.items() if not names)})
 
 
 def __getattr__(name: str) -> Any:
@@ -82,7 +82,7 @@ def __getattr__(name: str) -> Any:
             return version("weir-ml")
         except PackageNotFoundError:  # The package was extracted from the binary, or runs from a source tree.
             return "unknown"
-    if name in FROM and not FROM[name]:
+    if name in _EXPORTS and not _EXPORTS[name]:
         return import_module(f"weir.{name}")
     if name not in _MODULES:
         raise AttributeError(f"module 'weir' has no attribute {name!r}", name=name, obj=sys.modules[__name__])

@@ -16,40 +16,40 @@ USAGE = """usage: python3 -m weir FILE.py[:WORKFLOW]                print a work
        python3 -m weir FILE.py [ARGUMENT …]                run a script that has no workflow"""
 
 
-def main(words: Sequence[str]) -> int:
+def main(argv: Sequence[str]) -> int:
     from weir import call, source, spec
     from weir.operators import Operator
     from weir.workflows import Workflow
 
-    if not words or words[0] in ("-h", "--help"):
+    if not argv or argv[0] in ("-h", "--help"):
         print(USAGE)
-        return 0 if words else 2
-    if words[0] == "--json":
-        return _describe(words[1])
-    reference, *rest = words
+        return 0 if argv else 2
+    if argv[0] == "--json":
+        return _print_json(argv[1])
+    reference, *rest = argv
     found: Any = None
     try:
         file, _, name = reference.partition(":")
         if not name and not _has_workflow(Path(file)):
-            return _run(file, rest)
-        found = source.load(reference) if name else _only(source.load_module(Path(file).name, Path(file).parent), file)
+            return _run_script(file, rest)
+        found = source.load(reference) if name else _only_workflow(source.load_module(Path(file).name, Path(file).parent), file)
         if isinstance(found, Operator):
             call.call(found, rest)
         elif not isinstance(found, Workflow):
-            raise call.Usage(f"{reference}: not a @weir.operator or @weir.workflow function")
+            raise call.UsageError(f"{reference}: not a @weir.operator or @weir.workflow function")
         elif rest:
-            raise call.Usage(f"workflow inputs are set at submission; use 'weir submit {reference} -p NAME=VALUE'")
+            raise call.UsageError(f"workflow inputs are set at submission; use 'weir submit {reference} -p NAME=VALUE'")
         else:
             print(found.yaml(), end="")
-    except (call.Usage, spec.Mistake) as error:
+    except (call.UsageError, spec.DefinitionError) as error:
         print(error, file=sys.stderr)
         return 2
     except Exception as error:
-        return call.fail(error, found)
+        return call.report_error(error, found)
     return 0
 
 
-def _describe(reference: str) -> int:
+def _print_json(reference: str) -> int:
     """Print a file's workflow as JSON for the CLI. A plain script becomes a single-step workflow."""
     from weir import call, source, spec
     from weir.workflows import Workflow
@@ -57,22 +57,26 @@ def _describe(reference: str) -> int:
     file, _, name = reference.partition(":")
     path = Path(file)
     found: Any = None
-    told = contextlib.redirect_stdout(sys.stderr)  # Keep the file's own output out of the JSON.
+    redirect = contextlib.redirect_stdout(sys.stderr)  # Keep the file's own output out of the JSON.
     try:
         if name or _has_workflow(path):
-            with told:
-                found = source.load(f"{path.name}:{name}", path.parent) if name else _only(source.load_module(path.name, path.parent), file)
+            with redirect:
+                found = (
+                    source.load(f"{path.name}:{name}", path.parent)
+                    if name
+                    else _only_workflow(source.load_module(path.name, path.parent), file)
+                )
                 if not isinstance(found, Workflow):
-                    raise call.Usage(f"{reference}: not a @weir.workflow function")
+                    raise call.UsageError(f"{reference}: not a @weir.workflow function")
                 content = found.spec()
         else:
-            content = spec.of_script(path)
-    except (call.Usage, spec.Mistake) as error:
+            content = spec.for_script(path)
+    except (call.UsageError, spec.DefinitionError) as error:
         print(error, file=sys.stderr)
         return 2
     except Exception as error:
-        return call.fail(error, found)
-    lines = [place and {"file": place.file, "line": place.line} for place in content.places]
+        return call.report_error(error, found)
+    lines = [location and {"file": location.file, "line": location.line} for location in content.locations]
     print(json.dumps({"name": content.name, "text": content.text, "lines": lines}))
     return 0
 
@@ -80,14 +84,14 @@ def _describe(reference: str) -> int:
 def _has_workflow(path: Path) -> bool:
     """Report whether a file defines a workflow, without running the file."""
     if not path.is_file():
-        from weir.call import Usage
+        from weir.call import UsageError
 
-        raise Usage(f"{path}: no such file")
+        raise UsageError(f"{path}: no such file")
     names = (getattr(node, "attr", getattr(node, "id", "")) for node in ast.walk(ast.parse(path.read_bytes(), str(path))))
     return "workflow" in names
 
 
-def _run(path: str, arguments: Sequence[str]) -> int:
+def _run_script(path: str, arguments: Sequence[str]) -> int:
     """Run a script as `__main__`."""
     sys.argv[:] = [path, *arguments]
     sys.path[0] = str(Path(path).resolve().parent)
@@ -95,9 +99,9 @@ def _run(path: str, arguments: Sequence[str]) -> int:
     return 0
 
 
-def _only(module: Any, reference: str) -> Any:
+def _only_workflow(module: Any, reference: str) -> Any:
     """Return the only workflow that a module defines."""
-    from weir.call import Usage
+    from weir.call import UsageError
     from weir.workflows import Workflow
 
     found = {
@@ -106,8 +110,8 @@ def _only(module: Any, reference: str) -> Any:
     if len(found) == 1:
         return next(iter(found.values()))
     if not found:
-        raise Usage(f"{reference}: no @weir.workflow function found")
-    raise Usage(f"{reference}: defines several workflows ({', '.join(found)}); select one, such as {reference}:{next(iter(found))}")
+        raise UsageError(f"{reference}: no @weir.workflow function found")
+    raise UsageError(f"{reference}: defines several workflows ({', '.join(found)}); select one, such as {reference}:{next(iter(found))}")
 
 
 if __name__ == "__main__":

@@ -14,48 +14,48 @@ from pathlib import Path
 from typing import Any
 
 from weir import frames, task
-from weir.graph import PACKAGE, place_of
-from weir.kinds import Kind, plain
+from weir.graph import PACKAGE, location_of
+from weir.kinds import Kind, to_builtin
 from weir.operators import Operator
 from weir.source import is_installed
 
 
-def call(function: Operator[..., Any], words: Sequence[str]) -> None:
+def call(function: Operator[..., Any], argv: Sequence[str]) -> None:
     """Call a function with arguments such as `--share 0.5`.
 
     File outputs are written to the current directory. Other outputs are passed to later steps as values.
     """
-    if len(words) == 1 and words[0].startswith("@"):  # The agent passes long argument lists in a file.
-        words = json.loads(Path(words[0][1:]).read_text("utf-8"))
-    arguments = {name: _read(function.parameters[name], name, text) for name, text in _pairs(function, words).items()}
-    outputs = function.hand_on(function.function(**arguments))
+    if len(argv) == 1 and argv[0].startswith("@"):  # The agent passes long argument lists in a file.
+        argv = json.loads(Path(argv[0][1:]).read_text("utf-8"))
+    arguments = {name: _parse_value(function.parameters[name], name, text) for name, text in _parse_arguments(function, argv).items()}
+    outputs = function.named_outputs(function.function(**arguments))
     values = {name: value for name, value in outputs.items() if not store(function.outputs or {}, name, value)}
     if values:
-        task.output(**{name: plain(value) for name, value in values.items()})
+        task.output(**{name: to_builtin(value) for name, value in values.items()})
 
 
-def _read(kind: Kind, name: str, text: str) -> Any:
+def _parse_value(kind: Kind, name: str, text: str) -> Any:
     try:
         return kind.read(text)
     except ValueError as error:
-        raise Usage(f"--{name}: {error}") from None
+        raise UsageError(f"--{name}: {error}") from None
 
 
-def _pairs(function: Operator[..., Any], words: Sequence[str]) -> dict[str, str]:
+def _parse_arguments(function: Operator[..., Any], argv: Sequence[str]) -> dict[str, str]:
     """Return the unparsed arguments by name."""
     found: dict[str, str] = {}
-    rest = list(words)
+    rest = list(argv)
     while rest:
-        name, joined, text = rest.pop(0).partition("=")
+        name, equals, text = rest.pop(0).partition("=")
         known = ", ".join(f"--{name}" for name in function.parameters)
         if not name.startswith("--") or name[2:].replace("-", "_") not in function.parameters:
-            raise Usage(f"{function.__name__}: unknown argument {name} (available: {known or 'none'})")
-        if not joined and not rest:
-            raise Usage(f"{name}: missing value")
-        found[name[2:].replace("-", "_")] = text if joined else rest.pop(0)
+            raise UsageError(f"{function.__name__}: unknown argument {name} (available: {known or 'none'})")
+        if not equals and not rest:
+            raise UsageError(f"{name}: missing value")
+        found[name[2:].replace("-", "_")] = text if equals else rest.pop(0)
     for name, parameter in function.signature.parameters.items():
         if parameter.default is inspect.Parameter.empty and name not in found:
-            raise Usage(f"{function.__name__}: missing required argument --{name}")
+            raise UsageError(f"{function.__name__}: missing required argument --{name}")
     return found
 
 
@@ -70,11 +70,11 @@ def store(kinds: Mapping[str, Kind], name: str, value: Any) -> bool:
         path = model_file(value, name) if kind.name == "model" else Path(value)
         if not path.exists():
             raise FileNotFoundError(f"output {name}: {path} does not exist")
-        _take(path, target_of(kind, name, path))
+        _link_or_copy(path, output_path(kind, name, path))
     return True
 
 
-def target_of(kind: Kind, name: str, path: Path) -> Path:
+def output_path(kind: Kind, name: str, path: Path) -> Path:
     """Return the relative path at which a file, directory or model output is stored."""
     return {"file": Path(name, path.name), "folder": Path(name), "model": Path(f"{name}{path.suffix or '.model'}")}[kind.name]
 
@@ -90,17 +90,17 @@ def model_file(value: Any, name: str) -> Path:
     return Path(value)
 
 
-def _take(path: Path, target: Path) -> None:
+def _link_or_copy(path: Path, target: Path) -> None:
     """Hard-link a file or directory to a new path, or copy it if linking fails."""
     if path.resolve() == target.resolve():
         return
     target.parent.mkdir(parents=True, exist_ok=True)
 
-    def link(source: str, to: str) -> None:
+    def link(source: str, destination: str) -> None:
         try:
-            os.link(os.path.realpath(source), to)  # A relative symlink would break at the new location.
+            os.link(os.path.realpath(source), destination)  # A relative symlink would break at the new location.
         except OSError:  # for example, across file systems
-            shutil.copy2(source, to)
+            shutil.copy2(source, destination)
 
     if path.is_dir():
         shutil.copytree(path, target, copy_function=link)
@@ -108,51 +108,51 @@ def _take(path: Path, target: Path) -> None:
         link(str(path), str(target))
 
 
-class Usage(Exception):
+class UsageError(Exception):
     """The command line is invalid."""
 
 
-def told(error: BaseException, function: Any = None) -> str:
+def format_traceback(error: BaseException, function: Any = None) -> str:
     """Format a traceback with only the frames of user code.
 
     An error in the definition of a `@weir.operator` or `@weir.workflow` function is reported at that definition.
     """
-    whole = traceback.TracebackException.from_exception(error)
-    found: traceback.TracebackException | None = whole
-    while found:
-        own = [_near(call) for call in found.stack if not _is_foreign(call.filename)]
-        if not own and hasattr(function, "function"):
-            place = place_of(function.function)
-            own = [_near(traceback.FrameSummary(place.file, place.line, function.__name__))]
-        if own:  # Otherwise the bug is in this package, so keep the full traceback.
-            found.stack = traceback.StackSummary.from_list(own)
-        cause = found.__cause__ or found.__context__
-        if cause and all(_is_foreign(call.filename) for call in cause.stack):
-            found.__cause__ = found.__context__ = cause = None  # Drop causes that are internal to a library.
-        found = cause
-    return "".join(whole.format())
+    report = traceback.TracebackException.from_exception(error)
+    current: traceback.TracebackException | None = report
+    while current:
+        user_frames = [_relative_frame(frame) for frame in current.stack if not _is_library_file(frame.filename)]
+        if not user_frames and hasattr(function, "function"):
+            location = location_of(function.function)
+            user_frames = [_relative_frame(traceback.FrameSummary(location.file, location.line, function.__name__))]
+        if user_frames:  # Otherwise the bug is in this package, so keep the full traceback.
+            current.stack = traceback.StackSummary.from_list(user_frames)
+        cause = current.__cause__ or current.__context__
+        if cause and all(_is_library_file(frame.filename) for frame in cause.stack):
+            current.__cause__ = current.__context__ = cause = None  # Drop causes that are internal to a library.
+        current = cause
+    return "".join(report.format())
 
 
-def _near(call: traceback.FrameSummary) -> traceback.FrameSummary:
+def _relative_frame(frame: traceback.FrameSummary) -> traceback.FrameSummary:
     """Return a frame with its path relative to the current directory."""
-    path = Path(call.filename)
+    path = Path(frame.filename)
     if path.is_relative_to(Path.cwd()):
-        call.line  # noqa: B018 - caches the source line before the path is shortened
-        call.filename = str(path.relative_to(Path.cwd()))
-    return call
+        frame.line  # noqa: B018 - caches the source line before the path is shortened
+        frame.filename = str(path.relative_to(Path.cwd()))
+    return frame
 
 
-def _is_foreign(file: str) -> bool:
+def _is_library_file(file: str) -> bool:
     """Report whether a file belongs to this package, the standard library or an installed package."""
     path = Path(file)
     return not path.exists() or PACKAGE in path.parents or path.is_relative_to(sysconfig.get_path("stdlib")) or is_installed(path)
 
 
-def fail(error: BaseException, function: Any = None) -> int:
+def report_error(error: BaseException, function: Any = None) -> int:
     """Print an error's traceback and return the exit code."""
     if isinstance(error, ModuleNotFoundError) and "WEIR_STEP" in os.environ:  # The node lacks a module that the author had.
         error.msg = (
             f"{error.msg}; install it on this node for {sys.executable}, or set the agent's WEIR_PYTHON to an interpreter that has it"
         )
-    print(told(error, function), file=sys.stderr, end="")
+    print(format_traceback(error, function), file=sys.stderr, end="")
     return 1

@@ -12,13 +12,13 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import quote
 
-from weir import context, display, frames, trust
+from weir import context, display, frames, tls
 from weir.errors import NoOutput
-from weir.servers import Servers
+from weir.transport import ServerPool
 
-LOCAL = "http://localhost:8000"
-SHOWN = 20  # records of a response that a notebook displays
-CLASSES = 10  # With more classes, a notebook displays only the highest probability.
+LOCAL_GATEWAY = "http://localhost:8000"
+MAX_DISPLAY_ROWS = 20  # records of a response that a notebook displays
+MAX_DISPLAY_CLASSES = 10  # With more classes, a notebook displays only the highest probability.
 
 
 @dataclass(frozen=True, repr=False)
@@ -57,25 +57,25 @@ class Answer(Mapping[str, list[Any]]):
         return len(self.outputs)
 
     def __repr__(self) -> str:
-        told = (f"{name}={reprlib.repr(values)}" for name, values in self.outputs.items() if name != "probabilities")
-        return f"Answer({self.model}@{self.version}, {', '.join(told)})"
+        fields = (f"{name}={reprlib.repr(values)}" for name, values in self.outputs.items() if name != "probabilities")
+        return f"Answer({self.model}@{self.version}, {', '.join(fields)})"
 
     def _repr_html_(self) -> str:
         columns = {name: values for name, values in self.outputs.items() if name != "probabilities"}
-        if len(self.classes) <= CLASSES:
-            columns |= {f"probability of {of}": self.probability(of) for of in self.classes}
+        if len(self.classes) <= MAX_DISPLAY_CLASSES:
+            columns |= {f"probability of {class_name}": self.probability(class_name) for class_name in self.classes}
         elif "probabilities" in self.outputs:
             columns["probability"] = [max(row) for row in self.outputs["probabilities"]]
         rows = list(zip(*columns.values(), strict=True))
-        more = f"<em>and {len(rows) - SHOWN:,} more</em>" if len(rows) > SHOWN else ""
-        return display.table(columns, rows[:SHOWN]) + more
+        more = f"<em>and {len(rows) - MAX_DISPLAY_ROWS:,} more</em>" if len(rows) > MAX_DISPLAY_ROWS else ""
+        return display.table(columns, rows[:MAX_DISPLAY_ROWS]) + more
 
     def labels(self) -> list[Any]:
         """Return the predicted classes, as booleans or numbers if all class names are of those types.
 
         Otherwise the classes are strings, as they always are in `answer["label"]`.
         """
-        typed = dict(zip(self.classes, _typed(self.classes), strict=True))
+        typed = dict(zip(self.classes, _parse_classes(self.classes), strict=True))
         return [typed.get(label, label) for label in self["label"]]
 
     def probability(self, of: str | float) -> list[float]:
@@ -87,11 +87,11 @@ class Answer(Mapping[str, list[Any]]):
         Raises:
             ValueError: The model has no such class.
         """
-        classes: list[Any] = self.classes if isinstance(of, str) else _typed(self.classes)
+        classes: list[Any] = self.classes if isinstance(of, str) else _parse_classes(self.classes)
         if of not in classes:
             raise ValueError(f"{self.model}: unknown class {of!r} (available: {', '.join(self.classes) or 'none'})")
-        place = classes.index(of)
-        return [row[place] for row in self.outputs["probabilities"]]
+        index = classes.index(of)
+        return [row[index] for row in self.outputs["probabilities"]]
 
 
 class Client:
@@ -105,9 +105,9 @@ class Client:
             token: The token for gateways on other machines. Defaults to the token that `weir login` saved.
             timeout: The time limit for a request in seconds, including retries and failover.
         """
-        token = token or context.known()["token"]
+        token = token or context.load()["token"]
         # Never send a cluster secret to a gateway. Gateways on this machine need no authentication.
-        self._servers = Servers("gateway", addresses or (LOCAL,), timeout, token=token if trust.authority(token) else "")
+        self._servers = ServerPool("gateway", addresses or (LOCAL_GATEWAY,), timeout, token=token if tls.authority(token) else "")
         self._classes: dict[str, list[str]] = {}  # cached by model version digest
         self._inputs: dict[str, list[dict[str, Any]]] = {}  # cached by the requested model name
 
@@ -131,14 +131,14 @@ class Client:
         if hasattr(records, "ndim") and not hasattr(records, "keys"):
             records = {self._input_for(model, records): records if records.ndim > 1 else records.reshape(1, -1)}
         inputs = [_tensor(column, self._with_seconds(model, column, values)) for column, values in _columns(records).items()]
-        header, answer = self._ask(_path(name, version, "infer"), {"inputs": inputs}, {"Weir-Key": key} if key else {})
-        outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in answer["outputs"]}
-        parameters = answer.get("parameters", {})
+        header, response = self._request(_path(name, version, "infer"), {"inputs": inputs}, {"Weir-Key": key} if key else {})
+        outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
+        parameters = response.get("parameters", {})
         digest = parameters.get("digest", "")
         return Answer(
             outputs,
-            answer["model_name"],
-            answer["model_version"],
+            response["model_name"],
+            response["model_version"],
             digest,
             header.get("Weir-Prediction", ""),
             self._classes_of(name, digest) if digest and "probabilities" in outputs else [],
@@ -164,7 +164,7 @@ class Client:
             feedback: One dictionary per prediction, with the keys `"prediction"` (the prediction ID), `"values"` (such
                 as `{"sold": True}`) and optionally `"time"` (when the outcome occurred).
         """
-        self._ask(_path(model, "", "feedback"), feedback, {})
+        self._request(_path(model, "", "feedback"), feedback, {})
 
     def close(self) -> None:
         """Close the idle connections."""
@@ -182,8 +182,8 @@ class Client:
         if not any(isinstance(value, timedelta) for value in values):
             return values
         deployment, _, version = model.partition("@")
-        ports = self._ask(_path(deployment, version, ""), None, {})[1]["inputs"]
-        if any(port["name"] == name and port["datatype"] == "BYTES" for port in ports):
+        inputs = self._request(_path(deployment, version, ""), None, {})[1]["inputs"]
+        if any(spec["name"] == name and spec["datatype"] == "BYTES" for spec in inputs):
             return values
         return [value.total_seconds() if isinstance(value, timedelta) else value for value in values]
 
@@ -191,32 +191,34 @@ class Client:
         """Return the name of the model input that accepts an array without column names."""
         if model not in self._inputs:
             name, _, version = model.partition("@")
-            self._inputs[model] = self._ask(_path(name, version, ""), None, {})[1]["inputs"]
+            self._inputs[model] = self._request(_path(name, version, ""), None, {})[1]["inputs"]
         first, *others = self._inputs[model]
         if others or len(first["shape"]) < 2:
-            takes = ", ".join(port["name"] for port in (first, *others))
-            raise ValueError(f"{model}: the model's inputs ({takes}) cannot be passed as a single array; pass a data frame or dictionaries")
+            accepted = ", ".join(spec["name"] for spec in (first, *others))
+            raise ValueError(
+                f"{model}: the model's inputs ({accepted}) cannot be passed as a single array; pass a data frame or dictionaries"
+            )
         if matrix.ndim <= 2 and first["shape"][1] not in (-1, matrix.shape[-1]):
             names = first.get("parameters", {}).get("columns", [])
-            those = f": {', '.join(names[:5])}{', …' if len(names) > 5 else ''}" if names else ""
-            raise ValueError(f"{model}: expected {first['shape'][1]} numbers per record{those}; got {matrix.shape[-1]}")
+            listing = f": {', '.join(names[:5])}{', …' if len(names) > 5 else ''}" if names else ""
+            raise ValueError(f"{model}: expected {first['shape'][1]} numbers per record{listing}; got {matrix.shape[-1]}")
         return str(first["name"])
 
     def _classes_of(self, name: str, digest: str) -> list[str]:
         if digest not in self._classes:
-            _, about = self._ask(_path(name, f"sha256-{digest}", ""), None, {})
-            known = [output.get("parameters", {}).get("classes", []) for output in about.get("outputs", [])]
+            _, metadata = self._request(_path(name, f"sha256-{digest}", ""), None, {})
+            known = [output.get("parameters", {}).get("classes", []) for output in metadata.get("outputs", [])]
             self._classes[digest] = next(filter(None, known), [])
         return self._classes[digest]
 
-    def _ask(self, path: str, body: object, header: dict[str, str]) -> tuple[http.client.HTTPMessage, Any]:
+    def _request(self, path: str, body: object, header: dict[str, str]) -> tuple[http.client.HTTPMessage, Any]:
         """Send a request with retries. They are safe: predictions have no side effects, and feedback is deduplicated."""
-        content = None if body is None else json.dumps(body, default=_plain).encode()
-        about, answer = self._servers.ask("GET" if content is None else "POST", path, content, header)
-        return about, json.loads(answer or b"{}")
+        content = None if body is None else json.dumps(body, default=_to_json).encode()
+        headers, response = self._servers.request("GET" if content is None else "POST", path, content, header)
+        return headers, json.loads(response or b"{}")
 
 
-def _typed(classes: list[str]) -> list[Any]:
+def _parse_classes(classes: list[str]) -> list[Any]:
     """Parse class names as booleans or numbers. Keep strings if any is a word or a code such as 007, or if two would collide."""
     values: list[Any] = []
     for name in classes:
@@ -229,15 +231,15 @@ def _typed(classes: list[str]) -> list[Any]:
     return values if len(set(values)) == len(classes) else classes
 
 
-def _path(model: str, version: str, what: str) -> str:
-    of = f"/versions/{quote(version, safe='')}" if version else ""
-    return f"/v2/models/{quote(model, safe='')}{of}" + (f"/{what}" if what else "")
+def _path(model: str, version: str, action: str) -> str:
+    version_path = f"/versions/{quote(version, safe='')}" if version else ""
+    return f"/v2/models/{quote(model, safe='')}{version_path}" + (f"/{action}" if action else "")
 
 
 def _columns(records: Any) -> dict[str, Iterable[Any]]:
     """Return the values of each column."""
     if frames.is_polars(records) or hasattr(records, "columns"):  # a data frame
-        records = frames.columned(records)
+        records = frames.normalize(records)
         return {str(name): records[name] for name in records.columns}
     if isinstance(records, Mapping) or hasattr(records, "keys"):  # a dictionary, or a row of a data frame
         columns = {str(name): records[name] for name in records.keys()}
@@ -255,7 +257,7 @@ def _columns(records: Any) -> dict[str, Iterable[Any]]:
 
 def _tensor(name: str, column: Any) -> dict[str, Any]:
     """Encode a column as a tensor of the inference protocol. The server converts values to the model's types."""
-    values = [_plain(value) for value in (column.tolist() if hasattr(column, "tolist") else column)]
+    values = [_to_json(value) for value in (column.tolist() if hasattr(column, "tolist") else column)]
     shape = [len(values)]
     lists = [value for value in values if isinstance(value, list)]
     if any(len(row) != len(lists[0]) or any(isinstance(x, str) for x in row) for row in lists):  # lists such as tags
@@ -265,16 +267,16 @@ def _tensor(name: str, column: Any) -> dict[str, Any]:
         while isinstance(inner, list):  # The server checks that the other lists have the same shape.
             shape.append(len(inner))
             inner = inner[0] if inner else None
-    is_text = any(isinstance(value, str) for value in values)
-    return {"name": name, "shape": shape, "datatype": "BYTES" if is_text else "FP64", "data": values}
+    has_strings = any(isinstance(value, str) for value in values)
+    return {"name": name, "shape": shape, "datatype": "BYTES" if has_strings else "FP64", "data": values}
 
 
-def _plain(value: Any) -> Any:
+def _to_json(value: Any) -> Any:
     """Convert a value for JSON: a missing value becomes None, and an unsupported type becomes a string."""
     if hasattr(value, "tolist"):  # a NumPy value
         value = value.tolist()
     if isinstance(value, (list, tuple)):
-        return [_plain(element) for element in value]
+        return [_to_json(element) for element in value]
     if value is None or type(value).__name__ in ("NAType", "NaTType") or isinstance(value, float) and value != value:
         return None
     return value if isinstance(value, (str, int, float)) else str(value)

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
 from weir import aliases, context, frames, proposal, serving, source, submission
-from weir.client import LOCAL, Answer, Client
+from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
 from weir.run import PREFIX, Run, Runs
-from weir.servers import Body, Servers
+from weir.transport import Body, ServerPool
 
 if TYPE_CHECKING:
     from weir.spec import Spec
@@ -54,14 +54,14 @@ class Cluster:
         """
         source.check_not_imported()
         if not addresses:
-            known = context.known()
-            addresses, token, team = tuple(known["addresses"]), token or known["token"], team or known["team"]
+            config = context.load()
+            addresses, token, team = tuple(config["addresses"]), token or config["token"], team or config["team"]
         if not addresses:
             raise Unreachable("no cluster is configured; start one with 'weir dev', or set WEIR_ADDR and WEIR_TOKEN")
         header = {"Weir-User": user or _user()}
         if team:
             header["Weir-Team"] = team
-        self.servers = Servers("coordinator", addresses, timeout, header, token)
+        self.servers = ServerPool("coordinator", addresses, timeout, header, token)
 
     def submit(
         self,
@@ -107,7 +107,7 @@ class Cluster:
             more["from_run"], from_run = from_run, None
         like = aliases.either("from_run", from_run, "like", like or None) or ""
         request = submission.prepare(self, spec, {**(inputs or {}), **more})
-        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": _name(like) if like else ""}
+        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": _run_name(like) if like else ""}
         request["settings"] = submission.settings(settings or {})
         return Run(self, self.call("POST", "/runs", request)["run"])
 
@@ -172,9 +172,9 @@ class Cluster:
             arguments["learning_rate"], learning_rate = learning_rate, None
         rate = aliases.either("learning_rate", learning_rate, "rate", rate)
         optimizer = aliases.resolve(optimizer, aliases.OPTIMIZER)
-        given: dict[str, Any] = {"epochs": epochs, "batch": batch, "rate": rate, "optimizer": optimizer, "workers": workers}
-        given |= {"validation": validation, "categories": categories}
-        spec, inputs = proposal.plan(self, model, data, label, name, deploy, given, settings or {}, arguments)
+        options: dict[str, Any] = {"epochs": epochs, "batch": batch, "rate": rate, "optimizer": optimizer, "workers": workers}
+        options |= {"validation": validation, "categories": categories}
+        spec, inputs = proposal.plan(self, model, data, label, name, deploy, options, settings or {}, arguments)
         return self.submit(spec, inputs, tags=tags, note=note, fresh=fresh)
 
     def init(
@@ -265,11 +265,11 @@ class Cluster:
         found: list[dict[str, Any]] = []
         page = ""
         while len(found) < limit:
-            answer = self.call("GET", "/runs", summaries="true", filter=filter, limit=limit - len(found), page_token=page)
-            found += answer["summaries"]
-            if answer["hint"]:  # for example, the filter uses a name that no run has
-                warnings.warn(answer["hint"], stacklevel=2)
-            page = answer["next_page_token"]
+            response = self.call("GET", "/runs", summaries="true", filter=filter, limit=limit - len(found), page_token=page)
+            found += response["summaries"]
+            if response["hint"]:  # for example, the filter uses a name that no run has
+                warnings.warn(response["hint"], stacklevel=2)
+            page = response["next_page_token"]
             if not page:
                 break
         return Runs(self, found)
@@ -313,7 +313,7 @@ class Cluster:
         """Return gateway addresses. Every gateway serves every deployment."""
         deployments = self.call("GET", "/deployments")["deployments"]
         deployments.sort(key=lambda deployment: deployment["name"] != model)
-        return next((d["addresses"] for d in deployments if d["addresses"]), [LOCAL])
+        return next((d["addresses"] for d in deployments if d["addresses"]), [LOCAL_GATEWAY])
 
     def call(self, method: str, path: str, body: Mapping[str, Any] | None = None, **query: Any) -> dict[str, Any]:
         """Call the HTTP API. Write requests carry an idempotency key, so a retry takes effect only once.
@@ -327,39 +327,39 @@ class Cluster:
         Returns:
             The decoded JSON response.
         """
-        asked = urlencode({name: value for name, value in query.items() if value != ""})
+        query_string = urlencode({name: value for name, value in query.items() if value != ""})
         content = json.dumps(body).encode() if body is not None else b"{}" if method != "GET" else None
-        answer: dict[str, Any] = json.loads(self.send(method, path + (f"?{asked}" if asked else ""), content))
-        return answer
+        response: dict[str, Any] = json.loads(self.send(method, path + (f"?{query_string}" if query_string else ""), content))
+        return response
 
     def send(self, method: str, path: str, content: Body = None) -> bytes:
         header = {} if method == "GET" else {"Idempotency-Key": secrets.token_hex(16)}
-        return self.servers.ask(method, PREFIX + path, content, header)[1]
+        return self.servers.request(method, PREFIX + path, content, header)[1]
 
     def __repr__(self) -> str:
         return f"Cluster({', '.join(repr(address.netloc) for address in self.servers.addresses)})"
 
 
-def _alone(method: Callable[Concatenate[Cluster, P], T]) -> Callable[P, T]:
+def _on_default_cluster(method: Callable[Concatenate[Cluster, P], T]) -> Callable[P, T]:
     """Wrap a method as a function that uses the default cluster."""
 
     @functools.wraps(method)
-    def call(*args: P.args, **named: P.kwargs) -> T:
-        return method(Cluster(), *args, **named)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        return method(Cluster(), *args, **kwargs)
 
     signature = inspect.signature(method)
     call.__signature__ = signature.replace(parameters=list(signature.parameters.values())[1:])  # type: ignore[attr-defined]
     return call
 
 
-submit = _alone(Cluster.submit)
-train = _alone(Cluster.train)
-init = _alone(Cluster.init)
-run = _alone(Cluster.run)
-runs = _alone(Cluster.runs)
-models = _alone(Cluster.models)
-push = _alone(Cluster.push)
-deploy = _alone(Cluster.deploy)
+submit = _on_default_cluster(Cluster.submit)
+train = _on_default_cluster(Cluster.train)
+init = _on_default_cluster(Cluster.init)
+run = _on_default_cluster(Cluster.run)
+runs = _on_default_cluster(Cluster.runs)
+models = _on_default_cluster(Cluster.models)
+push = _on_default_cluster(Cluster.push)
+deploy = _on_default_cluster(Cluster.deploy)
 
 
 def predict(model: str, records: Any, *, address: str = "", key: str = "") -> Answer:
@@ -374,14 +374,14 @@ def predict(model: str, records: Any, *, address: str = "", key: str = "") -> An
     Returns:
         The model's outputs, with one element per record.
     """
-    if not address and context.known()["addresses"]:
+    if not address and context.load()["addresses"]:
         return Cluster().predict(model, records, key=key)
-    with Client(address or LOCAL) as client:
+    with Client(address or LOCAL_GATEWAY) as client:
         return client.predict(model, records, key=key)
 
 
-def _name(of: str | int | Run) -> str:
-    return of.id if isinstance(of, Run) else str(of)
+def _run_name(run_ref: str | int | Run) -> str:
+    return run_ref.id if isinstance(run_ref, Run) else str(run_ref)
 
 
 def _user() -> str:

@@ -23,8 +23,8 @@ def read_csv(read: Callable[..., pandas.DataFrame]) -> pandas.DataFrame:
     """Read a file as strings to infer its types, then again with those types. `read` accepts `pandas.read_csv` options."""
     types, markers, numbers = {}, {}, []
     for name, column in read(dtype=str, na_filter=False).items():
-        written = column.dropna().drop_duplicates()
-        values = written.str.strip()
+        raw = column.dropna().drop_duplicates()
+        values = raw.str.strip()
         missing = values.isin(MISSING + PLACEHOLDERS)
         present = values[~missing]
         are_numbers = present.str.fullmatch(_NUMBER).all() and not present.str.fullmatch(_CODE).any()
@@ -34,7 +34,7 @@ def read_csv(read: Callable[..., pandas.DataFrame]) -> pandas.DataFrame:
                 types[name] = str
         elif are_numbers:
             numbers.append(name)
-        markers[name] = ["", *written[missing]]
+        markers[name] = ["", *raw[missing]]
     frame = read(dtype=types, na_values=markers, keep_default_na=False)
     for name in numbers:
         if frame[name].dtype.kind not in "iuf":  # pandas cannot parse integers >= 2**63 in a column with missing values.

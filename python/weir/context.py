@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 
-def known() -> dict[str, Any]:
+def load() -> dict[str, Any]:
     """Return the addresses, token and team of the default cluster."""
-    path = Path(os.environ.get("WEIR_CONTEXT") or _configuration() / "weir" / "context.json")
+    path = Path(os.environ.get("WEIR_CONTEXT") or _config_directory() / "weir" / "context.json")
     context = json.loads(path.read_text("utf-8")) if path.exists() else {}
     addresses = os.environ.get("WEIR_ADDR")
     return {
@@ -21,7 +21,7 @@ def known() -> dict[str, Any]:
     }
 
 
-def _configuration() -> Path:
+def _config_directory() -> Path:
     if sys.platform == "darwin":
         return Path.home() / "Library" / "Application Support"
     if sys.platform == "win32":

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar, overload
 
-Kind = TypeVar("Kind", bound=type)
+ClassT = TypeVar("ClassT", bound=type)
 
 
 @dataclass(frozen=True)
@@ -17,9 +17,9 @@ class Declaration:
 
 
 @overload
-def model(kind: Kind, /) -> Kind: ...
+def model(kind: ClassT, /) -> ClassT: ...
 @overload
-def model(*, loss: Callable[..., Any] | None = None) -> Callable[[Kind], Kind]: ...
+def model(*, loss: Callable[..., Any] | None = None) -> Callable[[ClassT], ClassT]: ...
 def model(kind: Any = None, /, *, loss: Callable[..., Any] | None = None) -> Any:
     """Mark a `torch.nn.Module` subclass as a model for Weir to train. The class is otherwise unchanged.
 
@@ -33,7 +33,7 @@ def model(kind: Any = None, /, *, loss: Callable[..., Any] | None = None) -> Any
             `torch.nn`, or one value per record.
     """
 
-    def declare(kind: Kind) -> Kind:
+    def declare(kind: ClassT) -> ClassT:
         kind.__weir_model__ = Declaration(loss)  # type: ignore[attr-defined]
         return kind
 

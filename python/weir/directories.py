@@ -27,16 +27,16 @@ def table_format(directory: Path) -> str:
     return next((name for pattern, name in FORMATS.items() if any(directory.glob(pattern))), "")
 
 
-def files_of(directory: Path, above: tuple[Path, ...] = ()) -> list[Path]:
+def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
     """Return a directory's files. If none is a data file, include the data files of its subdirectories."""
     if table_format(directory):
         return sorted(path for path in directory.rglob("*") if path.is_file())
     entries = sorted(path for path in directory.iterdir() if not is_hidden(path))
-    files = [path for path in entries if path.is_file() and (not above or DATA.search(path.name) or FALLBACK.search(path.name))]
-    above = (*above, directory.resolve())
-    subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in above]
+    files = [path for path in entries if path.is_file() and (not ancestors or DATA.search(path.name) or FALLBACK.search(path.name))]
+    ancestors = (*ancestors, directory.resolve())
+    subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in ancestors]
     if not any(DATA.search(path.name) for path in files):
-        return files + [path for subdirectory in subdirectories for path in files_of(subdirectory, above)]
+        return files + [path for subdirectory in subdirectories for path in files_of(subdirectory, ancestors)]
     if subdirectories:
         warnings.warn(f"{directory}: skipped subdirectories such as {subdirectories[0].name}; use a glob to include them", stacklevel=2)
     return files

@@ -7,19 +7,19 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-MARKS = {"succeeded": ("✓", "#2e7d32"), "failed": ("✗", "#c62828"), "cancelled": ("–", "#757575"), "running": ("●", "#1565c0")}
+STATE_ICONS = {"succeeded": ("✓", "#2e7d32"), "failed": ("✗", "#c62828"), "cancelled": ("–", "#757575"), "running": ("●", "#1565c0")}
 WIDTH, HEIGHT = 260, 90  # chart size in pixels
-PLACES = 200  # per chart; longer series are downsampled by averaging
+MAX_POINTS = 200  # per chart; longer series are downsampled by averaging
 
 
 def table(names: Iterable[str], rows: Iterable[Iterable[object]], style: str = "") -> str:
     """Return an HTML table. `style` applies to each cell."""
     head = "".join(f"<th>{html.escape(name)}</th>" for name in names)
-    body = "".join("<tr>" + "".join(f'<td style="{style}">{html.escape(short(value))}</td>' for value in row) + "</tr>" for row in rows)
+    body = "".join("<tr>" + "".join(f'<td style="{style}">{html.escape(_format(value))}</td>' for value in row) + "</tr>" for row in rows)
     return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
 
 
-def short(value: object) -> str:
+def _format(value: object) -> str:
     if value is None:
         return ""
     if isinstance(value, float):
@@ -29,46 +29,47 @@ def short(value: object) -> str:
     return str(value)
 
 
-def run(title: str, state: str, steps: Sequence[Mapping[str, Any]], why: str) -> str:
+def run(title: str, state: str, steps: Sequence[Mapping[str, Any]], failure: str) -> str:
     """Render a run with its steps, their numeric outputs and the failure reason."""
     rows = []
     for step in steps:
-        mark, colour = MARKS.get(step["state"], ("○", "#757575"))
+        icon, color = STATE_ICONS.get(step["state"], ("○", "#757575"))
         numbers = {name: value for name, value in step["outputs"].items() if isinstance(value, (int, float)) and value}
-        made = "".join(
-            f'<span style="margin-right: 1.2em"><span style="opacity: .65">{html.escape(k)}</span> {short(v)}</span>'
+        outputs_html = "".join(
+            f'<span style="margin-right: 1.2em"><span style="opacity: .65">{html.escape(k)}</span> {_format(v)}</span>'
             for k, v in numbers.items()
         )
         rows.append(
-            f'<tr><td style="color: {colour}">{mark}</td><td style="text-align: left">{html.escape(step["name"])}</td>'
-            f'<td style="text-align: left">{html.escape(step["state"])}</td><td style="text-align: left">{made}</td></tr>'
+            f'<tr><td style="color: {color}">{icon}</td><td style="text-align: left">{html.escape(step["name"])}</td>'
+            f'<td style="text-align: left">{html.escape(step["state"])}</td><td style="text-align: left">{outputs_html}</td></tr>'
         )
-    failed = f'<pre style="color: {MARKS["failed"][1]}; white-space: pre-wrap">{html.escape(why)}</pre>' if why else ""
-    colour = MARKS.get(state, ("", "inherit"))[1]
-    head = f'<b>{html.escape(title)}</b> <span style="color: {colour}">{html.escape(state)}</span>'
+    failed = f'<pre style="color: {STATE_ICONS["failed"][1]}; white-space: pre-wrap">{html.escape(failure)}</pre>' if failure else ""
+    color = STATE_ICONS.get(state, ("", "inherit"))[1]
+    head = f'<b>{html.escape(title)}</b> <span style="color: {color}">{html.escape(state)}</span>'
     return f"<div>{head}{failed}<table>{''.join(rows)}</table></div>"
 
 
 def curves(rows: Sequence[Mapping[str, Any]], names: Iterable[str]) -> str:
     """Render a small chart of each named metric by training step."""
-    drawn = []
+    charts = []
     for name in names:
         points = [(row["step"], row[name]) for row in rows if isinstance(row.get(name), (int, float)) and math.isfinite(row[name])]
         if len(points) > 1:
-            drawn.append(_curve(name, points))
-    return f'<div style="display: flex; flex-wrap: wrap; gap: 1.5em">{"".join(drawn)}</div>'
+            charts.append(_curve(name, points))
+    return f'<div style="display: flex; flex-wrap: wrap; gap: 1.5em">{"".join(charts)}</div>'
 
 
 def _curve(name: str, points: list[tuple[float, float]]) -> str:
-    size = math.ceil(len(points) / PLACES)
+    size = math.ceil(len(points) / MAX_POINTS)
     parts = [points[i : i + size] for i in range(0, len(points), size)]
     means = [(part[len(part) // 2][0], sum(y for _, y in part) / len(part)) for part in parts]
     (left, right), (low, high) = (means[0][0], means[-1][0]), (min(y for _, y in means), max(y for _, y in means))
-    wide, tall = (right - left) or 1, (high - low) or 1
-    path = " ".join(f"{(x - left) / wide * WIDTH:.1f},{(high - y) / tall * HEIGHT:.1f}" for x, y in means)
+    x_range, y_range = (right - left) or 1, (high - low) or 1
+    path = " ".join(f"{(x - left) / x_range * WIDTH:.1f},{(high - y) / y_range * HEIGHT:.1f}" for x, y in means)
     return (
-        f'<figure style="margin: 0"><figcaption><b>{html.escape(name)}</b> {short(float(points[-1][1]))}'
-        f' <span style="opacity: .65">{short(float(low))} to {short(float(high))}, step {short(left)} to {short(right)}</span></figcaption>'
+        f'<figure style="margin: 0"><figcaption><b>{html.escape(name)}</b> {_format(float(points[-1][1]))}'
+        f' <span style="opacity: .65">{_format(float(low))} to {_format(float(high))},'
+        f" step {_format(left)} to {_format(right)}</span></figcaption>"
         f'<svg width="{WIDTH}" height="{HEIGHT}" viewBox="0 -3 {WIDTH} {HEIGHT + 6}" role="img">'
         f'<polyline points="{path}" fill="none" stroke="#1565c0" stroke-width="1.5"/></svg></figure>'
     )

@@ -10,12 +10,12 @@ from typing import Any
 
 import torch
 
-from weir import rows
+from weir import rowhash
 
-Seen = tuple[torch.Tensor, torch.Tensor | None]
+Lookup = tuple[torch.Tensor, torch.Tensor | None]
 """An embedding's input for a batch: the rows, and the padding mask if the column is a list."""
 
-_fed: ContextVar[Mapping[str, Seen] | None] = ContextVar("weir_fed", default=None)
+_supplied: ContextVar[Mapping[str, Lookup] | None] = ContextVar("weir_fed", default=None)
 _records: ContextVar[Mapping[str, Sequence[Any]] | None] = ContextVar("weir_records", default=None)
 
 
@@ -41,9 +41,9 @@ class Embedding(torch.nn.Module):
 
     def __init__(self, category: str, dimension: int, length: int | None = None) -> None:
         super().__init__()
-        for what, number in ("dimension", dimension), ("length", length):
+        for argument, number in ("dimension", dimension), ("length", length):
             if number is not None and number < 1:
-                raise ValueError(f"weir.Embedding({category!r}): {what} must be at least 1, got {number}")
+                raise ValueError(f"weir.Embedding({category!r}): {argument} must be at least 1, got {number}")
         self.category, self.dimension, self.length = category, dimension, length
         self.name = category
         self.rows: torch.nn.Parameter | None = None
@@ -57,7 +57,7 @@ class Embedding(torch.nn.Module):
                 f"weir.Embedding({self.category!r}): forward() accepts no arguments, because IDs are read from a data column; "
                 "name the column in the constructor"
             )
-        return self._seen()[0]
+        return self._current_lookup()[0]
 
     def mask(self) -> torch.Tensor:
         """Return a boolean tensor of shape `[records, length]` that is true for values and false for padding.
@@ -67,16 +67,16 @@ class Embedding(torch.nn.Module):
         """
         if self.length is None:
             raise TypeError(f"weir.Embedding({self.category!r}): only list embeddings have a mask; set 'length' for a list column")
-        mask = self._seen()[1]
+        mask = self._current_lookup()[1]
         assert mask is not None
         return mask > 0
 
     def extra_repr(self) -> str:
         return f"{self.category!r}, {self.dimension}" + (f", length={self.length}" if self.length else "")
 
-    def _seen(self) -> Seen:
-        if (fed := _fed.get()) is not None:
-            return fed[self.name]
+    def _current_lookup(self) -> Lookup:
+        if (supplied := _supplied.get()) is not None:
+            return supplied[self.name]
         if (records := _records.get()) is None:
             raise RuntimeError(
                 f"weir.Embedding({self.category!r}): no records to look up outside a training job; to run the model locally, "
@@ -88,42 +88,42 @@ class Embedding(torch.nn.Module):
         """Return the category's source column, its canonical expression and its list separator."""
         if "(" not in self.category:
             return self.category, f"each({self.category})" if self.length else self.category, "|"
-        listed = re.fullmatch(r'\s*each\(\s*([^(),]+?)\s*(?:,\s*"([^"\\]+)"\s*)?\)\s*', self.category)
-        if not listed or not self.length:
+        match = re.fullmatch(r'\s*each\(\s*([^(),]+?)\s*(?:,\s*"([^"\\]+)"\s*)?\)\s*', self.category)
+        if not match or not self.length:
             raise ValueError(f"weir.Embedding({self.category!r}): this expression cannot be evaluated locally; use a column name")
-        separator = listed[2] or "|"
-        return listed[1], f"each({listed[1]})" if separator == "|" else f'each({listed[1]}, "{separator}")', separator
+        separator = match[2] or "|"
+        return match[1], f"each({match[1]})" if separator == "|" else f'each({match[1]}, "{separator}")', separator
 
-    def _look_up(self, records: Mapping[str, Sequence[Any]]) -> Seen:
+    def _look_up(self, records: Mapping[str, Sequence[Any]]) -> Lookup:
         column, category, separator = self._column()
         try:
             fields = records[column]
         except KeyError:
             raise KeyError(f"weir.Embedding({self.category!r}): weir.records has no column {column!r}") from None
         length = self.length or 1
-        places = torch.zeros(len(fields), length, dtype=torch.long)
+        indices = torch.zeros(len(fields), length, dtype=torch.long)
         mask = torch.zeros(len(fields), length)
         for i, field in enumerate(fields):
-            values = _values(field, separator) if self.length else [_text(field)]
+            values = _values(field, separator) if self.length else [_to_string(field)]
             values = values[-length:]
             for j, value in enumerate(values, length - len(values)):
-                places[i, j], mask[i, j] = self._place(rows.key(category, value)), 1
-        table = self._grown()
-        seen = table[places] * mask[:, :, None]
-        return (seen, mask) if self.length else (seen[:, 0], None)
+                indices[i, j], mask[i, j] = self._row_index(rowhash.key(category, value)), 1
+        table = self._grow_table()
+        lookup = table[indices] * mask[:, :, None]
+        return (lookup, mask) if self.length else (lookup[:, 0], None)
 
-    def learned(self, keys: Sequence[int], values: torch.Tensor) -> None:
+    def load_rows(self, keys: Sequence[int], values: torch.Tensor) -> None:
         """Load the rows of a trained model. See `weir.load`."""
-        self._places, self._learned = {key: place for place, key in enumerate(keys)}, True
+        self._places, self._learned = {key: index for index, key in enumerate(keys)}, True
         self.rows = torch.nn.Parameter(values[:, : self.dimension].clone())
 
     def _initial(self, key: int) -> list[float]:
-        return [0.0] * self.dimension if self._learned else rows.initial(key, self.dimension, torch.initial_seed())
+        return [0.0] * self.dimension if self._learned else rowhash.initial(key, self.dimension, torch.initial_seed())
 
-    def _place(self, key: int) -> int:
+    def _row_index(self, key: int) -> int:
         return self._places.setdefault(key, len(self._places))
 
-    def _grown(self) -> torch.Tensor:
+    def _grow_table(self) -> torch.Tensor:
         """Return the rows of all keys seen so far. New rows are initialized as in a job with the seed of `torch.manual_seed`."""
         before = 0 if self.rows is None else len(self.rows)
         new = [self._initial(key) for key in list(self._places)[before:]]
@@ -150,14 +150,14 @@ def records(columns: Any) -> Iterator[None]:
     Args:
         columns: A dictionary of columns, a data frame or a list of dictionaries.
     """
-    token = _records.set(tabulate(columns))
+    token = _records.set(to_columns(columns))
     try:
         yield
     finally:
         _records.reset(token)
 
 
-def tabulate(table: Any) -> Mapping[str, Sequence[Any]]:
+def to_columns(table: Any) -> Mapping[str, Sequence[Any]]:
     """Return the columns of a data frame or a list of dictionaries, by name."""
     if isinstance(table, Sequence):
         return {name: [record.get(name) for record in table] for name in dict.fromkeys(name for record in table for name in record)}
@@ -176,16 +176,16 @@ def embeddings(module: torch.nn.Module) -> dict[str, Embedding]:
 
 
 @contextmanager
-def feeding(seen: Mapping[str, Seen]) -> Iterator[None]:
+def supply_rows(lookup: Mapping[str, Lookup]) -> Iterator[None]:
     """Supply rows to embeddings within the context, keyed as in `embeddings`. Weir's forward pass uses this."""
-    token = _fed.set(seen)
+    token = _supplied.set(lookup)
     try:
         yield
     finally:
-        _fed.reset(token)
+        _supplied.reset(token)
 
 
-def _text(field: object) -> str | None:
+def _to_string(field: object) -> str | None:
     """Return a value as a string, or None if it is missing."""
     if field is None or field != field or (text := str(field).strip()) == "":
         return None
@@ -198,4 +198,4 @@ def _values(field: Any, separator: str) -> list[str]:
         field = field.split(separator)
     elif not isinstance(field, Sequence) and not hasattr(field, "__array__"):
         field = [field]
-    return [text for value in field if (text := _text(value)) is not None]
+    return [text for value in field if (text := _to_string(value)) is not None]

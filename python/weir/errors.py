@@ -46,11 +46,11 @@ class Unreachable(ConnectionError):
 class NoOutput(KeyError):
     """A run or prediction has no output with the requested name."""
 
-    def __init__(self, of: str, name: str, known: Iterable[str]) -> None:
+    def __init__(self, owner: str, name: str, known: Iterable[str]) -> None:
         names = list(known)
-        near = [other for other in names if other.endswith(f".{name}")] or get_close_matches(name, names, 1)
-        advice = f"did you mean {near[0]!r}?" if near else f"available: {', '.join(names) or 'none'}"
-        super().__init__(f"{of} has no output {name!r} ({advice})")
+        matches = [other for other in names if other.endswith(f".{name}")] or get_close_matches(name, names, 1)
+        advice = f"did you mean {matches[0]!r}?" if matches else f"available: {', '.join(names) or 'none'}"
+        super().__init__(f"{owner} has no output {name!r} ({advice})")
 
     def __str__(self) -> str:
         return str(self.args[0])
@@ -72,14 +72,14 @@ class RunFailed(Exception):
         self.run = run
 
 
-def refused(code: int, answer: bytes) -> Refused:
+def from_response(code: int, body: bytes) -> Refused:
     """Return the exception for an HTTP error response."""
     kinds = {400: Invalid, 401: Denied, 403: Denied, 404: NotFound, 409: Conflict}
-    return kinds.get(code, Refused)(code, _problem(answer))
+    return kinds.get(code, Refused)(code, _error_message(body))
 
 
-def _problem(answer: bytes) -> str:
+def _error_message(body: bytes) -> str:
     try:
-        return str(json.loads(answer)["error"])
+        return str(json.loads(body)["error"])
     except (ValueError, KeyError, TypeError):
-        return answer[:200].decode(errors="replace")
+        return body[:200].decode(errors="replace")

@@ -18,7 +18,7 @@ from weir.errors import NoTable
 if TYPE_CHECKING:
     import pandas
 
-SHOWN = 50  # rows of a table that a notebook displays
+MAX_DISPLAY_ROWS = 50  # rows of a table that a notebook displays
 
 
 class Rows(list[dict[str, Any]]):
@@ -39,16 +39,16 @@ class Rows(list[dict[str, Any]]):
             frame[name] = pandas.to_datetime(frame[name], format="ISO8601")
         return frame
 
-    def _shown(self) -> list[str]:
+    def _display_columns(self) -> list[str]:
         """Return the columns that notebooks show."""
         return self.columns()
 
     def _repr_html_(self) -> str:
         if not self:
             return "<em>none</em>"
-        names = self._shown()
-        rows = [[_clock(row.get(name)) if _is_time(name) else row.get(name) for name in names] for row in self[:SHOWN]]
-        more = f"<em>and {len(self) - SHOWN:,} more</em>" if len(self) > SHOWN else ""
+        names = self._display_columns()
+        rows = [[_format_time(row.get(name)) if _is_time(name) else row.get(name) for name in names] for row in self[:MAX_DISPLAY_ROWS]]
+        more = f"<em>and {len(self) - MAX_DISPLAY_ROWS:,} more</em>" if len(self) > MAX_DISPLAY_ROWS else ""
         return display.table(names, rows, "white-space: nowrap") + more
 
 
@@ -56,25 +56,25 @@ def _is_time(name: str) -> bool:
     return name.endswith("_at") and "." not in name
 
 
-def _clock(time: str | None) -> str:
+def _format_time(time: str | None) -> str:
     """Format a UTC timestamp to the second."""
     return (time or "")[:19].replace("T", " ")
 
 
-def _plain_name(path: Path) -> str:
+def _uncompressed_name(path: Path) -> str:
     return path.name.removesuffix(".gz").removesuffix(".zst").removesuffix(".bz2").removesuffix(".xz")
 
 
 def is_table(path: Path) -> bool:
     """Report whether a file has the extension of a table format."""
-    return _plain_name(path).endswith((".csv", ".tsv", ".parquet", ".jsonl", ".ndjson"))
+    return _uncompressed_name(path).endswith((".csv", ".tsv", ".parquet", ".jsonl", ".ndjson"))
 
 
 def read(path: Path) -> pandas.DataFrame:
     """Read a table in the format of its extension. CSV column types are inferred by Weir's rules."""
     directories.check_readable(path)
     try:
-        if _plain_name(path).endswith((".parquet", ".jsonl", ".ndjson")):
+        if _uncompressed_name(path).endswith((".parquet", ".jsonl", ".ndjson")):
             return _with_exact_integers(_read(path), path)
         frame = _with_exact_integers(columntypes.read_csv(partial(_read, path)), path)
     except (ValueError, OSError) as error:  # for example, binary data in a text format
@@ -91,7 +91,7 @@ def read(path: Path) -> pandas.DataFrame:
 
 
 def _read(path: Path, **options: Any) -> pandas.DataFrame:
-    pandas, name = _pandas(), _plain_name(path)
+    pandas, name = _pandas(), _uncompressed_name(path)
     if name.endswith(".parquet"):
         return pandas.read_parquet(path, **options)
     if name.endswith((".jsonl", ".ndjson")):
@@ -104,18 +104,18 @@ def _with_exact_integers(frame: pandas.DataFrame, path: Path) -> pandas.DataFram
     rounded = [name for name, column in frame.items() if column.dtype.kind == "f" and (column.abs() >= 2**53).any()]
     if not rounded:
         return frame
-    if _plain_name(path).endswith(".parquet"):
+    if _uncompressed_name(path).endswith(".parquet"):
         exact: Any = _read(path, dtype_backend="numpy_nullable")
-    elif _plain_name(path).endswith((".jsonl", ".ndjson")):
+    elif _uncompressed_name(path).endswith((".jsonl", ".ndjson")):
         records = _read(path, typ="series")
         exact = {name: [record.get(str(name)) for record in records] for name in rounded}
     else:
         exact = _read(path, dtype=str)
     pandas = _pandas()
     for name in rounded:
-        texts = [None if missing else str(value).strip() for value, missing in zip(exact[name], frame[name].isna(), strict=True)]
-        if all(text is None or text.removeprefix("-").isdigit() for text in texts):
-            values = [None if text is None else int(text) for text in texts]
+        strings = [None if missing else str(value).strip() for value, missing in zip(exact[name], frame[name].isna(), strict=True)]
+        if all(text is None or text.removeprefix("-").isdigit() for text in strings):
+            values = [None if text is None else int(text) for text in strings]
             low, high = min(filter(None, values)), max(filter(None, values))
             kind = "Int64" if low >= -(2**63) and high < 2**63 else "UInt64" if low >= 0 and high < 2**64 else object
             frame[name] = pandas.Series(values, index=frame.index, dtype=object).astype(kind)
@@ -128,14 +128,14 @@ def as_file(value: Any) -> Path:
         return Path(value)
     if not is_frame(value):
         raise TypeError(f"table: expected a path or a data frame, got {type(value).__name__}")
-    path = folder() / "table.csv"
+    path = temp_directory() / "table.csv"
     write_csv(value, path)
     return path
 
 
 def write_csv(frame: Any, path: Path) -> None:
     """Write a data frame as CSV. polars cannot write durations, so they are converted to seconds."""
-    frame = columned(frame)
+    frame = normalize(frame)
     if not is_polars(frame):
         frame.to_csv(path, index=False)
         return
@@ -146,7 +146,7 @@ def write_csv(frame: Any, path: Path) -> None:
 
 def write(frame: Any, name: str) -> Path:
     """Write a data frame to `name`.parquet, which preserves types, or to `name`.csv if pyarrow is missing."""
-    frame = columned(frame)
+    frame = normalize(frame)
     if is_polars(frame):
         frame.write_parquet(f"{name}.parquet")
         return Path(f"{name}.parquet")
@@ -170,7 +170,7 @@ def is_polars(value: Any) -> bool:
     return polars is not None and isinstance(value, (polars.DataFrame, polars.LazyFrame, polars.Series))
 
 
-def columned(frame: Any) -> Any:
+def normalize(frame: Any) -> Any:
     """Return a data frame with named index levels turned into columns. Reject duplicate column names as ambiguous."""
     if is_polars(frame) and hasattr(frame, "collect"):
         return frame.collect()
@@ -179,21 +179,21 @@ def columned(frame: Any) -> Any:
     if getattr(frame.columns, "nlevels", 1) > 1:
         raise ValueError('data frame: multi-level columns are not supported; flatten them, as in df.columns = df.columns.map("_".join)')
     names = Counter(map(str, frame.columns))
-    if twice := [name for name, times in names.items() if times > 1]:
-        raise ValueError(f"data frame: duplicate column {twice[0]!r}; rename or drop one")
+    if duplicates := [name for name, count in names.items() if count > 1]:
+        raise ValueError(f"data frame: duplicate column {duplicates[0]!r}; rename or drop one")
     levels = getattr(getattr(frame, "index", None), "names", ())
     named = [level for level in levels if level is not None and str(level) not in names]
     return frame.reset_index(level=named) if named else frame
 
 
-def folder() -> Path:
+def temp_directory() -> Path:
     """Return an empty temporary directory that is deleted at exit."""
-    made = tempfile.TemporaryDirectory(prefix="weir-")
-    _kept.append(made)
-    return Path(made.name)
+    directory = tempfile.TemporaryDirectory(prefix="weir-")
+    _temp_directories.append(directory)
+    return Path(directory.name)
 
 
-_kept: list[tempfile.TemporaryDirectory[str]] = []  # Each directory is deleted when it is garbage collected.
+_temp_directories: list[tempfile.TemporaryDirectory[str]] = []  # Each directory is deleted when it is garbage collected.
 
 
 def _pandas() -> Any:

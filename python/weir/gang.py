@@ -19,7 +19,7 @@ import numpy as np
 from weir.optimizers import Optimizer, Values
 
 # File descriptors in a replicate step: responses from the worker, requests to it, and the shared memory.
-ANSWERS, LINES, MEMORY = 3, 4, 5
+RESPONSES, REQUESTS, MEMORY = 3, 4, 5
 PAGE = 4096
 AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
 CONTROL_EDITION = 3
@@ -61,7 +61,7 @@ class Gang:
         raise NotImplementedError
 
 
-class Alone(Gang):
+class LocalGang(Gang):
     """A single replica that applies the updates locally."""
 
     def __init__(self) -> None:
@@ -83,30 +83,30 @@ class Alone(Gang):
             return
         mean = self.gradient / np.float32(records)
         absent = set(control["absent"] if control else ())  # The control's writes are already in self.values.
-        for i, (place, optimizer) in enumerate(self._tensors):
+        for i, (span, optimizer) in enumerate(self._tensors):
             if i not in absent:
                 optimizer.update(
-                    self.version, self.values[place], mean[place], control["groups"][control["group_of"][i]] if control else None
+                    self.version, self.values[span], mean[span], control["groups"][control["group_of"][i]] if control else None
                 )
         self.values[self._trained :] -= np.float32(AVERAGE_RATE) * mean[self._trained :]
 
 
-class Together(Gang):
+class ClusterGang(Gang):
     """A replica whose parameters are on parameter servers. Its parent worker process communicates with them."""
 
     def __init__(self) -> None:
         self.rank, self.size, self.version = int(os.environ["WEIR_RANK"]), int(os.environ["WEIR_WORLD_SIZE"]), 0
         self.controls = int(os.environ.get("WEIR_EDITION", "0")) >= CONTROL_EDITION
-        self._answers: TextIO = os.fdopen(ANSWERS, encoding="utf-8")
-        self._lines: TextIO = os.fdopen(LINES, "w", encoding="utf-8", buffering=1)
+        self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
+        self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        second = -(-start.nbytes // PAGE) * PAGE  # The gradient starts on a page boundary.
-        memory = mmap.mmap(MEMORY, second + start.nbytes)
+        gradient_offset = -(-start.nbytes // PAGE) * PAGE  # The gradient starts on a page boundary.
+        memory = mmap.mmap(MEMORY, gradient_offset + start.nbytes)
         self.values = np.frombuffer(memory, np.float32, start.size)
-        self.gradient = np.frombuffer(memory, np.float32, start.size, second)
+        self.gradient = np.frombuffer(memory, np.float32, start.size, gradient_offset)
         self.values[:] = start
-        answer = self._ask(
+        response = self._request(
             "join",
             tensors=[{"name": tensor.name, "shape": tensor.shape} for tensor in tensors],
             optimizer=optimizer,
@@ -114,22 +114,22 @@ class Together(Gang):
             averages=averages,
             reserved=start.size - sum(tensor.size for tensor in tensors),
             values={"offset": 0, "bytes": start.nbytes},
-            gradient={"offset": second, "bytes": start.nbytes},
+            gradient={"offset": gradient_offset, "bytes": start.nbytes},
         )
-        self.version, self.stop = answer["version"], answer.get("stop", math.inf)
+        self.version, self.stop = response["version"], response.get("stop", math.inf)
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
-        self.version = self._ask("step", records=records, loss=loss if math.isfinite(loss) else None, control=control)["version"]
+        self.version = self._request("step", records=records, loss=loss if math.isfinite(loss) else None, control=control)["version"]
 
-    def _ask(self, verb: str, **content: Any) -> dict[str, Any]:
-        self._lines.write(json.dumps({"verb": verb, **content}) + "\n")
-        line = self._answers.readline()
+    def _request(self, verb: str, **content: Any) -> dict[str, Any]:
+        self._requests.write(json.dumps({"verb": verb, **content}) + "\n")
+        line = self._responses.readline()
         if not line:  # The worker closed the pipe, because this replica was reassigned.
             raise SystemExit(0)
-        answer: dict[str, Any] = json.loads(line)
-        if "error" in answer:
-            raise RuntimeError(answer["error"])
-        return answer
+        response: dict[str, Any] = json.loads(line)
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response
 
 
 _gang: Gang | None = None
@@ -139,5 +139,5 @@ def gang() -> Gang:
     """Return the gang of this program."""
     global _gang
     if _gang is None:
-        _gang = Together() if "WEIR_RANK" in os.environ else Alone()
+        _gang = ClusterGang() if "WEIR_RANK" in os.environ else LocalGang()
     return _gang

@@ -22,7 +22,7 @@ PACKAGE = Path(__file__).parent
 
 
 @dataclass(frozen=True)
-class Place:
+class Location:
     """A location in user code."""
 
     file: str
@@ -45,14 +45,14 @@ class Scope:
     steps: list[Step] = field(default_factory=list)
     owner: Step | None = None  # the loop or nested workflow that contains these steps
 
-    def around(self) -> list[Scope]:
+    def enclosing(self) -> list[Scope]:
         """Return this scope and its enclosing scopes."""
-        return [self, *(self.owner.scope.around() if self.owner else ())]
+        return [self, *(self.owner.scope.enclosing() if self.owner else ())]
 
     def kind(self, reference: Reference) -> Kind:
         """Return a reference's kind in this scope. Outside a loop, the loop's outputs are lists."""
-        left = [scope for scope in reference.step.scope.around() if scope not in self.around()] if reference.step else []
-        return Kind("list") if any(scope.owner and "each" in scope.owner.options for scope in left) else reference.kind
+        exited = [scope for scope in reference.step.scope.enclosing() if scope not in self.enclosing()] if reference.step else []
+        return Kind("list") if any(scope.owner and "each" in scope.owner.options for scope in exited) else reference.kind
 
     def name(self, reference: Reference) -> str:
         """Return a reference's name in this scope, such as steps.clean.table."""
@@ -65,7 +65,7 @@ class Step:
 
     name: str
     scope: Scope
-    place: Place
+    location: Location
     # The built-in operator, such as "split". Empty for a Python function or a step with nested steps.
     operator: str = ""
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -76,9 +76,9 @@ class Step:
     arguments: Mapping[str, Any] = field(default_factory=dict)
     inner: Scope | None = None
 
-    def path(self, seen_from: Scope) -> list[str]:
+    def path(self, origin: Scope) -> list[str]:
         """Return the parts of the step's qualified name, such as steps.trial.train."""
-        visible, names, scope = seen_from.around(), [self.name], self.scope
+        visible, names, scope = origin.enclosing(), [self.name], self.scope
         while scope not in visible and scope.owner:
             names.insert(0, scope.owner.name)
             scope = scope.owner.scope
@@ -121,38 +121,38 @@ class Graph:
         self.root = Scope()
         self.scope = self.root
         self._options: list[dict[str, Any]] = [{}]  # a stack of options for new steps, innermost last
-        self._marks: list[Reference] = []
+        self._placeholders: list[Reference] = []
         self._names: set[str] = set()
 
-    def add(self, step_name: str, options: Mapping[str, Any], **more: Any) -> Step:
+    def add(self, step_name: str, options: Mapping[str, Any], **fields: Any) -> Step:
         """Add a step named after its operator, with a numeric suffix if that name is taken."""
         options = _merge(self._options[-1], options)
-        name = options.pop("step", None) or self._free(step_name)
+        name = options.pop("step", None) or self._unique_name(step_name)
         if name in self._names:
             raise ValueError(f"step {name!r}: duplicate name; step names must be unique")
         self._names.add(name)
-        step = Step(name, self.scope, caller(), options=options, **more)
+        step = Step(name, self.scope, caller_location(), options=options, **fields)
         self.scope.steps.append(step)
         return step
 
-    def _free(self, name: str) -> str:
+    def _unique_name(self, name: str) -> str:
         name = re.sub(r"[^a-z0-9]+", "_", name.lower()).strip("_")[:50] or "step"
         return next(n for n in [name, *(f"{name}_{i}" for i in range(2, 10_000))] if n not in self._names)
 
     @contextlib.contextmanager
-    def within(self, step: Step) -> Iterator[None]:
+    def nested_in(self, step: Step) -> Iterator[None]:
         """Nest the steps that are added within the context under `step`."""
-        step.inner, before = Scope(owner=step), self.scope
+        step.inner, outer = Scope(owner=step), self.scope
         self.scope = step.inner
         self._options.append({})
         try:
             yield
         finally:
-            self.scope = before
+            self.scope = outer
             self._options.pop()
 
     @contextlib.contextmanager
-    def having(self, options: Mapping[str, Any]) -> Iterator[None]:
+    def with_options(self, options: Mapping[str, Any]) -> Iterator[None]:
         """Apply options to the steps that are added within the context."""
         self._options.append(_merge(self._options[-1], options))
         try:
@@ -160,22 +160,22 @@ class Graph:
         finally:
             self._options.pop()
 
-    def mark(self, reference: Reference) -> str:
+    def placeholder(self, reference: Reference) -> str:
         """Return a placeholder for a reference inside a string. It is resolved when the workflow is serialized."""
-        self._marks.append(reference)
-        return f"\x02{len(self._marks) - 1}\x03"
+        self._placeholders.append(reference)
+        return f"\x02{len(self._placeholders) - 1}\x03"
 
-    def unmark(self, text: str, replace: Callable[[Reference], str]) -> str:
+    def interpolate(self, text: str, replace: Callable[[Reference], str]) -> str:
         """Replace the placeholders in a string and escape the rest of it."""
         parts = re.split("\x02([0-9]+)\x03", text)
-        return "".join(replace(self._marks[int(part)]) if i % 2 else part.replace("${", "$${") for i, part in enumerate(parts))
+        return "".join(replace(self._placeholders[int(part)]) if i % 2 else part.replace("${", "$${") for i, part in enumerate(parts))
 
     def references(self, value: Any) -> Iterator[Reference]:
         """Yield all references in a setting's value."""
         if isinstance(value, Expression):
             yield from value.references()
         elif isinstance(value, str):
-            yield from (self._marks[int(mark)] for mark in re.findall("\x02([0-9]+)\x03", value))
+            yield from (self._placeholders[int(index)] for index in re.findall("\x02([0-9]+)\x03", value))
         elif isinstance(value, Mapping):
             for item in value.values():
                 yield from self.references(item)
@@ -188,19 +188,19 @@ def _merge(outer: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any]
     """Merge step options. Conditions and `after` lists accumulate."""
     merged = {**outer, **{name: value for name, value in inner.items() if value is not None}}
     if "when" in outer and "when" in merged and inner.get("when") is not None:
-        merged["when"] = _both(outer["when"], inner["when"])
+        merged["when"] = _conjoin(outer["when"], inner["when"])
     if "after" in merged:
-        merged["after"] = [*_listed(outer.get("after")), *_listed(inner.get("after"))]
+        merged["after"] = [*_as_list(outer.get("after")), *_as_list(inner.get("after"))]
     return merged
 
 
-def _both(first: Any, second: Any) -> Any:
+def _conjoin(first: Any, second: Any) -> Any:
     if isinstance(first, str) or isinstance(second, str):
         raise TypeError("weir.when: a nested condition cannot be a string; use an expression such as weir.when(scores.rmse < 100)")
     return first & second
 
 
-def _listed(steps: Any) -> list[Any]:
+def _as_list(steps: Any) -> list[Any]:
     if steps is None:
         return []
     return list(steps) if isinstance(steps, Iterable) and not isinstance(steps, (Expression, Outputs, str)) else [steps]
@@ -209,7 +209,7 @@ def _listed(steps: Any) -> list[Any]:
 _current: ContextVar[Graph | None] = ContextVar("weir-graph", default=None)
 
 
-def is_open() -> bool:
+def is_tracing() -> bool:
     """Report whether a workflow function is being traced, in which case operator calls become steps."""
     return _current.get() is not None
 
@@ -222,7 +222,7 @@ def current() -> Graph:
 
 
 @contextlib.contextmanager
-def opened() -> Iterator[Graph]:
+def tracing() -> Iterator[Graph]:
     """Trace operator calls as the steps of a new workflow."""
     graph = Graph()
     token = _current.set(graph)
@@ -232,15 +232,15 @@ def opened() -> Iterator[Graph]:
         _current.reset(token)
 
 
-def caller() -> Place:
+def caller_location() -> Location:
     """Return the location of the nearest caller outside this package."""
     frame = sys._getframe(1)
     while frame.f_back and (Path(frame.f_code.co_filename).parent == PACKAGE or frame.f_code.co_filename == contextlib.__file__):
         frame = frame.f_back
-    return Place(frame.f_code.co_filename, frame.f_lineno)
+    return Location(frame.f_code.co_filename, frame.f_lineno)
 
 
-def place_of(function: Callable[..., Any]) -> Place:
+def location_of(function: Callable[..., Any]) -> Location:
     """Return where a function is defined."""
     code = inspect.unwrap(function).__code__
-    return Place(code.co_filename, code.co_firstlineno)
+    return Location(code.co_filename, code.co_firstlineno)

@@ -9,7 +9,7 @@ import numpy as np
 
 from weir import aliases
 from weir.gang import Gang, Tensor, gang
-from weir.optimizers import NOBODY, REPLACE, Values, check
+from weir.optimizers import NOT_PUSHED, REPLACE, Values, check
 
 Key = int | str
 
@@ -30,7 +30,7 @@ class KeyValue:
     def __init__(self) -> None:
         self._gang: Gang = gang()
         self._initial: dict[str, Values] = {}
-        self._places: dict[str, slice] = {}  # each key's range in the gang's vector; empty before the first step
+        self._spans: dict[str, slice] = {}  # each key's range in the gang's vector; empty before the first step
         self._pushed: set[str] = set()
         self._exchanged = False  # whether this step's pushes have been sent
         self._optimizer: dict[str, Any] = {"name": REPLACE, "rate": 1.0}
@@ -52,7 +52,7 @@ class KeyValue:
             KeyError: The key is already initialized.
             RuntimeError: The loop has started.
         """
-        if self._places:
+        if self._spans:
             raise RuntimeError("kv.init: the training loop has already started; initialize all keys before the first step")
         for name, item in _pairs(key, value):
             if name in self._initial:
@@ -71,7 +71,7 @@ class KeyValue:
         Raises:
             RuntimeError: The loop has started.
         """
-        if self._places:
+        if self._spans:
             raise RuntimeError("kv.set_optimizer: the training loop has already started; set the optimizer before the first step")
         rate = aliases.either("learning_rate", learning_rate, "rate", rate)
         if rate is None:
@@ -80,7 +80,7 @@ class KeyValue:
 
     def steps(self, count: int) -> Iterator[int]:
         """Yield the numbers of the remaining steps, up to `count`. Within a step, push before pulling the new values."""
-        if not self._places:
+        if not self._spans:
             self._join(count)
         while self._gang.version < min(count, self._gang.stop):
             self._exchanged = False
@@ -94,18 +94,18 @@ class KeyValue:
             RuntimeError: The loop has not started, or this step's values were already exchanged.
             ValueError: The shape differs from that of the initial value.
         """
-        if not self._places:
+        if not self._spans:
             raise RuntimeError("kv.push: called outside a step; write the loop as 'for step in kv.steps(1000):'")
         if self._exchanged:
             raise RuntimeError("kv.push: this step's values were already exchanged; push all keys before pulling the new values")
         for name, item in _pairs(key, value):
-            place, shape = self._place(name), self._initial[name].shape
+            span, shape = self._span(name), self._initial[name].shape
             for part in item if isinstance(item, (list, tuple)) else [item]:
                 array = _array(part)
                 if array.shape != shape:
                     raise ValueError(f"key {name}: expected shape {shape}, got {array.shape}")
                 # Adding 0 turns -0, which means "not pushed", into +0.
-                self._gang.gradient[place] += array.reshape(-1) + np.float32(0)
+                self._gang.gradient[span] += array.reshape(-1) + np.float32(0)
             self._pushed.add(name)
 
     def pull(self, key: Key | Sequence[Key], out: Any = None, priority: int = 0) -> Any:
@@ -121,19 +121,19 @@ class KeyValue:
         for name, target in _pairs(key, out if out is not None else [None] * len(_keys(key)) if _is_list(key) else None):
             value = self._value(name)
             for each in target if isinstance(target, (list, tuple)) else [target]:
-                _fill(each, value)
+                _copy_into(each, value)
             found.append(value.copy())
         return found if _is_list(key) else found[0]
 
     def row_sparse_pull(self, key: Key, row_ids: Any, out: Any = None, priority: int = 0) -> Any:
         """Return the rows `row_ids` of a key's value, in that order, and copy them into `out` if it is given."""
         rows: Values = self.pull(key)[np.asarray(row_ids, np.int64)]
-        _fill(out, rows)
+        _copy_into(out, rows)
         return rows
 
     def barrier(self) -> None:
         """Finish this step's pushes and wait for all other replicas to do the same."""
-        if not self._places or self._exchanged:
+        if not self._spans or self._exchanged:
             return
         self._gang.step(1 if self.rank == 0 else 0, float("nan"))  # A total weight of 1 makes the servers' mean a sum.
         self._clear()
@@ -149,21 +149,21 @@ class KeyValue:
         self._clear()
         first = 0
         for name, value in self._initial.items():
-            self._places[name] = slice(first, first + value.size)
+            self._spans[name] = slice(first, first + value.size)
             first += value.size
 
     def _clear(self) -> None:
-        self._gang.gradient[:] = NOBODY if self._optimizer["name"] == REPLACE else 0
+        self._gang.gradient[:] = NOT_PUSHED if self._optimizer["name"] == REPLACE else 0
 
-    def _place(self, name: str) -> slice:
+    def _span(self, name: str) -> slice:
         if name not in self._initial:
             raise KeyError(f"key {name}: not initialized; call kv.init first")
-        return self._places[name]
+        return self._spans[name]
 
     def _value(self, name: str) -> Values:
-        if not self._places and name in self._initial:
+        if not self._spans and name in self._initial:
             return self._initial[name]
-        return self._gang.values[self._place(name)].reshape(self._initial[name].shape)
+        return self._gang.values[self._span(name)].reshape(self._initial[name].shape)
 
 
 def kv() -> KeyValue:
@@ -176,7 +176,7 @@ def _is_list(key: Any) -> bool:
 
 
 def _keys(key: Any) -> list[str]:
-    return [str(one) for one in key] if _is_list(key) else [str(key)]
+    return [str(item) for item in key] if _is_list(key) else [str(key)]
 
 
 def _pairs(key: Any, value: Any) -> list[tuple[str, Any]]:
@@ -193,7 +193,7 @@ def _array(value: Any) -> Values:
     return np.asarray(value, np.float32)
 
 
-def _fill(out: Any, value: Values) -> None:
+def _copy_into(out: Any, value: Values) -> None:
     if out is None:
         return
     if hasattr(out, "detach"):

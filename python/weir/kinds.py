@@ -44,9 +44,9 @@ class Kind:
 
     @property
     def is_file(self) -> bool:
-        return self.name in FILES
+        return self.name in FILE_KINDS
 
-    def takes(self, other: Kind) -> bool:
+    def accepts(self, other: Kind) -> bool:
         """Report whether a value of kind `other` is assignable to this kind."""
         if "any" in (self.name, other.name) or self.name == other.name:
             return True
@@ -80,7 +80,7 @@ class Kind:
         """Format a plain value as a command-line argument."""
         return str(value) if self.is_file or isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
-    def fits(self, value: Any) -> bool:
+    def matches(self, value: Any) -> bool:
         """Report whether a value has this kind. NumPy scalars count as numbers."""
         if value is None:
             return self.optional or self.name == "any"
@@ -88,7 +88,7 @@ class Kind:
             return hasattr(value, "to_csv")
         if self.name in ("file", "folder"):
             return isinstance(value, (str, Path))
-        value = plain(value)
+        value = to_builtin(value)
         expected: Any = {"number": (int, float), "integer": int, "boolean": bool, "string": str, "list": (list, tuple, dict)}.get(
             self.name, object
         )
@@ -98,11 +98,11 @@ class Kind:
         return {"list": "list or dictionary", "any": "value"}.get(self.name, self.name)
 
 
-FILES = ("table", "file", "folder", "model")
+FILE_KINDS = ("table", "file", "folder", "model")
 ANY = Kind("any")
 
 
-def plain(value: Any) -> Any:
+def to_builtin(value: Any) -> Any:
     """Convert a NumPy or PyTorch value to built-in types."""
     return value.tolist() if hasattr(value, "tolist") and not hasattr(value, "to_csv") else value
 

@@ -36,7 +36,7 @@ class Results(Mapping[str, Any]):
         if output not in self._values:
             raise NoOutput(f"the workflow {self._name}", output, self._values)
         value = self._values[output]
-        return value.get() if isinstance(value, _Far) else value
+        return value.get() if isinstance(value, _RemoteOutput) else value
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._values)
@@ -51,27 +51,27 @@ class Results(Mapping[str, Any]):
 def run(workflow: Workflow, arguments: Mapping[str, Any]) -> Results:
     """Run a workflow with these inputs."""
     source.check_not_imported()
-    flow, outputs = workflow.draw()
+    flow, outputs = workflow.trace()
     file = source.file_of(inspect.getmodule(workflow.function))
-    folder = file.parent if file else None
+    directory = file.parent if file else None
     inputs = {}
     for name, (kind, default) in workflow.inputs.items():
         if name not in arguments and default is None:
             raise TypeError(f"{workflow.name}: missing required input {name}")
-        inputs[name] = arguments.get(name, (folder or Path()) / default if kind.is_file and default else default)
+        inputs[name] = arguments.get(name, (directory or Path()) / default if kind.is_file and default else default)
         if frames.is_frame(inputs[name]):  # Use a file, as a submission does.
             inputs[name] = frames.as_file(inputs[name])
         inputs[name] = transfer.literal(inputs[name])
-    here = _Here(flow, workflow, inputs, folder)
-    here.asked = [(step, reference) for step in _all(flow.root) for reference in here.references(step)]
-    here.asked += [(None, reference) for reference in flow.references(outputs)]
+    local_run = _LocalRun(flow, workflow, inputs, directory)
+    local_run.all_references = [(step, reference) for step in _walk(flow.root) for reference in local_run.references(step)]
+    local_run.all_references += [(None, reference) for reference in flow.references(outputs)]
     for step in flow.root.steps:
-        here.take(step)
-    here.send()
-    values = {f"{step.name}.{name}": value for step, made in here.made.items() for name, value in (made or {}).items()}
+        local_run.schedule(step)
+    local_run.flush()
+    values = {f"{step.name}.{name}": value for step, produced in local_run.outputs.items() for name, value in (produced or {}).items()}
     for name, value in outputs.items():
         try:
-            values[name] = here.resolve(value)
+            values[name] = local_run.resolve(value)
         except Skipped:
             continue
     return Results(workflow.name, values)
@@ -81,7 +81,7 @@ class Skipped(Exception):
     """A required value comes from a skipped step."""
 
 
-class _Far:
+class _RemoteOutput:
     """An output of a step that ran on the cluster. It is downloaded on access."""
 
     def __init__(self, run: Run, name: str) -> None:
@@ -91,82 +91,82 @@ class _Far:
         """Return the value: a table as a data frame, and any other file as a path."""
         value = self._run[self._name]
         if isinstance(value, list) and any(map(_is_file, value)):
-            return [_Far(self._run, f"{self._name}[{place}]")._open(kind) if item else None for place, item in enumerate(value)]
+            return [_RemoteOutput(self._run, f"{self._name}[{index}]")._open(kind) if item else None for index, item in enumerate(value)]
         return self._open(kind) if _is_file(value) else value
 
     def _open(self, kind: Kind) -> Any:
-        path = self._run.save(self._name, frames.folder())
+        path = self._run.save(self._name, frames.temp_directory())
         return frames.read(path) if kind.name == "table" or kind == ANY and frames.is_table(path) else path
 
 
-class _Columns(dict[str, Any]):
+class _SkippedOutputs(dict[str, Any]):
     """The outputs of a step that was skipped in every loop iteration. Each is a list with one None per iteration."""
 
-    def __init__(self, turns: int) -> None:
+    def __init__(self, iterations: int) -> None:
         super().__init__()
-        self._turns = turns
+        self._iterations = iterations
 
     def __contains__(self, name: object) -> bool:
         return True
 
     def __missing__(self, name: str) -> list[None]:
-        return [None] * self._turns
+        return [None] * self._iterations
 
 
 def _is_file(value: Any) -> bool:
     return isinstance(value, Mapping) and "$file" in value
 
 
-class _Here:
+class _LocalRun:
     """The execution state of a local run."""
 
-    def __init__(self, flow: graph.Graph, workflow: Workflow, inputs: Mapping[str, Any], folder: Path | None) -> None:
-        self.flow, self.folder = flow, folder
+    def __init__(self, flow: graph.Graph, workflow: Workflow, inputs: Mapping[str, Any], directory: Path | None) -> None:
+        self.flow, self.directory = flow, directory
         self._workflow, self._inputs = workflow, inputs
         # Each step's outputs by name, or None if it was skipped. Steps that ran on the cluster have _RemoteOutput
         # values.
-        self.made: dict[Step, dict[str, Any] | None] = {}
+        self.outputs: dict[Step, dict[str, Any] | None] = {}
         # The cluster steps that were submitted, which later steps may depend on, and those that are queued.
-        self._sent: list[Step] = []
-        self._waiting: list[Step] = []
-        self._each: dict[str, Any] = {}  # the variables of all enclosing loops, by reference name
+        self._submitted: list[Step] = []
+        self._queued: list[Step] = []
+        self._loop_variables: dict[str, Any] = {}  # the variables of all enclosing loops, by reference name
         # Every reference in the workflow, with the step that contains it. A run exposes a loop's results only through
         # workflow outputs, so these determine which outputs a submission declares.
-        self.asked: list[tuple[Step | None, Reference]] = []
+        self.all_references: list[tuple[Step | None, Reference]] = []
 
-    def take(self, step: Step) -> None:
+    def schedule(self, step: Step) -> None:
         """Run a step, or queue it for the next submission to the cluster."""
         if step.inner is not None and "each" not in step.options:  # a nested workflow
             for inner in step.inner.steps:
-                self.take(inner)
-        elif not _is_here(step):
-            self._waiting.append(step)
+                self.schedule(inner)
+        elif not _is_local(step):
+            self._queued.append(step)
         else:
-            if any(whole_of(needed, self._waiting) for needed in self._needs(step)):
-                self.send()
-            self.made[step] = self._run(step)
-            if self.made[step] is None and step.inner:
-                self.made |= dict.fromkeys(_all(step.inner))
+            if any(container_of(needed, self._queued) for needed in self._dependencies(step)):
+                self.flush()
+            self.outputs[step] = self._run(step)
+            if self.outputs[step] is None and step.inner:
+                self.outputs |= dict.fromkeys(_walk(step.inner))
 
     def _run(self, step: Step) -> dict[str, Any] | None:
         try:
-            if not self._holds(step):
+            if not self._condition_holds(step):
                 return None
             return self._call(step) if step.inner is None else self._loop(step, step.inner)
         except Skipped:
             return None
 
-    def _needs(self, step: Step) -> Iterator[Step]:
+    def _dependencies(self, step: Step) -> Iterator[Step]:
         """Yield the steps that a step or its nested steps depend on."""
         yield from (reference.step for reference in self.references(step) if reference.step)
         yield from filter(None, map(step_of, step.options.get("after") or ()))
         for inner in step.inner.steps if step.inner else ():
-            yield from self._needs(inner)
+            yield from self._dependencies(inner)
 
     def references(self, step: Step) -> Iterator[Reference]:
         return self.flow.references([step.settings, step.arguments, list(step.options.values())])
 
-    def _holds(self, step: Step) -> bool:
+    def _condition_holds(self, step: Step) -> bool:
         """Evaluate a step's condition."""
         when = step.options.get("when", True)
         if isinstance(when, str):
@@ -177,128 +177,130 @@ class _Here:
         """Return a value with its references resolved."""
         if isinstance(value, Reference):
             found = self._find(value)
-            return found.get(value.kind if kind == ANY else kind) if isinstance(found, _Far) else found
+            return found.get(value.kind if kind == ANY else kind) if isinstance(found, _RemoteOutput) else found
         if isinstance(value, str):
-            return self.flow.unmark(value, lambda reference: transfer.text(self.resolve(reference))).replace("$${", "${")
+            return self.flow.interpolate(value, lambda reference: transfer.format_value(self.resolve(reference))).replace("$${", "${")
         if isinstance(value, (list, tuple)):
             return [self.resolve(item) for item in value]
         return {name: self.resolve(item) for name, item in value.items()} if isinstance(value, Mapping) else value
 
     def _find(self, reference: Reference) -> Any:
         if reference.step is None:
-            where, *names = reference.names
-            if where == "inputs":
+            namespace, *names = reference.names
+            if namespace == "inputs":
                 return self._inputs[names[0]]
-            if where == "each":
-                return self._each[".".join(reference.names)]
-            return 0 if where == "run" else ""  # A local run has no number and no failure details.
-        made, name = self.made[reference.step], ".".join(reference.names)
-        if made is None:
+            if namespace == "each":
+                return self._loop_variables[".".join(reference.names)]
+            return 0 if namespace == "run" else ""  # A local run has no number and no failure details.
+        produced, name = self.outputs[reference.step], ".".join(reference.names)
+        if produced is None:
             raise Skipped
-        if name not in made:
-            raise NoOutput(f"the step {reference.step.name}", name, made)
-        return made[name]
+        if name not in produced:
+            raise NoOutput(f"the step {reference.step.name}", name, produced)
+        return produced[name]
 
     def _call(self, step: Step) -> dict[str, Any]:
         """Call a function as a command step would, with copied arguments and outputs converted as for the next step."""
         assert step.function is not None
         arguments = {name: self._argument(step.function.parameters[name], value) for name, value in step.arguments.items()}
-        made = step.function.hand_on(step.function.function(**arguments))
+        produced = step.function.named_outputs(step.function.function(**arguments))
         kinds = step.function.outputs or {}
-        return {name: transfer.sent(kinds.get(name, ANY), name, value) for name, value in made.items()}
+        return {name: transfer.as_output(kinds.get(name, ANY), name, value) for name, value in produced.items()}
 
     def _argument(self, kind: Kind, value: Any) -> Any:
-        return transfer.received(kind, self.resolve(value, kind))
+        return transfer.as_argument(kind, self.resolve(value, kind))
 
     def _loop(self, step: Step, inner: Scope) -> dict[str, Any]:
         """Run a loop of functions sequentially, and collect their outputs in lists."""
         each = self.resolve(transfer.literal(step.options["each"]))
-        turns = _turns(each)
-        if not turns and "best" in step.options:
+        iterations = _iterations(each)
+        if not iterations and "best" in step.options:
             raise Skipped
-        parts, before = list(_all(inner)), self._each
-        made: list[dict[Step, dict[str, Any] | None]] = []
-        for turn in turns:
-            named = {f"each.{name}": value for name, value in turn.items()} if isinstance(turn, Mapping) else {}
-            self._each = before | named | ({} if isinstance(each, Mapping) else {"each": turn})
+        parts, outer = list(_walk(inner)), self._loop_variables
+        produced: list[dict[Step, dict[str, Any] | None]] = []
+        for iteration in iterations:
+            named = {f"each.{name}": value for name, value in iteration.items()} if isinstance(iteration, Mapping) else {}
+            self._loop_variables = outer | named | ({} if isinstance(each, Mapping) else {"each": iteration})
             for part in inner.steps:
-                self.take(part)
-            made.append({part: self.made.get(part) for part in parts})
-        self._each = before
+                self.schedule(part)
+            produced.append({part: self.outputs.get(part) for part in parts})
+        self._loop_variables = outer
         for part in parts:
-            rows = [values[part] for values in made]
+            rows = [values[part] for values in produced]
             names = dict.fromkeys(name for row in rows for name in row or ())
             columns = {name: [row[name] if row is not None and name in row else None for row in rows] for name in names}
-            self.made[part] = columns or _Columns(len(turns))
-        flat = [{f"{part.name}.{name}": value for part in inner.steps for name, value in (values[part] or {}).items()} for values in made]
+            self.outputs[part] = columns or _SkippedOutputs(len(iterations))
+        flat = [
+            {f"{part.name}.{name}": value for part in inner.steps for name, value in (values[part] or {}).items()} for values in produced
+        ]
         lists = {name: [values.get(name) for values in flat] for name in dict.fromkeys(itertools.chain(*flat))}
         if "best" in step.options:
-            which, score = step.options["best"].split()
-            places = [place for place, values in enumerate(flat) if isinstance(values.get(score), (int, float))]
-            best = (max if which == "highest" else min)(places, key=lambda place: flat[place][score])
-            value = turns[best]
+            direction, score = step.options["best"].split()
+            candidates = [index for index, values in enumerate(flat) if isinstance(values.get(score), (int, float))]
+            best = (max if direction == "highest" else min)(candidates, key=lambda index: flat[index][score])
+            value = iterations[best]
             lists |= {f"best.{name}": found for name, found in flat[best].items()} | {"best.each": value}
             lists |= {f"best.each.{name}": found for name, found in value.items()} if isinstance(value, Mapping) else {}
         return lists
 
-    def send(self) -> None:
+    def flush(self) -> None:
         """Submit the queued steps. Earlier steps that they depend on are included and come from the step cache."""
-        needed = list(self._waiting)
+        needed = list(self._queued)
         for step in needed:  # The list grows during iteration.
-            for other in self._needs(step):
-                if (whole := whole_of(other, self._sent)) and whole not in needed:
-                    needed.append(whole)
-        steps = [step for step in [*self._sent, *self._waiting] if step in needed and not self._lacks(step)]
-        self.made |= dict.fromkeys(self._waiting)
-        self._sent += self._waiting
-        self._waiting = []
+            for other in self._dependencies(step):
+                if (container := container_of(other, self._submitted)) and container not in needed:
+                    needed.append(container)
+        steps = [step for step in [*self._submitted, *self._queued] if step in needed and not self._depends_on_skipped(step)]
+        self.outputs |= dict.fromkeys(self._queued)
+        self._submitted += self._queued
+        self._queued = []
         if steps:
             self._submit(steps)
 
-    def _lacks(self, step: Step) -> bool:
+    def _depends_on_skipped(self, step: Step) -> bool:
         """Report whether a step depends on a skipped step."""
-        return any(other in self.made and self.made[other] is None for other in self._needs(step))
+        return any(other in self.outputs and self.outputs[other] is None for other in self._dependencies(step))
 
     def _submit(self, steps: list[Step]) -> None:
-        from weir import private
+        from weir import devcluster
 
-        writer = _Writer(self, steps)
-        run = private.cluster().submit(writer.spec(self._workflow), writer.inputs).wait(quiet=True)
+        writer = _SubsetWriter(self, steps)
+        run = devcluster.cluster().submit(writer.spec(self._workflow), writer.inputs).wait(quiet=True)
         states = {step["name"]: step["state"] for step in run.content["steps"]}
         for step in steps:
-            made = {name.removeprefix(f"{step.name}."): _Far(run, name) for name in run if name.startswith(f"{step.name}.")}
-            for part in [step, *(_all(step.inner) if step.inner else ())]:
-                self.made[part] = dict(made) if states[step.name] == "succeeded" else None
+            produced = {name.removeprefix(f"{step.name}."): _RemoteOutput(run, name) for name in run if name.startswith(f"{step.name}.")}
+            for part in [step, *(_walk(step.inner) if step.inner else ())]:
+                self.outputs[part] = dict(produced) if states[step.name] == "succeeded" else None
         for name, reference in writer.outputs.items():
-            if reference.step and (found := self.made[reference.step]) is not None and name in run:
-                found[".".join(reference.names)] = _Far(run, name)
+            if reference.step and (found := self.outputs[reference.step]) is not None and name in run:
+                found[".".join(reference.names)] = _RemoteOutput(run, name)
 
 
-class _Writer(Writer):
+class _SubsetWriter(Writer):
     """Serializes a subset of steps as a workflow whose inputs are the outputs of local functions."""
 
-    def __init__(self, here: _Here, steps: list[Step]) -> None:
-        super().__init__(here.flow, here.folder)
-        self._here, self._steps = here, steps
+    def __init__(self, local_run: _LocalRun, steps: list[Step]) -> None:
+        super().__init__(local_run.flow, local_run.directory)
+        self._local_run, self._steps = local_run, steps
         self.inputs: dict[str, Any] = {}
         self._models: dict[str, str] = {}  # input names by pass-through step; operators accept models only as step outputs
-        self.outputs = {f"loop{place}": asked[1] for place, asked in enumerate(here.asked) if self._leaves_loop(*asked)}
+        self.outputs = {f"loop{index}": entry[1] for index, entry in enumerate(local_run.all_references) if self._leaves_loop(*entry)}
 
     def _leaves_loop(self, step: Step | None, reference: Reference) -> bool:
         """Report whether a reference to a loop's output comes from outside that loop."""
-        loop = whole_of(reference.step, self._steps) if reference.step else None
-        return loop is not None and loop.inner is not None and (step is None or whole_of(step, [loop]) is None)
+        loop = container_of(reference.step, self._steps) if reference.step else None
+        return loop is not None and loop.inner is not None and (step is None or container_of(step, [loop]) is None)
 
     def name(self, reference: Reference, scope: Scope) -> str:
         step = reference.step
         if step is None and reference.names[0] == "each":
             return ".".join(reference.names)
-        if step and whole_of(step, self._steps):
+        if step and container_of(step, self._steps):
             return ".".join(["steps", *self._path(step, scope), *reference.names])
         name = "_".join([*([step.name] if step else []), *reference.names])
         if name not in self.inputs:
-            value = self._here.resolve(reference)
-            self.inputs[name] = frames.write(value, str(frames.folder() / "table")) if frames.is_frame(value) else value
+            value = self._local_run.resolve(reference)
+            self.inputs[name] = frames.write(value, str(frames.temp_directory() / "table")) if frames.is_frame(value) else value
         if reference.kind.name == "model" and isinstance(self.inputs[name], Path):
             self._models[f"{name}_from_here"] = name
             return f"steps.{name}_from_here.model"
@@ -306,17 +308,17 @@ class _Writer(Writer):
 
     def embedded(self, reference: Reference, scope: Scope) -> str:
         """Inline function outputs that would change if passed as inputs: floats are reparsed, and lists have no input type."""
-        if reference.step and not whole_of(reference.step, self._steps) and not reference.kind.is_file and not reference.kind.items:
-            value = self._here.resolve(reference)
+        if reference.step and not container_of(reference.step, self._steps) and not reference.kind.is_file and not reference.kind.items:
+            value = self._local_run.resolve(reference)
             if value is None or isinstance(value, (float, list, dict)):
-                return transfer.text(value).replace("${", "$${")
+                return transfer.format_value(value).replace("${", "$${")
         return super().embedded(reference, scope)
 
-    def _path(self, step: Step, seen_from: Scope) -> list[str]:
+    def _path(self, step: Step, origin: Scope) -> list[str]:
         """Return the parts of a step's qualified name, without nested workflows, whose steps are flattened here."""
-        visible, names, scope = seen_from.around(), [step.name], step.scope
+        visible, names, scope = origin.enclosing(), [step.name], step.scope
         while scope.owner and scope not in visible:
-            if whole_of(scope.owner, self._steps):
+            if container_of(scope.owner, self._steps):
                 names.insert(0, scope.owner.name)
             scope = scope.owner.scope
         return names
@@ -325,7 +327,7 @@ class _Writer(Writer):
         step = step_of(other)
         if step is None:
             return super().after(other, scope)
-        return self._path(step, scope)[0] if whole_of(step, self._steps) else ""
+        return self._path(step, scope)[0] if container_of(step, self._steps) else ""
 
     def spec(self, workflow: Workflow) -> Spec:
         self.steps(self._steps)
@@ -340,7 +342,7 @@ class _Writer(Writer):
         head.append("steps:")
         outputs = ["outputs:", *(f"  {name}: ${{{self.name(reference, Scope())}}}" for name, reference in self.outputs.items())]
         text = "\n".join([*head, *self.lines, *(outputs if self.outputs else ())]) + "\n"
-        return Spec(f"{workflow.name}.yaml", text, self.folder, self.files, [None] * len(head) + self.places)
+        return Spec(f"{workflow.name}.yaml", text, self.directory, self.files, [None] * len(head) + self.locations)
 
 
 def _type(value: Any) -> str:
@@ -349,28 +351,28 @@ def _type(value: Any) -> str:
     return next((name for kind, name in kinds.items() if isinstance(value, kind)), "string")
 
 
-def _is_here(step: Step) -> bool:
+def _is_local(step: Step) -> bool:
     """Report whether a step runs in this process: it is a function, or a loop that contains only functions."""
     if step.inner is None:
         return step.function is not None
-    return not step.options.get("search") and all(map(_is_here, step.inner.steps))
+    return not step.options.get("search") and all(map(_is_local, step.inner.steps))
 
 
-def whole_of(step: Step, among: Iterable[Step]) -> Step | None:
+def container_of(step: Step, candidates: Iterable[Step]) -> Step | None:
     """Return the step in `among` that is or contains `step`."""
-    owners = [scope.owner for scope in step.scope.around()]
-    return next((whole for whole in among if whole is step or whole in owners), None)
+    owners = [scope.owner for scope in step.scope.enclosing()]
+    return next((container for container in candidates if container is step or container in owners), None)
 
 
-def _all(scope: Scope) -> Iterator[Step]:
+def _walk(scope: Scope) -> Iterator[Step]:
     """Yield the steps of a scope, recursively."""
     for step in scope.steps:
         yield step
         if step.inner:
-            yield from _all(step.inner)
+            yield from _walk(step.inner)
 
 
-def _turns(each: Any) -> list[Any]:
+def _iterations(each: Any) -> list[Any]:
     """Return a loop's values in the cluster's order: all combinations, with the last name varying fastest."""
     if isinstance(each, str):
         found = re.fullmatch(r"(-?\d+)\.\.(-?\d+)", each)
@@ -378,5 +380,5 @@ def _turns(each: Any) -> list[Any]:
             raise ValueError(f"each: cannot iterate over {each!r}")
         return list(range(int(found[1]), int(found[2]) + 1))
     if isinstance(each, Mapping):
-        return [dict(zip(each, values, strict=True)) for values in itertools.product(*map(_turns, each.values()))]
+        return [dict(zip(each, values, strict=True)) for values in itertools.product(*map(_iterations, each.values()))]
     return list(each)

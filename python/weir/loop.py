@@ -10,14 +10,14 @@ from typing import Any
 import torch
 
 from weir import aliases
-from weir.gang import Gang, Together, gang
+from weir.gang import ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, check
-from weir.replica import find, groups, moments, state
-from weir.replica.batches import Batches, derive, seed_all
-from weir.replica.gradients import Carried, Changes
+from weir.replica import find, groups, optimizer_state, state
+from weir.replica.batches import Batches, derive_seed, seed_all
+from weir.replica.gradients import CarryDetector, ChangeDetector
+from weir.replica.lost_state import LostStateDetector
 from weir.replica.notes import FLAGS, Note, Notes
 from weir.replica.vector import Vector
-from weir.replica.watch import Watch
 
 
 class DistributedOptimizer(torch.optim.Optimizer):
@@ -88,11 +88,11 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._kept: dict[str, Any] = {}
         self._joined = False
         self._calls = 0  # calls of step in this iteration
-        self._displaced = False  # whether a restart or rollback has changed the version since the last iteration
+        self._needs_restore = False  # whether a restart or rollback has changed the version since the last iteration
         self._replaying = False  # whether this iteration replays the one that produced the current version
-        self._watch: Watch | None = None  # set after a restart
-        self._carried: Carried | None = None  # set from a restart until the next step
-        self._changes: Changes | None = None  # set with several replicas, until it detects a change
+        self._lost_state: LostStateDetector | None = None  # set after a restart
+        self._carry_detector: CarryDetector | None = None  # set from a restart until the next step
+        self._change_detector: ChangeDetector | None = None  # set with several replicas, until it detects a change
 
     @property
     def rank(self) -> int:
@@ -146,7 +146,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """
         for step in self._iterations(count, seeded=seed is not None):
             if seed is not None:
-                seed_all(derive(seed, step, self.rank))
+                seed_all(derive_seed(seed, step, self.rank))
             yield step
 
     def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int = 0) -> Batches:
@@ -208,16 +208,16 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._calls += 1
         if self.state is not self._states[0] or self._wrapped is not None and self._wrapped.state is not self._states[1]:
             self._state_used()  # The attribute was reassigned, as load_state_dict does.
-        if self._calls > 1 and self._watch:
+        if self._calls > 1 and self._lost_state:
             self._notes.add(Note.STEPS)
         with torch.no_grad():
-            if self._replaying or self._displaced:
+            if self._replaying or self._needs_restore:
                 self._restore()
             else:
                 self._check_gradients()
                 self._exchange(records, float("nan") if loss is None else float(loss) * records)  # type: ignore[arg-type]
-        if self._changes:
-            self._changes.start()
+        if self._change_detector:
+            self._change_detector.start()
         return result
 
     def add_param_group(self, param_group: dict[str, Any]) -> None:
@@ -252,12 +252,12 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """
         with torch.no_grad():
             self._join(count)
-        while self._displaced or self._gang.version < min(count, self._gang.stop):
-            if self._displaced:
+        while self._needs_restore or self._gang.version < min(count, self._gang.stop):
+            if self._needs_restore:
                 with torch.no_grad():
                     self._restore()
-                self._displaced, self._replaying = False, self._gang.version > 0
-                self._watch = Watch(self._positions.keys(), self._state.keys, seeded)
+                self._needs_restore, self._replaying = False, self._gang.version > 0
+                self._lost_state = LostStateDetector(self._positions.keys(), self._state.keys, seeded)
             step, self._calls = self._gang.version - self._replaying, 0
             yield step
             if self._calls == 0:
@@ -265,18 +265,18 @@ class DistributedOptimizer(torch.optim.Optimizer):
                     f"step {step}: opt.step() was not called; call it once per iteration, and accumulate gradients within one "
                     "iteration; GradScaler skips the call after an overflow, so use autocast with torch.bfloat16 and no scaler"
                 )
-            if self._replaying and self._watch:
+            if self._replaying and self._lost_state:
                 self._replaying = False
                 self._check_lost_state()
-                self._watch.scan()  # The first iteration may have created an iterator.
+                self._lost_state.scan()  # The first iteration may have created an iterator.
         self._check_lost_state()
-        if self._changes:
-            self._changes.stop()
-        if isinstance(self._gang, Together) and self._vector.take_writes()[0]:
+        if self._change_detector:
+            self._change_detector.stop()
+        if isinstance(self._gang, ClusterGang) and self._vector.take_writes()[0]:
             self._notes.add(Note.LAST_WRITE if self._gang.controls else Note.EDITION)
 
     def _watch_states(self) -> None:
-        self._states = [moments.watch(optimizer) for optimizer in (self, self._wrapped) if optimizer is not None]
+        self._states = [optimizer_state.watch(optimizer) for optimizer in (self, self._wrapped) if optimizer is not None]
 
     def _state_used(self) -> None:
         if self._spec["name"] not in ("sgd", "torch_sgd"):  # Plain SGD has no state.
@@ -313,15 +313,15 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._vector = Vector(
                 self._gang, self._parameters, self._state.averages, FLAGS + state.capacity(self._first_state), self._spec, steps
             )
-            self._displaced = isinstance(self._gang, Together) and self._gang.version > 0
+            self._needs_restore = isinstance(self._gang, ClusterGang) and self._gang.version > 0
         else:
             self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps)
             if self._kept or self._state.averages:
                 self._notes.add(Note.EDITION)
         self._vector.read()
         if self.size > 1:
-            self._changes = Changes(self._parameters.values())
-            self._changes.start()
+            self._change_detector = ChangeDetector(self._parameters.values())
+            self._change_detector.start()
         self._watch_states()
         for watched in self._states:
             watched.on_use = self._state_used
@@ -335,7 +335,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         for scheduler in find.schedulers([self] if self._wrapped is None else [self, self._wrapped]):
             if not any(scheduler is item for item in self._kept.values()):
                 try:
-                    name = f"{type(scheduler).__name__} {derive(state.dumps(scheduler.state_dict()))}"
+                    name = f"{type(scheduler).__name__} {derive_seed(state.dumps(scheduler.state_dict()))}"
                 except (pickle.PicklingError, AttributeError, RecursionError, TypeError, ValueError):
                     self._incomplete = True
                     continue
@@ -374,13 +374,13 @@ class DistributedOptimizer(torch.optim.Optimizer):
         return {"absent": sorted(absent), "groups": settings, "group_of": group_of}
 
     def _check_gradients(self) -> None:
-        if self._carried and self._carried.finish():
+        if self._carry_detector and self._carry_detector.finish():
             self._notes.add(Note.CARRIED)
-        self._carried = None
-        if self._changes and self._changes.check():
+        self._carry_detector = None
+        if self._change_detector and self._change_detector.check():
             self._notes.add(Note.CLIPPING)
-            self._changes.stop()
-            self._changes = None
+            self._change_detector.stop()
+            self._change_detector = None
 
     def _exchange(self, records: int, loss: float) -> None:
         """Send this replica's gradient and read the updated parameters."""
@@ -391,28 +391,28 @@ class DistributedOptimizer(torch.optim.Optimizer):
             vector.read()
             return
         writes, checksum = vector.take_writes()
-        if not isinstance(self._gang, Together) and expected & (expected - 1):
+        if not isinstance(self._gang, ClusterGang) and expected & (expected - 1):
             # A local run never restores its state. It still serializes the state at powers of two, to raise the same
             # errors as a cluster.
             self._gang.step(records, loss, control)
             vector.read()
             return
-        own = self._state.dump(self.param_groups, checksum)
-        if self._watch:
+        local_state = self._state.dump(self.param_groups, checksum)
+        if self._lost_state:
             if not complete:
                 self._notes.add(Note.MODULE)
-            if self._watch.is_due() or expected == self._steps:
+            if self._lost_state.is_due() or expected == self._steps:
                 self._check_lost_state()
         self._notes.send(vector.flag_distances)
         if self.rank == 0:
-            control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(own, vector.state)}]
+            control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(local_state, vector.state)}]
         self._gang.step(records, loss, control if self.rank == 0 else {"absent": control["absent"]})
         vector.read()
         self._notes.receive(vector.flags)
-        self._displaced = self._gang.version != expected
-        if not self._displaced and (stored := state.decode(vector.state)) and stored != own:
+        self._needs_restore = self._gang.version != expected
+        if not self._needs_restore and (stored := state.decode(vector.state)) and stored != local_state:
             self._state.adopt(stored)
-            if not state.agree(stored, own):
+            if not state.agree(stored, local_state):
                 self._notes.add(Note.DISAGREEMENT)
 
     def _restore(self) -> None:
@@ -422,17 +422,17 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._notes.add(Note.RESTART)
         if self._has_plateau:
             self._notes.add(Note.PLATEAU)
-        if self._carried:
-            self._carried.finish()
+        if self._carry_detector:
+            self._carry_detector.finish()
         stored = state.decode(self._vector.state) if self._gang.version else self._first_state
         complete = stored is not None and self._state.restore(stored, self.param_groups)
         created_in_loop = not self._scheduled and "initial_lr" in self.param_groups[0]
         if not complete or self._incomplete or created_in_loop:
             self._notes.add(Note.STATE)
-        self._carried = Carried(self._parameters.values())
+        self._carry_detector = CarryDetector(self._parameters.values())
 
     def _check_lost_state(self) -> None:
-        for note in self._watch.check() if self._watch else ():
+        for note in self._lost_state.check() if self._lost_state else ():
             self._notes.add(note)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from weir import graph
-from weir.kinds import ANY, Kind, kind_of, plain
+from weir.kinds import ANY, Kind, kind_of, to_builtin
 from weir.reference import Expression, Reference
 
 P = ParamSpec("P")
@@ -26,7 +26,7 @@ class Operator(Generic[P, R]):
         functools.update_wrapper(self, function)
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        if not graph.is_open():
+        if not graph.is_tracing():
             return self.function(*args, **kwargs)
         return typing.cast(R, self._step(args, kwargs))
 
@@ -38,7 +38,7 @@ class Operator(Generic[P, R]):
         step = graph.current().add(self.__name__, self.options, function=self, arguments=dict(bound.arguments))
         if self.outputs is None:
             return graph.Outputs(step, {})
-        if self._single:
+        if self._has_single_output:
             name, kind = next(iter(self.outputs.items()))
             return Reference(step, (name,), kind)
         return graph.Outputs(step, self.outputs)
@@ -54,13 +54,13 @@ class Operator(Generic[P, R]):
                     f"argument {name}: the expression {value!r} is allowed only in conditions; compute it inside {self.__name__}"
                 )
             got = graph.current().scope.kind(value)
-            if not kind.takes(got):
+            if not kind.accepts(got):
                 raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got {value!r} of type {got}")
         elif kind.name == "table" and hasattr(value, "to_csv"):
             raise TypeError(
                 f"{self.__name__}: argument {name} is a data frame, which cannot be embedded in a workflow; pass it as a workflow input"
             )
-        elif not (kind.fits(value) or kind.is_file and isinstance(value, str)):
+        elif not (kind.matches(value) or kind.is_file and isinstance(value, str)):
             raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got {value!r}")
 
     @functools.cached_property
@@ -82,87 +82,89 @@ class Operator(Generic[P, R]):
         return hints(self, self.function)
 
     @functools.cached_property
-    def _returned(self) -> Any:
+    def _return_type(self) -> Any:
         return self._hints.get("return", inspect.Parameter.empty)
 
     @functools.cached_property
-    def _single(self) -> bool:
+    def _has_single_output(self) -> bool:
         """Whether the function returns a single output instead of named outputs."""
-        return self.outputs is not None and not _fields(self._returned) and bool(self.outputs)
+        return self.outputs is not None and not _fields(self._return_type) and bool(self.outputs)
 
     @functools.cached_property
     def outputs(self) -> dict[str, Kind] | None:
         """The output kinds by name: empty if the function returns a dictionary, and None if it returns nothing."""
-        if self._returned in (None, type(None)):
+        if self._return_type in (None, type(None)):
             return None
-        if self._returned is inspect.Parameter.empty:
+        if self._return_type is inspect.Parameter.empty:
             raise TypeError(f"{self}: missing return annotation; add one such as -> weir.Table, -> float or -> None")
-        if fields := _fields(self._returned):
+        if fields := _fields(self._return_type):
             kinds = {name: kind_of(annotation) for name, annotation in fields.items()}
-        elif typing.get_origin(self._returned) is dict or self._returned in (dict, Mapping):
+        elif typing.get_origin(self._return_type) is dict or self._return_type in (dict, Mapping):
             return {}
         else:
-            kind = kind_of(self._returned)
+            kind = kind_of(self._return_type)
             kinds = {kind.name if kind and kind.is_file else "value": kind}
-        if wrong := [name for name, kind in kinds.items() if kind is None]:
-            raise TypeError(f"{self}: output {wrong[0]} of {self._returned!r} has an unsupported type; {TAKES}")
+        if unsupported := [name for name, kind in kinds.items() if kind is None]:
+            raise TypeError(f"{self}: output {unsupported[0]} of {self._return_type!r} has an unsupported type; {SUPPORTED_TYPES}")
         return {name: kind for name, kind in kinds.items() if kind}
 
-    def hand_on(self, result: Any) -> dict[str, Any]:
+    def named_outputs(self, result: Any) -> dict[str, Any]:
         """Convert the function's return value to named outputs."""
         if self.outputs is None:
             return {}
-        if self._single:
+        if self._has_single_output:
             values = {next(iter(self.outputs)): result}
         elif isinstance(result, Mapping):
-            values = {str(name): plain(value) for name, value in result.items()}
+            values = {str(name): to_builtin(value) for name, value in result.items()}
         elif dataclasses.is_dataclass(result) and not isinstance(result, type):
             values = {item.name: getattr(result, item.name) for item in dataclasses.fields(result)}
         elif hasattr(result, "_asdict"):
             values = result._asdict()
         else:
-            raise TypeError(f"{self.__name__}: returned {type(result).__name__}, but is annotated as {self._returned!r}")
+            raise TypeError(f"{self.__name__}: returned {type(result).__name__}, but is annotated as {self._return_type!r}")
         for name, value in values.items():
             kind = self.outputs.get(name, ANY)
-            if not kind.fits(value):
+            if not kind.matches(value):
                 raise TypeError(f"{self.__name__}: returned {type(value).__name__} for output {name}, which is annotated as {kind}")
         return values
 
     def __str__(self) -> str:
-        return f"{graph.place_of(self.function)}: {self.__name__}"
+        return f"{graph.location_of(self.function)}: {self.__name__}"
 
 
-TAKES = "use weir.Table, weir.File, weir.Folder, weir.Model, float, int, str, bool, list or dict"
+SUPPORTED_TYPES = "use weir.Table, weir.File, weir.Folder, weir.Model, float, int, str, bool, list or dict"
 
 
-def hints(of: object, function: Callable[..., Any]) -> dict[str, Any]:
+def hints(owner: object, function: Callable[..., Any]) -> dict[str, Any]:
     """Return the annotations of a function."""
     try:
         return typing.get_type_hints(function)
     except NameError as error:
-        raise TypeError(f"{of}: cannot resolve an annotation: {error}") from None
+        raise TypeError(f"{owner}: cannot resolve an annotation: {error}") from None
 
 
-def kind_of_parameter(of: object, parameter: inspect.Parameter, annotations: Mapping[str, Any]) -> Kind:
+def kind_of_parameter(owner: object, parameter: inspect.Parameter, annotations: Mapping[str, Any]) -> Kind:
     """Return a parameter's kind from its annotation, or else from its default value."""
     if parameter.name in annotations:
         kind = kind_of(annotations[parameter.name])
         if kind is None:
-            raise TypeError(f"{of}: parameter {parameter.name} has the unsupported type {annotations[parameter.name]!r}; {TAKES}")
+            raise TypeError(
+                f"{owner}: parameter {parameter.name} has the unsupported type {annotations[parameter.name]!r}; {SUPPORTED_TYPES}"
+            )
         return Kind(kind.name, True) if parameter.default is None else kind
     if parameter.default in (parameter.empty, None):
         raise TypeError(
-            f"{of}: parameter {parameter.name} has no type annotation; add one such as {parameter.name}: weir.Table or "
+            f"{owner}: parameter {parameter.name} has no type annotation; add one such as {parameter.name}: weir.Table or "
             f"{parameter.name}: float"
         )
     return kind_of(type(parameter.default)) or ANY
 
 
-def _fields(returned: Any) -> dict[str, Any]:
+def _fields(return_type: Any) -> dict[str, Any]:
     """Return the annotations of a named tuple or data class by name; other types have none."""
-    if not isinstance(returned, type) or not (dataclasses.is_dataclass(returned) or hasattr(returned, "_fields")):
+    if not isinstance(return_type, type) or not (dataclasses.is_dataclass(return_type) or hasattr(return_type, "_fields")):
         return {}
-    return typing.get_type_hints(returned)
+    return typing.get_type_hints(return_type)
 
 
 @overload

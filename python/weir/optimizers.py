@@ -20,7 +20,7 @@ SETTINGS: dict[str, dict[str, float]] = {
     "ftrl": {"beta": 1.0},
 }
 REPLACE = "replace"  # a pseudo-optimizer that overwrites each value with the summed gradient
-NOBODY = np.float32(-0.0)  # With REPLACE, this gradient leaves a value unchanged. A sum is -0 only if all of its terms are.
+NOT_PUSHED = np.float32(-0.0)  # With REPLACE, this gradient leaves a value unchanged. A sum is -0 only if all of its terms are.
 COMMON = ("l1", "l2", "weight_decay")
 # The torch.optim optimizers that the servers implement, with the number of state values per parameter.
 TORCH_SLOTS = {
@@ -35,8 +35,8 @@ def check(name: str, rate: float, settings: Mapping[str, Any]) -> dict[str, Any]
         raise ValueError(f"unknown optimizer {name!r} (available: {', '.join(SETTINGS)})")
     for setting in settings:
         if setting not in SETTINGS[name] and setting not in COMMON and setting != "schedule":
-            takes = ", ".join([*SETTINGS[name], *COMMON, "schedule"])
-            raise TypeError(f"optimizer {name}: unknown setting {setting!r} (available: learning_rate, {takes})")
+            accepted = ", ".join([*SETTINGS[name], *COMMON, "schedule"])
+            raise TypeError(f"optimizer {name}: unknown setting {setting!r} (available: learning_rate, {accepted})")
     if not rate > 0:
         raise ValueError(f"the learning rate must be greater than 0, got {rate}")
     return {"name": name, "rate": float(rate)} | dict(settings)
@@ -70,13 +70,13 @@ class Optimizer:
         if not self.state:
             self.state = [np.zeros_like(w), np.zeros_like(w)]
         a, b = self.state
-        rate = np.float32((group["rate"] if group else self.rate) * self._share(step))
+        rate = np.float32((group["rate"] if group else self.rate) * self._rate_multiplier(step))
         if self.name == "ftrl":
             self._ftrl(rate, w, g)
             return
         g = g + np.float32(s["l2"]) * w
         w *= np.float32(1 - rate * s["weight_decay"])
-        own: Any = rate  # the per-parameter learning rate, which scales the L1 penalty
+        effective_rate: Any = rate  # the per-parameter learning rate, which scales the L1 penalty
         match self.name:
             case "sgd":
                 w -= rate * g
@@ -84,18 +84,18 @@ class Optimizer:
                 a *= np.float32(s["momentum"])
                 a += g
                 w -= rate * a
-                own = rate / np.float32(1 - s["momentum"])
+                effective_rate = rate / np.float32(1 - s["momentum"])
             case "adagrad":
                 a += g * g
-                own = rate / (np.sqrt(a) + np.float32(s["epsilon"]))
-                w -= own * g
+                effective_rate = rate / (np.sqrt(a) + np.float32(s["epsilon"]))
+                w -= effective_rate * g
             case "adam":
                 a += np.float32(1 - s["beta1"]) * (g - a)
                 b += np.float32(1 - s["beta2"]) * (g * g - b)
-                own = rate / (np.sqrt(b / np.float32(1 - s["beta2"] ** self.count)) + np.float32(s["epsilon"]))
-                w -= own * (a / np.float32(1 - s["beta1"] ** self.count))
+                effective_rate = rate / (np.sqrt(b / np.float32(1 - s["beta2"] ** self.count)) + np.float32(s["epsilon"]))
+                w -= effective_rate * (a / np.float32(1 - s["beta1"] ** self.count))
         if s["l1"]:
-            w[:] = np.sign(w) * np.maximum(np.abs(w) - np.float32(s["l1"]) * own, 0)
+            w[:] = np.sign(w) * np.maximum(np.abs(w) - np.float32(s["l1"]) * effective_rate, 0)
 
     def _torch(self, h: Mapping[str, Any], w: Values, g: Values) -> None:
         """Mirror Group.update in training/optim/torch.go."""
@@ -138,7 +138,7 @@ class Optimizer:
         n[:] = squares
         w[:] = np.where(np.abs(z) > l1, (np.copysign(l1, z) - z) / ((beta + np.sqrt(n)) / rate + l2), 0)
 
-    def _share(self, step: int) -> float:
+    def _rate_multiplier(self, step: int) -> float:
         """Return the schedule's learning rate multiplier for a step."""
         warm_up = int(self.schedule.get("warm_up", 0))
         if step <= warm_up:

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import declared, frames, source, submission
+from weir import dtypes, frames, source, submission
 from weir.errors import Invalid
 from weir.spec import Spec
 
@@ -30,8 +30,8 @@ SETTINGS = {
     "categories": "split.categories",
 }
 ARGUMENTS = "train.model.arguments"
-DATA_SET = re.compile(r"[a-z0-9][a-z0-9-]*(@[a-z0-9_-]+)?")
-FILLED = ("inputs", "outputs")  # constructor parameters that are derived from the data
+DATASET_REFERENCE = re.compile(r"[a-z0-9][a-z0-9-]*(@[a-z0-9_-]+)?")
+DERIVED_PARAMETERS = ("inputs", "outputs")  # constructor parameters that are derived from the data
 
 
 def plan(
@@ -41,7 +41,7 @@ def plan(
     label: str,
     name: str,
     deploy: str,
-    given: Mapping[str, Any],
+    options: Mapping[str, Any],
     settings: Mapping[str, Any],
     arguments: Mapping[str, Any],
 ) -> tuple[Spec, dict[str, Any]]:
@@ -50,56 +50,56 @@ def plan(
         model, data = None, model
     if isinstance(data, type):
         raise TypeError(f"train: missing table; pass it after the model, as in train({data.__name__}, 'digits.csv', label='digit')")
-    wishes = {SETTINGS[key]: value for key, value in given.items() if value is not None} | dict(settings)
-    if isinstance(optimizer := wishes.get("train.optimizer"), str):
-        wishes["train.optimizer"] = {"name": optimizer}
+    overrides = {SETTINGS[key]: value for key, value in options.items() if value is not None} | dict(settings)
+    if isinstance(optimizer := overrides.get("train.optimizer"), str):
+        overrides["train.optimizer"] = {"name": optimizer}
     # Constructor arguments whose names collide with those of train are passed in settings.
-    arguments = {**wishes.pop(ARGUMENTS, {}), **arguments}
-    code = _code_of(model, arguments, [*given, "learning_rate", "label", "deploy", "name", "settings", "tags", "note", "fresh"])
+    arguments = {**overrides.pop(ARGUMENTS, {}), **arguments}
+    code = _code_of(model, arguments, [*options, "learning_rate", "label", "deploy", "name", "settings", "tags", "note", "fresh"])
     if code and arguments:
-        wishes[ARGUMENTS] = arguments
+        overrides[ARGUMENTS] = arguments
     request: dict[str, Any] = {
         "label": label,
         "name": name or deploy,
         "deploy": deploy,
         "class": _class_name(code),
-        "settings": submission.settings(wishes),
+        "settings": submission.settings(overrides),
     }
     if frames.is_frame(data):
-        data, request["categorical"] = declared.for_training(data)
+        data, request["categorical"] = dtypes.for_training(data)
     text, inputs = _propose(cluster, data, request)
-    return Spec("workflow.yaml", text, code.folder if code else Path(), code.files if code else {}), inputs
+    return Spec("workflow.yaml", text, code.directory if code else Path(), code.files if code else {}), inputs
 
 
 def write(
-    cluster: Cluster, folder: Path, data: Any, model: Any, label: str, settings: Mapping[str, Any], arguments: Mapping[str, Any]
+    cluster: Cluster, directory: Path, data: Any, model: Any, label: str, settings: Mapping[str, Any], arguments: Mapping[str, Any]
 ) -> Path:
     """Write a workflow for a table to a directory."""
-    target = folder / "workflow.yaml"
+    target = directory / "workflow.yaml"
     if target.exists():
         raise FileExistsError(f"{target}: already exists; delete it or choose another directory")
     categorical: list[str] = []
     if frames.is_frame(data):
-        data, categorical = declared.for_training(data)
-        folder.mkdir(parents=True, exist_ok=True)
-        table = folder / "table.csv"
+        data, categorical = dtypes.for_training(data)
+        directory.mkdir(parents=True, exist_ok=True)
+        table = directory / "table.csv"
         frames.write_csv(data, table)
         data = table
-    wishes = dict(settings)
-    arguments = {**wishes.pop(ARGUMENTS, {}), **arguments}
+    overrides = dict(settings)
+    arguments = {**overrides.pop(ARGUMENTS, {}), **arguments}
     code = _code_of(model, arguments, ["label", "settings"])
     if code and arguments:
-        wishes[ARGUMENTS] = arguments
-    if code and code.folder and code.folder.resolve() != folder.resolve():
-        wishes["train.model.code"] = os.path.relpath(code.folder, folder)
-    path = os.path.relpath(data, folder) if _is_file(data) else ""
-    name = re.sub("[^a-z0-9]+", "-", folder.resolve().name.lower()).strip("-")
-    request = {"label": label, "name": name, "path": path, "class": _class_name(code), "settings": submission.settings(wishes)}
+        overrides[ARGUMENTS] = arguments
+    if code and code.directory and code.directory.resolve() != directory.resolve():
+        overrides["train.model.code"] = os.path.relpath(code.directory, directory)
+    path = os.path.relpath(data, directory) if _is_file(data) else ""
+    name = re.sub("[^a-z0-9]+", "-", directory.resolve().name.lower()).strip("-")
+    request = {"label": label, "name": name, "path": path, "class": _class_name(code), "settings": submission.settings(overrides)}
     text, _ = _propose(cluster, data, {**request, "categorical": categorical})
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     for file, content in (code.files if code else {}).items():
-        (folder / file).parent.mkdir(parents=True, exist_ok=True)
-        (folder / file).write_text(content, "utf-8")
+        (directory / file).parent.mkdir(parents=True, exist_ok=True)
+        (directory / file).write_text(content, "utf-8")
     target.write_text(text, "utf-8")
     return target
 
@@ -109,27 +109,27 @@ def _propose(cluster: Cluster, data: Any, request: dict[str, Any]) -> tuple[str,
     inputs: dict[str, Any] = {}
     if frames.is_frame(data) or _is_file(data):
         inputs["data"] = data
-        request["data"] = submission.store_table(cluster, data)
+        request["data"] = submission.upload_sample(cluster, data)
         request.setdefault("path", "table.csv" if frames.is_frame(data) else os.fspath(data))
-    elif isinstance(data, str) and DATA_SET.fullmatch(data):
+    elif isinstance(data, str) and DATASET_REFERENCE.fullmatch(data):
         request["data"] = data
     elif isinstance(data, (str, os.PathLike)):
         path = Path(data)
-        near = get_close_matches(path.name, [other.name for other in path.parent.iterdir()] if path.parent.is_dir() else [], 1)
-        raise FileNotFoundError(f"{path}: no such file" + (f" (did you mean {path.with_name(near[0])}?)" if near else ""))
+        matches = get_close_matches(path.name, [other.name for other in path.parent.iterdir()] if path.parent.is_dir() else [], 1)
+        raise FileNotFoundError(f"{path}: no such file" + (f" (did you mean {path.with_name(matches[0])}?)" if matches else ""))
     else:
         raise TypeError(f"table: expected a path, a data frame or a dataset name, got {type(data).__name__}")
     categorical = request.pop("categorical", [])
     try:
-        answer = cluster.call("POST", "/workflows/propose", request | ({"categorical": categorical} if categorical else {}))
+        response = cluster.call("POST", "/workflows/propose", request | ({"categorical": categorical} if categorical else {}))
     except Invalid as error:
         if not categorical or not str(error).startswith("there is no categorical;"):  # Older coordinators reject the field.
             raise
-        answer = cluster.call("POST", "/workflows/propose", request)
-        answer["notes"].append(f"{', '.join(categorical)}: this coordinator ignores categorical types; upgrade it, or set 'categories'")
-    for note in answer["notes"]:
+        response = cluster.call("POST", "/workflows/propose", request)
+        response["notes"].append(f"{', '.join(categorical)}: this coordinator ignores categorical types; upgrade it, or set 'categories'")
+    for note in response["notes"]:
         warnings.warn(note, stacklevel=5)
-    return answer["workflow"], inputs
+    return response["workflow"], inputs
 
 
 def _is_file(data: Any) -> bool:
@@ -145,19 +145,19 @@ def _code_of(model: Any, arguments: Mapping[str, Any], known: list[str]) -> sour
     if model is None:
         if arguments:
             name = next(iter(arguments))
-            near = get_close_matches(name, known, 1)
-            advice = f"did you mean {near[0]!r}?" if near else "pass other workflow settings as in settings={'train.clip_norm': 1}"
+            matches = get_close_matches(name, known, 1)
+            advice = f"did you mean {matches[0]!r}?" if matches else "pass other workflow settings as in settings={'train.clip_norm': 1}"
             raise TypeError(f"unknown argument {name!r} ({advice})")
         return None
     if not isinstance(model, type):
-        of = type(model).__name__
+        type_name = type(model).__name__
         raise TypeError(
-            f"model: expected a class, because each worker instantiates it, got an instance of {of}; pass the class and "
+            f"model: expected a class, because each worker instantiates it, got an instance of {type_name}; pass the class and "
             "its constructor arguments"
         )
     if not hasattr(model, "forward"):
         raise TypeError(f"{model.__name__}: not a model; subclass torch.nn.Module and define forward")
-    _check(model, arguments, known)
+    _check_arguments(model, arguments, known)
     for name, value in arguments.items():
         try:
             json.dumps(value)
@@ -165,7 +165,7 @@ def _code_of(model: Any, arguments: Mapping[str, Any], known: list[str]) -> sour
             raise TypeError(
                 f"argument {name}: {type(value).__name__} cannot be sent to workers as JSON; use a number, string, list or dictionary"
             ) from None
-    return source.of(model)
+    return source.locate(model)
 
 
 def accepts(model: Any, name: str) -> bool:
@@ -176,19 +176,21 @@ def accepts(model: Any, name: str) -> bool:
     return name in parameters or any(p.kind is p.VAR_KEYWORD for p in parameters.values())
 
 
-def _check(model: type, arguments: Mapping[str, Any], known: list[str]) -> None:
+def _check_arguments(model: type, arguments: Mapping[str, Any], known: list[str]) -> None:
     parameters = dict(list(inspect.signature(model.__init__).parameters.items())[1:])  # type: ignore[misc]
-    takes_all = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
+    has_kwargs = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
     names = [name for name, p in parameters.items() if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY)]
     for name in arguments:
-        if name not in names and not takes_all:
-            near = get_close_matches(name, [*names, *known], 1)
-            advice = f"did you mean {near[0]!r}?" if near else f"the constructor accepts: {', '.join(names) or 'none'}"
+        if name not in names and not has_kwargs:
+            matches = get_close_matches(name, [*names, *known], 1)
+            advice = f"did you mean {matches[0]!r}?" if matches else f"the constructor accepts: {', '.join(names) or 'none'}"
             raise TypeError(f"unknown argument {name!r} for train or {model.__name__} ({advice})")
     missing = [
-        name for name in names if parameters[name].default is inspect.Parameter.empty and name not in arguments and name not in FILLED
+        name
+        for name in names
+        if parameters[name].default is inspect.Parameter.empty and name not in arguments and name not in DERIVED_PARAMETERS
     ]
     if missing:
         name = missing[0]
-        way = f"settings={{{ARGUMENTS!r}: {{{name!r}: …}}}}, because train also has an argument {name}" if name in known else f"{name}=…"
-        raise TypeError(f"{model.__name__}: missing constructor argument {', '.join(missing)}; add {way}")
+        fix = f"settings={{{ARGUMENTS!r}: {{{name!r}: …}}}}, because train also has an argument {name}" if name in known else f"{name}=…"
+        raise TypeError(f"{model.__name__}: missing constructor argument {', '.join(missing)}; add {fix}")

@@ -12,7 +12,7 @@ from weir.kinds import ANY, Kind
 if TYPE_CHECKING:
     from weir.graph import Step
 
-Names = Callable[["Reference"], str]  # formats a reference, such as steps.clean.table
+Namer = Callable[["Reference"], str]  # formats a reference, such as steps.clean.table
 
 # The precedence and the local implementation of each operator in conditions.
 _OPERATORS: dict[str, tuple[int, Callable[[Any, Any], Any]]] = {
@@ -41,13 +41,13 @@ class Expression:
     def __init__(self, symbol: str, *operands: Any) -> None:
         self._symbol, self._operands = symbol, operands
 
-    def text(self, names: Names) -> str:
+    def text(self, names: Namer) -> str:
         """Return the expression in workflow syntax."""
         return self._write(names)[0]
 
-    def value(self, look_up: Callable[[Reference], Any]) -> Any:
+    def value(self, resolve: Callable[[Reference], Any]) -> Any:
         """Evaluate the expression."""
-        values = [operand.value(look_up) if isinstance(operand, Expression) else operand for operand in self._operands]
+        values = [operand.value(resolve) if isinstance(operand, Expression) else operand for operand in self._operands]
         return not values[0] if self._symbol == "not" else _OPERATORS[self._symbol][1](*values)
 
     def references(self) -> Iterator[Reference]:
@@ -55,11 +55,11 @@ class Expression:
             if isinstance(operand, Expression):
                 yield from operand.references()
 
-    def _write(self, names: Names) -> tuple[str, int]:
+    def _write(self, names: Namer) -> tuple[str, int]:
         """Return the expression's text and its precedence."""
         if self._symbol == "not":
-            text, binds = _write(self._operands[0], names)
-            return (f"not {text}" if binds == _HIGHEST else f"not ({text})"), _NOT
+            text, precedence = _write(self._operands[0], names)
+            return (f"not {text}" if precedence == _HIGHEST else f"not ({text})"), _NOT
         level = _OPERATORS[self._symbol][0]
         left, right = (_write(operand, names) for operand in self._operands)
         first = left[0] if left[1] >= level and level != 4 or left[1] > level else f"({left[0]})"
@@ -128,7 +128,7 @@ class Expression:
 
     __hash__ = object.__hash__
 
-    def __format__(self, form: str) -> str:
+    def __format__(self, format_spec: str) -> str:
         raise TypeError(f"{self!r}: expressions are allowed only in conditions; compute the value in a @weir.operator function")
 
     def __bool__(self) -> bool:
@@ -152,24 +152,24 @@ class Reference(Expression):
         self.names = names
         self.kind = kind
 
-    def value(self, look_up: Callable[[Reference], Any]) -> Any:
-        return look_up(self)
+    def value(self, resolve: Callable[[Reference], Any]) -> Any:
+        return resolve(self)
 
     def references(self) -> Iterator[Reference]:
         yield self
 
-    def _write(self, names: Names) -> tuple[str, int]:
+    def _write(self, names: Namer) -> tuple[str, int]:
         return names(self), _HIGHEST
 
     def __str__(self) -> str:
         """Return a placeholder for the value inside a string."""
         from weir import graph
 
-        return graph.current().mark(self) if graph.is_open() else repr(self)
+        return graph.current().placeholder(self) if graph.is_tracing() else repr(self)
 
-    def __format__(self, form: str) -> str:
-        if form:
-            raise TypeError(f"{self!r}: not known until the workflow runs, so the format {form!r} cannot be applied")
+    def __format__(self, format_spec: str) -> str:
+        if format_spec:
+            raise TypeError(f"{self!r}: not known until the workflow runs, so the format {format_spec!r} cannot be applied")
         return str(self)
 
     def __repr__(self) -> str:
@@ -192,7 +192,7 @@ class Reference(Expression):
         raise TypeError(f"{self!r}: not known until the workflow runs")
 
 
-def _write(operand: Any, names: Names) -> tuple[str, int]:
+def _write(operand: Any, names: Namer) -> tuple[str, int]:
     if isinstance(operand, Expression):
         return operand._write(names)
     if isinstance(operand, bool):

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from weir.cluster import Cluster
 
 PREFIX = "/api/v1"  # path prefix of the HTTP API
-ENDED = ("succeeded", "failed", "cancelled")
+TERMINAL_STATES = ("succeeded", "failed", "cancelled")
 GROUPS = ("tags", "metrics", "params")  # groups of summary columns, in display order
-SILENCE = 60.0  # seconds after which an idle stream is considered dead; the server sends a heartbeat every 15
+STREAM_IDLE_TIMEOUT = 60.0  # seconds after which an idle stream is considered dead; the server sends a heartbeat every 15
 
 
 @dataclass(frozen=True)
@@ -58,8 +58,8 @@ class Log(Iterator[Line]):
 
     def _read(self, follow: bool) -> Iterator[Line]:
         query = urlencode({"step": self._step, "follow": str(follow).lower()})
-        for answer in self._run.cluster.servers.lines(f"{PREFIX}/runs/{self._run.id}/logs?{query}", SILENCE):
-            for line in json.loads(answer).get("lines", []):
+        for response in self._run.cluster.servers.stream_lines(f"{PREFIX}/runs/{self._run.id}/logs?{query}", STREAM_IDLE_TIMEOUT):
+            for line in json.loads(response).get("lines", []):
                 yield Line(line["time"], line["task_id"], line["stream"], line["text"])
 
     def __repr__(self) -> str:
@@ -88,9 +88,9 @@ class Run(Mapping[str, Any]):
 
     def __init__(self, cluster: Cluster, content: dict[str, Any]) -> None:
         self.cluster = cluster
-        self._take(content)
+        self._update(content)
 
-    def _take(self, content: dict[str, Any]) -> None:
+    def _update(self, content: dict[str, Any]) -> None:
         self.content = content
         self.id: str = content["id"]
         self.number: int = content["number"]
@@ -102,7 +102,7 @@ class Run(Mapping[str, Any]):
     def __getitem__(self, output: str) -> Any:
         if output not in self._outputs:
             raise NoOutput(f"run {self.number} (last known state: {self.state})", output, self._outputs)
-        if _is_stored(self._outputs[output]):  # The value was too large to be inlined in the run.
+        if _is_blob_reference(self._outputs[output]):  # The value was too large to be inlined in the run.
             self._outputs[output] = json.loads(self.cluster.send("GET", f"/runs/{self.id}/files/{quote(output, safe='')}"))
         return self._outputs[output]
 
@@ -120,7 +120,7 @@ class Run(Mapping[str, Any]):
 
     def refresh(self) -> Run:
         """Fetch the current state and return the run."""
-        self._take(self.cluster.call("GET", f"/runs/{self.id}")["run"])
+        self._update(self.cluster.call("GET", f"/runs/{self.id}")["run"])
         return self
 
     def wait(self, *, quiet: bool = False) -> Run:
@@ -135,30 +135,30 @@ class Run(Mapping[str, Any]):
         Raises:
             RunFailed: The run failed or was canceled.
         """
-        told = _Teller(None if quiet else sys.stdout)
-        while self.state not in ENDED:
+        progress = _ProgressPrinter(None if quiet else sys.stdout)
+        while self.state not in TERMINAL_STATES:
             try:
-                for line in self.cluster.servers.lines(f"{PREFIX}/runs/{self.id}/events", SILENCE):
-                    news = json.loads(line)
-                    if "error" in news:  # for example, after a leader change
+                for line in self.cluster.servers.stream_lines(f"{PREFIX}/runs/{self.id}/events", STREAM_IDLE_TIMEOUT):
+                    event = json.loads(line)
+                    if "error" in event:  # for example, after a leader change
                         break
-                    self._take(news["run"])
-                    told.tell(self, news["progress"])
+                    self._update(event["run"])
+                    progress.update(self, event["progress"])
             except OSError:
                 self.refresh()  # raises Unreachable if no coordinator responds
-            if self.state not in ENDED:
+            if self.state not in TERMINAL_STATES:
                 time.sleep(0.2)
-        told.end(self)
+        progress.finish(self)
         if self.state != "succeeded":
-            raise RunFailed(self, self._why())
+            raise RunFailed(self, self._failure_message())
         return self
 
-    def _why(self) -> str:
+    def _failure_message(self) -> str:
         if self.state == "cancelled":
             return f"run {self.number} was cancelled"
         failure = self.content["failure"] or {}
-        told = f"run {self.number} failed: step {failure.get('step')}: {failure.get('message')}"
-        return told + "".join(f"\n{line}" for line in self._traceback())
+        message = f"run {self.number} failed: step {failure.get('step')}: {failure.get('message')}"
+        return message + "".join(f"\n{line}" for line in self._traceback())
 
     def _traceback(self) -> list[str]:
         """Return the Python traceback of the user code that failed, if any."""
@@ -168,7 +168,7 @@ class Run(Mapping[str, Any]):
             return []
         # Lines with this prefix repeat the failure message.
         lines = [str(line["text"]) for line in cause["lines"] if not line["text"].startswith("weir: ")]
-        starts = [place for place, line in enumerate(lines) if line.startswith("Traceback ")]
+        starts = [index for index, line in enumerate(lines) if line.startswith("Traceback ")]
         return ["", *lines[starts[-1] :]] if starts else []
 
     def points(self, step: str = "") -> Points:
@@ -181,11 +181,11 @@ class Run(Mapping[str, Any]):
         """
         points, after = Points(), 0
         while True:
-            answer = self.cluster.call("GET", f"/runs/{self.id}/points", step=step, after=after, limit=10_000)
-            points += [{"step": point["step"], **point["values"]} for point in answer["points"]]
-            if not answer["more"] or not answer["points"]:
+            response = self.cluster.call("GET", f"/runs/{self.id}/points", step=step, after=after, limit=10_000)
+            points += [{"step": point["step"], **point["values"]} for point in response["points"]]
+            if not response["more"] or not response["points"]:
                 return points
-            step, after = answer["step"], points[-1]["step"]
+            step, after = response["step"], points[-1]["step"]
 
     def metrics(self, step: str = "") -> pandas.DataFrame:
         """Return the result of `points` as a data frame indexed by training step, as in `run.metrics().loss.plot()`."""
@@ -223,7 +223,7 @@ class Run(Mapping[str, Any]):
         Returns:
             The path of the downloaded file.
         """
-        return self.cluster.servers.save(f"{PREFIX}/runs/{self.id}/files/{quote(output, safe='')}", Path(path), SILENCE)
+        return self.cluster.servers.download(f"{PREFIX}/runs/{self.id}/files/{quote(output, safe='')}", Path(path), STREAM_IDLE_TIMEOUT)
 
     def frame(self, output: str) -> pandas.DataFrame:
         """Return a table output, such as `"predict.table"`, as a data frame.
@@ -231,11 +231,11 @@ class Run(Mapping[str, Any]):
         Raises:
             NoTable: pandas cannot read the output as a table.
         """
-        return frames.read(self.save(output, frames.folder()))
+        return frames.read(self.save(output, frames.temp_directory()))
 
     def cancel(self) -> Run:
         """Cancel the run and return it."""
-        self._take(self.cluster.call("POST", f"/runs/{self.id}/cancel")["run"])
+        self._update(self.cluster.call("POST", f"/runs/{self.id}/cancel")["run"])
         return self
 
     def remove(self) -> None:
@@ -251,7 +251,7 @@ class Run(Mapping[str, Any]):
         Returns:
             The run.
         """
-        self._take(self.cluster.call("POST", f"/runs/{self.id}/retry", {"step": step})["run"])
+        self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", {"step": step})["run"])
         return self
 
     def label(self, note: str | None = None, **tags: str) -> Run:
@@ -272,15 +272,15 @@ class Run(Mapping[str, Any]):
         return f"<run {self.number} of {self.workflow}: {self.state}>"
 
     def _repr_html_(self) -> str:
-        why = self._why() if self.state == "failed" else ""
-        return display.run(f"run {self.number} of {self.workflow}", self.state, self.content["steps"], why)
+        failure = self._failure_message() if self.state == "failed" else ""
+        return display.run(f"run {self.number} of {self.workflow}", self.state, self.content["steps"], failure)
 
 
-def _is_stored(value: Any) -> bool:
+def _is_blob_reference(value: Any) -> bool:
     """Report whether a value, or a part of it, is a reference to a value in the blob store."""
     if isinstance(value, dict):
-        return value.keys() == {"$object", "bytes"} or any(map(_is_stored, value.values()))
-    return isinstance(value, list) and any(map(_is_stored, value))
+        return value.keys() == {"$object", "bytes"} or any(map(_is_blob_reference, value.values()))
+    return isinstance(value, list) and any(map(_is_blob_reference, value))
 
 
 class Runs(frames.Rows):
@@ -302,7 +302,7 @@ class Runs(frames.Rows):
         """Return the column names: the run's own fields, then tags, metrics and parameters."""
         return sorted(super().columns(), key=lambda name: ("", *GROUPS).index(name.partition(".")[0] if "." in name else ""))
 
-    def _shown(self) -> list[str]:
+    def _display_columns(self) -> list[str]:
         def differs(name: str) -> bool:
             return len({repr(row[name]) for row in self if name in row}) > 1
 
@@ -319,52 +319,52 @@ class Runs(frames.Rows):
         return self._cluster.run(self[place]["number"])
 
 
-class _Teller:
+class _ProgressPrinter:
     """Prints a run's progress: as one updating line in a terminal or notebook, and otherwise as a line per change."""
 
-    def __init__(self, to: TextIO | None) -> None:
-        self._to = to
-        self._in_notebook = to is not None and "ipykernel" in sys.modules
+    def __init__(self, stream: TextIO | None) -> None:
+        self._stream = stream
+        self._in_notebook = stream is not None and "ipykernel" in sys.modules
         # A replacement for sys.stdout may lack isatty.
-        self._renews = self._in_notebook or getattr(to, "isatty", bool)()
+        self._updates_in_place = self._in_notebook or getattr(stream, "isatty", bool)()
         self._last = ""
         self._display: Any = None  # the notebook display handle, which is updated in place
 
-    def tell(self, run: Run, progress: list[dict[str, Any]]) -> None:
-        busy = [step["name"] for step in run.content["steps"] if step["state"] == "running"]
-        if not busy:  # between steps
+    def update(self, run: Run, progress: list[dict[str, Any]]) -> None:
+        running = [step["name"] for step in run.content["steps"] if step["state"] == "running"]
+        if not running:  # between steps
             return
-        parts = [f"run {run.number}: {', '.join(busy)}"]
-        if self._renews:
+        parts = [f"run {run.number}: {', '.join(running)}"]
+        if self._updates_in_place:
             for step in progress:
                 if step["total_versions"]:
-                    parts.append(f"step {step['version']}/{step['total_versions']}, loss {_number(step['loss'])}")
-        lost = [event["message"] for event in run.content["events"] if event["kind"] == "task_lost" and event["step"] in busy]
+                    parts.append(f"step {step['version']}/{step['total_versions']}, loss {_format_number(step['loss'])}")
+        lost = [event["message"] for event in run.content["events"] if event["kind"] == "task_lost" and event["step"] in running]
         if lost:
             parts.append(f"tasks lost: {len(lost)} (latest: {lost[-1]})")
-        self._say(" · ".join(parts))
+        self._print(" · ".join(parts))
 
-    def end(self, run: Run) -> None:
-        self._say(f"run {run.number}: {run.state}")
-        if self._to and self._renews and not self._in_notebook:
-            print(file=self._to)
-        for step in run.content["steps"] if self._to else ():
+    def finish(self, run: Run) -> None:
+        self._print(f"run {run.number}: {run.state}")
+        if self._stream and self._updates_in_place and not self._in_notebook:
+            print(file=self._stream)
+        for step in run.content["steps"] if self._stream else ():
             notes = step["outputs"].get("notes")
             for note in notes if isinstance(notes, list) else ():  # A command may have an unrelated output named "notes".
-                print(f"note: {step['name']}: {note}", file=self._to)
+                print(f"note: {step['name']}: {note}", file=self._stream)
 
-    def _say(self, text: str) -> None:
-        if self._to is None or text == self._last:
+    def _print(self, text: str) -> None:
+        if self._stream is None or text == self._last:
             return
         if self._in_notebook:
-            self._show({"text/plain": text})
-        elif self._renews:
-            print("\r" + text.ljust(len(self._last)), end="", file=self._to, flush=True)
+            self._update_display({"text/plain": text})
+        elif self._updates_in_place:
+            print("\r" + text.ljust(len(self._last)), end="", file=self._stream, flush=True)
         else:
-            print(text, file=self._to, flush=True)
+            print(text, file=self._stream, flush=True)
         self._last = text
 
-    def _show(self, content: dict[str, str]) -> None:
+    def _update_display(self, content: dict[str, str]) -> None:
         if self._display is None:
             from IPython.display import display
 
@@ -373,5 +373,5 @@ class _Teller:
             self._display.update(content, raw=True)
 
 
-def _number(value: float | str) -> str:
+def _format_number(value: float | str) -> str:
     return f"{value:.4g}" if isinstance(value, (int, float)) else value  # JSON encodes NaN as a string.

@@ -22,12 +22,12 @@ from typing import Any
 from weir import task
 
 SUFFIX = ".safetensors"
-NOTE = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
-KINDS = {
+METADATA_KEY = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
+DTYPE_CODES = {
     "bool": "BOOL", "uint8": "U8", "int8": "I8", "uint16": "U16", "int16": "I16", "uint32": "U32", "int32": "I32",
     "uint64": "U64", "int64": "I64", "float16": "F16", "bfloat16": "BF16", "float32": "F32", "float64": "F64",
 }  # fmt: skip
-NAMES = {kind: name for name, kind in KINDS.items()}
+DTYPE_NAMES = {kind: name for name, kind in DTYPE_CODES.items()}
 
 
 class Checkpoint:
@@ -67,24 +67,24 @@ class Checkpoint:
         Raises:
             TypeError: The state contains an unsupported type.
         """
-        if time.monotonic() - self._saved_at < every and not task.told_to_stop():
+        if time.monotonic() - self._saved_at < every and not task.stop_requested():
             return
         names = [int(path.stem) for _, path in self._entries() if path.stem.isdigit()]
         name = f"{max(names, default=0) + 1:012d}"
-        unfinished = self.folder / f".{name}"
-        if unfinished.is_dir():  # left by an interrupted save
-            shutil.rmtree(unfinished)
-        unfinished.unlink(missing_ok=True)
+        temporary = self.folder / f".{name}"
+        if temporary.is_dir():  # left by an interrupted save
+            shutil.rmtree(temporary)
+        temporary.unlink(missing_ok=True)
         if isinstance(state, Path):
-            unfinished.mkdir()
+            temporary.mkdir()
             copy = shutil.copytree if state.is_dir() else shutil.copy2
-            copy(state, unfinished / state.name)
+            copy(state, temporary / state.name)
         else:
             name += SUFFIX
-            write(unfinished, state)
+            write(temporary, state)
         # Backdate the entry, so that it is not mistaken for a write in progress.
-        os.utime(unfinished, (0, time.time() - 1))
-        unfinished.rename(self.folder / name)
+        os.utime(temporary, (0, time.time() - 1))
+        temporary.rename(self.folder / name)
         self._saved_at = time.monotonic()
 
     def _entries(self) -> Iterator[tuple[int, Path]]:
@@ -102,11 +102,11 @@ def checkpoint(folder: str | os.PathLike[str] | None = None) -> Checkpoint:
     Args:
         folder: The checkpoint directory outside a workflow. Defaults to a temporary directory that is deleted at exit.
     """
-    given = os.environ.get("WEIR_CHECKPOINTS") or folder
-    if given is None:
-        given = tempfile.mkdtemp(prefix="weir-checkpoints-")
-        atexit.register(shutil.rmtree, given, ignore_errors=True)
-    path = Path(given)
+    directory = os.environ.get("WEIR_CHECKPOINTS") or folder
+    if directory is None:
+        directory = tempfile.mkdtemp(prefix="weir-checkpoints-")
+        atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    path = Path(directory)
     path.mkdir(parents=True, exist_ok=True)
     return Checkpoint(path)
 
@@ -114,8 +114,8 @@ def checkpoint(folder: str | os.PathLike[str] | None = None) -> Checkpoint:
 def write(path: Path, state: Any) -> None:
     """Write a value and the arrays that it contains."""
     arrays: dict[str, tuple[str, list[int], Any]] = {}
-    note = json.dumps(_pack(state, "", arrays))
-    header: dict[str, Any] = {"__metadata__": {NOTE: note}}
+    layout = json.dumps(_pack(state, "", arrays))
+    header: dict[str, Any] = {"__metadata__": {METADATA_KEY: layout}}
     # Sort by decreasing element size, so that every array is aligned.
     ordered = sorted(arrays.items(), key=lambda item: -int(re.sub(r"\D", "", item[1][0]) or 8))
     offset = 0
@@ -139,9 +139,9 @@ def read(path: Path) -> Any:
     def find(name: str) -> tuple[str, list[int], memoryview]:
         entry = header[name]
         first, end = entry["data_offsets"]
-        return NAMES[entry["dtype"]], entry["shape"], memoryview(content)[8 + length + first : 8 + length + end]
+        return DTYPE_NAMES[entry["dtype"]], entry["shape"], memoryview(content)[8 + length + first : 8 + length + end]
 
-    return _unpack(json.loads(header["__metadata__"][NOTE]), find)
+    return _unpack(json.loads(header["__metadata__"][METADATA_KEY]), find)
 
 
 # A value that JSON cannot represent is encoded as an object with one special key: "$array", "$tensor" and "$number" (a
@@ -149,32 +149,34 @@ def read(path: Path) -> Any:
 # types.
 
 
-def _pack(value: Any, place: str, arrays: dict[str, tuple[str, list[int], Any]]) -> Any:
+def _pack(value: Any, key_path: str, arrays: dict[str, tuple[str, list[int], Any]]) -> Any:
     """Return a value's JSON form, and add its arrays to `arrays`."""
     if value is None or type(value) in (bool, int, float, str):
         return value
     if isinstance(value, Mapping):
         if all(type(key) is str and not key.startswith("$") for key in value):
-            return {key: _pack(item, f"{place}.{key}".lstrip("."), arrays) for key, item in value.items()}
-        return {"$pairs": [[_pack(key, place, arrays), _pack(item, f"{place}.{key}".lstrip("."), arrays)] for key, item in value.items()]}
+            return {key: _pack(item, f"{key_path}.{key}".lstrip("."), arrays) for key, item in value.items()}
+        return {
+            "$pairs": [[_pack(key, key_path, arrays), _pack(item, f"{key_path}.{key}".lstrip("."), arrays)] for key, item in value.items()]
+        }
     if type(value) in (list, tuple):
-        items = [_pack(item, f"{place}.{i}".lstrip("."), arrays) for i, item in enumerate(value)]
+        items = [_pack(item, f"{key_path}.{i}".lstrip("."), arrays) for i, item in enumerate(value)]
         return items if type(value) is list else {"$tuple": items}
     if isinstance(value, bytes):
         return {"$bytes": base64.b64encode(value).decode()}
     packed = _array(value)
     if packed is None:
         raise TypeError(
-            f"checkpoint: {place or 'the state'} has the unsupported type {type(value).__name__}; use numbers, strings, "
+            f"checkpoint: {key_path or 'the state'} has the unsupported type {type(value).__name__}; use numbers, strings, "
             "lists, dictionaries, arrays and tensors, or write a file and pass it to save(Path(…))"
         )
-    name, given = place or "value", place or "value"
+    name, base_name = key_path or "value", key_path or "value"
     for number in range(2, len(arrays) + 3):
         if name not in arrays and name != "__metadata__":
             break
-        name = f"{given}#{number}"
-    mark, arrays[name] = packed
-    return {mark: name}
+        name = f"{base_name}#{number}"
+    tag, arrays[name] = packed
+    return {tag: name}
 
 
 def _array(value: Any) -> tuple[str, tuple[str, list[int], Any]] | None:
@@ -183,15 +185,15 @@ def _array(value: Any) -> tuple[str, tuple[str, list[int], Any]] | None:
 
     torch, numpy = sys.modules.get("torch"), sys.modules.get("numpy")
     if torch and isinstance(value, torch.Tensor):
-        kind = KINDS.get(str(value.dtype).removeprefix("torch."))
-        plain = value.detach().cpu().contiguous()
-        shape = list(plain.shape)
-        return ("$tensor", (kind, shape, plain.reshape(-1).view(torch.uint8).numpy())) if kind else None
+        kind = DTYPE_CODES.get(str(value.dtype).removeprefix("torch."))
+        dense = value.detach().cpu().contiguous()
+        shape = list(dense.shape)
+        return ("$tensor", (kind, shape, dense.reshape(-1).view(torch.uint8).numpy())) if kind else None
     if numpy and isinstance(value, (numpy.ndarray, numpy.generic)):
-        kind = KINDS.get(value.dtype.name)
-        mark = "$array" if isinstance(value, numpy.ndarray) else "$number"
-        little = numpy.ascontiguousarray(value, value.dtype.newbyteorder("<"))
-        return (mark, (kind, list(value.shape), little.reshape(-1).view(numpy.uint8))) if kind else None
+        kind = DTYPE_CODES.get(value.dtype.name)
+        tag = "$array" if isinstance(value, numpy.ndarray) else "$number"
+        little_endian = numpy.ascontiguousarray(value, value.dtype.newbyteorder("<"))
+        return (tag, (kind, list(value.shape), little_endian.reshape(-1).view(numpy.uint8))) if kind else None
     return None
 
 
@@ -214,10 +216,10 @@ def _unpack(value: Any, find: Callable[[str], tuple[str, list[int], memoryview]]
             if not len(content):
                 return torch.empty(shape, dtype=getattr(torch, kind))
             return torch.frombuffer(content, dtype=getattr(torch, kind)).reshape(shape)
-        case ("$array" | "$number") as mark, name:
+        case ("$array" | "$number") as tag, name:
             import numpy
 
             kind, shape, content = find(name)
             array = numpy.frombuffer(content, kind).reshape(shape)
-            return array if mark == "$array" else array[()]
+            return array if tag == "$array" else array[()]
     return {key: _unpack(item, find) for key, item in value.items()}

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 # The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
 # through.
-PUSH = """apiVersion: weir/v1
+PUSH_WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
 name: push
 inputs: {{model: {{type: file}}}}
@@ -27,13 +27,13 @@ steps:
   file: {{operator: command, with: {{command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
   export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{alias}}}}}
 """
-PAUSE = 0.1
+POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
 
 def push(cluster: Cluster, model: Path, name: str, alias: str) -> str:
     """Register an imported model."""
-    text = PUSH.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
+    text = PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
     run = cluster.submit(text, model=model).wait(quiet=True)
     exported = run["export.model"]
     return f"{exported['name']}@{exported['version']}"
@@ -43,47 +43,47 @@ def _await_change(cluster: Cluster, change: int) -> None:
     """Wait until the new version is loaded and the gateways have switched. Warn about gateways that take too long."""
     deadline = None
     while True:
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         status = cluster.call("GET", "/deployments", change=change, what="deploying", limit=1)
         if not status["total"]:  # The coordinator has already waited a few seconds for the gateways.
             lagging = status.get("lagging_gateways")
             if not lagging:
                 return
-            deadline = deadline or asked + GATEWAY_TIMEOUT
+            deadline = deadline or requested_at + GATEWAY_TIMEOUT
             now = time.monotonic()
-            if now + (now - asked) > deadline:
+            if now + (now - requested_at) > deadline:
                 warnings.warn(
                     f"gateway on {', '.join(lagging)}: has not confirmed the change and may still use the previous routes", stacklevel=4
                 )
                 return
-        time.sleep(PAUSE)
+        time.sleep(POLL_INTERVAL)
 
 
 def deploy(cluster: Cluster, model: str | int | Run, name: str, settings: Mapping[str, Any]) -> str:
     """Deploy a model and wait until it serves requests."""
-    wish = {key: aliases.resolve(value, aliases.CANARY) if key == "canary" else value for key, value in settings.items()}
+    request = {key: aliases.resolve(value, aliases.CANARY) if key == "canary" else value for key, value in settings.items()}
     if isinstance(model, str):
-        wish["model"] = model if "@" in model else f"{model}@latest"
+        request["model"] = model if "@" in model else f"{model}@latest"
     else:
         run = model if isinstance(model, Run) else cluster.run(model)
         versions = [version for version in cluster.call("GET", "/models")["versions"] if version["run_id"] == run.id]
         if versions:
             newest = max(versions, key=lambda version: str(version["created_at"]))
-            wish["model"] = f"{newest['model']}@{newest['version']}"
+            request["model"] = f"{newest['model']}@{newest['version']}"
         else:  # The run has registered no model, so serve its checkpoints.
-            wish["follow_run"] = run.id
+            request["follow_run"] = run.id
     if name:
-        wish["name"] = name
-    answer = cluster.call("POST", "/deployments", {"deployments": [wish]})
-    change, deployment = answer["change"], str(answer["names"][0])
+        request["name"] = name
+    response = cluster.call("POST", "/deployments", {"deployments": [request]})
+    change, deployment = response["change"], str(response["names"][0])
     _await_change(cluster, change)
     for changed in cluster.call("GET", "/deployments", change=change, what="settings", limit=1)["deployments"]:
         for note in changed["notes"]:
             if note["change"] == change and note["what"] == "settings":
                 print(f"{deployment}: {note['text']}", file=sys.stderr)
     for failed in cluster.call("GET", "/deployments", change=change, what="failed", limit=1)["deployments"]:
-        why = next(
+        reason = next(
             (note["text"] for note in reversed(failed["notes"]) if note["change"] == change), "the new version failed to start serving"
         )
-        raise Conflict(409, f"{deployment}: {why}")
+        raise Conflict(409, f"{deployment}: {reason}")
     return deployment

@@ -26,33 +26,33 @@ class Source:
     # The file's path relative to the directory, and the name in that file, such as "flats.py:clean".
     reference: str
     # The code directory, or None if the code comes from a notebook.
-    folder: Path | None
+    directory: Path | None
     # In-memory source files by path. For a notebook, these are the required cell definitions and the local modules that
     # they import.
     files: Mapping[str, str] = field(default_factory=dict)
 
 
-def of(thing: Any, folder: Path | None = None) -> Source:
+def locate(definition: Any, directory: Path | None = None) -> Source:
     """Return the source of a function or class. If its file is under `folder`, the reference is relative to `folder`."""
-    name, module = thing.__qualname__, sys.modules.get(thing.__module__)
+    name, module = definition.__qualname__, sys.modules.get(definition.__module__)
     if "<locals>" in name:
         raise TypeError(f"{name.replace('.<locals>', '')}: defined inside a function; define it at module level")
-    if (path := file_of(module)) and not (script := _script(thing)):
-        if folder is None or not path.is_relative_to(folder.resolve()):
+    if (path := file_of(module)) and not (script := _script(definition)):
+        if directory is None or not path.is_relative_to(directory.resolve()):
             if is_installed(path):
-                return Source(f"{thing.__module__}:{name}", folder)
-            folder = path.parent
-        return Source(f"{path.relative_to(folder.resolve()).as_posix()}:{name}", folder)
+                return Source(f"{definition.__module__}:{name}", directory)
+            directory = path.parent
+        return Source(f"{path.relative_to(directory.resolve()).as_posix()}:{name}", directory)
     cells = [script] if path else _cells()
     if not cells:
         raise TypeError(f"{name}: source code not found; define it in a file or a notebook cell")
     text = _Cells(cells, vars(module) if module else {}).extract(name)
-    return Source(f"{name}.py:{name}", None, {f"{name}.py": text, **_beside(text, path.parent if path else Path.cwd())})
+    return Source(f"{name}.py:{name}", None, {f"{name}.py": text, **_local_modules(text, path.parent if path else Path.cwd())})
 
 
-def _script(thing: Any) -> str:
+def _script(definition: Any) -> str:
     """Return the source of the running script that defines `thing`, if importing that script would run it again."""
-    if thing.__module__ != "__main__" or not (path := file_of(sys.modules["__main__"])):
+    if definition.__module__ != "__main__" or not (path := file_of(sys.modules["__main__"])):
         return ""
     text = path.read_text("utf-8")
     return "" if re.search(r"^if __name__ *== *[\"']__main__[\"']", text, re.MULTILINE) else text
@@ -64,12 +64,12 @@ def file_of(module: ModuleType | None) -> Path | None:
     return Path(path).resolve() if path and Path(path).is_file() else None
 
 
-def load(reference: str, folder: Path | None = None) -> Any:
+def load(reference: str, directory: Path | None = None) -> Any:
     """Return the object that a reference such as "flats.py:clean" names, from a file under `folder` or an installed module."""
     path, _, name = reference.rpartition(":")
     if not path or not name:
         raise ValueError(f"{reference!r}: invalid function reference; use FILE.py:NAME")
-    found: Any = load_module(path, folder)
+    found: Any = load_module(path, directory)
     for part in name.split("."):
         if not hasattr(found, part):
             raise AttributeError(f"{path}: {name} is not defined")
@@ -77,18 +77,18 @@ def load(reference: str, folder: Path | None = None) -> Any:
     return found
 
 
-def load_module(path: str, folder: Path | None = None) -> ModuleType:
+def load_module(path: str, directory: Path | None = None) -> ModuleType:
     """Import a file under `folder`, or an installed module by name."""
-    folder = (folder or Path()).resolve()
-    if str(folder) not in sys.path:
-        sys.path.insert(0, str(folder))
+    directory = (directory or Path()).resolve()
+    if str(directory) not in sys.path:
+        sys.path.insert(0, str(directory))
     token = _imported.set(path)
     try:
         if not path.endswith(".py"):
             return importlib.import_module(path)
-        if not (folder / path).is_file():
-            raise FileNotFoundError(f"{path}: no such file in {folder}")
-        return _import_file(folder, path)
+        if not (directory / path).is_file():
+            raise FileNotFoundError(f"{path}: no such file in {directory}")
+        return _import_file(directory, path)
     finally:
         _imported.reset(token)
 
@@ -105,16 +105,16 @@ def check_not_imported() -> None:
         )
 
 
-def _import_file(folder: Path, path: str) -> ModuleType:
+def _import_file(directory: Path, path: str) -> ModuleType:
     """Import a file as a module of its directory, so that its imports resolve as they do when it is run."""
     parts = path.removesuffix(".py").split("/")
     dotted = ".".join(parts)
     if all(part.isidentifier() and not keyword.iskeyword(part) for part in parts):
         module = importlib.import_module(dotted)
-        if file_of(module) == folder / path:
+        if file_of(module) == directory / path:
             return module
         dotted = f"_{dotted}"  # The name is taken by another module, such as one in the standard library.
-    specification = importlib.util.spec_from_file_location(re.sub(r"\W", "_", dotted), folder / path)
+    specification = importlib.util.spec_from_file_location(re.sub(r"\W", "_", dotted), directory / path)
     if specification is None or specification.loader is None:
         raise ImportError(f"{path} cannot be imported")
     module = importlib.util.module_from_spec(specification)
@@ -141,49 +141,49 @@ class _Cells:
     def __init__(self, cells: Iterable[str], values: Mapping[str, Any]) -> None:
         self._values = values  # the current values of the notebook's globals
         self._statements: list[tuple[ast.stmt, str]] = []
-        self._binds: dict[str, list[int]] = {}
+        self._bindings: dict[str, list[int]] = {}
         for cell in cells:
             try:
                 body = ast.parse(cell).body
             except SyntaxError:  # The cell failed to run, so it defined nothing.
                 continue
             for statement in body:
-                for name in _bound(statement):
-                    if name not in self._binds or not _changes(statement):
-                        self._binds[name] = []  # A new binding supersedes the earlier ones.
-                    self._binds[name].append(len(self._statements))
-                self._statements.append((statement, _text(cell, statement)))
+                for name in _bound_names(statement):
+                    if name not in self._bindings or not _extends_binding(statement):
+                        self._bindings[name] = []  # A new binding supersedes the earlier ones.
+                    self._bindings[name].append(len(self._statements))
+                self._statements.append((statement, _statement_source(cell, statement)))
 
     def extract(self, name: str) -> str:
         """Return the source of a module that defines `name` and its dependencies, in notebook order."""
         needed: dict[int, str] = {}
         constants: dict[str, str] = {}
-        open_names = [name]
-        while open_names:
-            used = open_names.pop()
+        pending = [name]
+        while pending:
+            used = pending.pop()
             if used in constants:
                 continue
-            for place in self._binds.get(used, ()):
-                if place in needed:
+            for index in self._bindings.get(used, ()):
+                if index in needed:
                     continue
-                statement, text = self._statements[place]
+                statement, text = self._statements[index]
                 if isinstance(statement, ast.Assign | ast.AnnAssign | ast.AugAssign) and used in self._values:
                     value = self._values[used]
-                    if _is_plain(value):
+                    if _is_literal(value):
                         constants[used] = f"{used} = {value!r}"
                         break
                     if hasattr(value, "to_csv") or hasattr(value, "__array__"):
                         raise TypeError(f"{name}: uses the notebook global {used}, which is a data frame or array; pass it as an argument")
-                needed[place] = text
-                open_names += _used(statement)
-        definitions = [needed[place] for place in sorted(needed) if not _is_import(self._statements[place][0])]
-        imports = [needed[place] for place in sorted(needed) if _is_import(self._statements[place][0])]
-        first = ["from __future__ import annotations"] if "annotations" in self._binds else []
+                needed[index] = text
+                pending += _used_names(statement)
+        definitions = [needed[index] for index in sorted(needed) if not _is_import(self._statements[index][0])]
+        imports = [needed[index] for index in sorted(needed) if _is_import(self._statements[index][0])]
+        first = ["from __future__ import annotations"] if "annotations" in self._bindings else []
         blocks = ["\n".join(first + list(dict.fromkeys(imports))), "\n".join(constants[key] for key in sorted(constants)), *definitions]
         return "\n\n".join(block for block in blocks if block) + "\n"
 
 
-def _text(cell: str, statement: ast.stmt) -> str:
+def _statement_source(cell: str, statement: ast.stmt) -> str:
     """Return the lines of a statement, with its decorators."""
     first = min([statement.lineno, *(decorator.lineno for decorator in getattr(statement, "decorator_list", []))])
     lines = cell.splitlines()[first - 1 : statement.end_lineno]
@@ -192,7 +192,7 @@ def _text(cell: str, statement: ast.stmt) -> str:
     return "\n".join(lines)
 
 
-def _bound(statement: ast.stmt) -> Iterator[str]:
+def _bound_names(statement: ast.stmt) -> Iterator[str]:
     """Yield the names that a top-level statement binds."""
     if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
         yield statement.name
@@ -205,12 +205,12 @@ def _bound(statement: ast.stmt) -> Iterator[str]:
                 yield node.id
 
 
-def _changes(statement: ast.stmt) -> bool:
+def _extends_binding(statement: ast.stmt) -> bool:
     """Report whether a statement extends an existing binding, as `import a.b` extends `import a`."""
     return isinstance(statement, ast.AugAssign | ast.Import)
 
 
-def _used(statement: ast.stmt) -> set[str]:
+def _used_names(statement: ast.stmt) -> set[str]:
     """Return the global names that a statement uses."""
     names: set[str] = set()
     tables = [symtable.symtable(ast.unparse(statement), "cell", "exec")]
@@ -229,31 +229,31 @@ def _is_import(statement: ast.stmt) -> bool:
     return isinstance(statement, ast.Import | ast.ImportFrom)
 
 
-def _is_plain(value: Any) -> bool:
+def _is_literal(value: Any) -> bool:
     """Report whether a value's repr is a literal that evaluates to the same value."""
     if isinstance(value, float) and not math.isfinite(value):
         return False
     if isinstance(value, (list, tuple, set)):
-        return all(map(_is_plain, value))
+        return all(map(_is_literal, value))
     if isinstance(value, dict):
-        return all(_is_plain(key) and _is_plain(item) for key, item in value.items())
+        return all(_is_literal(key) and _is_literal(item) for key, item in value.items())
     return value is None or type(value) in (bool, int, float, str, bytes)
 
 
-def _beside(text: str, folder: Path) -> dict[str, str]:
+def _local_modules(text: str, directory: Path) -> dict[str, str]:
     """Return the modules in `folder` that the source imports, transitively."""
     found: dict[str, str] = {}
-    texts = [text]
-    while texts:
-        for module in _imports(texts.pop()):
+    pending = [text]
+    while pending:
+        for module in _imports(pending.pop()):
             for path in (f"{module}.py", f"{module}/__init__.py"):
-                if path not in found and (folder / path).is_file():
-                    found[path] = (folder / path).read_text("utf-8")
-                    texts.append(found[path])
+                if path not in found and (directory / path).is_file():
+                    found[path] = (directory / path).read_text("utf-8")
+                    pending.append(found[path])
                     if path.endswith("__init__.py"):
-                        for other in sorted((folder / module).rglob("*.py")):
-                            found[other.relative_to(folder).as_posix()] = other.read_text("utf-8")
-                            texts.append(found[other.relative_to(folder).as_posix()])
+                        for other in sorted((directory / module).rglob("*.py")):
+                            found[other.relative_to(directory).as_posix()] = other.read_text("utf-8")
+                            pending.append(found[other.relative_to(directory).as_posix()])
     return found
 
 

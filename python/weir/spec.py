@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from weir import notation
-from weir.graph import Place
+from weir import yamlformat
+from weir.graph import Location
 
 
 @dataclass(frozen=True)
@@ -20,25 +20,25 @@ class Spec:
     name: str  # the file name
     text: str
     # The base of relative paths, and the code directory of commands. If None, commands get only `files`.
-    folder: Path | None
+    directory: Path | None
     # In-memory source files by path.
     files: Mapping[str, str] = field(default_factory=dict)
     # The source map: the location in user code of each line of `text`.
-    places: list[Place | None] = field(default_factory=list)
+    locations: list[Location | None] = field(default_factory=list)
 
     def explain(self, message: str) -> str:
         """Translate the YAML locations in an error message to lines of the user's Python code."""
-        told: list[str] = []
+        lines: list[str] = []
         for line in message.split("\n"):
             found = re.match(re.escape(self.name) + r":(\d+):\d+: ", line)
-            place = self.places[int(found[1]) - 1] if found and 0 < int(found[1]) <= len(self.places) else None
-            if found and place:
-                told.append(f"{place}: {line[found.end() :]}")
-                if written := linecache.getline(place.file, place.line).rstrip():
-                    told.append(f"  {place.line} | {written.strip()}")
-            elif not told or not re.match(r"  +\d* \| ", line):  # Drop excerpts of the generated YAML, which the user has not seen.
-                told.append(line)
-        return "\n".join(told)
+            location = self.locations[int(found[1]) - 1] if found and 0 < int(found[1]) <= len(self.locations) else None
+            if found and location:
+                lines.append(f"{location}: {line[found.end() :]}")
+                if code := linecache.getline(location.file, location.line).rstrip():
+                    lines.append(f"  {location.line} | {code.strip()}")
+            elif not lines or not re.match(r"  +\d* \| ", line):  # Drop excerpts of the generated YAML, which the user has not seen.
+                lines.append(line)
+        return "\n".join(lines)
 
     def save(self, folder: str | os.PathLike[str]) -> Path:
         """Write the workflow and its notebook code to a directory, and return the workflow's path."""
@@ -49,13 +49,13 @@ class Spec:
         return Path(folder, self.name)
 
 
-def of_script(path: Path) -> Spec:
+def for_script(path: Path) -> Spec:
     """Return the workflow whose only step runs a script."""
     name = re.sub(r"[^a-z0-9]+", "-", path.stem.lower()).strip("-")[:60] or "script"
-    command = notation.flow(["python3", "-m", "weir", path.name])
+    command = yamlformat.flow(["python3", "-m", "weir", path.name])
     head = f"apiVersion: weir/v1\nkind: Workflow\nname: {name}\n\nsteps:\n  {name}:\n    operator: command\n"
     return Spec(f"{path.stem}.yaml", f"{head}    with: {{command: {command}}}\n", path.parent)
 
 
-class Mistake(TypeError):
+class DefinitionError(TypeError):
     """A workflow definition is invalid. The message starts with the location in user code."""

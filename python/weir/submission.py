@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from weir import directories, frames, links
+from weir import directories, frames, symlinks
 from weir.errors import Invalid
 from weir.spec import Spec
 
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from weir.cluster import Cluster
     from weir.workflows import Workflow
 
-CODE = 64 << 20  # size limit of a command's code directory
-LARGE = 1 << 20  # Larger input files are excluded from the code.
-LOOK = 64 << 20  # how much of a table is uploaded for profiling
-SMALL = 1 << 20  # Files up to this size are uploaded without checking whether the nodes can read them.
+MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
+MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
+PROFILE_BYTES = 64 << 20  # how much of a table is uploaded for profiling
+ALWAYS_UPLOAD_BYTES = 1 << 20  # Files up to this size are uploaded without checking whether the nodes can read them.
 # The modification time of all archive entries (1980, as in the CLI), so that equal directories produce equal archives.
-TIME = 315532800
+ARCHIVE_MTIME = 315532800
 
 
 def prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
@@ -39,13 +39,13 @@ def prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str
 
 
 def _prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
-    folder = spec.folder or Path()
-    tables = {key: _store_table(cluster, value) for key, value in inputs.items() if frames.is_frame(value)}
+    directory = spec.directory or Path()
+    tables = {key: _upload_frame(cluster, value) for key, value in inputs.items() if frames.is_frame(value)}
     values = {key: tables[key]["path"] if key in tables else _value(key, value) for key, value in inputs.items()}
     request: dict[str, Any] = {"spec_name": spec.name, "spec": spec.text, "inputs": values, "workflows": {}}
     while (needs := cluster.call("POST", "/workflows/needs", request))["workflows"]:
         for path in needs["workflows"]:
-            request["workflows"][path] = (folder / path).read_text("utf-8")
+            request["workflows"][path] = (directory / path).read_text("utf-8")
     files: list[dict[str, Any]] = []
     for needed in needs["files"]:
         if "://" in needed["path"]:  # The nodes read URLs directly.
@@ -53,14 +53,14 @@ def _prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[st
         if needed["input"] in tables:
             files.append(tables[needed["input"]])
             continue
-        base = folder / needed["folder"] if needed["default"] else Path()
+        base = directory / needed["folder"] if needed["default"] else Path()
         path = (base / needed["path"]).absolute()
         values[needed["input"]] = os.path.normpath(path)
-        files += [_describe(found) for found in _find(Path(values[needed["input"]]))]
-    _store(cluster, [file for file in files if not file.get("stored")])
-    hidden = {(folder / path).resolve() for path in [spec.name, *request["workflows"]]}
-    hidden |= {Path(file["path"]).resolve() for file in files if file["bytes"] > LARGE}
-    code = [{"name": path, "content": _store_code(cluster, spec, path, hidden)} for path in needs["code"]]
+        files += [_describe(found) for found in _find_required(Path(values[needed["input"]]))]
+    _upload(cluster, [file for file in files if not file.get("stored")])
+    excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
+    excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
+    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
     return request | {"files": files, "code": code, "own_folders": True}
 
 
@@ -97,47 +97,47 @@ def _value(name: str, value: Any) -> Any:
     raise TypeError(f"input {name}: expected a number, string, path, or pandas or polars data frame, got {type(value).__name__}")
 
 
-def _store_table(cluster: Cluster, frame: Any) -> dict[str, Any]:
+def _upload_frame(cluster: Cluster, frame: Any) -> dict[str, Any]:
     """Upload a data frame under a content-addressed path, so that equal frames are equal inputs.
 
     It is always uploaded, because the run may outlive this process and its temporary file.
     """
     path = frames.as_file(frame)
     file = _describe(path)
-    _store(cluster, [file], always=True)
+    _upload(cluster, [file], always=True)
     return file | {"path": f"/dataframe/{file['sha256'][:12]}/{path.name}"}
 
 
-def store_table(cluster: Cluster, table: Any) -> str:
+def upload_sample(cluster: Cluster, table: Any) -> str:
     """Upload a table for profiling and return its stored path. Only the first file, or the start of a large file, is sent."""
     files = [frames.as_file(table)] if frames.is_frame(table) else find(Path(table))
     path = files[0]
     if not frames.is_frame(table):
         root = next(parent for parent in (Path(table), *Path(table).parents) if parent in path.parents)
         if any(file.parent != root for file in files):
-            return _store_tree(cluster, root, files)
+            return _upload_tree(cluster, root, files)
     # The nodes may be able to read the full file in place.
-    if path.stat().st_size > LOOK and path.suffix in (".csv", ".tsv", ".jsonl"):
-        beginning = frames.folder() / path.name
+    if path.stat().st_size > PROFILE_BYTES and path.suffix in (".csv", ".tsv", ".jsonl"):
+        head = frames.temp_directory() / path.name
         with path.open("rb") as content:
-            beginning.write_bytes(content.read(LOOK).rpartition(b"\n")[0] + b"\n")
-        path = beginning
+            head.write_bytes(content.read(PROFILE_BYTES).rpartition(b"\n")[0] + b"\n")
+        path = head
     file = _describe(path)
-    _store(cluster, [file], always=True)
+    _upload(cluster, [file], always=True)
     return f"/stored/{file['sha256']}/{path.name.lstrip('.')}"
 
 
-def _store_tree(cluster: Cluster, root: Path, files: list[Path]) -> str:
+def _upload_tree(cluster: Cluster, root: Path, files: list[Path]) -> str:
     """Upload a table with subdirectories as an archive. Large tables are sampled by file, unless they have a transaction log."""
     if not directories.table_format(root):
-        files = files[:: 1 + sum(file.stat().st_size for file in files) // LOOK]
-    packed = frames.folder() / "table.tar"
-    with tarfile.open(packed, "w", dereference=True) as archive:
+        files = files[:: 1 + sum(file.stat().st_size for file in files) // PROFILE_BYTES]
+    tar = frames.temp_directory() / "table.tar"
+    with tarfile.open(tar, "w", dereference=True) as archive:
         for file in files:
             archive.add(file, file.relative_to(root).as_posix())
-    stored = _describe(packed)
-    _store(cluster, [stored], always=True)
-    packed.unlink()
+    stored = _describe(tar)
+    _upload(cluster, [stored], always=True)
+    tar.unlink()
     return f"/stored/{stored['sha256']}/table/"
 
 
@@ -153,7 +153,7 @@ def find(path: Path) -> list[Path]:
     return []
 
 
-def _find(path: Path) -> list[Path]:
+def _find_required(path: Path) -> list[Path]:
     if not (found := find(path)):
         raise FileNotFoundError(f"{path}: no such file")
     directories.check_enclosing(found)
@@ -180,11 +180,11 @@ def _digest(content: IO[bytes]) -> str:
     return digest.hexdigest()
 
 
-def _store(cluster: Cluster, files: list[dict[str, Any]], *, always: bool = False) -> None:
+def _upload(cluster: Cluster, files: list[dict[str, Any]], *, always: bool = False) -> None:
     """Upload small files, and large files that some node cannot read in place."""
-    large = [file for file in files if file["bytes"] > SMALL and not always]
+    large = [file for file in files if file["bytes"] > ALWAYS_UPLOAD_BYTES and not always]
     absent = cluster.call("POST", "/files/locate", {"files": large})["absent"] if large else []
-    wanted = [file for file in files if file["bytes"] <= SMALL or always] + [large[place] for place in absent]
+    wanted = [file for file in files if file["bytes"] <= ALWAYS_UPLOAD_BYTES or always] + [large[index] for index in absent]
     missing = _missing(cluster, (file["sha256"] for file in wanted))
     for file in wanted:
         if file["sha256"] in missing:
@@ -204,47 +204,49 @@ def _put(cluster: Cluster, name: str, content: IO[bytes], digest: str) -> None:
         raise OSError(f"{name}: the file changed during upload; submit again when no process is writing to it")
 
 
-def _store_code(cluster: Cluster, spec: Spec, path: str, hidden: set[Path]) -> dict[str, Any]:
+def _upload_code(cluster: Cluster, spec: Spec, path: str, excluded: set[Path]) -> dict[str, Any]:
     """Upload a code directory. `path` is relative to the workflow's directory."""
-    content = archive_code(spec, path, hidden)
+    content = archive_code(spec, path, excluded)
     digest = hashlib.sha256(content).hexdigest()
     if _missing(cluster, [digest]):
         _put(cluster, "code.tar", io.BytesIO(content), digest)
     return {"digest": digest, "bytes": len(content)}
 
 
-def archive_code(spec: Spec, path: str, hidden: set[Path]) -> bytes:
+def archive_code(spec: Spec, path: str, excluded: set[Path]) -> bytes:
     """Return the archive of a code directory, without the hidden files."""
-    folder, chosen = (spec.folder or Path()) / path, bool(path)
-    more = {} if chosen else spec.files
-    names = _code_of(folder) if chosen or spec.folder else []
-    small = sum(size for name in names if not (folder / name).is_symlink() and (size := (folder / name).stat().st_size) <= LARGE)
-    linked = links.follow(folder, names, CODE - small)
-    names = [name for name in [*names, *linked.names] if Path(os.path.realpath(folder / name)) not in hidden]
-    sizes = {name: (folder / name).stat().st_size if name in linked.links else (folder / name).lstat().st_size for name in names}
+    directory, explicit = (spec.directory or Path()) / path, bool(path)
+    in_memory = {} if explicit else spec.files
+    names = _code_files(directory) if explicit or spec.directory else []
+    small = sum(
+        size for name in names if not (directory / name).is_symlink() and (size := (directory / name).stat().st_size) <= MAX_SOURCE_BYTES
+    )
+    linked = symlinks.follow(directory, names, MAX_CODE_BYTES - small)
+    names = [name for name in [*names, *linked.names] if Path(os.path.realpath(directory / name)) not in excluded]
+    sizes = {name: (directory / name).stat().st_size if name in linked.links else (directory / name).lstat().st_size for name in names}
     for name in sorted(names, key=lambda name: -sizes[name]):
-        if sum(sizes.values()) <= CODE:
+        if sum(sizes.values()) <= MAX_CODE_BYTES:
             break
-        if chosen:
+        if explicit:
             raise Invalid(
                 400,
-                f"{folder}: the code directory is copied for every command and exceeds the limit of {CODE >> 20} MiB; move "
+                f"{directory}: the code directory is copied for every command and exceeds the limit of {MAX_CODE_BYTES >> 20} MiB; move "
                 f"large files such as {name} out of it",
             )
         del sizes[name]  # Large files next to a workflow are usually data.
-    return _archive(folder, sizes.keys() - more.keys(), more, linked.links)
+    return _archive(directory, sizes.keys() - in_memory.keys(), in_memory, linked.links)
 
 
-def _archive(folder: Path, names: Iterable[str], texts: Mapping[str, str], followed: Container[str] = ()) -> bytes:
+def _archive(directory: Path, names: Iterable[str], sources: Mapping[str, str], followed: Container[str] = ()) -> bytes:
     """Archive files and in-memory sources byte for byte as the CLI does, so that equal code has the same digest."""
-    packed = io.BytesIO()
-    for name in sorted([*names, *texts]):
-        path, entry, content = folder / name, tarfile.TarInfo(name), b""
+    tar = io.BytesIO()
+    for name in sorted([*names, *sources]):
+        path, entry, content = directory / name, tarfile.TarInfo(name), b""
         if name in followed:
             path = path.resolve()
-        entry.mode, entry.mtime = 0o644 if name in texts else path.lstat().st_mode & 0o777, TIME
-        if name in texts:
-            content = texts[name].encode()
+        entry.mode, entry.mtime = 0o644 if name in sources else path.lstat().st_mode & 0o777, ARCHIVE_MTIME
+        if name in sources:
+            content = sources[name].encode()
             entry.size = len(content)
         elif path.is_symlink():
             entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
@@ -253,8 +255,8 @@ def _archive(folder: Path, names: Iterable[str], texts: Mapping[str, str], follo
         else:
             content = path.read_bytes()
             entry.size = len(content)
-        packed.write(_header(entry) + content + bytes(-len(content) % tarfile.BLOCKSIZE))
-    return packed.getvalue() + bytes(2 * tarfile.BLOCKSIZE)
+        tar.write(_header(entry) + content + bytes(-len(content) % tarfile.BLOCKSIZE))
+    return tar.getvalue() + bytes(2 * tarfile.BLOCKSIZE)
 
 
 def _header(entry: tarfile.TarInfo) -> bytes:
@@ -267,16 +269,16 @@ def _header(entry: tarfile.TarInfo) -> bytes:
     return bytes(header)
 
 
-def _code_of(folder: Path) -> list[str]:
+def _code_files(directory: Path) -> list[str]:
     """List the files that git tracks or would track, or all non-hidden files without git. `__pycache__` is excluded."""
-    return [name for name in _listed(folder) if "__pycache__" not in Path(name).parts]
+    return [name for name in _list_files(directory) if "__pycache__" not in Path(name).parts]
 
 
-def _listed(folder: Path) -> list[str]:
+def _list_files(directory: Path) -> list[str]:
     try:
         command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-        listed = subprocess.run(command, cwd=folder, capture_output=True, check=True).stdout.decode().split("\0")
-        return [name for name in listed if name and ((folder / name).is_symlink() or (folder / name).is_file())]
+        listed = subprocess.run(command, cwd=directory, capture_output=True, check=True).stdout.decode().split("\0")
+        return [name for name in listed if name and ((directory / name).is_symlink() or (directory / name).is_file())]
     except (OSError, subprocess.CalledProcessError):
-        found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_symlink() or path.is_file())
+        found = (path.relative_to(directory) for path in directory.rglob("*") if path.is_symlink() or path.is_file())
         return [path.as_posix() for path in found if not any(part.startswith(".") for part in path.parts)]

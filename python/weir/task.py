@@ -9,8 +9,8 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-_told_to_stop = False
-_listens = False
+_stop_requested = False
+_handler_installed = False
 
 
 def report(step: int, **values: Any) -> None:
@@ -31,7 +31,7 @@ def output(**values: Any) -> None:
     """
     path = os.environ.get("WEIR_OUTPUTS")
     earlier = json.loads(Path(path).read_text("utf-8") or "{}") if path and Path(path).exists() else {}
-    _write("WEIR_OUTPUTS", earlier | {name: _plain(value) for name, value in values.items()}, anew=True)
+    _write("WEIR_OUTPUTS", earlier | {name: _to_builtin(value) for name, value in values.items()}, truncate=True)
 
 
 def should_stop() -> bool:
@@ -40,32 +40,32 @@ def should_stop() -> bool:
     The first call installs a SIGTERM handler, so call this from the main thread. From then on, the script is not
     terminated immediately, and has the step's `grace` period to save its work.
     """
-    global _listens
-    if not _listens:
-        signal.signal(signal.SIGTERM, _stop)
-        _listens = True
-    return _told_to_stop
+    global _handler_installed
+    if not _handler_installed:
+        signal.signal(signal.SIGTERM, _handle_sigterm)
+        _handler_installed = True
+    return _stop_requested
 
 
-def told_to_stop() -> bool:
+def stop_requested() -> bool:
     """Report whether a stop was requested, without installing the signal handler."""
-    return _told_to_stop
+    return _stop_requested
 
 
-def _stop(_signal: int, _frame: FrameType | None) -> None:
-    global _told_to_stop
-    _told_to_stop = True
+def _handle_sigterm(_signal: int, _frame: FrameType | None) -> None:
+    global _stop_requested
+    _stop_requested = True
 
 
-def _write(variable: str, values: dict[str, Any], anew: bool = False) -> None:
+def _write(variable: str, values: dict[str, Any], truncate: bool = False) -> None:
     text = json.dumps(values)
     path = os.environ.get(variable)
     if not path:
         print(text)
         return
-    with Path(path).open("w" if anew else "a", encoding="utf-8") as file:
+    with Path(path).open("w" if truncate else "a", encoding="utf-8") as file:
         file.write(text + "\n")  # A single write, because the file is read while it grows.
 
 
-def _plain(value: Any) -> Any:
+def _to_builtin(value: Any) -> Any:
     return value.tolist() if hasattr(value, "tolist") else value  # a NumPy or PyTorch value

@@ -13,39 +13,39 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from weir.cluster import Cluster
 
-PAUSE = 1.0  # seconds
+POLL_INTERVAL = 1.0  # seconds
 
 
-def write(cluster: Cluster, run: str, folder: str | os.PathLike[str]) -> None:
+def write(cluster: Cluster, run: str, directory: str | os.PathLike[str]) -> None:
     """Write a run's event files, and keep updating them in the background until the run finishes."""
-    following = _Following(cluster, run, Path(folder))
-    if not following.read():
-        threading.Thread(target=following.go_on, name=f"tensorboard {run}", daemon=True).start()
+    follower = _Follower(cluster, run, Path(directory))
+    if not follower.read():
+        threading.Thread(target=follower.follow, name=f"tensorboard {run}", daemon=True).start()
 
 
-class _Following:
-    def __init__(self, cluster: Cluster, run: str, folder: Path) -> None:
-        self._cluster, self._run, self._folder, self._next = cluster, run, folder, ""
+class _Follower:
+    def __init__(self, cluster: Cluster, run: str, directory: Path) -> None:
+        self._cluster, self._run, self._directory, self._next = cluster, run, directory, ""
 
     def read(self) -> bool:
         """Write all new events and report whether the run has finished."""
         while True:
-            answer = self._cluster.call("GET", f"/runs/{self._run}/tensorboard", next=self._next)
-            for file in answer["files"]:
+            response = self._cluster.call("GET", f"/runs/{self._run}/tensorboard", next=self._next)
+            for file in response["files"]:
                 self._write(file)
-            self._next = answer["next"]
-            if answer["over"] or not answer["files"]:
-                return bool(answer["over"])
+            self._next = response["next"]
+            if response["over"] or not response["files"]:
+                return bool(response["over"])
 
-    def go_on(self) -> None:
+    def follow(self) -> None:
         try:
             while not self.read():
-                time.sleep(PAUSE)
+                time.sleep(POLL_INTERVAL)
         except Exception as error:  # No caller joins this thread, so warn instead of raising.
             warnings.warn(f"run {self._run}: stopped updating the TensorBoard event files: {error}", stacklevel=1)
 
     def _write(self, file: dict[str, Any]) -> None:
-        path, offset = self._folder / file["path"], int(file["offset"])
+        path, offset = self._directory / file["path"], int(file["offset"])
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("r+b" if path.exists() else "wb") as content:
             content.seek(offset)

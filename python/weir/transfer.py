@@ -12,40 +12,40 @@ from pathlib import Path
 from typing import Any
 
 from weir import call, frames
-from weir.kinds import Kind, plain
+from weir.kinds import Kind, to_builtin
 
 
-def sent(kind: Kind, name: str, value: Any) -> Any:
+def as_output(kind: Kind, name: str, value: Any) -> Any:
     """Return an output as the cluster would store it.
 
     A table makes a round trip through its file format. Files are copied, because the function may overwrite them later.
     """
     if value is None or not kind.is_file:
-        return _stored(plain(value))
-    folder = frames.folder()
+        return _json_round_trip(to_builtin(value))
+    directory = frames.temp_directory()
     if kind.name == "table":
-        return frames.read(frames.write(value, str(folder / name)))
-    path = call.model_file(value, str(frames.folder() / name)) if kind.name == "model" else Path(value)
+        return frames.read(frames.write(value, str(directory / name)))
+    path = call.model_file(value, str(frames.temp_directory() / name)) if kind.name == "model" else Path(value)
     if not path.exists():
         raise FileNotFoundError(f"output {name}: {path} does not exist")
-    return _copy(path, folder / call.target_of(kind, name, path))
+    return _copy_output(path, directory / call.output_path(kind, name, path))
 
 
-def received(kind: Kind, value: Any) -> Any:
+def as_argument(kind: Kind, value: Any) -> Any:
     """Return an argument as the function would receive it, sharing no state with other functions."""
     if value is None:
         return kind.read("null") if not kind.is_file else None
     if kind.items:
-        return [None if item is None else received(Kind(kind.items), item) for item in value]
+        return [None if item is None else as_argument(Kind(kind.items), item) for item in value]
     if kind.name == "table":
         return value.copy() if frames.is_frame(value) else frames.read(Path(value))
-    value = _paths(value)
+    value = _with_paths(value)
     return Path(value) if kind.is_file else kind.read(value if isinstance(value, str) else _encode(value))
 
 
-def text(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for string interpolation: a string unchanged, and anything else as JSON."""
-    value = _paths(value)
+    value = _with_paths(value)
     return value if isinstance(value, str) else _encode(value)
 
 
@@ -66,7 +66,7 @@ def literal(value: Any) -> Any:
         return {name: literal(item) for name, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [literal(item) for item in value]
-    value = plain(value)
+    value = to_builtin(value)
     if isinstance(value, list):
         return literal(value)
     return _Literal(value) if isinstance(value, float) and math.isfinite(value) else value
@@ -74,7 +74,7 @@ def literal(value: Any) -> Any:
 
 def _encode(value: Any) -> str:
     """Return JSON as a cluster writes it: without spaces, and with sorted keys."""
-    value = plain(value)
+    value = to_builtin(value)
     if isinstance(value, _Literal):
         return value.text()
     if isinstance(value, (list, tuple)):
@@ -87,26 +87,26 @@ def _encode(value: Any) -> str:
     return json.dumps(value)
 
 
-def _stored(value: Any) -> Any:
+def _json_round_trip(value: Any) -> Any:
     """Return a value after a round trip through JSON. Keys are sorted strings, and NaN and the infinities are strings."""
     return json.loads(json.dumps(value), parse_constant=str, object_hook=lambda members: dict(sorted(members.items())))
 
 
-def _paths(value: Any) -> Any:
+def _with_paths(value: Any) -> Any:
     """Return a value with the path of a private copy in place of each table, and of each file that a function has returned."""
     if frames.is_frame(value):
-        return str(frames.write(value, str(frames.folder() / "table")))
+        return str(frames.write(value, str(frames.temp_directory() / "table")))
     if isinstance(value, Path) and value in _outputs:
-        return str(_duplicate(value, frames.folder() / value.name))
+        return str(_duplicate(value, frames.temp_directory() / value.name))
     if isinstance(value, list):
-        return [_paths(item) for item in value]
+        return [_with_paths(item) for item in value]
     return os.fspath(value) if isinstance(value, os.PathLike) else value
 
 
 _outputs: set[Path] = set()  # Files that functions returned. Input files are read in place, as on a node.
 
 
-def _copy(path: Path, target: Path) -> Path:
+def _copy_output(path: Path, target: Path) -> Path:
     _outputs.add(target)
     return _duplicate(path, target)
 

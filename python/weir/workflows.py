@@ -31,12 +31,12 @@ class Workflow:
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Add the workflow as a step when called inside another workflow. Anywhere else, run it locally; see `run`."""
-        if not graph.is_open():
+        if not graph.is_tracing():
             return self.run(*args, **kwargs)
         bound = inspect.signature(self.function).bind(*args, **kwargs)
         bound.apply_defaults()
         flow = graph.current()
-        with flow.within(flow.add(self.__name__, {})):
+        with flow.nested_in(flow.add(self.__name__, {})):
             return self.function(*bound.args, **bound.kwargs)
 
     def yaml(self) -> str:
@@ -85,9 +85,9 @@ class Workflow:
             found[name] = (kind, None if parameter.default is parameter.empty else parameter.default)
         return found
 
-    def draw(self) -> tuple[graph.Graph, dict[str, Any]]:
+    def trace(self) -> tuple[graph.Graph, dict[str, Any]]:
         """Trace the function with placeholder inputs, and return its steps and outputs."""
-        with graph.opened() as flow:
+        with graph.tracing() as flow:
             result = self.function(**{name: Reference(None, ("inputs", name), kind) for name, (kind, _) in self.inputs.items()})
             if not flow.root.steps:
                 raise TypeError(
@@ -97,32 +97,32 @@ class Workflow:
 
     def spec(self) -> spec.Spec:
         """Return the workflow's YAML together with its code."""
-        flow, outputs = self.draw()
+        flow, outputs = self.trace()
         file = source.file_of(inspect.getmodule(self.function))
-        place = graph.place_of(self.function)
+        location = graph.location_of(self.function)
 
-        text = Writer(flow, file.parent if file else None)
+        writer = Writer(flow, file.parent if file else None)
         description = " ".join((inspect.getdoc(self.function) or "").partition("\n\n")[0].split())
         head = {"apiVersion": "weir/v1", "kind": "Workflow", "name": self.name, "description": description or None, **self.options}
         for name, value in head.items():
             if value is not None:
-                text.field(name, value, place=place)
+                writer.field(name, value, location=location)
         if self.inputs:
-            text.blank()
-            text.line("inputs:", place)
+            writer.blank()
+            writer.line("inputs:", location)
             for name, value in inputs_of(self.inputs):
-                text.field(name, value, 2, place)
-        text.blank()
-        text.line("steps:", place)
-        text.steps(flow.root.steps)
+                writer.field(name, value, 2, location)
+        writer.blank()
+        writer.line("steps:", location)
+        writer.steps(flow.root.steps)
         if outputs:
-            text.blank()
-            text.field("outputs", outputs, place=place)
+            writer.blank()
+            writer.field("outputs", outputs, location=location)
         name = f"{file.stem if file else self.name}.yaml"
-        return spec.Spec(name, "\n".join(text.lines) + "\n", text.folder, text.files, text.places)
+        return spec.Spec(name, "\n".join(writer.lines) + "\n", writer.directory, writer.files, writer.locations)
 
     def __str__(self) -> str:
-        return f"{graph.place_of(self.function)}: {self.__name__}"
+        return f"{graph.location_of(self.function)}: {self.__name__}"
 
 
 def _named(result: Any) -> dict[str, Any]:
@@ -168,7 +168,7 @@ def when(condition: Any) -> contextlib.AbstractContextManager[None]:
     Args:
         condition: An expression such as `scores.rmse < 100`, or `"failed"` or `"always"` to run after a failure.
     """
-    return graph.current().having({"when": condition})
+    return graph.current().with_options({"when": condition})
 
 
 class _Failure:
@@ -195,7 +195,7 @@ def step(name: str = "", /, **options: Any) -> contextlib.AbstractContextManager
         name: The step name.
         **options: Step options, such as `retries=2` or `resources={"memory": "2GiB"}`.
     """
-    return graph.current().having({**options, "step": name or None})
+    return graph.current().with_options({**options, "step": name or None})
 
 
 class Each:
@@ -225,10 +225,10 @@ class Each:
         """Select the iteration with the lowest `score`, which is a numeric output of a step in the loop."""
         return self._choose("lowest", score)
 
-    def _choose(self, which: str, score: Any) -> Best:
+    def _choose(self, direction: str, score: Any) -> Best:
         if not isinstance(score, Reference) or self._step.inner is None:
             raise TypeError(f"selecting the best iteration: the score must be a numeric output of a step in the loop, got {score!r}")
-        best = f"{which} {self._step.inner.name(score).removeprefix('steps.')}"
+        best = f"{direction} {self._step.inner.name(score).removeprefix('steps.')}"
         if self._step.options.setdefault("best", best) != best:
             raise TypeError(f"{self._step.name}: the loop already has a criterion for its best iteration: {self._step.options['best']}")
         return Best(self._step)
@@ -272,5 +272,5 @@ def each(values: Any = None, /, *, step: str = "", at_most: int | None = None, s
     flow = graph.current()
     options = {"step": step or None, "each": values if values is not None else named, "at_most": at_most, "search": search}
     loop = flow.add("each", options)
-    with flow.within(loop):
+    with flow.nested_in(loop):
         yield Each(loop, named or ("item",))

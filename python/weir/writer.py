@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import notation, source
-from weir.graph import Graph, Outputs, Place, Scope, Step
-from weir.kinds import Kind, plain
-from weir.notation import Verbatim
+from weir import source, yamlformat
+from weir.graph import Graph, Location, Outputs, Scope, Step
+from weir.kinds import Kind, to_builtin
 from weir.reference import Expression, Reference
-from weir.spec import Mistake
+from weir.spec import DefinitionError
+from weir.yamlformat import Verbatim
 
 # The glob that matches a function's file output, by kind. See weir.call.store.
 PATTERNS = {"table": "{}.*", "model": "{}.*", "file": "{}/*", "folder": "{}"}
@@ -21,17 +21,17 @@ PATTERNS = {"table": "{}.*", "model": "{}.*", "file": "{}/*", "folder": "{}"}
 class Writer:
     """Serializes the steps of a graph."""
 
-    def __init__(self, graph: Graph, folder: Path | None) -> None:
+    def __init__(self, graph: Graph, directory: Path | None) -> None:
         self._graph = graph
-        self.folder = folder
+        self.directory = directory
         self.files: dict[str, str] = {}
         self.lines: list[str] = []
-        self.places: list[Place | None] = []
+        self.locations: list[Location | None] = []
 
-    def field(self, name: str, value: Any, indent: int = 0, place: Place | None = None, scope: Scope | None = None) -> None:
+    def field(self, name: str, value: Any, indent: int = 0, location: Location | None = None, scope: Scope | None = None) -> None:
         """Write a field on one line if it fits, and otherwise as a block."""
-        for line in notation.field(name, self._resolve(value, scope or self._graph.root), indent):
-            self._add(line, 0, place)
+        for line in yamlformat.field(name, self._resolve(value, scope or self._graph.root), indent):
+            self._add(line, 0, location)
 
     def name(self, reference: Reference, scope: Scope) -> str:
         """Return a reference's name in a scope."""
@@ -46,8 +46,8 @@ class Writer:
         step = step_of(other)
         return str(other) if step is None else step.path(scope)[1]
 
-    def line(self, text: str, place: Place | None = None) -> None:
-        self._add(text, 0, place)
+    def line(self, text: str, location: Location | None = None) -> None:
+        self._add(text, 0, location)
 
     def blank(self) -> None:
         self._add("", 0, None)
@@ -57,17 +57,17 @@ class Writer:
         for i, step in enumerate(steps):
             if i and indent == 2:
                 self.blank()
-            self._add(f"{step.name}:", indent, step.place)
+            self._add(f"{step.name}:", indent, step.location)
             try:
                 self._step(step, indent + 2)
-            except Mistake:  # A nested step has already added its location.
+            except DefinitionError:  # A nested step has already added its location.
                 raise
             except (TypeError, ValueError) as error:
-                raise Mistake(f"{step.place}: {error}") from error
+                raise DefinitionError(f"{step.location}: {error}") from error
 
     def _step(self, step: Step, indent: int) -> None:
         def write(name: str, value: Any) -> None:
-            self.field(name, value, indent, step.place, step.scope)
+            self.field(name, value, indent, step.location, step.scope)
 
         # "where" is also a setting of transform, so Python calls the option "nodes".
         options = {"where" if name == "nodes" else name: value for name, value in step.options.items()}
@@ -84,7 +84,7 @@ class Writer:
         for name, value in options.items():
             write(name, value)
         if step.inner is not None:
-            self._add("steps:", indent, step.place)
+            self._add("steps:", indent, step.location)
             self.steps(step.inner.steps, indent + 2)
             return
         settings = self._command(step) if step.function else dict(step.settings)
@@ -98,29 +98,29 @@ class Writer:
     def _command(self, step: Step) -> dict[str, Any]:
         """Return the settings of the command that calls a function."""
         assert step.function is not None
-        command: list[Any] = ["python3", "-m", "weir", self._bring(step.function.function)]
+        command: list[Any] = ["python3", "-m", "weir", self._include_code(step.function.function)]
         for name, value in step.arguments.items():
             if _is_default(step.function.signature.parameters[name].default, value):
                 continue
-            command += [f"--{name}", value if isinstance(value, Reference) else step.function.parameters[name].write(plain(value))]
+            command += [f"--{name}", value if isinstance(value, Reference) else step.function.parameters[name].write(to_builtin(value))]
         files = {name: PATTERNS[kind.name].format(name) for name, kind in (step.function.outputs or {}).items() if kind.is_file}
         return {"command": command, **({"files": files} if files else {})}
 
-    def _bring(self, thing: Any) -> str:
+    def _include_code(self, definition: Any) -> str:
         """Add the code of a function or class to the upload, and return its reference."""
-        found = source.of(thing, self.folder)
-        if found.folder is not None:
-            if self.folder is not None and found.folder.resolve() != self.folder.resolve():
+        found = source.locate(definition, self.directory)
+        if found.directory is not None:
+            if self.directory is not None and found.directory.resolve() != self.directory.resolve():
                 raise TypeError(
-                    f"{thing.__name__}: defined outside the workflow's code directory {self.folder}; move its source file there"
+                    f"{definition.__name__}: defined outside the workflow's code directory {self.directory}; move its source file there"
                 )
-            self.folder = found.folder
+            self.directory = found.directory
         self.files |= found.files
         return found.reference
 
     def _resolve(self, value: Any, scope: Scope) -> Any:
         """Return a value with its references replaced by interpolation strings."""
-        value = plain(value)
+        value = to_builtin(value)
         if isinstance(value, Reference):
             return f"${{{self.name(value, scope)}}}"
         if isinstance(value, Expression):
@@ -130,18 +130,18 @@ class Writer:
         if isinstance(value, Verbatim) or value is None or isinstance(value, (bool, int, float)):
             return value
         if isinstance(value, (str, os.PathLike)):
-            return self._graph.unmark(os.fspath(value), lambda reference: self.embedded(reference, scope))
+            return self._graph.interpolate(os.fspath(value), lambda reference: self.embedded(reference, scope))
         if isinstance(value, Mapping):
             return {str(name): self._resolve(item, scope) for name, item in value.items() if item is not None}
         if isinstance(value, (list, tuple, set, range)):
             return [self._resolve(item, scope) for item in value]
         if hasattr(value, "forward") and isinstance(value, type):  # a PyTorch module class
-            return self._bring(value).replace(".py:", ":")
+            return self._include_code(value).replace(".py:", ":")
         raise TypeError(f"cannot use {value!r} in a workflow: unsupported type {type(value).__name__}")
 
-    def _add(self, line: str, indent: int, place: Place | None) -> None:
+    def _add(self, line: str, indent: int, location: Location | None) -> None:
         self.lines.append(" " * indent + line if line else "")
-        self.places.append(place)
+        self.locations.append(location)
 
 
 def step_of(other: Any) -> Step | None:

@@ -63,7 +63,7 @@ def expect(name: Path | str, read_back: pa.Table | pd.DataFrame, **options: Any)
     cases.append({"name": str(name), "read": options, "rows": [{key: plain(value) for key, value in row.items()} for row in rows]})
 
 
-def expect_refusal(name: Path, message: str) -> None:
+def expect_error(name: Path, message: str) -> None:
     cases.append({"name": str(name), "error": message})
 
 
@@ -107,7 +107,7 @@ def delta_tables(rng: random.Random, root: Path) -> None:
     path = root / "delta-mapped"
     deltalake.write_deltalake(path, data, configuration={"delta.columnMapping.mode": "name"})
     deltalake.DeltaTable(path).create_checkpoint()
-    expect_refusal(path, "uses column mapping")
+    expect_error(path, "uses column mapping")
 
 
 def partitions(rng: random.Random, root: Path) -> None:
@@ -181,7 +181,7 @@ def text_files(rng: random.Random, root: Path) -> None:
         frame.to_json(path, orient="records", indent=indent)
         expect(path, pd.read_json(path, precise_float=True, dtype=False))
     frame.to_json(root / "columns.json")
-    expect_refusal(root / "columns.json", 'orient="records"')
+    expect_error(root / "columns.json", 'orient="records"')
     frame.to_csv(root / "packed.csv.zip", index=False)
     expect(root / "packed.csv.zip", pd.read_csv(root / "packed.csv.zip"))
     frame.to_parquet(root / "inner.parquet")

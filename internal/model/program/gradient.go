@@ -33,7 +33,7 @@ type request struct {
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
 	Step           *uint64          `json:"step,omitempty"`
-	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/lines.py
+	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/protocol.py
 }
 
 // Gradient returns the loss and overwrites gradient with its gradient with respect to parameters. Both are summed over

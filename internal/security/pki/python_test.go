@@ -33,10 +33,10 @@ func TestPythonVerifiesClusterByToken(t *testing.T) {
 	const script = `
 import sys
 from weir.errors import Unreachable
-from weir.servers import Servers
+from weir.transport import ServerPool
 for address in sys.argv[2:]:
     try:
-        print(Servers("gateway", [address], 5, token=sys.argv[1]).ask("GET", "/")[1].decode())
+        print(ServerPool("gateway", [address], 5, token=sys.argv[1]).request("GET", "/")[1].decode())
     except Unreachable as error:
         print("refused:", error)
 `

@@ -19,7 +19,7 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OneHotEncoder, StandardScaler
 from torch import nn
 
-FOLDER = pathlib.Path(__file__).parent
+DIRECTORY = pathlib.Path(__file__).parent
 random = np.random.default_rng(0)
 
 
@@ -29,9 +29,9 @@ def encode(values):
     return {"shape": list(values.shape), "type": str(values.dtype), "values": values.ravel().tolist()}
 
 
-def answer(name):
+def write_example(name):
     """Writes random inputs for a model, and onnxruntime's outputs for them."""
-    session = onnxruntime.InferenceSession(FOLDER / f"{name}.onnx", providers=["CPUExecutionProvider"])
+    session = onnxruntime.InferenceSession(DIRECTORY / f"{name}.onnx", providers=["CPUExecutionProvider"])
     feeds = {}
     for tensor in session.get_inputs():
         shape = [size if isinstance(size, int) else 3 for size in tensor.shape]
@@ -43,7 +43,7 @@ def answer(name):
             feeds[tensor.name] = random.normal(size=shape).astype(np.float32)
     outputs = session.run(None, feeds)
     example = {"inputs": [encode(x) for x in feeds.values()], "outputs": [encode(x) for x in outputs]}
-    (FOLDER / f"{name}.json").write_text(json.dumps(example) + "\n")
+    (DIRECTORY / f"{name}.json").write_text(json.dumps(example) + "\n")
 
 
 class Transformer(nn.Module):
@@ -73,10 +73,10 @@ class Indices(nn.Module):
     def forward(self, x):
         records, steps, _ = x.shape
         order = torch.arange(steps)
-        best, places = x.topk(2, 1)
+        best, indices = x.topk(2, 1)
         later = torch.triu(torch.einsum("bik,bjk->bij", x, x), diagonal=1).sum(1, keepdim=True).transpose(1, 2)
-        taken = torch.gather(x, 2, places.sum(1, keepdim=True) % 4)
-        return torch.cat([x.cumsum(1) + order[None, :, None], later * taken, best.sum(1, keepdim=True).expand(records, steps, 4)], 2)
+        gathered = torch.gather(x, 2, indices.sum(1, keepdim=True) % 4)
+        return torch.cat([x.cumsum(1) + order[None, :, None], later * gathered, best.sum(1, keepdim=True).expand(records, steps, 4)], 2)
 
 
 def write_traced():
@@ -91,14 +91,16 @@ def write_traced():
         "traced-indices": (Indices(), torch.randn(2, 5, 4)),
     }
     for name, (model, example) in models.items():
-        torch.onnx.export(model.eval(), (example,), FOLDER / f"{name}.onnx", dynamo=False, dynamic_axes={"x": {0: "n"}}, input_names=["x"])
-        answer(name)
+        torch.onnx.export(
+            model.eval(), (example,), DIRECTORY / f"{name}.onnx", dynamo=False, dynamic_axes={"x": {0: "n"}}, input_names=["x"]
+        )
+        write_example(name)
 
 
 def write_torch():
     torch.manual_seed(0)
     perceptron = nn.Sequential(nn.Linear(6, 8), nn.ReLU(), nn.Linear(8, 3))
-    normalised = nn.Sequential(
+    normalized = nn.Sequential(
         nn.Linear(6, 8), nn.LayerNorm(8), nn.SiLU(), nn.BatchNorm1d(8), nn.Dropout(), nn.Linear(8, 3), nn.Softmax(-1)
     )
     convolution = nn.Sequential(
@@ -114,13 +116,13 @@ def write_torch():
     )
     models = {
         "torch-mlp": (perceptron, torch.randn(1, 6)),
-        "torch-normalised": (normalised, torch.randn(4, 6)),
+        "torch-normalised": (normalized, torch.randn(4, 6)),
         "torch-convolution": (convolution, torch.randn(1, 1, 12, 12)),
         "torch-transformer": (Transformer(), torch.randint(0, 20, (1, 5))),
     }
     for name, (model, example) in models.items():
         model.eval()
-        path = FOLDER / f"{name}.onnx"
+        path = DIRECTORY / f"{name}.onnx"
         torch.onnx.export(model, (example,), path, verbose=False)
         # Strip the source metadata, which would be most of the file.
         written = onnx.load(path, load_external_data=False)
@@ -129,11 +131,11 @@ def write_torch():
             part.doc_string = ""
         del written.graph.value_info[:]
         path.write_bytes(written.SerializeToString())
-        if not (weights := FOLDER / f"{name}.onnx.data").stat().st_size:  # Small weights are stored inline.
+        if not (weights := DIRECTORY / f"{name}.onnx.data").stat().st_size:  # Small weights are stored inline.
             weights.unlink()
-        answer(name)
-    torch.onnx.export(Transformer().eval(), (torch.randint(0, 20, (1, 5)),), FOLDER / "torch-transformer-traced.onnx", dynamo=False)
-    answer("torch-transformer-traced")
+        write_example(name)
+    torch.onnx.export(Transformer().eval(), (torch.randint(0, 20, (1, 5)),), DIRECTORY / "torch-transformer-traced.onnx", dynamo=False)
+    write_example("torch-transformer-traced")
 
 
 class Image(nn.Module):
@@ -175,14 +177,14 @@ def write_network():
     attention = nn.TransformerEncoderLayer(32, 4, 64, batch_first=True)
     transformer = nn.Sequential(nn.Unflatten(1, (20, 32)), attention, nn.Flatten(), nn.Linear(640, 10))
     for name, module, features in (("perceptron", perceptron, 784), ("transformer", transformer, 640)):
-        (FOLDER / "networks" / f"{name}.onnx").write_bytes(network(module, Values(module).all(), features, 10))
+        (DIRECTORY / "networks" / f"{name}.onnx").write_bytes(network(module, Values(module).all(), features, 10))
 
     module = Journey()
-    (FOLDER / "networks" / "journey.onnx").write_bytes(network(module, Values(module).all(), 2, 2))
+    (DIRECTORY / "networks" / "journey.onnx").write_bytes(network(module, Values(module).all(), 2, 2))
 
     module = Image()
     values = Values(module)
-    (FOLDER / "networks" / "image.onnx").write_bytes(network(module, values.all(), 16, 3))
+    (DIRECTORY / "networks" / "image.onnx").write_bytes(network(module, values.all(), 16, 3))
     with torch.no_grad():
         for tensor in values.all().values():
             tensor += torch.rand_like(tensor)
@@ -194,7 +196,7 @@ def write_network():
         "features": x.flatten().tolist(),
         "answers": module.eval()(x).flatten().tolist(),
     }
-    (FOLDER / "networks" / "image.json").write_text(json.dumps(example) + "\n")
+    (DIRECTORY / "networks" / "image.json").write_text(json.dumps(example) + "\n")
 
 
 def write_scikit():
@@ -216,14 +218,14 @@ def write_scikit():
     }
     for name, (model, labels) in models.items():
         model.fit(x, labels)
-        (FOLDER / f"{name}.onnx").write_bytes(to_onnx(model, x[:1]).SerializeToString())
-        answer(name)
+        (DIRECTORY / f"{name}.onnx").write_bytes(to_onnx(model, x[:1]).SerializeToString())
+        write_example(name)
     table = pd.DataFrame({"age": x[:, 0], "income": x[:, 1], "city": np.array(["rome", "oslo", "bern"])[np.digitize(x[:, 2], [-0.5, 0.5])]})
     numbers = make_pipeline(SimpleImputer(), StandardScaler())
     columns = ColumnTransformer([("numbers", numbers, ["age", "income"]), ("city", OneHotEncoder(handle_unknown="ignore"), ["city"])])
     model = make_pipeline(columns, LogisticRegression()).fit(table, two)
-    (FOLDER / "scikit-columns.onnx").write_bytes(to_onnx(model, table[:1]).SerializeToString())
-    answer("scikit-columns")
+    (DIRECTORY / "scikit-columns.onnx").write_bytes(to_onnx(model, table[:1]).SerializeToString())
+    write_example("scikit-columns")
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ import torch
 from torch.utils.data import DataLoader, IterableDataset
 
 
-def derive(*parts: object) -> int:
+def derive_seed(*parts: object) -> int:
     """Return a 63-bit seed that depends only on `parts`."""
     return int.from_bytes(hashlib.sha256(" ".join(map(str, parts)).encode()).digest()[:8], "little") >> 1
 
@@ -54,7 +54,7 @@ class _InitWorker:
             self._function(worker)
 
 
-def _unchanged(batch: Any) -> Any:
+def _identity(batch: Any) -> Any:
     return batch
 
 
@@ -73,7 +73,7 @@ class Batches:
         self._samplers = [self._sampler]  # the sampler and the samplers that it wraps
         while (inner := getattr(self._samplers[-1], "sampler", None)) is not None and inner is not self._samplers[-1]:
             self._samplers.append(inner)
-        self._shares = size  # the number of shards of an epoch's batches
+        self._shards = size  # the number of shards of an epoch's batches
         for sampler in self._samplers:
             if (replicas := getattr(sampler, "num_replicas", 1)) > 1:
                 if (replicas, getattr(sampler, "rank", rank)) != (size, rank):
@@ -81,9 +81,9 @@ class Batches:
                         "opt.batches: the sampler's rank or number of replicas does not match this replica; "
                         "create it with num_replicas=opt.size and rank=opt.rank"
                     )
-                self._shares = 1
+                self._shards = 1
         self._count = len(self._sampler)
-        self.steps_per_epoch = self._count // self._shares if loader.drop_last else -(-self._count // self._shares)
+        self.steps_per_epoch = self._count // self._shards if loader.drop_last else -(-self._count // self._shards)
         if self.steps_per_epoch == 0:
             raise ValueError(
                 f"opt.batches: too few batches: the loader has {self._count} batches for {size} replicas; "
@@ -100,18 +100,18 @@ class Batches:
             if step != expected:
                 batches = self._load(step)
             batch, expected = next(batches), step + 1
-            seed_all(derive(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
+            seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 
     def _load(self, first: int) -> Iterator[Any]:
         """Return the batches from step `first` onward, without loading the earlier ones."""
         loader = self._loader
-        same = ("num_workers", "pin_memory", "timeout", "multiprocessing_context", "prefetch_factor")
-        seeking = DataLoader(
-            SeededDataset(loader), batch_size=None, sampler=self._keys(first), collate_fn=_unchanged, worker_init_fn=_InitWorker(loader),
-            generator=torch.Generator(), **{name: getattr(loader, name) for name in same},
+        inherited = ("num_workers", "pin_memory", "timeout", "multiprocessing_context", "prefetch_factor")
+        resumed = DataLoader(
+            SeededDataset(loader), batch_size=None, sampler=self._keys(first), collate_fn=_identity, worker_init_fn=_InitWorker(loader),
+            generator=torch.Generator(), **{name: getattr(loader, name) for name in inherited},
         )  # fmt: skip
-        yield from seeking
+        yield from resumed
 
     def _keys(self, first: int) -> Iterator[tuple[int, Any]]:
         order: list[Any] = []
@@ -120,11 +120,14 @@ class Batches:
             if position == 0 or step == first:
                 order = self._order(epoch)
             # If the batches do not divide evenly, the last step of an epoch repeats the first ones, as DistributedSampler does.
-            yield derive("batch", self._seed, step, self._rank), order[(position * self._shares + self._rank % self._shares) % len(order)]
+            yield (
+                derive_seed("batch", self._seed, step, self._rank),
+                order[(position * self._shards + self._rank % self._shards) % len(order)],
+            )
 
     def _order(self, epoch: int) -> list[Any]:
         """Return the indices of all batches of an epoch."""
-        seed = derive("epoch", self._seed, epoch)
+        seed = derive_seed("epoch", self._seed, epoch)
         seed_all(seed)
         for sampler in self._samplers:
             if hasattr(sampler, "set_epoch"):

@@ -13,9 +13,9 @@ from typing import Any
 import torch
 
 
-def instances(wanted: Callable[[type], bool]) -> list[Any]:
+def instances(predicate: Callable[[type], bool]) -> list[Any]:
     """Return the live objects of some types. It reads no attribute of other objects, which may be lazy proxies."""
-    cached: Callable[[type], bool] = functools.cache(wanted)
+    cached: Callable[[type], bool] = functools.cache(predicate)
     return [item for item in gc.get_objects() if cached(type(item))]
 
 
@@ -24,8 +24,8 @@ def modules(parameters: Sequence[torch.Tensor]) -> list[torch.nn.Module]:
     position = {id(parameter): i for i, parameter in enumerate(parameters)}
     found = []
     for module in instances(lambda kind: issubclass(kind, torch.nn.Module)):
-        if "_modules" in vars(module) and (own := [position[id(p)] for p in module.parameters() if id(p) in position]):
-            found.append(((sorted(own), [name for name, _ in module.named_modules()]), module))
+        if "_modules" in vars(module) and (indices := [position[id(p)] for p in module.parameters() if id(p) in position]):
+            found.append(((sorted(indices), [name for name, _ in module.named_modules()]), module))
     inner = {id(part) for _, module in found for part in module.modules() if part is not module}
     return [module for _, module in sorted(found, key=lambda pair: pair[0]) if id(module) not in inner]
 

@@ -13,7 +13,7 @@ _FIRST_STEPS, _INTERVAL = 4, 16  # ChangeDetector measures the first steps, and 
 _TOLERANCE = 1e-4  # in log2 of the ratio of the gradient norms
 
 
-class Carried:
+class CarryDetector:
     """Detects that the step after a restart uses the gradients of the step before it, which are not stored.
 
     The restored gradients are set to -0.0. That does not affect a sum, and zeroing replaces it with +0.0.
@@ -39,7 +39,7 @@ class Carried:
         return self._found
 
 
-class Changes:
+class ChangeDetector:
     """Detects that gradients change between backward and step, as in clipping, by comparing their norms.
 
     A constant factor has the same effect on the mean gradient, so it is allowed. So is a power of two, which GradScaler applies.

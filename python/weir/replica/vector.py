@@ -39,34 +39,34 @@ class Vector:
         shapes = [Tensor(name, tuple(tensor.shape)) for name, tensor in tensors]
         gang.join(shapes, start.numpy(), optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
         self.values, self._gradient = gang.values, gang.gradient
-        self._places: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # each tensor's offset, values and gradient
+        self._views: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # each tensor's offset, values and gradient
         first = 0
         for shape in shapes:
             values, gradient = (
                 torch.from_numpy(flat[first : first + shape.size]).reshape(shape.shape) for flat in (gang.values, gang.gradient)
             )
-            self._places.append((first, values, gradient))
+            self._views.append((first, values, gradient))
             first += shape.size
         self.flags, self.flag_distances = gang.values[first:][:FLAGS], gang.gradient[first:][:FLAGS]
         self.state, self.state_first = gang.values[first + FLAGS :], first + FLAGS
 
     def read(self) -> None:
         """Set all tensors to the values of the current version."""
-        for parameter, (_, values, _) in zip(self._trained, self._places, strict=False):
+        for parameter, (_, values, _) in zip(self._trained, self._views, strict=False):
             parameter.copy_(values)
-        for member, (_, values, _) in zip(self._averages, self._places[len(self._trained) :], strict=True):
+        for member, (_, values, _) in zip(self._averages, self._views[len(self._trained) :], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
                 member.tensor.copy_(values)
 
     def write_gradients(self, records: int) -> bool:
         """Write the gradients and the distances of the averages, summed over the records. Return False if a buffer was resized."""
         complete = True
-        for parameter, (_, _, gradient) in zip(self._trained, self._places, strict=False):
+        for parameter, (_, _, gradient) in zip(self._trained, self._views, strict=False):
             if parameter.grad is None:
                 gradient.zero_()
             else:
                 gradient.copy_(parameter.grad.to_dense())
-        for member, (_, values, distance) in zip(self._averages, self._places[len(self._trained) :], strict=True):
+        for member, (_, values, distance) in zip(self._averages, self._views[len(self._trained) :], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
                 torch.sub(values, member.tensor.to(values), out=distance).div_(AVERAGE_RATE)
             else:
@@ -82,7 +82,7 @@ class Vector:
         Writes through .data do not change a tensor's _version, so the values are compared.
         """
         writes, checksum = [], 0
-        for parameter, (first, values, _) in zip(self._trained, self._places, strict=False):
+        for parameter, (first, values, _) in zip(self._trained, self._views, strict=False):
             if _is_copy(parameter, values):
                 continue
             current = parameter.detach().cpu()

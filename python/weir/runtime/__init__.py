@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 Array = NDArray[Any]
 
 # The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
-REQUESTS, ANSWERS, MEMORY = 3, 4, 5
+REQUESTS, RESPONSES, MEMORY = 3, 4, 5
 
 DATATYPES = {
     "BOOL": np.bool_, "FP16": np.float16, "FP32": np.float32, "FP64": np.float64,
@@ -45,31 +45,31 @@ class Refusal(Exception):
 def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
     """Serve requests until the input is closed."""
     model: Model | None = None
-    with os.fdopen(REQUESTS) as requests, os.fdopen(ANSWERS, "w", buffering=1) as answers:
+    with os.fdopen(REQUESTS) as requests, os.fdopen(RESPONSES, "w", buffering=1) as responses:
         for line in requests:
             request = json.loads(line)
-            answer: dict[str, Any] = {}
+            response: dict[str, Any] = {}
             try:
                 match request["verb"]:
                     case "load":
                         model = load(Path(request["folder"]), request.get("settings") or {})
-                        answer = model.describe()
+                        response = model.describe()
                     case "run" if model:
                         with mmap.mmap(MEMORY, 0) as memory:
                             outputs = model.run([read(memory, tensor) for tensor in request["inputs"]])
-                        answer = {"outputs": write(outputs)}
+                        response = {"outputs": write(outputs)}
                     case "unload":
                         model = None
                     case "stats":
-                        answer = {"bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024}
+                        response = {"bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024}
                     case verb:
-                        answer = {"error": f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"}
+                        response = {"error": f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"}
             except Refusal as refusal:
-                answer = {"error": str(refusal), "refused": True}
+                response = {"error": str(refusal), "refused": True}
             except Exception as error:  # An error in the model must not terminate the process.
                 traceback.print_exc()
-                answer = {"error": f"{type(error).__name__}: {error}"}
-            answers.write(json.dumps(answer) + "\n")
+                response = {"error": f"{type(error).__name__}: {error}"}
+            responses.write(json.dumps(response) + "\n")
 
 
 def read(memory: mmap.mmap, tensor: dict[str, Any]) -> Array:
@@ -77,27 +77,27 @@ def read(memory: mmap.mmap, tensor: dict[str, Any]) -> Array:
     data = memory[tensor["offset"] : tensor["offset"] + tensor["bytes"]]
     if tensor["datatype"] != "BYTES":
         return np.frombuffer(data, DATATYPES[tensor["datatype"]]).reshape(tensor["shape"])
-    texts, at = [], 0
-    while at < len(data):
-        (length,) = struct.unpack_from("<I", data, at)
-        texts.append(data[at + 4 : at + 4 + length].decode())
-        at += 4 + length
-    return np.array(texts, object).reshape(tensor["shape"])
+    strings, offset = [], 0
+    while offset < len(data):
+        (length,) = struct.unpack_from("<I", data, offset)
+        strings.append(data[offset + 4 : offset + 4 + length].decode())
+        offset += 4 + length
+    return np.array(strings, object).reshape(tensor["shape"])
 
 
 def write(outputs: list[Array]) -> list[dict[str, Any]]:
     """Write tensors to the start of the shared memory and return their locations."""
-    described, offset = [], 0
+    locations, offset = [], 0
     for output in outputs:
         name = NAMES.get(output.dtype, "BYTES")
         if name == "BYTES":
-            texts = [text if isinstance(text, bytes) else str(text).encode() for text in output.ravel()]
-            data = b"".join(struct.pack("<I", len(text)) + text for text in texts)
+            strings = [text if isinstance(text, bytes) else str(text).encode() for text in output.ravel()]
+            data = b"".join(struct.pack("<I", len(text)) + text for text in strings)
         else:
             data = np.ascontiguousarray(output).tobytes()
         written = 0
         while written < len(data):
             written += os.pwrite(MEMORY, data[written:], offset + written)
-        described.append({"datatype": name, "shape": output.shape, "offset": offset, "bytes": len(data)})
+        locations.append({"datatype": name, "shape": output.shape, "offset": offset, "bytes": len(data)})
         offset += len(data)
-    return described
+    return locations

@@ -21,10 +21,10 @@ TYPES = {
 
 
 class Graph:
-    def __init__(self, folder: Path, _settings: dict[str, str]) -> None:
+    def __init__(self, directory: Path, _settings: dict[str, str]) -> None:
         options = onnxruntime.SessionOptions()
         options.intra_op_num_threads = int(os.environ.get("WEIR_THREADS", "1"))
-        self.session = onnxruntime.InferenceSession(folder / "model.onnx", options)
+        self.session = onnxruntime.InferenceSession(directory / "model.onnx", options)
         self.inputs = [tensor.name for tensor in self.session.get_inputs()]
 
     def describe(self) -> dict[str, Any]:

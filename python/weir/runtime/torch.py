@@ -19,14 +19,14 @@ from weir.runtime import Array, serve
 
 
 class Module:
-    def __init__(self, folder: Path, _settings: dict[str, str]) -> None:
+    def __init__(self, directory: Path, _settings: dict[str, str]) -> None:
         torch.set_num_threads(int(os.environ.get("WEIR_THREADS", "1")))
-        self.description = json.loads((folder / "torch.json").read_text())
-        sys.path.insert(0, str(folder))
+        self.description = json.loads((directory / "torch.json").read_text())
+        sys.path.insert(0, str(directory))
         package, _, name = self.description["class"].partition(":")
         kind = getattr(importlib.import_module(package), name)
         self.module = kind(**self.description.get("arguments", {}))
-        load_model(self.module, folder / "model.safetensors")  # This also restores tied weights, which the file stores only once.
+        load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
 
     def describe(self) -> dict[str, Any]:

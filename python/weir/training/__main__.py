@@ -1,6 +1,6 @@
 """The program that computes gradients: python -m weir.training."""
 
-from weir.training.lines import main
+from weir.training.protocol import main
 
 if __name__ == "__main__":
     main()

@@ -12,12 +12,12 @@ from unittest import mock
 
 import torch
 
-from weir.training.faults import Fault, brief
-from weir.training.forward import answer, declared, widen
+from weir.training.errors import UserError, brief
+from weir.training.forward import expand_logits, find_embeddings, run_forward
 from weir.training.sample import Sample
 
 # The newest ONNX opset that the exporter supports for all modules.
-_OPERATORS = 18
+_OPSET = 18
 # The batch size for tracing. Size 1 is special in broadcasting, so it is avoided. The graph is verified with a
 # different size.
 _RECORDS = 3
@@ -36,7 +36,7 @@ class _Function(torch.nn.Module):
         self._buffers.update(values)  # register_buffer rejects names that contain dots.
 
     def forward(self, features: torch.Tensor, *embedded: torch.Tensor) -> torch.Tensor:
-        return widen(answer(self._of[0], features, embedded), self.outputs)
+        return expand_logits(run_forward(self._of[0], features, embedded), self.outputs)
 
 
 def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample: Sample, outputs: int) -> bytes:
@@ -45,8 +45,8 @@ def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample:
     The graph's inputs are `features`, the rows and mask of each `weir.Embedding`, and `values` by name. Unused inputs
     may be omitted.
     """
-    names, inputs = ["features"], sample.inputs(declared(module), _RECORDS)
-    for name, embedding in declared(module).items():
+    names, inputs = ["features"], sample.inputs(find_embeddings(module), _RECORDS)
+    for name, embedding in find_embeddings(module).items():
         names.append(name)
         if embedding.length:
             names.append(name + ".mask")
@@ -55,8 +55,8 @@ def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample:
     try:
         return _export(_Function(module, values, outputs), names, inputs)
     except Exception as error:  # The exporter raises many exception types for unsupported operations.
-        lacking = re.search(r"operator '(?:aten::)?(\w+)'", str(error))
-        raise Fault(f"ONNX has no operator for {lacking[1]}" if lacking else brief(error).partition("\n")[0]) from None
+        unsupported = re.search(r"operator '(?:aten::)?(\w+)'", str(error))
+        raise UserError(f"ONNX has no operator for {unsupported[1]}" if unsupported else brief(error).partition("\n")[0]) from None
     finally:
         for part in training:
             part.training = True
@@ -72,16 +72,16 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
     """Call the TorchScript exporter, which takes 0.1 s and needs no other package. The newer exporter takes 10 s."""
     file = io.BytesIO()
     # On failure, the exporter prints the whole graph.
-    silent = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
-    free = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
-    with _without_package(), silent, free, warnings.catch_warnings(), torch.random.fork_rng(devices=[]):
+    no_graph_dump = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
+    dynamic_unflatten = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
+    with _without_onnx_package(), no_graph_dump, dynamic_unflatten, warnings.catch_warnings(), torch.random.fork_rng(devices=[]):
         warnings.simplefilter("ignore")  # The warnings concern the exporter itself, and shapes that the module inspects.
         torch.onnx.export(
             function,
             tuple(inputs),
             file,
             dynamo=False,
-            opset_version=_OPERATORS,
+            opset_version=_OPSET,
             input_names=list(names),
             output_names=["outputs"],
             dynamic_axes={name: {0: "records"} for name in [*names, "outputs"]},
@@ -95,7 +95,7 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
 
 
 @contextmanager
-def _without_package() -> Iterator[None]:
+def _without_onnx_package() -> Iterator[None]:
     """Let the exporter run without the onnx package, which it needs only for custom operators and which takes 1 s to import."""
     if "onnxscript" in sys.modules:
         yield

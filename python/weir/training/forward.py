@@ -8,35 +8,35 @@ from typing import TYPE_CHECKING, Any
 
 import torch
 
-from weir.training.faults import Fault
+from weir.training.errors import UserError
 
 if TYPE_CHECKING:
     from weir.embedding import Embedding
 
 
-def answer(module: torch.nn.Module, features: torch.Tensor, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
+def run_forward(module: torch.nn.Module, features: torch.Tensor, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
     """Return a module's outputs for a batch, with the shape [records, outputs].
 
     `embedded` has the rows of each `weir.Embedding`, sorted by name, each followed by its mask if it has a length.
     """
     if not embedded:
         return _rows(module(features), len(features))
-    from weir.embedding import feeding
+    from weir.embedding import supply_rows
 
     parts = iter(embedded)
-    rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in declared(module).items()}
-    with feeding(rows):
+    rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in find_embeddings(module).items()}
+    with supply_rows(rows):
         return _rows(module(features), len(features))
 
 
-def widen(outputs: torch.Tensor, count: int) -> torch.Tensor:
+def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
     """Return one logit per class. A binary classifier may return only the logit of the second class."""
     if outputs.shape[1] == 1 and count == 2:
         return torch.cat([torch.zeros_like(outputs), outputs], 1)
     return outputs
 
 
-def declared(module: torch.nn.Module) -> dict[str, Embedding]:
+def find_embeddings(module: torch.nn.Module) -> dict[str, Embedding]:
     """Return a module's `weir.Embedding` submodules."""
     if "weir.embedding" not in sys.modules:  # No Embedding can exist yet.
         return {}
@@ -48,9 +48,9 @@ def declared(module: torch.nn.Module) -> dict[str, Embedding]:
 def _rows(outputs: Any, records: int) -> torch.Tensor:
     outputs = getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
     if not isinstance(outputs, torch.Tensor):
-        raise Fault(f"forward returned {type(outputs).__name__}; return a single tensor with one row per record")
+        raise UserError(f"forward returned {type(outputs).__name__}; return a single tensor with one row per record")
     if outputs.dim() == 1:
         outputs = outputs.unsqueeze(1)
     if outputs.dim() != 2 or outputs.shape[0] != records:
-        raise Fault(f"forward returned shape {list(outputs.shape)} for {records} records; return one row per record")
+        raise UserError(f"forward returned shape {list(outputs.shape)} for {records} records; return one row per record")
     return outputs

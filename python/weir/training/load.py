@@ -10,8 +10,8 @@ from typing import Any
 
 import torch
 
-from weir.training.faults import Fault
-from weir.training.seeds import sow
+from weir.training.errors import UserError
+from weir.training.seeds import seed_all
 
 
 def load(name: str) -> type[torch.nn.Module]:
@@ -20,30 +20,32 @@ def load(name: str) -> type[torch.nn.Module]:
     path = file.removesuffix(".py").replace("/", ".")
     if not importlib.util.find_spec(path):
         files = ", ".join(sorted(found.name for found in Path.cwd().glob("*.py"))) or "none"
-        raise Fault(f"{path.replace('.', '/')}.py: not found in the model's directory (available: {files})")
+        raise UserError(f"{path.replace('.', '/')}.py: not found in the model's directory (available: {files})")
     module = importlib.import_module(path)
     kind: Any = module
     for part in attribute.split("."):
         kind = getattr(kind, part, None)
     if not (isinstance(kind, type) and issubclass(kind, torch.nn.Module)):
-        there = [key for key, value in vars(module).items()
+        available = [key for key, value in vars(module).items()
                  if isinstance(value, type) and issubclass(value, torch.nn.Module) and value.__module__ == module.__name__]  # fmt: skip
-        raise Fault(f"{file}: no torch.nn.Module subclass named {attribute}" + (f" (available: {', '.join(there)})" if there else ""))
+        raise UserError(
+            f"{file}: no torch.nn.Module subclass named {attribute}" + (f" (available: {', '.join(available)})" if available else "")
+        )
     return kind
 
 
-def build(kind: type[torch.nn.Module], arguments: dict[str, Any], known: dict[str, int], seed: int) -> torch.nn.Module:
+def build(kind: type[torch.nn.Module], arguments: dict[str, Any], derived: dict[str, int], seed: int) -> torch.nn.Module:
     """Instantiate a module. `known` has values derived from the data, for parameters that `arguments` does not set."""
     parameters = inspect.signature(kind).parameters
-    takes_all = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
-    unknown = [name for name in arguments if name not in parameters and not takes_all]
+    has_kwargs = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
+    unknown = [name for name in arguments if name not in parameters and not has_kwargs]
     if unknown:
         accepted = ", ".join(name for name in parameters) or "none"
-        raise Fault(f"{kind.__name__}: unknown constructor argument {unknown[0]} (available: {accepted})")
-    arguments = {name: value for name, value in known.items() if name in parameters} | arguments
+        raise UserError(f"{kind.__name__}: unknown constructor argument {unknown[0]} (available: {accepted})")
+    arguments = {name: value for name, value in derived.items() if name in parameters} | arguments
     missing = [p.name for p in parameters.values()
                if p.default is p.empty and p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY) and p.name not in arguments]  # fmt: skip
     if missing:
-        raise Fault(f"{kind.__name__}: missing constructor argument {missing[0]}; set it under model.arguments")
-    sow(seed)
+        raise UserError(f"{kind.__name__}: missing constructor argument {missing[0]}; set it under model.arguments")
+    seed_all(seed)
     return kind(**arguments)

@@ -8,34 +8,34 @@ from typing import Any
 import torch
 
 from weir.declare import declaration
-from weir.training import export, finite, numerics
-from weir.training.faults import Fault, brief
-from weir.training.forward import answer, declared, widen
-from weir.training.hidden import hidden
+from weir.training import export, nonfinite, numerics
+from weir.training.errors import UserError, brief
+from weir.training.forward import expand_logits, find_embeddings, run_forward
 from weir.training.load import build, load
 from weir.training.loss import Loss
-from weir.training.memory import Places
+from weir.training.memory import Regions
 from weir.training.sample import Sample, lazy_inputs
+from weir.training.sanity import SanityCheck, allow_nondeterminism
 from weir.training.scaling import integer_note
-from weir.training.seeds import sow, sow_torch
+from weir.training.seeds import seed_all, seed_torch
 from weir.training.step import Step
-from weir.training.trial import Trial, allow_nondeterminism
+from weir.training.unregistered import unregistered_layers
 from weir.training.values import Values
 
 Request = Mapping[str, Any]
 
 
-class Trainee:
+class TrainedModule:
     """A module that a worker trains."""
 
     def __init__(self, request: Request, descriptor: int) -> None:
-        self.places = Places(descriptor)
+        self.regions = Regions(descriptor)
         self.request = request
-        numerics.settle(request["threads"])
+        numerics.configure(request["threads"])
         kind = load(request["class"])
-        known = {"inputs": request["features"], "outputs": request["outputs"]}
-        self.module = build(kind, request.get("arguments") or {}, known, request["seed"])
-        self.embeddings = declared(self.module)
+        derived = {"inputs": request["features"], "outputs": request["outputs"]}
+        self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
+        self.embeddings = find_embeddings(self.module)
         self.sample = Sample(request) if "sample" in request else None  # Prediction-only processes get no sample.
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
             with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
@@ -43,18 +43,18 @@ class Trainee:
                     self.module.eval()  # This batch must not update running averages.
                 features, *embedded = lazy_inputs(request, self.sample, self.embeddings)
                 try:
-                    answer(self.module, features, embedded)
+                    run_forward(self.module, features, embedded)
                 except Exception as error:
                     if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
-                        raise Fault(f"{brief(error)}; {note}") from error
+                        raise UserError(f"{brief(error)}; {note}") from error
                     raise
         self.values = Values(self.module)
-        if not self.values.learning:
-            raise Fault("; ".join([f"{kind.__name__} has no trainable parameters", *hidden(self.module)]))
-        own = declaration(kind).loss or getattr(self.module, "loss", None)
-        self.loss = Loss(own, request["classes"])
-        self.blamed = False
-        self.compares = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
+        if not self.values.trainable:
+            raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
+        custom_loss = declaration(kind).loss or getattr(self.module, "loss", None)
+        self.loss = Loss(custom_loss, request["classes"])
+        self.explained_nonfinite = False
+        self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
         # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
         # the layer's calls per step.
         norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
@@ -65,11 +65,11 @@ class Trainee:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
         start = [tensor.detach().to(torch.float32, copy=True) for tensor in tensors.values()]
-        trial = Trial(self, self.sample) if self.sample else None
-        if trial is None:
+        check = SanityCheck(self, self.sample) if self.sample else None
+        if check is None:
             allow_nondeterminism()
-        self.sow = sow_torch if trial and not trial.draws_elsewhere else sow
-        self.places.own.write(start)
+        self.seed_generators = seed_torch if check and not check.uses_other_generators else seed_all
+        self.regions.local.write(start)
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
@@ -77,69 +77,69 @@ class Trainee:
                 {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
             ],
             "numerics": numerics.name(),
-            "repeatable": trial is not None and trial.repeatable,
-            "notes": trial.notes if trial else [],
+            "repeatable": check is not None and check.reproducible,
+            "notes": check.notes if check else [],
         }
 
     def backward(self, inputs: list[torch.Tensor], target: torch.Tensor) -> torch.Tensor:
         """Return the loss of a batch, and leave the gradients in the parameters' `grad` attributes."""
         if not self.module.training:
             self.module.train()
-        self.values.forget_gradients()
-        share = 1.0
-        if self.compares and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
-            inputs, target, share = [torch.cat([part, part]) for part in inputs], torch.cat([target, target]), 0.5
-        loss = self.loss.sum(answer(self.module, inputs[0], inputs[1:]), target)
-        if share != 1:
-            loss = loss * share
+        self.values.clear_gradients()
+        weight = 1.0
+        if self.has_batch_norm and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
+            inputs, target, weight = [torch.cat([part, part]) for part in inputs], torch.cat([target, target]), 0.5
+        loss = self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target)
+        if weight != 1:
+            loss = loss * weight
         loss.backward()
         return loss
 
     def step(self, request: Request) -> Step:
         """Resolve the tensors that a gradient request refers to."""
-        return Step(request, self.places, self.values)
+        return Step(request, self.regions, self.values)
 
     def gradient(self, step: Step, seed: int, number: int | None = None) -> float:
         """Write the gradient of the summed loss and return that loss. `number` is the number of earlier steps."""
         # Retry if the calls per step were estimated wrongly, so that the result does not depend on the estimate.
         for _ in range(2):
-            self.values.use(step.parameters)
+            self.values.load(step.parameters)
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
-            self.sow(seed)
+            self.seed_generators(seed)
             step.begin()
             loss = self.backward(step.inputs, step.target)
-            made = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
-            if not made or made == self.calls:
+            observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
+            if not observed or observed == self.calls:
                 break
-            self.calls = made
-        self.values.tell(step.parameters, step.result, len(step.target))
+            self.calls = observed
+        self.values.write_gradients(step.parameters, step.result, len(step.target))
         step.end()
         return float(loss.item())
 
-    def blame(self, step: Step, seed: int) -> str:
+    def explain_nonfinite(self, step: Step, seed: int) -> str:
         """Describe the origin of a non-finite loss. This is slow, so it is done only once."""
-        if self.blamed:
+        if self.explained_nonfinite:
             return ""
-        self.blamed = True
-        self.sow(seed)
-        return finite.blame(self.module, self.values.all(), step.inputs)
+        self.explained_nonfinite = True
+        self.seed_generators(seed)
+        return nonfinite.find_origin(self.module, self.values.all(), step.inputs)
 
-    def answer(self, request: Request) -> None:
+    def write_outputs(self, request: Request) -> None:
         """Write the module's outputs for a batch."""
-        self.values.use(self.places.values(request["parameters"]))
+        self.values.load(self.regions.values(request["parameters"]))
         self.module.eval()
         with torch.inference_mode():
-            features, *embedded = [self.places.tensor(part) for part in request["inputs"]]
-            outputs = widen(answer(self.module, features, embedded), self.request["outputs"])
-            self.places.values(request["result"]).copy_(outputs.reshape(-1))
+            features, *embedded = [self.regions.tensor(part) for part in request["inputs"]]
+            outputs = expand_logits(run_forward(self.module, features, embedded), self.request["outputs"])
+            self.regions.values(request["result"]).copy_(outputs.reshape(-1))
 
     def share(self, path: str) -> None:
-        self.places.share(path)
+        self.regions.share(path)
 
     def network(self) -> dict[str, Any]:
         """Write the module's ONNX graph to the shared memory."""
         if self.sample is None:
-            raise Fault("cannot trace the model for ONNX export: no sample input is available")
+            raise UserError("cannot trace the model for ONNX export: no sample input is available")
         graph = export.network(self.module, self.values.all(), self.sample, self.request["outputs"])
-        self.places.own.write_bytes(graph)
+        self.regions.local.write_bytes(graph)
         return {"bytes": len(graph)}

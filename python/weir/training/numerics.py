@@ -7,14 +7,14 @@ import sys
 import torch
 
 
-def settle(threads: int) -> None:
+def configure(threads: int) -> None:
     """Make results depend only on the numerics class and the seed, as far as PyTorch allows."""
     torch.set_num_threads(threads)
-    be_deterministic()
+    enable_determinism()
     torch.utils.deterministic.fill_uninitialized_memory = False  # Only incorrect code reads such memory.
 
 
-def be_deterministic(warn_only: bool = False) -> None:
+def enable_determinism(warn_only: bool = False) -> None:
     """Enable deterministic algorithms without `torch.use_deterministic_algorithms`, which takes seconds to import the compiler."""
     if "torch._inductor" in sys.modules:
         torch.use_deterministic_algorithms(True, warn_only=warn_only)

@@ -27,7 +27,7 @@ IDLE_SECONDS = 600.0
 NICE = 5  # the same as the agent's other tasks
 _PDEATHSIG, _DUMPABLE = 1, 4
 _FS, _NEWNS, _NEWPID = 0x200, 0x20000, 0x20000000
-_MOST_BYTES, _FILES = 1 << 18, 4
+_MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS = 1 << 18, 4
 
 
 @dataclass
@@ -42,7 +42,7 @@ def main() -> None:
     """Serve workers until the idle timeout expires or the agent exits."""
     with contextlib.suppress(OSError):
         os.nice(NICE)
-    libc, me = ctypes.CDLL(None, use_errno=True), os.getpid()
+    libc, server_pid = ctypes.CDLL(None, use_errno=True), os.getpid()
     with contextlib.suppress(ImportError):  # The child reports missing packages.
         import torch.onnx._internal.torchscript_exporter.utils  # noqa: F401
 
@@ -53,11 +53,11 @@ def main() -> None:
     poll = selectors.DefaultSelector()
     poll.register(listener, selectors.EVENT_READ)
     poll.register(AGENT, selectors.EVENT_READ)
-    ends, bell = os.pipe()  # a self-pipe that becomes readable on SIGCHLD
-    os.set_blocking(bell, False)
-    signal.set_wakeup_fd(bell, warn_on_full_buffer=False)
+    wakeup_read, wakeup_write = os.pipe()  # a self-pipe that becomes readable on SIGCHLD
+    os.set_blocking(wakeup_write, False)
+    signal.set_wakeup_fd(wakeup_write, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    poll.register(ends, selectors.EVENT_READ)
+    poll.register(wakeup_read, selectors.EVENT_READ)
     children: list[Child] = []
     while True:
         ready = poll.select(None if children else IDLE_SECONDS)
@@ -71,12 +71,12 @@ def main() -> None:
                     child = Child(listener.accept()[0])
                     children.append(child)
                     poll.register(child.worker, selectors.EVENT_READ, child)
-            elif key.fileobj == ends:
-                os.read(ends, 4096)
-                children = [child for child in children if not _bury(child, poll)]
+            elif key.fileobj == wakeup_read:
+                os.read(wakeup_read, 4096)
+                children = [child for child in children if not _reap(child, poll)]
             elif key.data in children:
-                order, files = _receive(key.data.worker)
-                if order is None:  # The worker disconnected.
+                request, fds = _receive(key.data.worker)
+                if request is None:  # The worker disconnected.
                     poll.unregister(key.data.worker)
                     if key.data.pid:
                         os.kill(key.data.pid, signal.SIGKILL)  # The PID cannot be reused before _reap collects it.
@@ -84,8 +84,8 @@ def main() -> None:
                         key.data.worker.close()
                         children.remove(key.data)
                 elif key.data.pid:
-                    os.kill(key.data.pid, order["signal"])
-                elif (pid := _fork(libc, order.get("sandbox"))) is None:  # The worker falls back to starting the process itself.
+                    os.kill(key.data.pid, request["signal"])
+                elif (pid := _fork(libc, request.get("sandbox"))) is None:  # The worker falls back to starting the process itself.
                     poll.unregister(key.data.worker)
                     key.data.worker.close()
                     children.remove(key.data)
@@ -96,22 +96,22 @@ def main() -> None:
                     listener.close()
                     for other in children:
                         other.worker.close()
-                    for file in AGENT, ends, bell:
-                        os.close(file)
-                    _confine(libc, order, me)
-                    _become(order, files)
+                    for fd in AGENT, wakeup_read, wakeup_write:
+                        os.close(fd)
+                    _confine(libc, request, server_pid)
+                    _run_child(request, fds)
                 else:
                     key.data.pid = pid
                     # The parent sets the process group, because its ID is not visible in the child's PID namespace.
                     # This works only for an agent's workers, which share this process's session.
                     with contextlib.suppress(OSError):
-                        os.setpgid(pid, order["group"])
-                    _tell(key.data.worker, {"pid": pid})
-                for file in files:
-                    os.close(file)
+                        os.setpgid(pid, request["group"])
+                    _send(key.data.worker, {"pid": pid})
+                for fd in fds:
+                    os.close(fd)
 
 
-def _enter(libc: ctypes.CDLL, namespace: str, kind: int) -> None:
+def _enter_namespace(libc: ctypes.CDLL, namespace: str, kind: int) -> None:
     with Path(namespace).open("rb") as file:
         if libc.setns(file.fileno(), kind):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), namespace)
@@ -122,22 +122,22 @@ def _fork(libc: ctypes.CDLL, sandbox: int | None) -> int | None:
     pid = None
     with contextlib.suppress(OSError):  # The sandbox may have exited.
         if sandbox:
-            _enter(libc, f"/proc/{sandbox}/ns/pid", _NEWPID)
+            _enter_namespace(libc, f"/proc/{sandbox}/ns/pid", _NEWPID)
         pid = os.fork()
     if sandbox and pid != 0:
-        _enter(libc, "/proc/self/ns/pid", _NEWPID)
+        _enter_namespace(libc, "/proc/self/ns/pid", _NEWPID)
     return pid
 
 
-def _confine(libc: ctypes.CDLL, order: dict[str, Any], parent: int) -> None:
+def _confine(libc: ctypes.CDLL, request: dict[str, Any], parent: int) -> None:
     """Switch a new child to its run's mounts and user, and make it die with its parent. Exit on failure."""
     try:
         # getppid returns 0 in a sandbox, so the parent's PID is read from the host's /proc.
         with Path("/proc/self/stat").open("rb", buffering=0) as stat:
-            if sandbox := order.get("sandbox"):
+            if sandbox := request.get("sandbox"):
                 libc.unshare(_FS)  # setns needs this if a library has started a thread since the fork.
-                _enter(libc, f"/proc/{sandbox}/ns/mnt", _NEWNS)
-            if user := order.get("user"):  # The run has a dedicated UID on this machine.
+                _enter_namespace(libc, f"/proc/{sandbox}/ns/mnt", _NEWNS)
+            if user := request.get("user"):  # The run has a dedicated UID on this machine.
                 os.setgroups([])
                 os.setgid(user)
                 os.setuid(user)
@@ -153,50 +153,50 @@ def _confine(libc: ctypes.CDLL, order: dict[str, Any], parent: int) -> None:
 def _receive(worker: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
     """Return a worker's message, or None if it disconnected, and the attached file descriptors."""
     try:
-        message, files, _, _ = socket.recv_fds(worker, _MOST_BYTES, _FILES)
+        message, fds, _, _ = socket.recv_fds(worker, _MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS)
     except OSError:
         return None, []
-    return (json.loads(message) if message else None), files
+    return (json.loads(message) if message else None), fds
 
 
-def _bury(child: Child, poll: selectors.BaseSelector) -> bool:
+def _reap(child: Child, poll: selectors.BaseSelector) -> bool:
     """Reap a child and send its exit status to the worker. Report whether the child had exited."""
     pid, status = os.waitpid(child.pid, os.WNOHANG) if child.pid else (0, 0)
     if not pid:
         return False
     code = os.waitstatus_to_exitcode(status)
-    _tell(child.worker, {"how": f"exit status {code}" if code >= 0 else f"signal: {signal.strsignal(-code) or -code}"})
+    _send(child.worker, {"how": f"exit status {code}" if code >= 0 else f"signal: {signal.strsignal(-code) or -code}"})
     with contextlib.suppress(KeyError):  # The worker had already disconnected.
         poll.unregister(child.worker)
     child.worker.close()
     return True
 
 
-def _tell(worker: socket.socket, message: dict[str, Any]) -> None:
+def _send(worker: socket.socket, message: dict[str, Any]) -> None:
     with contextlib.suppress(OSError):  # The worker may have disconnected.
         worker.send(json.dumps(message).encode())
 
 
-def _become(order: dict[str, Any], files: list[int]) -> NoReturn:
+def _run_child(request: dict[str, Any], fds: list[int]) -> NoReturn:
     """Run the training program that a worker requested in this process, then exit."""
     code = 1
     try:
         # The protocol uses descriptors 3 to 5, and output goes to 1 and 2. Move the received descriptors out of that
         # range first, so that dup2 does not overwrite any of them.
-        requests, answers, memory, output = [_move(file) for file in files]
-        for file, to in (requests, 3), (answers, 4), (memory, 5), (output, 1), (output, 2):
-            os.dup2(file, to, inheritable=to < 3)
-        for file in requests, answers, memory, output:
-            os.close(file)
+        requests, responses, memory, output = [_move_descriptor(fd) for fd in fds]
+        for fd, target in (requests, 3), (responses, 4), (memory, 5), (output, 1), (output, 2):
+            os.dup2(fd, target, inheritable=target < 3)
+        for fd in requests, responses, memory, output:
+            os.close(fd)
         os.environ.clear()
-        os.environ.update(dict(variable.split("=", 1) for variable in order["environment"]))
+        os.environ.update(dict(variable.split("=", 1) for variable in request["environment"]))
         time.tzset()
-        os.chdir(order["folder"])
+        os.chdir(request["folder"])
         paths = [path for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path]
         sys.path[:0] = ["", *(path for path in paths if path not in sys.path)]
-        from weir.training import lines
+        from weir.training import protocol
 
-        lines.main()
+        protocol.main()
         code = 0
     except BaseException:
         traceback.print_exc()
@@ -207,11 +207,11 @@ def _become(order: dict[str, Any], files: list[int]) -> NoReturn:
         os._exit(code)
 
 
-def _move(file: int) -> int:
+def _move_descriptor(fd: int) -> int:
     import fcntl
 
-    moved = fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, 16)
-    os.close(file)
+    moved = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 16)
+    os.close(fd)
     return moved
 
 

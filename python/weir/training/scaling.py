@@ -9,7 +9,7 @@ from typing import Any
 import torch
 from torch.overrides import TorchFunctionMode
 
-from weir.training.forward import answer
+from weir.training.forward import run_forward
 
 _ROUNDS = {"round", "floor", "ceil", "trunc"}
 _CASTS = {"long", "int", "short", "char", "byte", "to", "type", "type_as", "as_tensor", "tensor"}
@@ -27,7 +27,7 @@ def integer_note(module: torch.nn.Module, request: Mapping[str, Any], inputs: Se
     tracker = _Tracker(features)
     module.eval()
     with contextlib.suppress(Exception), torch.no_grad(), tracker:  # The caller's own forward pass reports errors.
-        answer(module, features, embedded)
+        run_forward(module, features, embedded)
     return _NOTE if tracker.truncated else ""
 
 

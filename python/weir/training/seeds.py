@@ -8,21 +8,21 @@ from typing import Any
 import torch
 
 
-def sow(seed: int) -> None:
+def seed_all(seed: int) -> None:
     """Seed PyTorch, NumPy and `random`."""
-    sow_torch(seed)
+    seed_torch(seed)
     if random := sys.modules.get("random"):
         random.seed(seed)
     if numpy := sys.modules.get("numpy"):
         numpy.random.seed(seed & 0xFFFFFFFF)
 
 
-def sow_torch(seed: int) -> None:
+def seed_torch(seed: int) -> None:
     """Seed only PyTorch's CPU generator. `torch.manual_seed` probes for other devices, which is 100 times slower."""
     torch.default_generator.manual_seed(seed)
 
 
-def others() -> list[Any]:
+def other_generator_states() -> list[Any]:
     """Return the state of the NumPy and `random` generators, to detect whether a model uses them."""
     random, numpy = sys.modules.get("random"), sys.modules.get("numpy")
     return [random and random.getstate(), numpy and [str(part) for part in numpy.random.get_state()]]

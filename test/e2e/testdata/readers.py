@@ -34,17 +34,17 @@ print("pyarrow", parquet.column_names, numpy.allclose(parquet["prediction"], ser
 print("pandas", run.frame("lines.table").prediction.round(5).equals(pandas.Series(served).round(5)))
 
 subprocess.run([WEIR, "model", "pull", "read", "model", "--format", "onnx"], check=True, stdout=subprocess.DEVNULL)
-answer = onnxruntime.InferenceSession("model/model.onnx").run(None, {"features": table[["a", "b"]].to_numpy(numpy.float32)})[0]
-print("onnxruntime", numpy.allclose(answer.ravel(), served, rtol=1e-4, atol=1e-5))  # The summation order differs.
+output = onnxruntime.InferenceSession("model/model.onnx").run(None, {"features": table[["a", "b"]].to_numpy(numpy.float32)})[0]
+print("onnxruntime", numpy.allclose(output.ravel(), served, rtol=1e-4, atol=1e-5))  # The summation order differs.
 weights = safetensors.numpy.load_file("model/weights.safetensors")
 print("safetensors", sum(tensor.size for tensor in weights.values()) > 100)
 
 loss = trained.metrics().loss
 subprocess.run([WEIR, "run", "tensorboard", str(trained.number), "--dir", "logs"], check=True, stdout=subprocess.DEVNULL)
 trained.tensorboard("same")
-drawn = []
-for folder in ("logs", "same"):
-    runs = EventMultiplexer().AddRunsFromDirectory(folder)
+curves = []
+for directory in ("logs", "same"):
+    runs = EventMultiplexer().AddRunsFromDirectory(directory)
     runs.Reload()
-    drawn.append([(event.step, event.value) for event in runs.Scalars(f"read-{trained.number}/train", "loss")])
-print("tensorboard", drawn[0] == drawn[1] and numpy.allclose([value for _, value in drawn[0]], loss.dropna(), rtol=1e-6))
+    curves.append([(event.step, event.value) for event in runs.Scalars(f"read-{trained.number}/train", "loss")])
+print("tensorboard", curves[0] == curves[1] and numpy.allclose([value for _, value in curves[0]], loss.dropna(), rtol=1e-6))

@@ -10,16 +10,16 @@ address, model = sys.argv[1:]
 records = np.arange(2 * 64, dtype=np.float32).reshape(2, 64) % 17
 
 
-def say(what, answer):
-    print(f"{what}: {answer}".replace("\n", " "))
+def log(call, value):
+    print(f"{call}: {value}".replace("\n", " "))
 
 
-def look(client):
+def query_metadata(client):
     """Makes the calls that clients and perf_analyzer make before they predict."""
     for method in "is_server_live", "is_server_ready", "get_server_metadata", "get_model_repository_index":
-        say(method, getattr(client, method)())
+        log(method, getattr(client, method)())
     for method in "is_model_ready", "get_model_metadata", "get_model_config":
-        say(method, getattr(client, method)(model))
+        log(method, getattr(client, method)(model))
 
 
 def check(result):
@@ -27,48 +27,48 @@ def check(result):
     labels, probabilities = result.as_numpy("label"), result.as_numpy("probabilities")
     assert labels.shape == (2,) and probabilities.shape == (2, 10), (labels, probabilities)
     assert np.allclose(probabilities.sum(axis=1), 1), probabilities
-    texts = [label.decode() if isinstance(label, bytes) else label for label in labels]
-    return texts, probabilities
+    names = [label.decode() if isinstance(label, bytes) else label for label in labels]
+    return names, probabilities
 
 
-answers = []
+responses = []
 
 print("== HTTP", tritonclient.__name__)
 with tritonclient.http.InferenceServerClient(address) as client:
-    look(client)
+    query_metadata(client)
     for binary in False, True:
         tensor = tritonclient.http.InferInput("features", records.shape, "FP32")
         tensor.set_data_from_numpy(records, binary_data=binary)
         outputs = [tritonclient.http.InferRequestedOutput(name, binary_data=binary) for name in ("label", "probabilities")]
-        answers.append(check(client.infer(model, [tensor], outputs=outputs, request_id="a-1")))
-        say("infer, " + ("binary" if binary else "JSON"), answers[-1][0])
+        responses.append(check(client.infer(model, [tensor], outputs=outputs, request_id="a-1")))
+        log("infer, " + ("binary" if binary else "JSON"), responses[-1][0])
     tensor = tritonclient.http.InferInput("features", records.shape, "FP32")
     tensor.set_data_from_numpy(records)
-    answers.append(check(client.infer(model, [tensor], request_compression_algorithm="gzip", response_compression_algorithm="deflate")))
-    say("infer, compressed", answers[-1][0])
-    answers.append(check(client.async_infer(model, [tensor]).get_result()))
-    say("async_infer", answers[-1][0])
+    responses.append(check(client.infer(model, [tensor], request_compression_algorithm="gzip", response_compression_algorithm="deflate")))
+    log("infer, compressed", responses[-1][0])
+    responses.append(check(client.async_infer(model, [tensor]).get_result()))
+    log("async_infer", responses[-1][0])
     stats = client.get_inference_statistics(model)["model_stats"][0]
-    say("get_inference_statistics", {key: stats[key] for key in ("name", "inference_count", "execution_count")})
+    log("get_inference_statistics", {key: stats[key] for key in ("name", "inference_count", "execution_count")})
     try:
         client.infer("nobody", [tensor])
-    except tritonclient.utils.InferenceServerException as refusal:
-        say("infer, unknown model", refusal)
+    except tritonclient.utils.InferenceServerException as error:
+        log("infer, unknown model", error)
 
 print("== gRPC")
 with tritonclient.grpc.InferenceServerClient(address) as client:
-    look(client)
+    query_metadata(client)
     tensor = tritonclient.grpc.InferInput("features", records.shape, "FP32")
     tensor.set_data_from_numpy(records)
-    answers.append(check(client.infer(model, [tensor])))
-    say("infer", answers[-1][0])
+    responses.append(check(client.infer(model, [tensor])))
+    log("infer", responses[-1][0])
     stats = client.get_inference_statistics(model).model_stats[0]
-    say("get_inference_statistics", {"inference_count": stats.inference_count, "execution_count": stats.execution_count})
+    log("get_inference_statistics", {"inference_count": stats.inference_count, "execution_count": stats.execution_count})
     try:
         client.infer("nobody", [tensor])
-    except tritonclient.utils.InferenceServerException as refusal:
-        say("infer, unknown model", refusal)
+    except tritonclient.utils.InferenceServerException as error:
+        log("infer, unknown model", error)
 
-for labels, probabilities in answers:
-    assert labels == answers[0][0] and np.array_equal(probabilities, answers[0][1]), "the answers differ"
-print(f"all {len(answers)} answers are equal in every bit")
+for labels, probabilities in responses:
+    assert labels == responses[0][0] and np.array_equal(probabilities, responses[0][1]), "the answers differ"
+print(f"all {len(responses)} answers are equal in every bit")

@@ -10,11 +10,11 @@ import torch.nn.functional as F
 torch.set_default_dtype(torch.float64)
 
 
-def activated(x, layer):
+def activate(x, layer):
     return {"relu": torch.relu, "tanh": torch.tanh, "sigmoid": torch.sigmoid, "none": lambda x: x}[layer.get("activation", "relu")](x)
 
 
-def through(layers, image, tensors, x):
+def apply_layers(layers, image, tensors, x):
     """Applies the layers of a spec. Images are channels-last in Weir, and channels-first in PyTorch."""
     digits, first = len(str(len(layers) - 1)), None
     if image:
@@ -32,9 +32,9 @@ def through(layers, image, tensors, x):
             continue
         first = None
         if kind == "dense":
-            x = activated(F.linear(x, weight.T, bias), layer)
+            x = activate(F.linear(x, weight.T, bias), layer)
         elif kind == "conv2d":
-            x = activated(F.conv2d(x, weight.permute(3, 2, 0, 1), bias), layer)
+            x = activate(F.conv2d(x, weight.permute(3, 2, 0, 1), bias), layer)
         elif kind == "max_pool":
             x = F.max_pool2d(x, layer["size"])
         elif kind == "batch_norm":
@@ -57,15 +57,15 @@ def outputs(case, tensors, table):
     spec, rows = case["spec"], case["rows"]
     x = torch.tensor(case["features"]).view(rows, -1)
     if table is None:
-        return through(spec.get("layers", []), spec.get("image"), tensors, x)
-    places = torch.tensor(case["categories"])
-    bags = torch.tensor(case.get("bags") or range(len(places) + 1))
-    means = F.embedding_bag(places, table, bags, mode="mean", include_last_offset=True).view(rows, -1, table.shape[1])
+        return apply_layers(spec.get("layers", []), spec.get("image"), tensors, x)
+    indices = torch.tensor(case["categories"])
+    bags = torch.tensor(case.get("bags") or range(len(indices) + 1))
+    means = F.embedding_bag(indices, table, bags, mode="mean", include_last_offset=True).view(rows, -1, table.shape[1])
     factors = spec.get("factors", 0)
     weights, vectors = means.split([table.shape[1] - factors, factors], dim=2)
     if spec.get("layers"):
         x = torch.cat([x, vectors.flatten(1)], dim=1)
-    out = through(spec.get("layers", []), None, tensors, x) + weights.sum(dim=1)
+    out = apply_layers(spec.get("layers", []), None, tensors, x) + weights.sum(dim=1)
     if factors and out.shape[1] == 1 and spec.get("pairs", True):
         for i, j in itertools.combinations(range(vectors.shape[1]), 2):
             out = out + (vectors[:, i] * vectors[:, j]).sum(dim=1, keepdim=True)
@@ -84,7 +84,7 @@ def loss(case, out):
     return F.cross_entropy(out, labels, reduction="sum")
 
 
-def answer(case):
+def evaluate(case):
     tensors = {t["name"]: torch.tensor(t["values"], dtype=torch.float64).view(t["shape"]).requires_grad_() for t in case["tensors"]}
     table = torch.tensor(case["table"]).view(-1, case["dimension"]).requires_grad_() if case["table"] else None
     total = loss(case, outputs(case, tensors, table))
@@ -97,4 +97,4 @@ def answer(case):
     return {"loss": total.item(), "gradient": rounded(flat), "table": rounded(table.grad.flatten().tolist()) if table is not None else []}
 
 
-json.dump({case["name"]: answer(case) for case in json.load(sys.stdin)}, sys.stdout, indent=None, separators=(",", ":"))
+json.dump({case["name"]: evaluate(case) for case in json.load(sys.stdin)}, sys.stdout, indent=None, separators=(",", ":"))

@@ -168,7 +168,7 @@ WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     preset_sums: [Note.OPTIMIZER_STATE],
     **{use_state(action, wrapped): [Note.OPTIMIZER_STATE] for action in STATE_USES for wrapped in (True, False)},
 }
-REFUSED: dict[str, Callable[[nn.Module], Any]] = {
+REJECTED: dict[str, Callable[[nn.Module], Any]] = {
     "NAdam: not supported by the parameter servers": lambda net: weir.DistributedOptimizer(optim.NAdam(net.parameters())),
     "differentiable=True": lambda net: weir.DistributedOptimizer(optim.SGD(net.parameters(), differentiable=True)),
     "GradScaler skips the call after an overflow": overflow,
@@ -192,7 +192,7 @@ def main() -> None:
             warnings.simplefilter("always")
             case(fresh())
         assert [str(each.message) for each in caught] == [note.value for note in notes], (case, [e.message for e in caught])
-    for text, case in REFUSED.items():
+    for text, case in REJECTED.items():
         try:
             case(fresh())
         except (RuntimeError, TypeError, ValueError) as error:

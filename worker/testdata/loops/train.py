@@ -6,37 +6,37 @@ import socket
 from pathlib import Path
 from typing import Any
 
-import habits
+import patterns
 import torch
 import weir
-from weir.replica.batches import derive, seed_all
+from weir.replica.batches import derive_seed, seed_all
 
 FAULT_STEP = 20
 EPOCHS = 6
 
 
-def state_of(habit: habits.Habit) -> dict[str, list[float]]:
-    items = ((f"{i}.{name}", tensor) for i, module in enumerate(habit.modules) for name, tensor in module.state_dict().items())
+def state_of(pattern: patterns.Pattern) -> dict[str, list[float]]:
+    items = ((f"{i}.{name}", tensor) for i, module in enumerate(pattern.modules) for name, tensor in module.state_dict().items())
     return {name: tensor.reshape(-1).tolist() for name, tensor in items}
 
 
 def with_weir(name: str, rank: int, size: int) -> dict[str, list[float]]:
-    habit = getattr(habits, name)(rank, size)
-    opt = habit.wrap(weir.DistributedOptimizer)
-    habit.prepare(opt)
-    _generator = getattr(habit, "generator", None)  # Scripts usually hold a generator in a variable, where Weir looks for it.
-    if habit.loader:
-        loop = opt.batches(habit.loader, EPOCHS, seed=habit.seed)
+    pattern = getattr(patterns, name)(rank, size)
+    opt = pattern.wrap(weir.DistributedOptimizer)
+    pattern.prepare(opt)
+    _generator = getattr(pattern, "generator", None)  # Scripts usually hold a generator in a variable, where Weir looks for it.
+    if pattern.loader:
+        loop = opt.batches(pattern.loader, EPOCHS, seed=pattern.seed)
     else:
-        loop = ((step, habit.batch(step)) for step in opt.steps(habits.STEPS, seed=habit.seed))
+        loop = ((step, pattern.batch(step)) for step in opt.steps(patterns.STEPS, seed=pattern.seed))
     for step, batch in loop:
         if step == FAULT_STEP and rank == 0:
             await_fault()
-        habit.before(step)
-        habit.zero_grad(step, opt)
-        habit.step(opt, habit.backward(step, batch))
-        habit.after(step)
-    return state_of(habit)
+        pattern.before(step)
+        pattern.zero_grad(step, opt)
+        pattern.step(opt, pattern.backward(step, batch))
+        pattern.after(step)
+    return state_of(pattern)
 
 
 def await_fault() -> None:
@@ -47,50 +47,50 @@ def await_fault() -> None:
                 connection.recv(1)
 
 
-def load(habit: habits.Habit, step: int) -> tuple[int, Any]:
+def load(pattern: patterns.Pattern, step: int) -> tuple[int, Any]:
     """Returns the number of steps and one batch, by the rules in docs/guides/custom-loops.md and the loader's own sampler."""
-    loader = habit.loader
-    shares = 1 if isinstance(loader.sampler, torch.utils.data.DistributedSampler) else habit.size
+    loader = pattern.loader
+    shares = 1 if isinstance(loader.sampler, torch.utils.data.DistributedSampler) else pattern.size
     per_epoch = -(-len(loader) // shares)
     epoch, position = divmod(step, per_epoch)
     if shares == 1 and hasattr(loader.sampler, "set_epoch"):
         loader.sampler.set_epoch(epoch)
     else:
-        loader.generator.manual_seed(derive("epoch", habit.seed, epoch))
+        loader.generator.manual_seed(derive_seed("epoch", pattern.seed, epoch))
     order = list(loader.batch_sampler) * 2
-    seed_all(derive("batch", habit.seed, step, habit.rank))
-    return EPOCHS * per_epoch, loader.collate_fn([loader.dataset[i] for i in order[position * shares + habit.rank % shares]])
+    seed_all(derive_seed("batch", pattern.seed, step, pattern.rank))
+    return EPOCHS * per_epoch, loader.collate_fn([loader.dataset[i] for i in order[position * shares + pattern.rank % shares]])
 
 
 def with_torch(name: str, size: int) -> dict[str, list[float]]:
     """Trains with one module and PyTorch optimizer per replica, averaging gradients and float buffers before each step."""
-    replicas = [getattr(habits, name)(rank, size) for rank in range(size)]
-    optimizers = [habit.wrap(lambda inner: inner) for habit in replicas]
-    for habit, optimizer in zip(replicas, optimizers, strict=True):
-        habit.prepare(optimizer)
-    shares = [habit.count() / sum(other.count() for other in replicas) for habit in replicas]
-    for step in range(load(replicas[0], 0)[0] if replicas[0].loader else habits.STEPS):
-        for habit, optimizer in zip(replicas, optimizers, strict=True):
-            batch = load(habit, step)[1] if habit.loader else None
-            if habit.seed is not None:
-                seed_all(derive(habit.seed, step, habit.rank))
-            batch = batch or habit.batch(step)
-            habit.before(step)
-            habit.zero_grad(step, optimizer)
-            habit.backward(step, batch)
-        for copies in zip(*(habit.net.parameters() for habit in replicas), strict=True):
+    replicas = [getattr(patterns, name)(rank, size) for rank in range(size)]
+    optimizers = [pattern.wrap(lambda inner: inner) for pattern in replicas]
+    for pattern, optimizer in zip(replicas, optimizers, strict=True):
+        pattern.prepare(optimizer)
+    shares = [pattern.count() / sum(other.count() for other in replicas) for pattern in replicas]
+    for step in range(load(replicas[0], 0)[0] if replicas[0].loader else patterns.STEPS):
+        for pattern, optimizer in zip(replicas, optimizers, strict=True):
+            batch = load(pattern, step)[1] if pattern.loader else None
+            if pattern.seed is not None:
+                seed_all(derive_seed(pattern.seed, step, pattern.rank))
+            batch = batch or pattern.batch(step)
+            pattern.before(step)
+            pattern.zero_grad(step, optimizer)
+            pattern.backward(step, batch)
+        for copies in zip(*(pattern.net.parameters() for pattern in replicas), strict=True):
             if parts := [share * p.grad for share, p in zip(shares, copies, strict=True) if p.grad is not None]:
                 for parameter in copies:
                     parameter.grad = sum(parts)
-        for copies in zip(*(habit.net.buffers() for habit in replicas), strict=True):
+        for copies in zip(*(pattern.net.buffers() for pattern in replicas), strict=True):
             if copies[0].is_floating_point():
                 mean = sum(share * buffer for share, buffer in zip(shares, copies, strict=True))
                 for buffer in copies:
                     buffer.copy_(mean)
-        for habit, optimizer in zip(replicas, optimizers, strict=True):
-            habit.reduced()
+        for pattern, optimizer in zip(replicas, optimizers, strict=True):
+            pattern.reduced()
             optimizer.step()
-            habit.after(step)
+            pattern.after(step)
     return state_of(replicas[0])
 
 

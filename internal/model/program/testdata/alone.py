@@ -16,8 +16,8 @@ records, labels = torch.randn(batch, 784), torch.randint(0, 10, (batch,))
 for line in sys.stdin:
     times = []
     for _ in range(int(line)):
-        began = time.perf_counter()
+        started = time.perf_counter()
         net.zero_grad()
         loss(net(records), labels).backward()
-        times.append(round((time.perf_counter() - began) * 1e6))
+        times.append(round((time.perf_counter() - started) * 1e6))
     print(*times, flush=True)

@@ -44,8 +44,8 @@ def models_and_aliases() -> None:
         logged = mlflow.sklearn.log_model(model, name="iris", registered_model_name="iris", pip_requirements=["scikit-learn"])
         mlflow.log_metric("accuracy", 0.9, model_id=logged.model_id)
     client.set_registered_model_alias("iris", "champion", "1")
-    answers = mlflow.pyfunc.load_model("models:/iris@champion").predict(features)
-    assert (answers == model.predict(features)).all()
+    predictions = mlflow.pyfunc.load_model("models:/iris@champion").predict(features)
+    assert (predictions == model.predict(features)).all()
     assert mlflow.get_logged_model(logged.model_id).metrics[0].value == 0.9
     client.set_model_version_tag("iris", "1", "a", "b")
     client.update_registered_model("iris", "flowers")
@@ -84,10 +84,10 @@ def many_processes_log_to_one_run() -> None:
     for process in range(16):
         child = os.fork()
         if child == 0:
-            own = MlflowClient()
+            child_client = MlflowClient()
             for step in range(100):
                 now = int(time.time() * 1000)
-                own.log_batch(run.info.run_id, [Metric(f"{process}.{i}", step, now, step) for i in range(10)])
+                child_client.log_batch(run.info.run_id, [Metric(f"{process}.{i}", step, now, step) for i in range(10)])
             os._exit(0)
         children.append(child)
     assert not any(os.waitpid(child, 0)[1] for child in children)
@@ -96,7 +96,7 @@ def many_processes_log_to_one_run() -> None:
     assert [m.step for m in client.get_metric_history(run.info.run_id, "15.9")] == list(range(100))
 
 
-def what_is_deleted_comes_back() -> None:
+def delete_and_restore() -> None:
     experiment = mlflow.create_experiment("deleted", tags={"a": "b"})
     run = client.create_run(experiment).info.run_id
     client.set_terminated(run, "KILLED")
@@ -121,9 +121,9 @@ for part in (
     autologging,
     traces,
     many_processes_log_to_one_run,
-    what_is_deleted_comes_back,
+    delete_and_restore,
 ):
-    began = time.monotonic()
+    started = time.monotonic()
     part()
-    print(f"{part.__name__}: {time.monotonic() - began:.1f} s", flush=True)
+    print(f"{part.__name__}: {time.monotonic() - started:.1f} s", flush=True)
 print("logged")

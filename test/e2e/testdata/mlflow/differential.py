@@ -66,7 +66,7 @@ class Store:
             return {key: self.resolve(item) for key, item in value.items()}
         return value
 
-    def plain(self, value: Any, key: str = "") -> Any:
+    def normalize(self, value: Any, key: str = "") -> Any:
         """Returns a result as comparable data, with placeholders for IDs and without server-side timestamps."""
         if isinstance(value, str):
             for placeholder, actual in self.ids.items():
@@ -78,10 +78,10 @@ class Store:
         if isinstance(value, int) and not isinstance(value, bool):
             return str(value)  # HTTP has versions as strings.
         if isinstance(value, list | tuple):
-            return [self.plain(item) for item in value]
+            return [self.normalize(item) for item in value]
         if isinstance(value, dict):
-            return {key: self.plain(item, key) for key, item in value.items()}
-        return value if value is None or isinstance(value, bool | float) else self.plain(fields(value))
+            return {key: self.normalize(item, key) for key, item in value.items()}
+        return value if value is None or isinstance(value, bool | float) else self.normalize(fields(value))
 
     def call(self, method: str, arguments: list[Any], options: dict[str, Any]) -> Any:
         try:
@@ -135,13 +135,13 @@ class Sequence:
         self.random, self.counts = random.Random(seed), counts
         self.stores = Store(reference), Store(weir)
         self.prefix, self.serial = f"d{uuid.uuid4().hex[:8]}-", 0
-        self.made: dict[str, list[str]] = {"experiment": [], "run": [], "model": []}
+        self.created: dict[str, list[str]] = {"experiment": [], "run": [], "model": []}
         self.registered: list[str] = []
         self.sources: list[tuple[str, str]] = []
         self.trace: list[str] = []
         self.last: list[Any] = []
 
-    def both(self, method: str, *arguments: Any, makes: str = "", view: Callable[[Any], Any] = lambda x: x, **options: Any) -> Any:
+    def call_both(self, method: str, *arguments: Any, creates: str = "", view: Callable[[Any], Any] = lambda x: x, **options: Any) -> Any:
         """Calls both stores, and returns the common result, or None after an error."""
         self.trace.append(f"{method}{arguments} {options or ''}"[:400])
         time.sleep(0.001)  # Sorting by time needs distinct milliseconds.
@@ -153,11 +153,11 @@ class Sequence:
             if all(failed) and (results[0] == results[1] or results[0].code in UNSPECIFIC):
                 return None
             raise DifferenceError(f"MLflow: {results[0]}\nWeir:   {results[1]}")
-        if makes:
-            self.made[makes].append(f"<{makes} {len(self.made[makes])}>")
+        if creates:
+            self.created[creates].append(f"<{creates} {len(self.created[creates])}>")
             for store, result in zip(self.stores, results, strict=True):
-                store.ids[self.made[makes][-1]] = result.info.run_id if makes == "run" else getattr(result, "model_id", result)
-        expected, got = (store.plain(view(result), f"{makes}_id") for store, result in zip(self.stores, results, strict=True))
+                store.ids[self.created[creates][-1]] = result.info.run_id if creates == "run" else getattr(result, "model_id", result)
+        expected, got = (store.normalize(view(result), f"{creates}_id") for store, result in zip(self.stores, results, strict=True))
         if expected != got:
             raise DifferenceError(f"MLflow: {expected}\nWeir:   {got}".replace("x" * 1500, "x…"))
         self.counts["lists with several items"] += isinstance(got, list) and len(got) > 2
@@ -167,23 +167,26 @@ class Sequence:
     def pages(self, method: str, *arguments: Any, **options: Any) -> None:
         """Compares all pages of a search."""
         # Documented: only run searches have a maximum page size.
-        options["max_results"] = 10**6 if method == "search_runs" and self.chance(0.02) else self.one([2, 3, 100, 100])
-        while self.both(method, *arguments, view=lambda page: [bool(page.token), *page] if page else [], **options) and self.last[0].token:
+        options["max_results"] = 10**6 if method == "search_runs" and self.chance(0.02) else self.choose([2, 3, 100, 100])
+        while (
+            self.call_both(method, *arguments, view=lambda page: [bool(page.token), *page] if page else [], **options)
+            and self.last[0].token
+        ):
             for store, page in zip(self.stores, self.last, strict=True):
                 store.token = page.token.decode() if isinstance(page.token, bytes) else page.token
             options["page_token"] = "<token>"
 
-    def one(self, choices: Any) -> Any:
+    def choose(self, choices: Any) -> Any:
         return self.random.choice(choices)
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
 
-    def some(self, make: Callable[[], Any], most: int) -> list[Any]:
-        return [make() for _ in range(self.random.randint(0, most))]
+    def some(self, make: Callable[[], Any], limit: int) -> list[Any]:
+        return [make() for _ in range(self.random.randint(0, limit))]
 
     def existing(self, kind: str) -> str:
-        return self.one(self.made[kind]) if self.made[kind] and self.chance(0.96) else f"<no {kind}>"
+        return self.choose(self.created[kind]) if self.created[kind] and self.chance(0.96) else f"<no {kind}>"
 
     def number(self) -> int:
         self.serial += 1
@@ -191,69 +194,71 @@ class Sequence:
 
     def new_name(self) -> str:
         # Documented: a former name of an experiment stays reserved, and version numbers are never reused.
-        return f"{self.prefix}{self.one('abAB')}{self.number()}"
+        return f"{self.prefix}{self.choose('abAB')}{self.number()}"
 
     def tags(self) -> dict[str, str]:
-        return dict(self.some(lambda: (self.one(TAGS), self.one(STRINGS)), 2))
+        return dict(self.some(lambda: (self.choose(TAGS), self.choose(STRINGS)), 2))
 
     def key(self, keys: list[str]) -> str:
-        return self.one(keys) if self.chance(0.97) else ""
+        return self.choose(keys) if self.chance(0.97) else ""
 
-    def text_condition(self, name: str, values: list[str] = STRINGS, null: bool = False) -> str:
-        operator = self.one(["=", "!=", "!=", "LIKE", "ILIKE", *(["IS NULL", "IS NOT NULL"] if null else [])])
+    def string_condition(self, name: str, values: list[str] = STRINGS, null: bool = False) -> str:
+        operator = self.choose(["=", "!=", "!=", "LIKE", "ILIKE", *(["IS NULL", "IS NOT NULL"] if null else [])])
         if "NULL" in operator:
             return f"{name} {operator}"
-        return f"{name} {operator} '{self.one(PATTERNS if 'LIKE' in operator else values)}'"
+        return f"{name} {operator} '{self.choose(PATTERNS if 'LIKE' in operator else values)}'"
 
     def number_condition(self, name: str, values: list[Any]) -> str:
-        return f"{name} {self.one(['=', '!=', '<', '<=', '>', '>='])} {self.one(values)}"
+        return f"{name} {self.choose(['=', '!=', '<', '<=', '>', '>='])} {self.choose(values)}"
 
     def order(self, names: list[str]) -> list[str]:
-        return [name + self.one(["", " ASC", " DESC"]) for name in self.random.sample(names, self.random.randint(0, 2))]
+        return [name + self.choose(["", " ASC", " DESC"]) for name in self.random.sample(names, self.random.randint(0, 2))]
 
-    def own(self, *conditions: str) -> str:
+    def prefix_filter(self, *conditions: str) -> str:
         return " AND ".join([f"name LIKE '{self.prefix}%'", *conditions])
 
     def do_create_experiment(self) -> None:
-        name = self.one([self.new_name(), self.new_name(), f"{self.prefix}same", " "])
-        if len(self.made["experiment"]) < 3:
-            self.both("create_experiment", name, tags=self.tags(), makes="experiment")
+        name = self.choose([self.new_name(), self.new_name(), f"{self.prefix}same", " "])
+        if len(self.created["experiment"]) < 3:
+            self.call_both("create_experiment", name, tags=self.tags(), creates="experiment")
 
     def do_change_experiment(self) -> None:
         experiment = self.existing("experiment") if self.chance(0.95) else "a name"
         match self.random.randrange(8):
             case 0:
-                self.both("delete_experiment", experiment)
+                self.call_both("delete_experiment", experiment)
             case 1 | 2 | 3:
-                self.both("restore_experiment", experiment)
+                self.call_both("restore_experiment", experiment)
             case 4:
-                if (self.both("get_experiment", experiment) or {}).get("name") != f"{self.prefix}same":
-                    self.both("rename_experiment", experiment, self.new_name())
+                if (self.call_both("get_experiment", experiment) or {}).get("name") != f"{self.prefix}same":
+                    self.call_both("rename_experiment", experiment, self.new_name())
             case 5:
-                self.both("delete_experiment_tag", experiment, self.one(TAGS))
+                self.call_both("delete_experiment_tag", experiment, self.choose(TAGS))
             case _:
-                self.both("set_experiment_tag", experiment, self.key(TAGS), self.one(STRINGS))
-        if found := self.both("get_experiment", experiment):
-            self.both("get_experiment_by_name", self.one([found["name"], found["name"].upper()]))
+                self.call_both("set_experiment_tag", experiment, self.key(TAGS), self.choose(STRINGS))
+        if found := self.call_both("get_experiment", experiment):
+            self.call_both("get_experiment_by_name", self.choose([found["name"], found["name"].upper()]))
 
     def do_search_experiments(self) -> None:
-        conditions = self.some(lambda: self.one([self.text_condition(f"tags.`{self.one(TAGS)}`", null=True), "name LIKE '%-a%'"]), 1)
+        conditions = self.some(
+            lambda: self.choose([self.string_condition(f"tags.`{self.choose(TAGS)}`", null=True), "name LIKE '%-a%'"]), 1
+        )
         order = self.order(["name", "creation_time", "last_update_time"])
-        self.pages("search_experiments", self.one(VIEWS), filter_string=self.own(*conditions), order_by=order)
+        self.pages("search_experiments", self.choose(VIEWS), filter_string=self.prefix_filter(*conditions), order_by=order)
 
     def do_create_run(self) -> None:
-        tags, name = self.tags(), self.one(STRINGS[:-1])  # Documented: a run without a name is named by its number.
+        tags, name = self.tags(), self.choose(STRINGS[:-1])  # Documented: a run without a name is named by its number.
         if self.chance(0.2):
-            tags["mlflow.runName"] = self.one([name, name, "other"])
+            tags["mlflow.runName"] = self.choose([name, name, "other"])
         if self.chance(0.3):
             tags[PARENT] = self.existing("run")
         start = 1000 * self.random.randint(1, 9) + self.number()  # MLflow orders equal times by the random id.
-        self.both("create_run", self.existing("experiment"), start, tags, name, makes="run")
+        self.call_both("create_run", self.existing("experiment"), start, tags, name, creates="run")
 
     def metric(self) -> Metric:
-        value, when = self.one(NUMBERS), self.random.randint(1, 3)
+        value, when = self.choose(NUMBERS), self.random.randint(1, 3)
         if self.chance(0.15):  # MLflow orders NaN like zero among values with the same time and step.
-            value, when = math.nan, self.one([0, 4])
+            value, when = math.nan, self.choose([0, 4])
         return Metric(self.key(METRICS), value, when, self.random.randint(-1, 2))
 
     def do_log(self) -> None:
@@ -261,47 +266,49 @@ class Sequence:
         match self.random.randrange(4):
             case 0:
                 metric = self.metric()
-                self.both("log_metric", run, metric.key, metric.value, metric.timestamp, metric.step)
+                self.call_both("log_metric", run, metric.key, metric.value, metric.timestamp, metric.step)
             case 1:
-                self.both("log_param", run, self.key(PARAMS), self.one([*STRINGS, ""]))
+                self.call_both("log_param", run, self.key(PARAMS), self.choose([*STRINGS, ""]))
             case _:
-                params = [Param(key, self.one(STRINGS)) for key in self.random.sample(PARAMS, self.random.randint(0, 2))]
-                self.both("log_batch", run, self.some(self.metric, 4), params, [RunTag(*tag) for tag in self.tags().items()])
+                params = [Param(key, self.choose(STRINGS)) for key in self.random.sample(PARAMS, self.random.randint(0, 2))]
+                self.call_both("log_batch", run, self.some(self.metric, 4), params, [RunTag(*tag) for tag in self.tags().items()])
 
     def do_change_run(self) -> None:
         run = self.existing("run")
         match self.random.randrange(10):
             case 0:
-                self.both("delete_run", run)
+                self.call_both("delete_run", run)
             case 1:
                 # Documented: a run cannot be restored while its experiment is deleted.
-                found = self.both("get_run", run)
-                if not found or self.both("get_experiment", found["experiment_id"])["lifecycle_stage"] == "active":
-                    self.both("restore_run", run)
+                found = self.call_both("get_run", run)
+                if not found or self.call_both("get_experiment", found["experiment_id"])["lifecycle_stage"] == "active":
+                    self.call_both("restore_run", run)
             case 2:
-                self.both("set_terminated", run, self.one(STATUSES[2:]), 20_000 + self.random.randrange(3))
+                self.call_both("set_terminated", run, self.choose(STATUSES[2:]), 20_000 + self.random.randrange(3))
             case 3:
                 # Documented: a run has an end time if and only if its status is terminal.
-                ended = (self.both("get_run", run) or {}).get("end_time")
-                self.both("update_run", run, self.one([None, *(STATUSES[2:] if ended else STATUSES[:2])]), self.one([None, *STRINGS[:5]]))
+                ended = (self.call_both("get_run", run) or {}).get("end_time")
+                self.call_both(
+                    "update_run", run, self.choose([None, *(STATUSES[2:] if ended else STATUSES[:2])]), self.choose([None, *STRINGS[:5]])
+                )
             case 4 | 5:
-                self.both("set_tag", run, PARENT, self.existing("run"))
-                self.both("get_parent_run", run)
+                self.call_both("set_tag", run, PARENT, self.existing("run"))
+                self.call_both("get_parent_run", run)
             case 6:
-                self.both("delete_tag", run, self.one([*TAGS, PARENT]))
+                self.call_both("delete_tag", run, self.choose([*TAGS, PARENT]))
             case 7:
-                data = Dataset(self.one(["a", "b"]), self.one(["1", "2"]), "local", "{}")
-                self.both("log_inputs", run, [DatasetInput(data, [InputTag("mlflow.data.context", self.one(["train", "test"]))])])
+                data = Dataset(self.choose(["a", "b"]), self.choose(["1", "2"]), "local", "{}")
+                self.call_both("log_inputs", run, [DatasetInput(data, [InputTag("mlflow.data.context", self.choose(["train", "test"]))])])
             case _:
-                self.both("set_tag", run, self.key([*TAGS, "mlflow.runName"]), self.one(STRINGS[:-1]))
+                self.call_both("set_tag", run, self.key([*TAGS, "mlflow.runName"]), self.choose(STRINGS[:-1]))
 
     def do_read_run(self) -> None:
         run = self.existing("run")
-        if self.both("get_run", run):  # Documented: the history of an unknown run is an error.
-            self.both("get_metric_history", run, self.one(METRICS))
+        if self.call_both("get_run", run):  # Documented: the history of an unknown run is an error.
+            self.call_both("get_metric_history", run, self.choose(METRICS))
 
     def do_search_runs(self) -> None:
-        experiments = self.made["experiment"] if self.chance(0.7) else [self.existing("experiment")]
+        experiments = self.created["experiment"] if self.chance(0.7) else [self.existing("experiment")]
         runs = self.stores[0].call("search_runs", [experiments, "", ViewType.ALL], {})
         # Documented: a key that no run has also matches longer keys that end with it.
         metrics = [f"metrics.`{key}`" for key in METRICS if key != "loss" or any(key in run.data.metrics for run in runs)]
@@ -309,106 +316,114 @@ class Sequence:
         tags = [f"tags.`{key}`" for key in [*TAGS, "mlflow.runName"]]
         times = ["attributes.start_time", "attributes.created", "end_time"]
         conditions = [
-            lambda: self.number_condition(self.one(metrics), NUMBERS[:-1]),
-            lambda: self.number_condition(self.one(metrics), NUMBERS[:-1]),
-            lambda: self.text_condition(self.one(params), null=True),
-            lambda: self.text_condition(self.one(params), null=True),
-            lambda: self.text_condition(self.one(tags), null=True),
-            lambda: self.text_condition(self.one(["attributes.run_name", "attributes.`Run Name`"])),
-            lambda: self.number_condition(self.one(times), [3000, 6000, 20_001]),
-            lambda: f"tags.{PARENT} " + self.one(["IS NULL", "IS NOT NULL", f"= '{self.existing('run')}'", f"!= '{self.existing('run')}'"]),
-            lambda: "status " + self.one([f"= '{self.one(STATUSES)}'", f"!= '{self.one(STATUSES)}'", "LIKE 'F%'", "ILIKE '%ed'"]),
-            lambda: f"run_id {self.one(['IN', 'NOT IN'])} ('{self.existing('run')}', '{self.existing('run')}')",
+            lambda: self.number_condition(self.choose(metrics), NUMBERS[:-1]),
+            lambda: self.number_condition(self.choose(metrics), NUMBERS[:-1]),
+            lambda: self.string_condition(self.choose(params), null=True),
+            lambda: self.string_condition(self.choose(params), null=True),
+            lambda: self.string_condition(self.choose(tags), null=True),
+            lambda: self.string_condition(self.choose(["attributes.run_name", "attributes.`Run Name`"])),
+            lambda: self.number_condition(self.choose(times), [3000, 6000, 20_001]),
+            lambda: (
+                f"tags.{PARENT} " + self.choose(["IS NULL", "IS NOT NULL", f"= '{self.existing('run')}'", f"!= '{self.existing('run')}'"])
+            ),
+            lambda: "status " + self.choose([f"= '{self.choose(STATUSES)}'", f"!= '{self.choose(STATUSES)}'", "LIKE 'F%'", "ILIKE '%ed'"]),
+            lambda: f"run_id {self.choose(['IN', 'NOT IN'])} ('{self.existing('run')}', '{self.existing('run')}')",
         ]
-        text = " and ".join(self.some(lambda: self.one(conditions)(), 2))
+        text = " and ".join(self.some(lambda: self.choose(conditions)(), 2))
         if self.chance(0.04):
-            text = self.one(["metrics.loss >", "params.lr = x", "tags.a = 'b' OR tags.a = 'c'", "metrics.loss = 'a'", "color = 'red'"])
+            text = self.choose(["metrics.loss >", "params.lr = x", "tags.a = 'b' OR tags.a = 'c'", "metrics.loss = 'a'", "color = 'red'"])
         order = self.order([*metrics, *params, *tags, *times[1:], "attributes.status", "run_name"])
-        self.pages("search_runs", experiments, text, self.one(VIEWS), order_by=order)
+        self.pages("search_runs", experiments, text, self.choose(VIEWS), order_by=order)
 
     def do_files(self) -> None:
-        run, path = self.existing("run"), self.one(["model/weights.txt", "model/code/a b.py", "model/weights.txt"])
-        if self.both("log_text", run, self.one(STRINGS), path):
+        run, path = self.existing("run"), self.choose(["model/weights.txt", "model/code/a b.py", "model/weights.txt"])
+        if self.call_both("log_text", run, self.choose(STRINGS), path):
             self.sources.append((f"runs:/{run}/model", run))
-        self.both("list_artifacts", run, self.one([None, "model", "model/code", "nothing"]))
+        self.call_both("list_artifacts", run, self.choose([None, "model", "model/code", "nothing"]))
 
     def do_logged_model(self) -> None:
         model, run = self.existing("model"), self.existing("run")
-        match self.random.randrange(10) if self.made["model"] else 0:
+        match self.random.randrange(10) if self.created["model"] else 0:
             case 0 | 1:
-                options = {"tags": self.tags(), "params": {"team": self.one(STRINGS)}, "model_type": self.one([None, "tree"])}
-                if self.both("create_logged_model", self.existing("experiment"), self.one("abc"), run, makes="model", **options):
-                    self.both("log_model_artifact", self.made["model"][-1], __file__)
-                    self.sources.append((f"models:/{self.made['model'][-1]}", run))
+                options = {"tags": self.tags(), "params": {"team": self.choose(STRINGS)}, "model_type": self.choose([None, "tree"])}
+                if self.call_both("create_logged_model", self.existing("experiment"), self.choose("abc"), run, creates="model", **options):
+                    self.call_both("log_model_artifact", self.created["model"][-1], __file__)
+                    self.sources.append((f"models:/{self.created['model'][-1]}", run))
             case 2:
-                self.both("set_logged_model_tags", model, self.tags())
+                self.call_both("set_logged_model_tags", model, self.tags())
             case 3:
-                self.both("delete_logged_model_tag", model, self.one(TAGS))
+                self.call_both("delete_logged_model_tag", model, self.choose(TAGS))
             case 4:
-                self.both("finalize_logged_model", model, self.one(["READY", "FAILED"]))
+                self.call_both("finalize_logged_model", model, self.choose(["READY", "FAILED"]))
             case 5:
-                self.both("log_model_params", model, {self.one(["team", f"p{self.number()}"]): f"value {self.number()}"})
+                self.call_both("log_model_params", model, {self.choose(["team", f"p{self.number()}"]): f"value {self.number()}"})
             case 6 if self.chance(0.3):
-                self.both("delete_logged_model", model)
+                self.call_both("delete_logged_model", model)
                 self.sources = [source for source in self.sources if model not in source[0]]
-            case _ if model in self.made["model"]:
+            case _ if model in self.created["model"]:
                 data, step = (
-                    self.one([{}, {"dataset_name": "a", "dataset_digest": "1"}, {"dataset_name": "b", "dataset_digest": "2"}]),
+                    self.choose([{}, {"dataset_name": "a", "dataset_digest": "1"}, {"dataset_name": "b", "dataset_digest": "2"}]),
                     self.number(),
                 )
-                self.both("log_metric", run, "score", self.one(NUMBERS), step, step, model_id=model, **data)
-        self.both("get_logged_model", model)
+                self.call_both("log_metric", run, "score", self.choose(NUMBERS), step, step, model_id=model, **data)
+        self.call_both("get_logged_model", model)
 
     def do_search_logged_models(self) -> None:
         conditions = [
-            self.text_condition(self.one(["params.team", "tags.team", "name"]), [*STRINGS, "a", "b"]),
-            self.text_condition("model_type", ["tree"]),
+            self.string_condition(self.choose(["params.team", "tags.team", "name"]), [*STRINGS, "a", "b"]),
+            self.string_condition("model_type", ["tree"]),
             self.number_condition("metrics.score", NUMBERS[:-1]),
-            f"status = '{self.one(['READY', 'PENDING', 'FAILED'])}'",
+            f"status = '{self.choose(['READY', 'PENDING', 'FAILED'])}'",
         ]
         order = [{"field_name": name} for name in ("name", "creation_time", "last_updated_timestamp", "metrics.score")]
         order.append({"field_name": "metrics.score", "dataset_name": "a"})
         self.pages(
             "search_logged_models",
-            self.made["experiment"],
-            filter_string=" AND ".join(self.some(lambda: self.one(conditions), 1)) or None,  # MLflow's tokens need None.
-            datasets=self.one([None, None, [{"dataset_name": "b"}]]),
-            order_by=self.some(lambda: self.one(order) | {"ascending": self.chance(0.5)}, 1) or None,
+            self.created["experiment"],
+            filter_string=" AND ".join(self.some(lambda: self.choose(conditions), 1)) or None,  # MLflow's tokens need None.
+            datasets=self.choose([None, None, [{"dataset_name": "b"}]]),
+            order_by=self.some(lambda: self.choose(order) | {"ascending": self.chance(0.5)}, 1) or None,
         )
 
     def model_name(self) -> str:
-        return self.one(self.registered) if self.registered and self.chance(0.94) else self.one([f"{self.prefix}none", "a/b"])
+        return self.choose(self.registered) if self.registered and self.chance(0.94) else self.choose([f"{self.prefix}none", "a/b"])
 
     def version(self) -> str:
-        return self.one(["1", "1", "1", "2", "2", "3", "4", "0"])
+        return self.choose(["1", "1", "1", "2", "2", "3", "4", "0"])
 
     def do_registered_model(self) -> None:
         name = self.model_name()
         match self.random.randrange(6) if len(self.registered) > 1 else 0:
             case 0:
                 name = name if name in self.registered and self.chance(0.3) else self.new_name()
-                if self.both("create_registered_model", name, self.tags(), self.one([None, "text"])):
+                if self.call_both("create_registered_model", name, self.tags(), self.choose([None, "text"])):
                     self.registered.append(name)
             case 1:
-                self.both("update_registered_model", name, self.one(STRINGS))
+                self.call_both("update_registered_model", name, self.choose(STRINGS))
             case 2:
-                self.both("delete_registered_model_tag", name, self.one(TAGS))
+                self.call_both("delete_registered_model_tag", name, self.choose(TAGS))
             case 3 if self.chance(0.4):
-                if self.both("delete_registered_model", name):
+                if self.call_both("delete_registered_model", name):
                     self.registered.remove(name)
             case _:
-                self.both("set_registered_model_tag", name, self.key(TAGS), self.one(STRINGS))
-        self.both("get_registered_model", name)
+                self.call_both("set_registered_model_tag", name, self.key(TAGS), self.choose(STRINGS))
+        self.call_both("get_registered_model", name)
 
     def do_create_version(self) -> None:
         if not self.sources:  # Documented: a version needs files that were logged to the cluster.
             return self.do_files()
-        name, (source, run) = self.model_name(), self.one(self.sources)
+        name, (source, run) = self.model_name(), self.choose(self.sources)
         if self.chance(0.2) and name in self.registered:
-            self.both("copy_model_version", f"models:/{self.one(self.registered)}/{self.version()}", name)
+            self.call_both("copy_model_version", f"models:/{self.choose(self.registered)}/{self.version()}", name)
         for _ in range(self.random.randint(1, 2)):
-            self.both(
-                "create_model_version", name, source, self.one([run, None]), self.tags(), self.one([None, "link"]), self.one([None, "text"])
+            self.call_both(
+                "create_model_version",
+                name,
+                source,
+                self.choose([run, None]),
+                self.tags(),
+                self.choose([None, "link"]),
+                self.choose([None, "text"]),
             )
         return None
 
@@ -416,50 +431,50 @@ class Sequence:
         name, version = self.model_name(), self.version()
         match self.random.randrange(10):
             case 0 | 1 | 2:
-                self.both("transition_model_version_stage", name, version, self.one(STAGES), self.chance(0.5))
+                self.call_both("transition_model_version_stage", name, version, self.choose(STAGES), self.chance(0.5))
             case 3:
-                self.both("update_model_version", name, version, self.one(STRINGS))
+                self.call_both("update_model_version", name, version, self.choose(STRINGS))
             case 4:
-                self.both("set_model_version_tag", name, version, self.one(TAGS), self.one(STRINGS))
+                self.call_both("set_model_version_tag", name, version, self.choose(TAGS), self.choose(STRINGS))
             case 5:
-                self.both("delete_model_version_tag", name, version, self.one(TAGS))
+                self.call_both("delete_model_version_tag", name, version, self.choose(TAGS))
             case 6 | 7:
-                self.both("set_registered_model_alias", name, self.one(ALIASES), version)
+                self.call_both("set_registered_model_alias", name, self.choose(ALIASES), version)
             case 8:
-                self.both("delete_registered_model_alias", name, self.one(ALIASES[:2]))
+                self.call_both("delete_registered_model_alias", name, self.choose(ALIASES[:2]))
             case _:
-                self.both("delete_model_version", name, version)
+                self.call_both("delete_model_version", name, version)
 
     def do_read_version(self) -> None:
         name, version = self.model_name(), self.version()
-        self.both("get_model_version", name, version, view=lambda found: [found, sorted(found.aliases)])
-        self.both("get_model_version_download_uri", name, version, view=lambda uri: uri.split("/")[-2:])
-        self.both("get_model_version_by_alias", name, self.one(ALIASES[:-1]))
-        self.both(
+        self.call_both("get_model_version", name, version, view=lambda found: [found, sorted(found.aliases)])
+        self.call_both("get_model_version_download_uri", name, version, view=lambda uri: uri.split("/")[-2:])
+        self.call_both("get_model_version_by_alias", name, self.choose(ALIASES[:-1]))
+        self.call_both(
             "get_latest_versions",
             name,
-            self.some(lambda: self.one(STAGES), 2),
+            self.some(lambda: self.choose(STAGES), 2),
             view=lambda all_: sorted(all_, key=lambda v: int(v.version)),
         )
 
     def do_search_registry(self) -> None:
-        tag = self.text_condition(f"tags.`{self.one(TAGS)}`")
+        tag = self.string_condition(f"tags.`{self.choose(TAGS)}`")
         if self.chance(0.3):
             order = self.order(["name", "last_updated_timestamp"])
-            return self.pages("search_registered_models", self.own(*self.some(lambda: tag, 1)), order_by=order)
-        conditions = [tag, self.number_condition("version_number", [1, 2]), f"run_id {self.one(['=', '!='])} '{self.existing('run')}'"]
+            return self.pages("search_registered_models", self.prefix_filter(*self.some(lambda: tag, 1)), order_by=order)
+        conditions = [tag, self.number_condition("version_number", [1, 2]), f"run_id {self.choose(['=', '!='])} '{self.existing('run')}'"]
         order = self.order(["name", "version_number", "creation_timestamp", "last_updated_timestamp"])
-        return self.pages("search_model_versions", self.own(*self.some(lambda: self.one(conditions), 1)), order_by=order)
+        return self.pages("search_model_versions", self.prefix_filter(*self.some(lambda: self.choose(conditions), 1)), order_by=order)
 
     def run(self, calls: int) -> None:
-        self.both("create_experiment", self.new_name(), makes="experiment")
+        self.call_both("create_experiment", self.new_name(), creates="experiment")
         often = [self.do_create_run, self.do_log, self.do_log, self.do_change_run, self.do_search_runs, self.do_change_version]
         actions = [getattr(self, name) for name in dir(self) if name.startswith("do_")] + 2 * often
         try:
             while len(self.trace) < calls:
-                self.one(actions)()
-            self.both("search_runs", self.made["experiment"], "", ViewType.ALL)
-            self.both("search_model_versions", self.own())
+                self.choose(actions)()
+            self.call_both("search_runs", self.created["experiment"], "", ViewType.ALL)
+            self.call_both("search_model_versions", self.prefix_filter())
         finally:
             for name in self.registered:
                 self.stores[1].client.delete_registered_model(name)

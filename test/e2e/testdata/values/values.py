@@ -12,19 +12,19 @@ SEEDS = [1, 2, 3]
 WORDS = ["", "null", "7", "é", "日本", "a b", '"', "\\", "${x}", "$${", "--flag", "@file", "\n", "\0", "<&>", "{", "NaN"]
 
 
-def text(draw: random.Random) -> str:
-    return "".join(draw.choices(WORDS, k=draw.choice([1, 1, 3])))
+def text(rng: random.Random) -> str:
+    return "".join(rng.choices(WORDS, k=rng.choice([1, 1, 3])))
 
 
-def number(draw: random.Random) -> float:
-    return draw.choice([0.1, -0.0, 1e-7, 1e300, 3.0, float("nan"), float("-inf"), draw.random()])
+def number(rng: random.Random) -> float:
+    return rng.choice([0.1, -0.0, 1e-7, 1e300, 3.0, float("nan"), float("-inf"), rng.random()])
 
 
-def value(draw: random.Random, depth: int = 2) -> Any:
-    if depth and draw.random() < 0.6:
-        items = [value(draw, depth - 1) for _ in range(draw.randrange(4))]
-        return draw.choice([items, tuple(items), {draw.choice([text(draw), draw.randrange(20)]): item for item in items}])
-    return draw.choice([None, True, draw.getrandbits(draw.choice([4, 63, 80])), number(draw), text(draw)])
+def value(rng: random.Random, depth: int = 2) -> Any:
+    if depth and rng.random() < 0.6:
+        items = [value(rng, depth - 1) for _ in range(rng.randrange(4))]
+        return rng.choice([items, tuple(items), {rng.choice([text(rng), rng.randrange(20)]): item for item in items}])
+    return rng.choice([None, True, rng.getrandbits(rng.choice([4, 63, 80])), number(rng), text(rng)])
 
 
 class Values(NamedTuple):
@@ -40,18 +40,18 @@ class Values(NamedTuple):
 
 @weir.operator
 def make(seed: int) -> Values:
-    draw = random.Random(seed)
+    rng = random.Random(seed)
     size = [5, 400, 20_000][seed % 3]  # stored inline, stored as a blob, and too long for a command line
     path = Path("same-name.txt")
     path.write_text(str(seed))
     return Values(
-        text(draw),
-        number(draw),
-        draw.getrandbits(70),
+        text(rng),
+        number(rng),
+        rng.getrandbits(70),
         seed if seed % 2 else None,
-        [value(draw) for _ in range(size)],
-        {f"{text(draw)}{draw.randrange(size)}": value(draw) for _ in range(size)},
-        "".join(text(draw) for _ in range(4 * size)),
+        [value(rng) for _ in range(size)],
+        {f"{text(rng)}{rng.randrange(size)}": value(rng) for _ in range(size)},
+        "".join(text(rng) for _ in range(4 * size)),
         path,
     )
 
@@ -73,9 +73,9 @@ def join(texts: list[str], files: list[weir.File]) -> list[str]:
 def load() -> weir.Table:
     import pandas
 
-    draw = random.Random(1)
-    columns = {"rooms": [draw.randrange(9) for _ in range(5)], 2: [number(draw) for _ in range(5)], "pair": [(1, 2)] * 5}
-    return pandas.DataFrame(columns, index=draw.sample(range(100), 5))
+    rng = random.Random(1)
+    columns = {"rooms": [rng.randrange(9) for _ in range(5)], 2: [number(rng) for _ in range(5)], "pair": [(1, 2)] * 5}
+    return pandas.DataFrame(columns, index=rng.sample(range(100), 5))
 
 
 @weir.operator
@@ -100,19 +100,24 @@ def show(numbers: list[int]) -> str:
 
 @weir.workflow
 def values() -> dict[str, Any]:
-    with weir.each(SEEDS, step="seeds") as one:
-        made = make(one.item)
-        described = describe(*(getattr(made, name) for name in Values._fields[:-1]), f"{made.maybe} {made.count}")
+    with weir.each(SEEDS, step="seeds") as loop:
+        generated = make(loop.item)
+        described = describe(*(getattr(generated, name) for name in Values._fields[:-1]), f"{generated.maybe} {generated.count}")
     with weir.each(nothing(), step="never") as none:
         numbers = echo(none.item)
-    return {"described": described, "joined": join(made.long_text, made.file), "table": describe_table(load()), "empty": show(numbers)}
+    return {
+        "described": described,
+        "joined": join(generated.long_text, generated.file),
+        "table": describe_table(load()),
+        "empty": show(numbers),
+    }
 
 
 if __name__ == "__main__":
     run = weir.submit(values)
-    here = values.run()
+    local = values.run()
     run.wait(quiet=True)
     for name in ("described", "joined", "table", "empty"):
-        if here[name] != run[name]:
-            sys.exit(f"{name} differs:\nhere    {here[name]}\ncluster {run[name]}")
+        if local[name] != run[name]:
+            sys.exit(f"{name} differs:\nhere    {local[name]}\ncluster {run[name]}")
     print(run["empty"], run["joined"][1:], [row[5].split()[0] for row in run["described"]])

@@ -32,16 +32,16 @@ ROWS = 60
 rng = random.Random()
 
 
-def some_day() -> datetime:
+def random_day() -> datetime:
     return START + timedelta(days=rng.randrange(0, 100, 3))
 
 
-def some_instant() -> str:
-    at = some_day() + timedelta(hours=rng.choice([0, 0, 1, 23]), milliseconds=rng.choice([0, 0, 250, 500]))
+def random_instant() -> str:
+    at = random_day() + timedelta(hours=rng.choice([0, 0, 1, 23]), milliseconds=rng.choice([0, 0, 250, 500]))
     return at.replace(tzinfo=UTC).astimezone(timezone(timedelta(hours=rng.choice([-8, 0, 9])))).isoformat()
 
 
-def some_id() -> int:
+def random_id() -> int:
     return rng.choice([1700000000000000000, -(2**62), 2**53]) + rng.randrange(8)
 
 
@@ -51,14 +51,14 @@ COLUMNS: dict[str, tuple[Callable[[], object], str]] = {
     "m": (lambda: rng.randrange(12), "m::bigint"),
     "x": (lambda: round(rng.gauss(0, 30), 3), "x::double"),
     "y": (lambda: rng.lognormvariate(0, 2), "y::double"),
-    "id": (some_id, "id::bigint"),
-    "other": (some_id, "other::bigint"),
+    "id": (random_id, "id::bigint"),
+    "other": (random_id, "other::bigint"),
     "hash": (lambda: 2**64 - 1 - rng.randrange(200, 210), "hash::ubigint"),
-    "iso": (lambda: some_day().strftime("%Y-%m-%d"), "iso::date"),
-    "dmy": (lambda: some_day().strftime("%d.%m.%Y"), "strptime(dmy, '%d.%m.%Y')::date"),
-    "mdy": (lambda: "{0.month}/{0.day}/{0.year}".format(some_day()), "strptime(mdy, '%m/%d/%Y')::date"),
-    "named": (lambda: some_day().strftime("%b %d, %Y"), "strptime(named, '%b %d, %Y')::date"),
-    "instant": (some_instant, "instant::timestamptz::timestamp"),
+    "iso": (lambda: random_day().strftime("%Y-%m-%d"), "iso::date"),
+    "dmy": (lambda: random_day().strftime("%d.%m.%Y"), "strptime(dmy, '%d.%m.%Y')::date"),
+    "mdy": (lambda: "{0.month}/{0.day}/{0.year}".format(random_day()), "strptime(mdy, '%m/%d/%Y')::date"),
+    "named": (lambda: random_day().strftime("%b %d, %Y"), "strptime(named, '%b %d, %Y')::date"),
+    "instant": (random_instant, "instant::timestamptz::timestamp"),
     "city": (lambda: rng.choice(WORDS), "city"),
     "code": (lambda: rng.choice(CODES), "code"),
     "flag": (lambda: rng.choice(["true", "False", "1", "0"]), "flag::boolean"),
@@ -87,13 +87,13 @@ def pick(depth: int, leaves: list[Callable[[], Pair]], branches: list[Callable[[
     return rng.choice(leaves if depth <= 0 else branches + leaves[:1])()
 
 
-def either(kind: Callable[[int], Pair], d: int) -> Pair:
+def conditional(kind: Callable[[int], Pair], d: int) -> Pair:
     if rng.random() < 0.5:
         return same("coalesce({}, {})", kind(d), kind(d))
-    return form("if({}, {}, {})", "choose({}, {}, {})", truth(d), kind(d), kind(d))
+    return form("if({}, {}, {})", "choose({}, {}, {})", boolean(d), kind(d), kind(d))
 
 
-def whole(text: object) -> Pair:
+def hugeint(text: object) -> Pair:
     return f"({text})", f"({text})::hugeint"
 
 
@@ -102,35 +102,35 @@ def integer(depth: int) -> Pair:
     part = rng.choice(["year", "month", "day", "hour", "minute", "dayofyear", "weekday"])
     return pick(
         depth,
-        [lambda: whole(rng.choice("nm")), lambda: whole(rng.randrange(-5, 30)), lambda: same(part + "({})", column(*TIMES))],
+        [lambda: hugeint(rng.choice("nm")), lambda: hugeint(rng.randrange(-5, 30)), lambda: same(part + "({})", column(*TIMES))],
         [
             lambda: same("({} " + rng.choice("+-*") + " {})", integer(d), integer(d)),
             lambda: form("({} % {})", "({} % nullif({}, 0))", integer(d), integer(d)),
-            lambda: same("({} % {})", wide(d), whole(rng.randrange(2, 1000))),
+            lambda: same("({} % {})", large_integer(d), hugeint(rng.randrange(2, 1000))),
             lambda: same(part + "({})", time(d)),
             lambda: same("abs({})", integer(d)),
             lambda: same("length({})", string(d)),
             lambda: form("max({}, {})", "larger({}, {})", integer(d), integer(d)),
-            lambda: either(integer, d),
+            lambda: conditional(integer, d),
         ],
     )
 
 
-def wide(depth: int) -> Pair:
+def large_integer(depth: int) -> Pair:
     d = depth - 1
     return pick(
         depth,
-        [lambda: whole(rng.choice(["id", "other", "hash"])), lambda: whole(some_id())],
+        [lambda: hugeint(rng.choice(["id", "other", "hash"])), lambda: hugeint(random_id())],
         [
-            lambda: same("({} " + rng.choice("+-") + " {})", wide(d), whole(rng.choice("nm"))),
-            lambda: same("({} - {})", whole("id"), whole("other")),
-            lambda: same("({} * 2)", whole("id")),
-            lambda: same(rng.choice(["abs({})", "(-{})"]), wide(d)),
-            lambda: form("floor({})", "{}", wide(d)),  # DuckDB converts to a float first.
-            lambda: form("round({}, -1)", "round({}, -1)", wide(0)),
-            lambda: form("(({0} - {0} % 10) / 10)", "({0} // 10)", wide(0)),  # A quotient without a remainder is exact.
-            lambda: form("min({}, {})", "smaller({}, {})", wide(d), wide(d)),
-            lambda: either(wide, d),
+            lambda: same("({} " + rng.choice("+-") + " {})", large_integer(d), hugeint(rng.choice("nm"))),
+            lambda: same("({} - {})", hugeint("id"), hugeint("other")),
+            lambda: same("({} * 2)", hugeint("id")),
+            lambda: same(rng.choice(["abs({})", "(-{})"]), large_integer(d)),
+            lambda: form("floor({})", "{}", large_integer(d)),  # DuckDB converts to a float first.
+            lambda: form("round({}, -1)", "round({}, -1)", large_integer(0)),
+            lambda: form("(({0} - {0} % 10) / 10)", "({0} // 10)", large_integer(0)),  # A quotient without a remainder is exact.
+            lambda: form("min({}, {})", "smaller({}, {})", large_integer(d), large_integer(d)),
+            lambda: conditional(large_integer, d),
         ],
     )
 
@@ -150,7 +150,7 @@ def real(depth: int) -> Pair:
             lambda: form("round({}, 2)", "(round({} * 100) / 100)", real(d)),
             lambda: form("sqrt({})", "finite(try(sqrt({})))", real(d)),
             lambda: form("seconds({})", "epoch({})", time(d)),
-            lambda: either(real, d),
+            lambda: conditional(real, d),
         ],
     )
 
@@ -168,7 +168,7 @@ def inexact(depth: int) -> Pair:
 
 
 def day() -> Pair:
-    at = some_day()
+    at = random_day()
     text = at.strftime(rng.choice(["%Y-%m-%d", "%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M:%SZ", "%d %B %Y"]))
     return f'"{text}"', f"timestamp '{at}'"
 
@@ -177,7 +177,7 @@ def time(depth: int) -> Pair:
     return pick(
         depth,
         [lambda: column(*TIMES)],
-        [lambda: either(time, depth - 1), lambda: form("time({})", "{}", time(depth - 1)), lambda: ("time(dmy, DMY)", "dmy")],
+        [lambda: conditional(time, depth - 1), lambda: form("time({})", "{}", time(depth - 1)), lambda: ("time(dmy, DMY)", "dmy")],
     )
 
 
@@ -191,15 +191,15 @@ def string(depth: int) -> Pair:
             lambda: form("(trim({}) + {})", "(trim({}) || {})", string(d), string(d)),
             lambda: same("replace({}, {}, {})", string(d), quoted(rng.choice("o-")), quoted(rng.choice(["", "_"]))),
             lambda: form('part({}, "-", 2)', "nullif(split_part({}, '-', 2), '')", string(d)),
-            lambda: either(string, d),
+            lambda: conditional(string, d),
         ],
     )
 
 
-def truth(depth: int) -> Pair:
+def boolean(depth: int) -> Pair:
     d = depth - 1
     compare = "({} " + rng.choice(COMPARISONS) + " {})"
-    kind = rng.choice([integer, wide, real, time, string])
+    kind = rng.choice([integer, large_integer, real, time, string])
     return pick(
         depth,
         [
@@ -212,8 +212,8 @@ def truth(depth: int) -> Pair:
         [
             lambda: same(compare, kind(d), kind(d)),
             lambda: same(compare, kind(d), kind(d)),
-            lambda: same("({} " + rng.choice(["and", "or"]) + " {})", truth(d), truth(d)),
-            lambda: same("(not {})", truth(d)),
+            lambda: same("({} " + rng.choice(["and", "or"]) + " {})", boolean(d), boolean(d)),
+            lambda: same("(not {})", boolean(d)),
             lambda: form("missing({})", "({} is null)", kind(d)),
             lambda: form("({} in [{}, {}])", "({} in ({}, {}))", kind(d), kind(0), kind(0)),
             lambda: form("({} in [{}, {}])", "({} in ({}, {}))", time(d), day(), day()),
@@ -225,19 +225,19 @@ def truth(depth: int) -> Pair:
     )
 
 
-def total() -> tuple[str, Pair]:
+def aggregate() -> tuple[str, Pair]:
     extreme = rng.choice(["min", "max"]) + "({})"
     return rng.choice(
         [
-            lambda: ("exact", form("count({})", "count(*) filter ({})", truth(1))),
-            lambda: ("real", form("share({})", "avg({}::int)", truth(1))),
+            lambda: ("exact", form("count({})", "count(*) filter ({})", boolean(1))),
+            lambda: ("real", form("share({})", "avg({}::int)", boolean(1))),
             lambda: ("exact", form("sum({})", "coalesce(sum({}), 0)", integer(1))),  # The sum of no values is 0.
-            lambda: ("exact", form("sum(id % {})", "coalesce(sum(id % {}), 0)", whole(10**17 - rng.randrange(99)))),
+            lambda: ("exact", form("sum(id % {})", "coalesce(sum(id % {}), 0)", hugeint(10**17 - rng.randrange(99)))),
             lambda: ("real", same("mean({})", real(0))),
             lambda: ("real", form("deviation({})", "stddev_pop({})", integer(1))),  # SQL divides by n - 1 by default.
-            lambda: ("exact", same(extreme, rng.choice([integer, wide, string])(0))),
+            lambda: ("exact", same(extreme, rng.choice([integer, large_integer, string])(0))),
             lambda: ("real", form(f"seconds({extreme})", f"epoch({extreme})", time(1))),
-            lambda: ("exact", form("distinct({})", "count(distinct {})", wide(1))),
+            lambda: ("exact", form("distinct({})", "count(distinct {})", large_integer(1))),
         ]
     )()
 
@@ -265,9 +265,9 @@ def main(directory: Path, seed: int, count: int) -> None:
     cases: list[dict[str, Any]] = []
     seen: set[str] = set()
     while len(cases) < count:
-        kind, rest = rng.choice([truth, truth, truth, integer, wide, real, inexact, string, None]), "order by row"
+        kind, rest = rng.choice([boolean, boolean, boolean, integer, large_integer, real, inexact, string, None]), "order by row"
         if kind is None:
-            (precision, (formula, sql)), rest = total(), "group by bucket order by bucket"
+            (precision, (formula, sql)), rest = aggregate(), "group by bucket order by bucket"
         else:
             precision, (formula, sql) = "real" if kind in (real, inexact) else "exact", kind(rng.randrange(1, 4))
         if formula in seen:

@@ -10,8 +10,8 @@ from typing import Any
 
 WIDTH = 120  # Longer fields are split over several lines.
 _PLAIN = re.compile(r"(\.{0,2}/)?[A-Za-z_][\w./@*+-]*( [\w./@*+=<>()-]+)*|--?[A-Za-z][\w-]*|\d+([KMGT]iB|ms|[smhd])", re.ASCII)
-_WHOLE: dict[str, Any] = {"break_long_words": False, "break_on_hyphens": False}  # textwrap options
-_WORDS = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
+_WRAP_OPTIONS: dict[str, Any] = {"break_long_words": False, "break_on_hyphens": False}  # textwrap options
+_RESERVED_WORDS = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 
 
 class Verbatim(str):
@@ -20,17 +20,17 @@ class Verbatim(str):
 
 def field(name: str, value: Any, indent: int) -> list[str]:
     """Format a field on one line if it fits, and otherwise as a block."""
-    name, space = scalar(name, True), " " * indent
-    line = f"{space}{name}: {flow(value, False)}"
+    name, padding = scalar(name, True), " " * indent
+    line = f"{padding}{name}: {flow(value, False)}"
     if not value or not isinstance(value, (dict, list)) or len(line) <= WIDTH and not _is_deep(value):
         return [line]
     if isinstance(value, dict):
-        return [f"{space}{name}:", *(part for key, item in value.items() for part in field(key, item, indent + 2))]
+        return [f"{padding}{name}:", *(part for key, item in value.items() for part in field(key, item, indent + 2))]
     if any(isinstance(item, (dict, list)) for item in value):
-        return [f"{space}{name}:", *(f"{space}  - {flow(item, False)}" for item in value)]
+        return [f"{padding}{name}:", *(f"{padding}  - {flow(item, False)}" for item in value)]
     words = " ".join(flow(item, True).replace(" ", "\0") + "," for item in value)[:-1]
-    lines = [f"{space}  {part}".replace("\0", " ") for part in textwrap.wrap(words, WIDTH - indent, **_WHOLE)]
-    return [f"{space}{name}: [", *lines[:-1], lines[-1] + "]"]
+    lines = [f"{padding}  {part}".replace("\0", " ") for part in textwrap.wrap(words, WIDTH - indent, **_WRAP_OPTIONS)]
+    return [f"{padding}{name}: [", *lines[:-1], lines[-1] + "]"]
 
 
 def _is_deep(value: Any) -> bool:
@@ -38,16 +38,16 @@ def _is_deep(value: Any) -> bool:
     return isinstance(value, dict) and sum(isinstance(item, dict) for item in value.values()) > 1
 
 
-def flow(value: Any, inner: bool = True) -> str:
+def flow(value: Any, in_flow: bool = True) -> str:
     """Format a value in flow style."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{scalar(name, True)}: {flow(item, True)}" for name, item in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(flow(item, True) for item in value) + "]"
-    return scalar(value, inner)
+    return scalar(value, in_flow)
 
 
-def scalar(value: Any, inner: bool) -> str:
+def scalar(value: Any, in_flow: bool) -> str:
     """Format a scalar. More strings need quotes inside braces and brackets."""
     if value is None:
         return "null"
@@ -57,9 +57,9 @@ def scalar(value: Any, inner: bool) -> str:
         if not math.isfinite(value):
             raise ValueError(f"workflow values must be finite, got {value}")
         return re.sub(r"^(-?\d+)e", r"\1.0e", repr(value))  # Some YAML parsers read 1e-05 as a string.
-    if not inner and re.fullmatch(r"\$\{[\w.]+\}" if not isinstance(value, Verbatim) else r"[A-Za-z(](?!.*(: | #)).*", value):
+    if not in_flow and re.fullmatch(r"\$\{[\w.]+\}" if not isinstance(value, Verbatim) else r"[A-Za-z(](?!.*(: | #)).*", value):
         return str(value)
-    if _PLAIN.fullmatch(value) and value.lower() not in _WORDS:
+    if _PLAIN.fullmatch(value) and value.lower() not in _RESERVED_WORDS:
         return str(value)
     if '"' in value and re.fullmatch(r"[ -~]+", value) and "'" not in value:
         return f"'{value}'"

@@ -7,10 +7,10 @@ from typing import Any
 
 import torch
 
-from weir.training.forward import answer
+from weir.training.forward import run_forward
 
 
-def blame(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inputs: Sequence[torch.Tensor]) -> str:
+def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inputs: Sequence[torch.Tensor]) -> str:
     """Describe where the first non-finite value appears in a module's forward pass."""
     for name, tensor in values.items():
         if not _is_finite(tensor):
@@ -20,14 +20,14 @@ def blame(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inputs: S
     found: list[str] = []
     names = {part: name for name, part in module.named_modules() if name}
 
-    def look(part: torch.nn.Module, _given: Any, made: Any) -> None:
-        if not found and isinstance(made, torch.Tensor) and not _is_finite(made):
+    def check_output(part: torch.nn.Module, _inputs: Any, output: Any) -> None:
+        if not found and isinstance(output, torch.Tensor) and not _is_finite(output):
             found.append(f"{names[part]} ({type(part).__name__}) is the first layer whose outputs are not finite")
 
-    hooks = [part.register_forward_hook(look) for part in names]
+    hooks = [part.register_forward_hook(check_output) for part in names]
     try:
         with torch.no_grad():
-            outputs = answer(module, inputs[0], inputs[1:])
+            outputs = run_forward(module, inputs[0], inputs[1:])
     finally:
         for hook in hooks:
             hook.remove()

@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING
 
 import torch
 
-from weir.training import faults, numerics
-from weir.training.forward import answer
-from weir.training.hidden import hidden
+from weir.training import errors, numerics
+from weir.training.forward import run_forward
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
-from weir.training.seeds import others, sow
+from weir.training.seeds import other_generator_states, seed_all
+from weir.training.unregistered import unregistered_layers
 
 if TYPE_CHECKING:
-    from weir.training.module import Trainee
+    from weir.training.module import TrainedModule
 
 
 def allow_nondeterminism() -> None:
     """Allow PyTorch operations that have no deterministic implementation."""
-    numerics.be_deterministic(warn_only=True)
+    numerics.enable_determinism(warn_only=True)
     warnings.filterwarnings("ignore", message=".*deterministic")
 
 
@@ -30,34 +30,34 @@ def _close(a: torch.Tensor, b: torch.Tensor, tolerance: float) -> bool:
     return bool((a - b).abs().max() <= tolerance * a.abs().max())
 
 
-class Trial:
+class SanityCheck:
     """Runs one forward and backward pass on the sample and collects warnings."""
 
-    def __init__(self, trainee: Trainee, sample: Sample) -> None:
+    def __init__(self, trainee: TrainedModule, sample: Sample) -> None:
         self.trainee = trainee
-        self.notes = hidden(trainee.module)
-        self.repeatable = True
+        self.notes = unregistered_layers(trainee.module)
+        self.reproducible = True
         self.inputs, self.target = sample.inputs(trainee.embeddings), sample.target
-        versions = {name: parameter._version for name, parameter in trainee.values.learning.items()}
+        versions = {name: parameter._version for name, parameter in trainee.values.trainable.items()}
         if scaling := integer_note(trainee.module, trainee.request, self.inputs):
             self.notes.append(scaling)
-        sow(0)
-        before = others()
+        seed_all(0)
+        before = other_generator_states()
         try:
             self._compute()
-        except faults.Fault:
+        except errors.UserError:
             raise
         except Exception as error:
-            raise faults.Fault(f"{faults.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
-        self.draws_elsewhere = others() != before
-        for name, parameter in trainee.values.learning.items():
+            raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
+        self.uses_other_generators = other_generator_states() != before
+        for name, parameter in trainee.values.trainable.items():
             if parameter._version != versions[name]:
-                raise faults.Fault(
+                raise errors.UserError(
                     f"the model modifies parameter {name} in place, but only the parameter servers may update it; modify a copy"
                 )
             if parameter.grad is None:
                 self.notes.append(f"parameter {name} receives no gradient, so it keeps its initial values")
-        trainee.values.forget_gradients()
+        trainee.values.clear_gradients()
 
     def _compute(self) -> None:
         """Compute outputs and a gradient, and detect operations that PyTorch reports as nondeterministic."""
@@ -67,7 +67,7 @@ class Trial:
         except RuntimeError as error:
             if "deterministic" not in str(error):
                 raise
-            self.repeatable = False
+            self.reproducible = False
             self.notes.append(f"this training job is not bit-for-bit reproducible: {str(error).partition(', but')[0]}")
             allow_nondeterminism()
             self._outputs()
@@ -78,16 +78,16 @@ class Trial:
         trainee, request = self.trainee, self.trainee.request
         trainee.module.eval()
         with torch.no_grad():
-            outputs = answer(trainee.module, self.inputs[0], self.inputs[1:])
+            outputs = run_forward(trainee.module, self.inputs[0], self.inputs[1:])
         count = outputs.shape[1]
         classes = request["classes"]
         if count != max(classes, 1) and not (classes == 2 and count == 1):
             wanted = f"has {classes} classes" if classes else "is numeric"
-            raise faults.Fault(
+            raise errors.UserError(
                 f"the model returns {count} values per record, but the label {request['label']} {wanted}; set the size of the last "
                 f"layer from the constructor's 'outputs' parameter, which is {request['outputs']}"
             )
-        if trainee.loss.own is not None:
+        if trainee.loss.custom is not None:
             self._find_reduction()
 
     def _find_reduction(self) -> None:
@@ -98,8 +98,8 @@ class Trial:
         except Exception:  # The loss may need state that forward sets only in training mode, where dropout adds noise.
             trainee.module.train()
             growth, tolerance = self._growth(), 0.25
-        trainee.loss.adds = abs(growth - 2) < tolerance
-        if not trainee.loss.adds and not abs(growth - 1) < tolerance:
+        trainee.loss.returns_sum = abs(growth - 2) < tolerance
+        if not trainee.loss.returns_sum and not abs(growth - 1) < tolerance:
             self.notes.append(
                 "cannot determine whether the loss is a mean or a sum over the records, so it is treated as a mean; "
                 "if it is a sum, divide it by the batch size or return one value per record"
@@ -117,15 +117,15 @@ class Trial:
         index = torch.arange(len(self.target))
         try:
             with torch.no_grad():
-                outputs = answer(self.trainee.module, self.inputs[0], self.inputs[1:])
+                outputs = run_forward(self.trainee.module, self.inputs[0], self.inputs[1:])
             for target in self._targets():
-                whole, again = (self._in_parts(outputs, target, [index]) for _ in range(2))
+                whole, repeated = (self._in_parts(outputs, target, [index]) for _ in range(2))
                 # Also split by class, since halves may have equal class ratios.
                 for first in (index < len(index) // 2, target == target.min()):
                     if first.all():
                         continue
                     divided = self._in_parts(outputs, target, [index[first], index[~first]])
-                    if any(_close(a, b, 1e-6) and not _close(a, c, 1e-3) for a, b, c in zip(whole, again, divided, strict=True)):
+                    if any(_close(a, b, 1e-6) and not _close(a, c, 1e-3) for a, b, c in zip(whole, repeated, divided, strict=True)):
                         return True
         except Exception:  # The module may reject small batches. Real errors surface in the gradient of the whole sample.
             return False
@@ -137,7 +137,7 @@ class Trial:
         losses = []
         for part in parts:
             with torch.no_grad():  # for its side effects, which the loss may use
-                answer(self.trainee.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
+                run_forward(self.trainee.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
             losses.append(self.trainee.loss.sum(outputs[part], target[part]))
         total = torch.stack(losses).sum()
         return total.detach(), torch.autograd.grad(total, outputs)[0]
@@ -159,9 +159,9 @@ class Trial:
 
     def _loss(self, inputs: list[torch.Tensor], target: torch.Tensor) -> float:
         """Return the loss per record. The loss directly follows its forward pass, whose side effects it may use."""
-        self.trainee.loss.adds = False
+        self.trainee.loss.returns_sum = False
         with torch.no_grad():
-            return float(self.trainee.loss.sum(answer(self.trainee.module, inputs[0], inputs[1:]), target)) / len(target)
+            return float(self.trainee.loss.sum(run_forward(self.trainee.module, inputs[0], inputs[1:]), target)) / len(target)
 
     def _gradient(self) -> None:
         self.trainee.backward(self.inputs, self.target)
@@ -173,5 +173,5 @@ class Trial:
             return ""
         columns = request.get("columns") or []
         named = f" ({columns[0]})" if len(columns) == 1 else f" ({columns[0]} … {columns[-1]})" if columns else ""
-        layer = faults.layer(error, self.trainee.module)
+        layer = errors.failing_layer(error, self.trainee.module)
         return f"; in layer {layer}" * bool(layer) + f"; each record has {request['features']} features{named}"

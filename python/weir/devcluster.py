@@ -27,47 +27,47 @@ def cluster() -> Cluster:
         raise Unreachable(
             "weir: not found on PATH, but needed to run built-in operators locally; add it to PATH, or submit the workflow to a cluster"
         )
-    folder = frames.folder()
-    lock = (folder / "lock").open("w")
+    directory = frames.temp_directory()
+    lock = (directory / "lock").open("w")
     fcntl.flock(lock, fcntl.LOCK_EX)  # The cluster exits when the lock is released, which happens when this process exits.
     _locks.append(lock)
     environment = {
         **os.environ,
-        "WEIR_CONTEXT": str(folder / "context.json"),
+        "WEIR_CONTEXT": str(directory / "context.json"),
         "WEIR_WHILE_LOCKED": lock.name,
         "WEIR_PYTHON": sys.executable,  # Functions in loops get the packages of this interpreter.
     }
-    command = [program, "dev", "--port", "0", "--serve-port", "0", "--dir", str(folder / "dev")]
-    running = subprocess.Popen(
+    command = [program, "dev", "--port", "0", "--serve-port", "0", "--dir", str(directory / "dev")]
+    process = subprocess.Popen(
         command,
         env=environment,
-        cwd=folder,
+        cwd=directory,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         start_new_session=True,  # Keep Ctrl-C from reaching the cluster.
     )
-    assert running.stdout is not None
-    told: deque[str] = deque(maxlen=20)
-    for line in running.stdout:
-        told.append(line)
+    assert process.stdout is not None
+    output: deque[str] = deque(maxlen=20)
+    for line in process.stdout:
+        output.append(line)
         if line.startswith("cluster ready"):
             break
     else:
-        raise Unreachable(f"{program}: failed to start a cluster:\n{''.join(told)}")
-    _drain(running.stdout)
-    atexit.register(_end, running)
-    known = json.loads((folder / "context.json").read_text("utf-8"))
-    return Cluster(*known["addresses"], token=known["token"])
+        raise Unreachable(f"{program}: failed to start a cluster:\n{''.join(output)}")
+    _drain(process.stdout)
+    atexit.register(_stop, process)
+    config = json.loads((directory / "context.json").read_text("utf-8"))
+    return Cluster(*config["addresses"], token=config["token"])
 
 
 _locks: list[IO[str]] = []
 
 
-def _end(running: subprocess.Popen[str]) -> None:
-    running.terminate()
+def _stop(process: subprocess.Popen[str]) -> None:
+    process.terminate()
     with contextlib.suppress(subprocess.TimeoutExpired):  # Releasing the lock stops it anyway.
-        running.wait(20)
+        process.wait(20)
 
 
 def _drain(output: IO[str]) -> None:

@@ -6,7 +6,7 @@ import re
 import unicodedata
 from functools import lru_cache
 
-_BITS = 2**64 - 1
+_MASK64 = 2**64 - 1
 _PRIMES = (0x9E3779B185EBCA87, 0xC2B2AE3D27D4EB4F, 0x165667B19E3779F9, 0x85EBCA77C2B2AE63, 0x27D4EB2F165667C5)
 
 MISSING = 0x9E3779B97F4A7C15
@@ -20,10 +20,10 @@ def key(category: str, value: str | None) -> int:
 
 @lru_cache(maxsize=1 << 16)
 def _key(category: str, value: str | None) -> int:
-    return _spread(xxh64(category.encode()) ^ (MISSING if value is None else xxh64(plain(value).encode())))
+    return _fmix64(xxh64(category.encode()) ^ (MISSING if value is None else xxh64(canonical(value).encode())))
 
 
-def plain(value: str) -> str:
+def canonical(value: str) -> str:
     """Return the canonical spelling of a value: 7 for 7.0, and 1 for True."""
     text = unicodedata.normalize("NFC", value.strip())
     if text in ("true", "True", "TRUE"):
@@ -33,50 +33,50 @@ def plain(value: str) -> str:
     number = re.fullmatch(r"(-?)(0|[1-9][0-9]*|)(?:\.([0-9]*))?", text)
     if not number or not (number[2] or number[3]):
         return text
-    whole, fraction = number[2] or "0", (number[3] or "").rstrip("0")
+    integer, fraction = number[2] or "0", (number[3] or "").rstrip("0")
     if not fraction:
-        return "0" if whole == "0" else number[1] + whole
-    return f"{number[1]}{whole}.{fraction}"
+        return "0" if integer == "0" else number[1] + integer
+    return f"{number[1]}{integer}.{fraction}"
 
 
-def _spread(x: int) -> int:
+def _fmix64(x: int) -> int:
     """Apply the MurmurHash3 finalizer."""
-    x = (x ^ x >> 33) * 0xFF51AFD7ED558CCD & _BITS
-    x = (x ^ x >> 33) * 0xC4CEB9FE1A85EC53 & _BITS
+    x = (x ^ x >> 33) * 0xFF51AFD7ED558CCD & _MASK64
+    x = (x ^ x >> 33) * 0xC4CEB9FE1A85EC53 & _MASK64
     return x ^ x >> 33
 
 
-def _turn(x: int, bits: int) -> int:
-    return (x << bits | x >> 64 - bits) & _BITS
+def _rotate_left(x: int, bits: int) -> int:
+    return (x << bits | x >> 64 - bits) & _MASK64
 
 
 def xxh64(data: bytes) -> int:
     """Return the hash XXH64 with the seed 0. Source: Yann Collet, the xxHash fast digest algorithm."""
     p1, p2, p3, p4, p5 = _PRIMES
 
-    def mix(lane: int, at: int) -> int:
-        return _turn(lane + int.from_bytes(data[at : at + 8], "little") * p2 & _BITS, 31) * p1 & _BITS
+    def mix(lane: int, offset: int) -> int:
+        return _rotate_left(lane + int.from_bytes(data[offset : offset + 8], "little") * p2 & _MASK64, 31) * p1 & _MASK64
 
-    at, h = 0, p5
+    offset, h = 0, p5
     if len(data) >= 32:
-        lanes = [p1 + p2 & _BITS, p2, 0, -p1 & _BITS]
-        while at + 32 <= len(data):
-            lanes = [mix(lane, at + 8 * i) for i, lane in enumerate(lanes)]
-            at += 32
-        h = sum(_turn(lane, bits) for lane, bits in zip(lanes, (1, 7, 12, 18), strict=True)) & _BITS
+        lanes = [p1 + p2 & _MASK64, p2, 0, -p1 & _MASK64]
+        while offset + 32 <= len(data):
+            lanes = [mix(lane, offset + 8 * i) for i, lane in enumerate(lanes)]
+            offset += 32
+        h = sum(_rotate_left(lane, bits) for lane, bits in zip(lanes, (1, 7, 12, 18), strict=True)) & _MASK64
         for lane in lanes:
-            h = ((h ^ _turn(lane * p2 & _BITS, 31) * p1 & _BITS) * p1 + p4) & _BITS
-    h = h + len(data) & _BITS
-    while at + 8 <= len(data):
-        h = (_turn(h ^ mix(0, at), 27) * p1 + p4) & _BITS
-        at += 8
-    if at + 4 <= len(data):
-        h = (_turn(h ^ int.from_bytes(data[at : at + 4], "little") * p1 & _BITS, 23) * p2 + p3) & _BITS
-        at += 4
-    for byte in data[at:]:
-        h = _turn(h ^ byte * p5 & _BITS, 11) * p1 & _BITS
-    h = (h ^ h >> 33) * p2 & _BITS
-    h = (h ^ h >> 29) * p3 & _BITS
+            h = ((h ^ _rotate_left(lane * p2 & _MASK64, 31) * p1 & _MASK64) * p1 + p4) & _MASK64
+    h = h + len(data) & _MASK64
+    while offset + 8 <= len(data):
+        h = (_rotate_left(h ^ mix(0, offset), 27) * p1 + p4) & _MASK64
+        offset += 8
+    if offset + 4 <= len(data):
+        h = (_rotate_left(h ^ int.from_bytes(data[offset : offset + 4], "little") * p1 & _MASK64, 23) * p2 + p3) & _MASK64
+        offset += 4
+    for byte in data[offset:]:
+        h = _rotate_left(h ^ byte * p5 & _MASK64, 11) * p1 & _MASK64
+    h = (h ^ h >> 33) * p2 & _MASK64
+    h = (h ^ h >> 29) * p3 & _MASK64
     return h ^ h >> 32
 
 

@@ -11,16 +11,16 @@ from pathlib import Path, PurePath
 from typing import IO
 from urllib.parse import SplitResult, urlsplit
 
-from weir import trust
-from weir.errors import Unreachable, refused
+from weir import tls
+from weir.errors import Unreachable, from_response
 
-CONNECT = 2.0  # seconds; applies when there are other addresses to try
-CHUNK = 1 << 20  # buffer size for uploads and downloads
+CONNECT_TIMEOUT = 2.0  # seconds; applies when there are other addresses to try
+CHUNK_BYTES = 1 << 20  # buffer size for uploads and downloads
 
 Body = bytes | IO[bytes] | None
 
 
-class Servers:
+class ServerPool:
     """A thread-safe connection pool for one or more equivalent servers."""
 
     def __init__(
@@ -33,93 +33,93 @@ class Servers:
         self._header = dict(header or {})
         if token:
             self._header["Authorization"] = f"Bearer {token}"
-        self._authority = trust.authority(token)
-        self._idle: deque[_Line] = deque()  # A request holds one connection exclusively and then returns it.
-        self._turn = 0  # the index of the address that responded last
-        self._answered = False
+        self._authority = tls.authority(token)
+        self._idle: deque[_Connection] = deque()  # A request holds one connection exclusively and then returns it.
+        self._address_index = 0  # the index of the address that responded last
+        self._has_responded = False
 
-    def ask(
+    def request(
         self, method: str, path: str, body: Body = None, header: Mapping[str, str] | None = None
     ) -> tuple[http.client.HTTPMessage, bytes]:
         """Send a request, and retry if the connection breaks or the server is overloaded. The request must be idempotent."""
-        end, pause, failures = time.monotonic() + self.timeout, 0.0, 0
+        deadline, backoff, failures = time.monotonic() + self.timeout, 0.0, 0
         start = 0 if body is None or isinstance(body, bytes) else body.tell()
         try:
-            line = self._idle.pop()
+            connection = self._idle.pop()
         except IndexError:
-            line = _Line(self.addresses, self._turn, self._authority)
+            connection = _Connection(self.addresses, self._address_index, self._authority)
         try:
             while True:
                 if not (body is None or isinstance(body, bytes)):
                     body.seek(start)
                 try:
-                    response, answer = line.exchange(
-                        method, path, body, {**self._header, **(header or {})}, max(end - time.monotonic(), 0.1)
+                    response, content = connection.exchange(
+                        method, path, body, {**self._header, **(header or {})}, max(deadline - time.monotonic(), 0.1)
                     )
                 except (OSError, http.client.HTTPException) as error:
                     failures += 1
-                    if time.monotonic() + pause > end or failures > len(self.addresses) and not self._answered:
+                    if time.monotonic() + backoff > deadline or failures > len(self.addresses) and not self._has_responded:
                         names = ", ".join(address.netloc for address in self.addresses)
                         raise Unreachable(f"cannot reach a {self.kind} at {names} ({error}); check that the cluster is running") from error
                 else:
-                    self._answered, self._turn = True, line.turn
+                    self._has_responded, self._address_index = True, connection.address_index
                     if response.status < 400:
-                        return response.headers, answer
-                    pause = max(pause, float(response.headers.get("Retry-After", 0)))
-                    if response.status not in (429, 503) or time.monotonic() + pause > end:
-                        raise refused(response.status, answer)
-                time.sleep(pause)
-                pause = min(max(2 * pause, 0.05), 1)
+                        return response.headers, content
+                    backoff = max(backoff, float(response.headers.get("Retry-After", 0)))
+                    if response.status not in (429, 503) or time.monotonic() + backoff > deadline:
+                        raise from_response(response.status, content)
+                time.sleep(backoff)
+                backoff = min(max(2 * backoff, 0.05), 1)
         finally:
-            self._idle.append(line)
+            self._idle.append(connection)
 
-    def lines(self, path: str, silence: float) -> Iterator[bytes]:
+    def stream_lines(self, path: str, idle_timeout: float) -> Iterator[bytes]:
         """Stream the lines of a response. Raise OSError if it is truncated or idle for `silence` seconds."""
-        line = _Line(self.addresses, self._turn, self._authority)
+        connection = _Connection(self.addresses, self._address_index, self._authority)
         try:
-            response = line.begin("GET", path, None, self._header, silence)
+            response = connection.send("GET", path, None, self._header, idle_timeout)
             if response.status >= 400:
-                raise refused(response.status, response.read())
+                raise from_response(response.status, response.read())
             while text := response.readline():
                 yield text
         except http.client.HTTPException as error:
-            raise ConnectionError(f"{line.address.netloc}: the response was truncated: {error}") from error
+            raise ConnectionError(f"{connection.address.netloc}: the response was truncated: {error}") from error
         finally:
-            line.close()
+            connection.close()
 
-    def save(self, path: str, to: Path, silence: float) -> Path:
+    def download(self, path: str, target: Path, idle_timeout: float) -> Path:
         """Download a response to a file, or into a directory under the server's file name, and return the path."""
-        line = _Line(self.addresses, self._turn, self._authority)
+        connection = _Connection(self.addresses, self._address_index, self._authority)
         try:
-            response = line.begin("GET", path, None, self._header, silence)
+            response = connection.send("GET", path, None, self._header, idle_timeout)
             if response.status >= 400:
-                raise refused(response.status, response.read())
-            if to.is_dir():
-                to = to / PurePath(response.headers.get_filename() or "file").name
-            part = to.with_name(to.name + ".part")
+                raise from_response(response.status, response.read())
+            if target.is_dir():
+                target = target / PurePath(response.headers.get_filename() or "file").name
+            part = target.with_name(target.name + ".part")
             with part.open("wb") as file:
-                shutil.copyfileobj(response, file, CHUNK)
+                shutil.copyfileobj(response, file, CHUNK_BYTES)
             if response.length:
-                raise ConnectionError(f"{line.address.netloc}: the response was truncated")
-            return part.replace(to)
+                raise ConnectionError(f"{connection.address.netloc}: the response was truncated")
+            return part.replace(target)
         finally:
-            line.close()
+            connection.close()
 
     def close(self) -> None:
         while self._idle:
             self._idle.pop().close()
 
 
-class _Line:
+class _Connection:
     """A connection to one of several addresses, used for one request at a time."""
 
-    def __init__(self, addresses: list[SplitResult], turn: int, authority: str) -> None:
-        self.addresses, self.turn, self._authority = addresses, turn, authority
+    def __init__(self, addresses: list[SplitResult], address_index: int, authority: str) -> None:
+        self.addresses, self.address_index, self._authority = addresses, address_index, authority
         self._connection: http.client.HTTPConnection | None = None
 
     @property
     def address(self) -> SplitResult:
-        return self.addresses[self.turn]
+        return self.addresses[self.address_index]
 
     def close(self) -> None:
         if self._connection:
@@ -131,17 +131,17 @@ class _Line:
     ) -> tuple[http.client.HTTPResponse, bytes]:
         """Send a request once. After a failure, the next request uses the next address."""
         try:
-            response = self.begin(method, path, body, header, timeout)
-            answer = response.read()
+            response = self.send(method, path, body, header, timeout)
+            content = response.read()
             if response.will_close:
                 self.close()
-            return response, answer
+            return response, content
         except BaseException:  # Includes Ctrl-C: the next request must not read this response.
             self.close()
-            self.turn = (self.turn + 1) % len(self.addresses)
+            self.address_index = (self.address_index + 1) % len(self.addresses)
             raise
 
-    def begin(self, method: str, path: str, body: Body, header: Mapping[str, str], timeout: float) -> http.client.HTTPResponse:
+    def send(self, method: str, path: str, body: Body, header: Mapping[str, str], timeout: float) -> http.client.HTTPResponse:
         if self._connection is None:
             self._connection = self._connect(timeout)
         self._connection.sock.settimeout(timeout)
@@ -150,14 +150,16 @@ class _Line:
 
     def _connect(self, timeout: float) -> http.client.HTTPConnection:
         # Connecting to a dead host hangs instead of failing, so use a short timeout if there are other addresses.
-        patience = min(timeout, CONNECT) if len(self.addresses) > 1 else timeout
+        connect_timeout = min(timeout, CONNECT_TIMEOUT) if len(self.addresses) > 1 else timeout
         connection: http.client.HTTPConnection
         if self._authority:
             public = self.address.scheme == "https"
-            connection = trust.Connection(self.address.netloc, authority=self._authority, public=public, timeout=patience, blocksize=CHUNK)
+            connection = tls.Connection(
+                self.address.netloc, authority=self._authority, public=public, timeout=connect_timeout, blocksize=CHUNK_BYTES
+            )
         elif self.address.scheme == "https":
-            connection = http.client.HTTPSConnection(self.address.netloc, timeout=patience, blocksize=CHUNK)
+            connection = http.client.HTTPSConnection(self.address.netloc, timeout=connect_timeout, blocksize=CHUNK_BYTES)
         else:
-            connection = http.client.HTTPConnection(self.address.netloc, timeout=patience, blocksize=CHUNK)
+            connection = http.client.HTTPConnection(self.address.netloc, timeout=connect_timeout, blocksize=CHUNK_BYTES)
         connection.connect()
         return connection

@@ -17,14 +17,14 @@ from typing import Any
 
 from weir.errors import Unreachable
 
-DIGEST = 32  # base32 characters
+DIGEST_LENGTH = 32  # base32 characters
 ROLES = {"coordinator", "node"}  # the certificate roles that are accepted for a server
 
 
 def authority(token: str) -> str:
     """Return the CA digest in a token, or "" for a cluster secret."""
     parts = token.split(".")
-    return parts[0] if len(parts) == 3 and len(parts[0]) == DIGEST else ""
+    return parts[0] if len(parts) == 3 and len(parts[0]) == DIGEST_LENGTH else ""
 
 
 class Connection(http.client.HTTPSConnection):
@@ -37,21 +37,21 @@ class Connection(http.client.HTTPSConnection):
 
     def connect(self) -> None:
         address = (self.host, self.port, self._authority)
-        if _known(*address) is None:  # Fetch the certificate chain over an unverified connection that carries no data.
-            with socket.create_connection((self.host, self.port), self.timeout) as plain, _unchecked().wrap_socket(plain) as met:
-                _remember(address, _chain(met))
-        checked = _known(*address)
-        if checked is None and self._public:
+        if _cached_context(*address) is None:  # Fetch the certificate chain over an unverified connection that carries no data.
+            with socket.create_connection((self.host, self.port), self.timeout) as raw, _unverified_context().wrap_socket(raw) as peer:
+                _cache_context(address, _chain(peer))
+        context = _cached_context(*address)
+        if context is None and self._public:
             super().connect()
             return
-        if checked is None:
+        if context is None:
             raise Unreachable(
                 f"{self.host}:{self.port}: the server belongs to a different cluster than the token; run 'weir login' for this cluster"
             )
         http.client.HTTPConnection.connect(self)
-        self.sock = checked.wrap_socket(self.sock)
-        shown: Any = self.sock.getpeercert()
-        if not any(name == "organizationalUnitName" and value in ROLES for ((name, value),) in shown["subject"]):
+        self.sock = context.wrap_socket(self.sock)
+        certificate: Any = self.sock.getpeercert()
+        if not any(name == "organizationalUnitName" and value in ROLES for ((name, value),) in certificate["subject"]):
             self.close()
             raise Unreachable(f"{self.host}:{self.port}: the server's certificate is not a coordinator or node certificate")
 
@@ -59,18 +59,18 @@ class Connection(http.client.HTTPSConnection):
 _contexts: dict[tuple[str, int, str], ssl.SSLContext] = {}
 
 
-def _known(host: str, port: int, digest: str) -> ssl.SSLContext | None:
+def _cached_context(host: str, port: int, digest: str) -> ssl.SSLContext | None:
     return _contexts.get((host, port, digest))
 
 
-def _remember(address: tuple[str, int, str], chain: list[bytes]) -> None:
+def _cache_context(address: tuple[str, int, str], chain: list[bytes]) -> None:
     for certificate in chain:
         if _digest(certificate) == address[2]:
-            _contexts[address] = _trusting(certificate)
+            _contexts[address] = _context_for_ca(certificate)
 
 
 @lru_cache
-def _trusting(certificate: bytes) -> ssl.SSLContext:
+def _context_for_ca(certificate: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # Addresses change, so the certificate's role is checked instead.
@@ -79,40 +79,40 @@ def _trusting(certificate: bytes) -> ssl.SSLContext:
 
 
 @lru_cache
-def _unchecked() -> ssl.SSLContext:
+def _unverified_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
 
 
-def _chain(met: ssl.SSLSocket) -> list[bytes]:
+def _chain(peer: ssl.SSLSocket) -> list[bytes]:
     """Return the certificate chain that the peer presented."""
     if sys.version_info >= (3, 13):
-        return list(met.get_unverified_chain())
-    inner: Any = met._sslobj  # type: ignore[attr-defined]  # private in Python 3.10 to 3.12
+        return list(peer.get_unverified_chain())
+    inner: Any = peer._sslobj  # type: ignore[attr-defined]  # private in Python 3.10 to 3.12
     return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in inner.get_unverified_chain() or ()]
 
 
 def _digest(certificate: bytes) -> str:
     """Return the digest of a certificate's public key, in the format of tokens."""
-    fields = _parts(_parts(certificate)[0])  # the fields of TBSCertificate
+    fields = _der_elements(_der_elements(certificate)[0])  # the fields of TBSCertificate
     # It follows the optional version, serial number, algorithm, issuer, validity and subject.
     key = fields[6 if fields[0][0] == 0xA0 else 5]
-    return base64.b32encode(hashlib.sha256(key).digest()).decode().lower()[:DIGEST]
+    return base64.b32encode(hashlib.sha256(key).digest()).decode().lower()[:DIGEST_LENGTH]
 
 
-def _parts(value: bytes) -> list[bytes]:
+def _der_elements(value: bytes) -> list[bytes]:
     """Return the elements of a DER sequence, each with its header."""
-    content, parts = value[_header(value)[0] :], []
+    content, parts = value[_der_header(value)[0] :], []
     while content:
-        start, length = _header(content)
+        start, length = _der_header(content)
         parts.append(content[: start + length])
         content = content[start + length :]
     return parts
 
 
-def _header(value: bytes) -> tuple[int, int]:
+def _der_header(value: bytes) -> tuple[int, int]:
     """Return the offset and length of a DER element's content."""
     if value[1] < 0x80:
         return 2, value[1]

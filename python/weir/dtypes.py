@@ -14,11 +14,11 @@ def for_training(frame: Any) -> tuple[Any, list[str]]:
     Durations become seconds, and lists of strings become strings such as `comedy|drama`. `Client.predict` applies the
     same conversions.
     """
-    frame = frames.columned(frame)
-    return _of_polars(frame) if frames.is_polars(frame) else _of_pandas(frame)
+    frame = frames.normalize(frame)
+    return _convert_polars(frame) if frames.is_polars(frame) else _convert_pandas(frame)
 
 
-def _of_pandas(frame: Any) -> tuple[Any, list[str]]:
+def _convert_pandas(frame: Any) -> tuple[Any, list[str]]:
     frame, categorical = frame.copy(deep=False), []
     for name in frame.columns:
         column = frame[name]
@@ -35,7 +35,7 @@ def _of_pandas(frame: Any) -> tuple[Any, list[str]]:
     return frame, categorical
 
 
-def _of_polars(frame: Any) -> tuple[Any, list[str]]:
+def _convert_polars(frame: Any) -> tuple[Any, list[str]]:
     import polars
 
     categorical = []

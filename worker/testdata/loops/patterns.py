@@ -31,7 +31,7 @@ def records(seed: int, count: int) -> Batch:
     return x, x.sum(1, keepdim=True).sin()
 
 
-class Habit:
+class Pattern:
     """The base pattern: AdamW, with one head that never receives a gradient."""
 
     seed: int | None = None  # passed to opt.steps
@@ -89,12 +89,12 @@ class Habit:
             self.scheduler.step()
 
 
-class BatchNorm(Habit):
+class BatchNorm(Pattern):
     def middle(self) -> nn.Module:
         return nn.BatchNorm1d(6)
 
 
-class CumulativeBatchNorm(Habit):
+class CumulativeBatchNorm(Pattern):
     def middle(self) -> nn.Module:
         return nn.BatchNorm1d(6, momentum=None)
 
@@ -108,7 +108,7 @@ class FrozenBatchNorm(BatchNorm):
             self.net.body.eval().requires_grad_(False)
 
 
-class StepSchedule(Habit):
+class StepSchedule(Pattern):
     def prepare(self, opt: Any) -> None:
         self.scheduler = lr_scheduler.StepLR(self.inner, 2, 0.5)
 
@@ -117,12 +117,12 @@ class StepSchedule(Habit):
             self.scheduler.step()
 
 
-class OneCycle(Habit):
+class OneCycle(Pattern):
     def prepare(self, opt: Any) -> None:
         self.scheduler = lr_scheduler.OneCycleLR(opt, 0.05, total_steps=STEPS)
 
 
-class WarmUpFromZero(Habit):
+class WarmUpFromZero(Pattern):
     def optimizer(self) -> optim.Optimizer:
         inner = optim.Adam(self.net.parameters(), lr=0.02, weight_decay=0.01)
         parts = [lr_scheduler.LambdaLR(inner, lambda step: step / 6), lr_scheduler.CosineAnnealingLR(inner, STEPS)]
@@ -130,7 +130,7 @@ class WarmUpFromZero(Habit):
         return inner
 
 
-class Plateau(Habit):
+class Plateau(Pattern):
     def prepare(self, opt: Any) -> None:
         self.scheduler = lr_scheduler.ReduceLROnPlateau(opt, factor=0.5, patience=3, threshold=0.2)
 
@@ -139,20 +139,20 @@ class Plateau(Habit):
         self.scheduler.step(nn.functional.mse_loss(self.net(x, 0), y).item())
 
 
-class ManualDecay(Habit):
+class ManualDecay(Pattern):
     def after(self, step: int) -> None:
         for group in self.inner.param_groups:
             group["lr"] *= 0.9
             group["weight_decay"] += 0.05
 
 
-class Groups(Habit):
+class Groups(Pattern):
     def optimizer(self) -> optim.Optimizer:
         body = {"params": self.net.body.parameters(), "weight_decay": 0, "betas": (0.0, 0.9), "amsgrad": True}
         return optim.AdamW([{"params": self.net.heads.parameters(), "lr": 0.03}, body], lr=0.01, weight_decay=0.2)
 
 
-class Unfreezing(Habit):
+class Unfreezing(Pattern):
     def optimizer(self) -> optim.Optimizer:
         self.net.body.requires_grad_(False)
         return super().optimizer()
@@ -162,19 +162,19 @@ class Unfreezing(Habit):
             self.net.body.requires_grad_(True)
 
 
-class AlternatingHeads(Habit):
+class AlternatingHeads(Pattern):
     def head(self, step: int) -> int:
         return (step + self.rank * (step % 5 == 0)) % 2  # In some steps, the replicas use different heads.
 
 
-class ZeroedGradients(Habit):
+class ZeroedGradients(Pattern):
     set_to_none = False
 
     def head(self, step: int) -> int:
         return int(step in (4, 5))
 
 
-class Clamping(Habit):
+class Clamping(Pattern):
     def after(self, step: int) -> None:
         self.net.heads[0].weight.data.clamp_(-0.1, 0.1)
         with torch.no_grad():
@@ -182,19 +182,19 @@ class Clamping(Habit):
             weight /= weight.norm(dim=1, keepdim=True)
 
 
-class Nesterov(Habit):
+class Nesterov(Pattern):
     def optimizer(self) -> optim.Optimizer:
         body = {"params": self.net.body.parameters(), "nesterov": True}
         return optim.SGD([body, {"params": self.net.heads.parameters(), "dampening": 0.3}], lr=0.02, momentum=0.9, weight_decay=0.01)
 
 
-class RMSprop(Habit):
+class RMSprop(Pattern):
     def optimizer(self) -> optim.Optimizer:
         body = {"params": self.net.body.parameters(), "centered": True, "momentum": 0.5}
         return optim.RMSprop([body, {"params": self.net.heads.parameters()}], lr=0.003, weight_decay=0.01)
 
 
-class AccumulatedAdagrad(Habit):
+class AccumulatedAdagrad(Pattern):
     def optimizer(self) -> optim.Optimizer:
         return optim.Adagrad(self.net.parameters(), lr=0.05, lr_decay=0.1, initial_accumulator_value=0.1, maximize=True)
 
@@ -208,7 +208,7 @@ class AccumulatedAdagrad(Habit):
         return loss.detach()
 
 
-class LossScaling(Habit):
+class LossScaling(Pattern):
     """The scale doubles every five steps. Plain PyTorch trains without it, since it does not change float32 gradients."""
 
     scaler: Any = None
@@ -257,7 +257,7 @@ class Named(BatchNorm):
         return step % 2
 
 
-class Dropout(Habit):
+class Dropout(Pattern):
     seed = 5
 
     def middle(self) -> nn.Module:
@@ -311,7 +311,7 @@ class UnseededDropout(Dropout):
     seed = None
 
 
-class OwnGenerator(Habit):
+class OwnGenerator(Pattern):
     def prepare(self, opt: Any) -> None:
         self.generator = np.random.default_rng(1)
 
@@ -319,7 +319,7 @@ class OwnGenerator(Habit):
         return records(int(self.generator.integers(1000)), 8)
 
 
-class PlainLoader(Habit):
+class PlainLoader(Pattern):
     def prepare(self, opt: Any) -> None:
         self.batches: Iterator[Batch] = iter(DataLoader(list(zip(*records(1, 8 * 2 * STEPS), strict=True)), 8))
 
@@ -331,13 +331,13 @@ class UnkeptAverage(MovingAverage):
     keeps = False
 
 
-class LateScheduler(Habit):
+class LateScheduler(Pattern):
     def before(self, step: int) -> None:
         if step == 5:
             self.scheduler = lr_scheduler.ExponentialLR(self.inner, 0.9)
 
 
-class CarriedGradients(Habit):
+class CarriedGradients(Pattern):
     def zero_grad(self, step: int, opt: Any) -> None:
         if step == 0:
             opt.zero_grad()
@@ -346,13 +346,13 @@ class CarriedGradients(Habit):
 # Loops that differ from DistributedDataParallel. Each must produce a note.
 
 
-class ClippedNorm(Habit):
+class ClippedNorm(Pattern):
     def step(self, opt: Any, loss: torch.Tensor) -> None:
         nn.utils.clip_grad_norm_(self.net.parameters(), 0.5)
         super().step(opt, loss)
 
 
-class ClippedSpike(Habit):
+class ClippedSpike(Pattern):
     """Clipping takes effect in one step of one replica."""
 
     def backward(self, step: int, batch: Batch) -> torch.Tensor:
@@ -361,12 +361,12 @@ class ClippedSpike(Habit):
         return loss
 
 
-class RatePerRank(Habit):
+class RatePerRank(Pattern):
     def prepare(self, opt: Any) -> None:
         opt.param_groups[0]["lr"] *= 1 + self.rank
 
 
-class ResetMoments(Habit):
+class ResetMoments(Pattern):
     def before(self, step: int) -> None:
         if (step, self.rank) == (7, 1):
             self.inner.state.clear()

@@ -20,7 +20,7 @@ from weir.replica.notes import Note
 Probe = Callable[[], tuple[Any, Any]]
 
 
-class Watch:
+class LostStateDetector:
     """Observes random generators, DataLoader iterators and tensors of modules that are not stored with the version."""
 
     def __init__(self, trained: Collection[int], stored: Collection[tuple[int, str]], seeded: bool) -> None:

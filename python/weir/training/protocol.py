@@ -12,86 +12,86 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
-from weir.training import faults
+from weir.training import errors
 
 if TYPE_CHECKING:
-    from weir.training.module import Trainee
+    from weir.training.module import TrainedModule
     from weir.training.step import Step
 
 # The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
-REQUESTS, ANSWERS, MEMORY = 3, 4, 5
+REQUESTS, RESPONSES, MEMORY = 3, 4, 5
 
 # The space for stack dumps at the end of the shared memory.
 STACK_BYTES = 1 << 16
 
 # The prefix of a gradient request, and its last two fields.
 _GRADIENT, _STEP, _SEED = b'{"verb":"gradient",', b',"step":', b',"seed":'
-_MOST_STEPS = 256
+_MAX_CACHED_STEPS = 256
 
 Request = dict[str, Any]
 
 
-class Program:
+class Handlers:
     """The request handlers of the training protocol."""
 
     def __init__(self) -> None:
-        self.trainee: Trainee | None = None
+        self.module: TrainedModule | None = None
         self.steps: dict[bytes, Step] = {}  # cached by the request's text without the step and seed
 
     def describe(self, request: Request) -> Request:
         from weir.training import module
 
-        self.trainee = module.Trainee(request, MEMORY)
-        return self.trainee.describe()
+        self.module = module.TrainedModule(request, MEMORY)
+        return self.module.describe()
 
     def network(self, _request: Request) -> Request:
-        return self._described().network()
+        return self._require_module().network()
 
     def share(self, request: Request) -> Request:
         self.steps.clear()
-        self._described().share(request["path"])
+        self._require_module().share(request["path"])
         return {}
 
     def gradient(self, line: bytes) -> Request:
         """Handle a gradient request. The line ends with the seed, preceded from edition 3 on by the step."""
         text, _, seed = line.rpartition(_SEED)
         text, _, number = text.partition(_STEP)
-        trainee = self._described()
+        trained = self._require_module()
         step = self.steps.get(text)
         if step is None:
-            if len(self.steps) == _MOST_STEPS:
+            if len(self.steps) == _MAX_CACHED_STEPS:
                 self.steps.clear()
-            step = self.steps[text] = trainee.step(json.loads(text + b"}"))
-        draws = int(seed.rstrip(b"}\n"))
-        loss = trainee.gradient(step, draws, int(number) if number else None)
-        absent = trainee.values.absent()
+            step = self.steps[text] = trained.step(json.loads(text + b"}"))
+        seed_value = int(seed.rstrip(b"}\n"))
+        loss = trained.gradient(step, seed_value, int(number) if number else None)
+        absent = trained.values.absent()
         if math.isfinite(loss):
             return {"loss": loss, "absent": absent}
         # JSON cannot represent NaN or infinity.
-        return {"loss": str(loss), "absent": absent, "reason": trainee.blame(step, draws)}
+        return {"loss": str(loss), "absent": absent, "reason": trained.explain_nonfinite(step, seed_value)}
 
     def outputs(self, request: Request) -> Request:
-        self._described().answer(request)
+        self._require_module().write_outputs(request)
         return {}
 
-    def _described(self) -> Trainee:
-        if self.trainee is None:
-            raise faults.Fault("protocol error: 'describe' must be the first request")
-        return self.trainee
+    def _require_module(self) -> TrainedModule:
+        if self.module is None:
+            raise errors.UserError("protocol error: 'describe' must be the first request")
+        return self.module
 
 
 def main() -> None:
     """Serve requests until the input is closed."""
-    for file in REQUESTS, ANSWERS, MEMORY:
+    for file in REQUESTS, RESPONSES, MEMORY:
         os.set_inheritable(file, False)
-    _tell_stacks()
+    _enable_stack_dumps()
     if "" in sys.path:
         sys.path[sys.path.index("")] = str(Path.cwd())  # Imports must keep working if the model changes directory.
-    with os.fdopen(REQUESTS, "rb") as requests, os.fdopen(ANSWERS, "wb", 0) as answers:
-        serve(requests, answers)
+    with os.fdopen(REQUESTS, "rb") as requests, os.fdopen(RESPONSES, "wb", 0) as responses:
+        serve(requests, responses)
 
 
-def _tell_stacks() -> None:
+def _enable_stack_dumps() -> None:
     """Dump the stack to the end of the shared memory on a crash, or when a waiting worker sends SIGUSR1."""
     stack = os.open(f"/proc/self/fd/{MEMORY}", os.O_WRONLY | os.O_CLOEXEC)
     os.lseek(stack, os.fstat(MEMORY).st_size - STACK_BYTES, os.SEEK_SET)
@@ -99,20 +99,20 @@ def _tell_stacks() -> None:
     faulthandler.register(signal.SIGUSR1, stack, all_threads=False)
 
 
-def serve(requests: IO[bytes], answers: IO[bytes]) -> None:
-    program = Program()
+def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
+    handlers = Handlers()
     verbs: dict[str, Callable[[Request], Request]] = {
-        "outputs": program.outputs, "describe": program.describe, "network": program.network, "share": program.share,
+        "outputs": handlers.outputs, "describe": handlers.describe, "network": handlers.network, "share": handlers.share,
     }  # fmt: skip
     for line in requests:
         try:
             if line.startswith(_GRADIENT):
-                answer = program.gradient(line)
+                response = handlers.gradient(line)
             else:
                 request = json.loads(line)
                 if request["verb"] not in verbs:
-                    raise faults.Fault(f"protocol error: unknown verb {request['verb']}")
-                answer = verbs[request["verb"]](request)
+                    raise errors.UserError(f"protocol error: unknown verb {request['verb']}")
+                response = verbs[request["verb"]](request)
         except BaseException as error:  # Includes SystemExit, so that the worker can report the reason.
-            answer = faults.tell(error)
-        answers.write(json.dumps(answer).encode() + b"\n")
+            response = errors.to_response(error)
+        responses.write(json.dumps(response).encode() + b"\n")

@@ -10,12 +10,12 @@ from typing import Any, TypeVar
 
 import torch
 
-from weir.embedding import embeddings, tabulate
+from weir.embedding import embeddings, to_columns
 
-Kind = TypeVar("Kind", bound=torch.nn.Module)
+ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)
 
 
-def load(kind: type[Kind], folder: str | os.PathLike[str]) -> Kind:
+def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     """Instantiate a module with its trained weights and the constructor arguments of its training job.
 
     Example:
@@ -36,22 +36,22 @@ def load(kind: type[Kind], folder: str | os.PathLike[str]) -> Kind:
     """
     from weir.training.load import build
 
-    model = _description(folder)
+    model = _read_model_json(folder)
     spec, schema = model["spec"], model["schema"]
     if not spec.get("class"):
         raise ValueError(
             f"{folder}: the model uses Weir's built-in layers, not a PyTorch class; see docs/guides/models.md for how to read it"
         )
-    known = {"inputs": len(schema.get("features") or []), "outputs": len(schema.get("classes") or [0])}
-    module: Kind = build(kind, spec.get("arguments") or {}, known, 0)
-    tensors = _tensors(Path(folder) / "weights.safetensors")
+    derived = {"inputs": len(schema.get("features") or []), "outputs": len(schema.get("classes") or [0])}
+    module: ModuleT = build(kind, spec.get("arguments") or {}, derived, 0)
+    tensors = _read_safetensors(Path(folder) / "weights.safetensors")
     keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)
     if keys is not None and values is not None:
         for embedding in embeddings(module).values():
-            embedding.learned([key & 2**64 - 1 for key in keys.tolist()], values)
-    own = module.state_dict()
-    if strange := [name for name, tensor in tensors.items() if name not in own or own[name].shape != tensor.shape]:
-        raise ValueError(f"{kind.__name__}: does not match the trained model; tensor {strange[0]} is missing or has a different shape")
+            embedding.load_rows([key & 2**64 - 1 for key in keys.tolist()], values)
+    expected = module.state_dict()
+    if mismatched := [name for name, tensor in tensors.items() if name not in expected or expected[name].shape != tensor.shape]:
+        raise ValueError(f"{kind.__name__}: does not match the trained model; tensor {mismatched[0]} is missing or has a different shape")
     module.load_state_dict(tensors, strict=False)
     module.eval()
     return module
@@ -70,7 +70,7 @@ def features(folder: str | os.PathLike[str], table: Any) -> torch.Tensor:
     Raises:
         FileNotFoundError: The directory contains no model.
     """
-    columns, schema = tabulate(table), _description(folder)["schema"]
+    columns, schema = to_columns(table), _read_model_json(folder)["schema"]
     rows = len(next(iter(columns.values()), ()))
     numbers, raw = [], torch.zeros(rows)
     for feature in schema.get("features") or []:
@@ -89,7 +89,7 @@ def _number(value: Any) -> float:
     return float(value.total_seconds() if hasattr(value, "total_seconds") else value)
 
 
-def _description(folder: str | os.PathLike[str]) -> dict[str, Any]:
+def _read_model_json(folder: str | os.PathLike[str]) -> dict[str, Any]:
     path = Path(folder) / "model.json"
     if not path.is_file():
         raise FileNotFoundError(f"{folder}: no model files found; download them with 'weir model pull NAME'")
@@ -97,7 +97,7 @@ def _description(folder: str | os.PathLike[str]) -> dict[str, Any]:
     return model
 
 
-def _tensors(path: Path) -> dict[str, torch.Tensor]:
+def _read_safetensors(path: Path) -> dict[str, torch.Tensor]:
     """Read a safetensors file with the data types that Weir's models use."""
     content = bytearray(path.read_bytes())
     begin = 8 + int.from_bytes(content[:8], "little")
