@@ -36,3 +36,28 @@ except AttributeError as error:
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
 }
+
+// TestPackageHasNoImportCycles counts every import, including those inside functions and under TYPE_CHECKING. The root
+// module is exempt, because it imports the others only on first access.
+func TestPackageHasNoImportCycles(t *testing.T) {
+	out, ok := interpret(t, ".", "-c", `
+import ast, graphlib
+from pathlib import Path
+
+files = {".".join(path.with_suffix("").parts).removesuffix(".__init__"): path for path in Path("weir").rglob("*.py")}
+del files["weir"]
+
+def imports(path):
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            assert node.level == 0, f"{path}: relative import"
+            yield node.module
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+
+graphlib.TopologicalSorter({name: files.keys() & imports(path) for name, path in files.items()}).prepare()`)
+	if !ok {
+		t.Error(out)
+	}
+}

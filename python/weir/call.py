@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Any
 
 from weir import frames, task
-from weir.graph import PACKAGE, location_of
+from weir.function import Function, location_of
+from weir.graph import PACKAGE
 from weir.kinds import Kind, to_builtin
-from weir.operators import Operator
 from weir.source import is_installed
 
 
-def call(function: Operator[..., Any], argv: Sequence[str]) -> None:
+def call(function: Function, argv: Sequence[str]) -> None:
     """Call a function with arguments such as `--share 0.5`.
 
     File outputs are written to the current directory. Other outputs are passed to later steps as values.
@@ -41,7 +41,7 @@ def _parse_value(kind: Kind, name: str, text: str) -> Any:
         raise UsageError(f"--{name}: {error}") from None
 
 
-def _parse_arguments(function: Operator[..., Any], argv: Sequence[str]) -> dict[str, str]:
+def _parse_arguments(function: Function, argv: Sequence[str]) -> dict[str, str]:
     """Return the unparsed arguments by name."""
     found: dict[str, str] = {}
     rest = list(argv)

@@ -12,18 +12,15 @@ import warnings
 from collections.abc import Callable, Mapping, Sequence
 from getpass import getuser
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
 from weir import aliases, context, frames, proposal, serving, source, submission
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
-from weir.run import PREFIX, Run, Runs
+from weir.run import PREFIX, Run, Runs, fetch
+from weir.spec import Spec, Workflow
 from weir.transport import Body, ServerPool
-
-if TYPE_CHECKING:
-    from weir.spec import Spec
-    from weir.workflows import Workflow
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -223,7 +220,8 @@ class Cluster:
         Raises:
             RunFailed: The model could not be imported.
         """
-        return serving.push(self, Path(model), name, alias)
+        run = self.submit(serving.push_workflow(Path(model), name, alias), model=Path(model)).wait(quiet=True)
+        return f"{run['export.model']['name']}@{run['export.model']['version']}"
 
     def deploy(self, /, model: str | int | Run, name: str = "", **settings: Any) -> str:
         """Deploy a model and wait until it serves requests.
@@ -250,7 +248,7 @@ class Cluster:
         Raises:
             NotFound: The run does not exist.
         """
-        return Run(self, self.call("GET", f"/runs/{quote(str(name), safe='')}")["run"])
+        return fetch(self, name)
 
     def runs(self, filter: str = "", limit: int = 100) -> Runs:  # noqa: A002
         """List runs, newest first, like `weir run ls`.

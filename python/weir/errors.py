@@ -5,10 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from difflib import get_close_matches
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from weir.run import Run
+from typing import Any
 
 
 class Refused(Exception):
@@ -64,10 +61,10 @@ class RunFailed(Exception):
     """A run failed or was canceled.
 
     Attributes:
-        run: The run.
+        run: The `Run`.
     """
 
-    def __init__(self, run: Run, message: str) -> None:
+    def __init__(self, run: Any, message: str) -> None:
         super().__init__(message)
         self.run = run
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union
 
+from weir import frames
+
 if TYPE_CHECKING:
     import pandas
 
@@ -59,8 +61,6 @@ class Kind:
         if self.optional and text == "null":
             return None
         if self.name == "table":
-            from weir import frames
-
             return frames.read(Path(text))
         if self.is_file:
             return Path(text)

@@ -6,24 +6,21 @@ cluster that starts on first use; consecutive steps are submitted to it together
 
 from __future__ import annotations
 
-import inspect
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import frames, graph, source, transfer
+from weir import frames, graph, transfer
 from weir.errors import NoOutput
-from weir.graph import Scope, Step
+from weir.graph import Expression, Reference, Scope, Step
 from weir.kinds import ANY, Kind
-from weir.reference import Expression, Reference
 from weir.spec import Spec
 from weir.writer import Writer, step_of
 
 if TYPE_CHECKING:
     from weir.run import Run
-    from weir.workflows import Workflow
 
 
 class Results(Mapping[str, Any]):
@@ -48,33 +45,23 @@ class Results(Mapping[str, Any]):
         return f"<results of {self._name}: {', '.join(self)}>"
 
 
-def run(workflow: Workflow, arguments: Mapping[str, Any]) -> Results:
-    """Run a workflow with these inputs."""
-    source.check_not_imported()
-    flow, outputs = workflow.trace()
-    file = source.file_of(inspect.getmodule(workflow.function))
-    directory = file.parent if file else None
-    inputs = {}
-    for name, (kind, default) in workflow.inputs.items():
-        if name not in arguments and default is None:
-            raise TypeError(f"{workflow.name}: missing required input {name}")
-        inputs[name] = arguments.get(name, (directory or Path()) / default if kind.is_file and default else default)
-        if frames.is_frame(inputs[name]):  # Use a file, as a submission does.
-            inputs[name] = frames.as_file(inputs[name])
-        inputs[name] = transfer.literal(inputs[name])
-    local_run = _LocalRun(flow, workflow, inputs, directory)
+def run(name: str, seed: Any, flow: graph.Graph, outputs: Mapping[str, Any], inputs: Mapping[str, Any], directory: Path | None) -> Results:
+    """Run a traced workflow, and resolve the references in `outputs`."""
+    # A data frame is passed as a file, as in a submission.
+    inputs = {key: transfer.literal(frames.as_file(value) if frames.is_frame(value) else value) for key, value in inputs.items()}
+    local_run = _LocalRun(name, seed, flow, inputs, directory)
     local_run.all_references = [(step, reference) for step in _walk(flow.root) for reference in local_run.references(step)]
     local_run.all_references += [(None, reference) for reference in flow.references(outputs)]
     for step in flow.root.steps:
         local_run.schedule(step)
     local_run.flush()
-    values = {f"{step.name}.{name}": value for step, produced in local_run.outputs.items() for name, value in (produced or {}).items()}
-    for name, value in outputs.items():
+    values = {f"{step.name}.{key}": value for step, produced in local_run.outputs.items() for key, value in (produced or {}).items()}
+    for output, value in outputs.items():
         try:
-            values[name] = local_run.resolve(value)
+            values[output] = local_run.resolve(value)
         except Skipped:
             continue
-    return Results(workflow.name, values)
+    return Results(name, values)
 
 
 class Skipped(Exception):
@@ -120,9 +107,9 @@ def _is_file(value: Any) -> bool:
 class _LocalRun:
     """The execution state of a local run."""
 
-    def __init__(self, flow: graph.Graph, workflow: Workflow, inputs: Mapping[str, Any], directory: Path | None) -> None:
+    def __init__(self, name: str, seed: Any, flow: graph.Graph, inputs: Mapping[str, Any], directory: Path | None) -> None:
         self.flow, self.directory = flow, directory
-        self._workflow, self._inputs = workflow, inputs
+        self._name, self._seed, self._inputs = name, seed, inputs
         # Each step's outputs by name, or None if it was skipped. Steps that ran on the cluster have _RemoteOutput
         # values.
         self.outputs: dict[Step, dict[str, Any] | None] = {}
@@ -265,7 +252,7 @@ class _LocalRun:
         from weir import devcluster
 
         writer = _SubsetWriter(self, steps)
-        run = devcluster.cluster().submit(writer.spec(self._workflow), writer.inputs).wait(quiet=True)
+        run = devcluster.cluster().submit(writer.spec(self._name, self._seed), writer.inputs).wait(quiet=True)
         states = {step["name"]: step["state"] for step in run.content["steps"]}
         for step in steps:
             produced = {name.removeprefix(f"{step.name}."): _RemoteOutput(run, name) for name in run if name.startswith(f"{step.name}.")}
@@ -329,20 +316,20 @@ class _SubsetWriter(Writer):
             return super().after(other, scope)
         return self._path(step, scope)[0] if container_of(step, self._steps) else ""
 
-    def spec(self, workflow: Workflow) -> Spec:
+    def spec(self, workflow: str, seed: Any) -> Spec:
         self.steps(self._steps)
         for step, name in self._models.items():
             file = f"model{self.inputs[name].suffix}"
             self.line(f"  {step}:")
             self.line("    operator: command")
             self.line(f'    with: {{command: [cp, -r, "${{inputs.{name}}}", {file}], files: {{model: {file}}}, code: none}}')
-        head = ["apiVersion: weir/v1", "kind: Workflow", f"name: {workflow.name}", f"seed: {workflow.options.get('seed', 1)}"]
+        head = ["apiVersion: weir/v1", "kind: Workflow", f"name: {workflow}", f"seed: {seed}"]
         if self.inputs:
             head += ["inputs:", *(f"  {name}: {{type: {_type(value)}}}" for name, value in self.inputs.items())]
         head.append("steps:")
         outputs = ["outputs:", *(f"  {name}: ${{{self.name(reference, Scope())}}}" for name, reference in self.outputs.items())]
         text = "\n".join([*head, *self.lines, *(outputs if self.outputs else ())]) + "\n"
-        return Spec(f"{workflow.name}.yaml", text, self.directory, self.files, [None] * len(head) + self.locations)
+        return Spec(f"{workflow}.yaml", text, self.directory, self.files, [None] * len(head) + self.locations)
 
 
 def _type(value: Any) -> str:

@@ -10,14 +10,12 @@ import warnings
 from collections.abc import Mapping
 from difflib import get_close_matches
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from weir import dtypes, frames, source, submission
 from weir.errors import Invalid
 from weir.spec import Spec
-
-if TYPE_CHECKING:
-    from weir.cluster import Cluster
+from weir.transport import API
 
 # The workflow setting for each keyword argument of train.
 SETTINGS = {
@@ -35,7 +33,7 @@ DERIVED_PARAMETERS = ("inputs", "outputs")  # constructor parameters that are de
 
 
 def plan(
-    cluster: Cluster,
+    cluster: API,
     model: Any,
     data: Any,
     label: str,
@@ -72,7 +70,7 @@ def plan(
 
 
 def write(
-    cluster: Cluster, directory: Path, data: Any, model: Any, label: str, settings: Mapping[str, Any], arguments: Mapping[str, Any]
+    cluster: API, directory: Path, data: Any, model: Any, label: str, settings: Mapping[str, Any], arguments: Mapping[str, Any]
 ) -> Path:
     """Write a workflow for a table to a directory."""
     target = directory / "workflow.yaml"
@@ -104,7 +102,7 @@ def write(
     return target
 
 
-def _propose(cluster: Cluster, data: Any, request: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+def _propose(cluster: API, data: Any, request: dict[str, Any]) -> tuple[str, dict[str, Any]]:
     """Return a workflow for a table, and its inputs."""
     inputs: dict[str, Any] = {}
     if frames.is_frame(data) or _is_file(data):

@@ -13,11 +13,11 @@ from urllib.parse import quote, urlencode
 
 from weir import display, frames, tensorboard
 from weir.errors import NoOutput, Refused, RunFailed
+from weir.transport import API
 
 if TYPE_CHECKING:
     import pandas
 
-    from weir.cluster import Cluster
 
 PREFIX = "/api/v1"  # path prefix of the HTTP API
 TERMINAL_STATES = ("succeeded", "failed", "cancelled")
@@ -86,7 +86,7 @@ class Run(Mapping[str, Any]):
         content: The full description of the run, as `weir run show -o json` prints it.
     """
 
-    def __init__(self, cluster: Cluster, content: dict[str, Any]) -> None:
+    def __init__(self, cluster: API, content: dict[str, Any]) -> None:
         self.cluster = cluster
         self._update(content)
 
@@ -276,6 +276,11 @@ class Run(Mapping[str, Any]):
         return display.run(f"run {self.number} of {self.workflow}", self.state, self.content["steps"], failure)
 
 
+def fetch(cluster: API, name: str | int) -> Run:
+    """Look up a run by its number or ID."""
+    return Run(cluster, cluster.call("GET", f"/runs/{quote(str(name), safe='')}")["run"])
+
+
 def _is_blob_reference(value: Any) -> bool:
     """Report whether a value, or a part of it, is a reference to a value in the blob store."""
     if isinstance(value, dict):
@@ -290,7 +295,7 @@ class Runs(frames.Rows):
     differ between the runs.
     """
 
-    def __init__(self, cluster: Cluster, summaries: list[dict[str, Any]]) -> None:
+    def __init__(self, cluster: API, summaries: list[dict[str, Any]]) -> None:
         super().__init__(
             {name: s[name] for name in ("number", "workflow", "state", "started_at", "ended_at", "note")}
             | {f"{group}.{name}": value for group in GROUPS for name, value in s[group].items()}
@@ -316,7 +321,7 @@ class Runs(frames.Rows):
 
     def open(self, place: int = 0) -> Run:
         """Fetch the full run at index `place`."""
-        return self._cluster.run(self[place]["number"])
+        return fetch(self._cluster, self[place]["number"])
 
 
 class _ProgressPrinter:

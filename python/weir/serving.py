@@ -8,14 +8,12 @@ import time
 import warnings
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from weir import aliases
 from weir.errors import Conflict
-from weir.run import Run
-
-if TYPE_CHECKING:
-    from weir.cluster import Cluster
+from weir.run import Run, fetch
+from weir.transport import API
 
 # The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
 # through.
@@ -31,15 +29,12 @@ POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
 
-def push(cluster: Cluster, model: Path, name: str, alias: str) -> str:
-    """Register an imported model."""
-    text = PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
-    run = cluster.submit(text, model=model).wait(quiet=True)
-    exported = run["export.model"]
-    return f"{exported['name']}@{exported['version']}"
+def push_workflow(model: Path, name: str, alias: str) -> str:
+    """Return the workflow that imports a model file into the registry."""
+    return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
 
 
-def _await_change(cluster: Cluster, change: int) -> None:
+def _await_change(cluster: API, change: int) -> None:
     """Wait until the new version is loaded and the gateways have switched. Warn about gateways that take too long."""
     deadline = None
     while True:
@@ -59,13 +54,13 @@ def _await_change(cluster: Cluster, change: int) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def deploy(cluster: Cluster, model: str | int | Run, name: str, settings: Mapping[str, Any]) -> str:
+def deploy(cluster: API, model: str | int | Run, name: str, settings: Mapping[str, Any]) -> str:
     """Deploy a model and wait until it serves requests."""
     request = {key: aliases.resolve(value, aliases.CANARY) if key == "canary" else value for key, value in settings.items()}
     if isinstance(model, str):
         request["model"] = model if "@" in model else f"{model}@latest"
     else:
-        run = model if isinstance(model, Run) else cluster.run(model)
+        run = model if isinstance(model, Run) else fetch(cluster, model)
         versions = [version for version in cluster.call("GET", "/models")["versions"] if version["run_id"] == run.id]
         if versions:
             newest = max(versions, key=lambda version: str(version["created_at"]))

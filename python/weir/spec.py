@@ -8,9 +8,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Protocol
 
 from weir import yamlformat
-from weir.graph import Location
+from weir.function import Location
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,12 @@ class Spec:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
         return Path(folder, self.name)
+
+
+class Workflow(Protocol):
+    """A `@weir.workflow` function, as far as a submission needs it."""
+
+    def spec(self) -> Spec: ...
 
 
 def for_script(path: Path) -> Spec:

@@ -11,16 +11,13 @@ import subprocess
 import tarfile
 from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 from urllib.parse import quote
 
 from weir import directories, frames, symlinks
 from weir.errors import Invalid
-from weir.spec import Spec
-
-if TYPE_CHECKING:
-    from weir.cluster import Cluster
-    from weir.workflows import Workflow
+from weir.spec import Spec, Workflow
+from weir.transport import API
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
 MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
@@ -30,7 +27,7 @@ ALWAYS_UPLOAD_BYTES = 1 << 20  # Files up to this size are uploaded without chec
 ARCHIVE_MTIME = 315532800
 
 
-def prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
+def prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
     """Upload the files that the nodes need, and return the request that starts the run."""
     try:
         return _prepare(cluster, spec, inputs)
@@ -38,7 +35,7 @@ def prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str
         raise Invalid(error.code, spec.explain(str(error))) from None
 
 
-def _prepare(cluster: Cluster, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
+def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
     directory = spec.directory or Path()
     tables = {key: _upload_frame(cluster, value) for key, value in inputs.items() if frames.is_frame(value)}
     values = {key: tables[key]["path"] if key in tables else _value(key, value) for key, value in inputs.items()}
@@ -97,7 +94,7 @@ def _value(name: str, value: Any) -> Any:
     raise TypeError(f"input {name}: expected a number, string, path, or pandas or polars data frame, got {type(value).__name__}")
 
 
-def _upload_frame(cluster: Cluster, frame: Any) -> dict[str, Any]:
+def _upload_frame(cluster: API, frame: Any) -> dict[str, Any]:
     """Upload a data frame under a content-addressed path, so that equal frames are equal inputs.
 
     It is always uploaded, because the run may outlive this process and its temporary file.
@@ -108,7 +105,7 @@ def _upload_frame(cluster: Cluster, frame: Any) -> dict[str, Any]:
     return file | {"path": f"/dataframe/{file['sha256'][:12]}/{path.name}"}
 
 
-def upload_sample(cluster: Cluster, table: Any) -> str:
+def upload_sample(cluster: API, table: Any) -> str:
     """Upload a table for profiling and return its stored path. Only the first file, or the start of a large file, is sent."""
     files = [frames.as_file(table)] if frames.is_frame(table) else find(Path(table))
     path = files[0]
@@ -127,7 +124,7 @@ def upload_sample(cluster: Cluster, table: Any) -> str:
     return f"/stored/{file['sha256']}/{path.name.lstrip('.')}"
 
 
-def _upload_tree(cluster: Cluster, root: Path, files: list[Path]) -> str:
+def _upload_tree(cluster: API, root: Path, files: list[Path]) -> str:
     """Upload a table with subdirectories as an archive. Large tables are sampled by file, unless they have a transaction log."""
     if not directories.table_format(root):
         files = files[:: 1 + sum(file.stat().st_size for file in files) // PROFILE_BYTES]
@@ -180,7 +177,7 @@ def _digest(content: IO[bytes]) -> str:
     return digest.hexdigest()
 
 
-def _upload(cluster: Cluster, files: list[dict[str, Any]], *, always: bool = False) -> None:
+def _upload(cluster: API, files: list[dict[str, Any]], *, always: bool = False) -> None:
     """Upload small files, and large files that some node cannot read in place."""
     large = [file for file in files if file["bytes"] > ALWAYS_UPLOAD_BYTES and not always]
     absent = cluster.call("POST", "/files/locate", {"files": large})["absent"] if large else []
@@ -194,17 +191,17 @@ def _upload(cluster: Cluster, files: list[dict[str, Any]], *, always: bool = Fal
         file["stored"] = True
 
 
-def _missing(cluster: Cluster, digests: Iterable[str]) -> set[str]:
+def _missing(cluster: API, digests: Iterable[str]) -> set[str]:
     return set(cluster.call("POST", "/files/find", {"digests": sorted(set(digests))})["missing"])
 
 
-def _put(cluster: Cluster, name: str, content: IO[bytes], digest: str) -> None:
+def _put(cluster: API, name: str, content: IO[bytes], digest: str) -> None:
     stored = json.loads(cluster.send("PUT", f"/files/{quote(name.lstrip('.') or 'file', safe='')}", content))
     if stored["sha256"] != digest:
         raise OSError(f"{name}: the file changed during upload; submit again when no process is writing to it")
 
 
-def _upload_code(cluster: Cluster, spec: Spec, path: str, excluded: set[Path]) -> dict[str, Any]:
+def _upload_code(cluster: API, spec: Spec, path: str, excluded: set[Path]) -> dict[str, Any]:
     """Upload a code directory. `path` is relative to the workflow's directory."""
     content = archive_code(spec, path, excluded)
     digest = hashlib.sha256(content).hexdigest()

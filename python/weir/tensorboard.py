@@ -8,15 +8,14 @@ import threading
 import time
 import warnings
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from weir.cluster import Cluster
+from weir.transport import API
 
 POLL_INTERVAL = 1.0  # seconds
 
 
-def write(cluster: Cluster, run: str, directory: str | os.PathLike[str]) -> None:
+def write(cluster: API, run: str, directory: str | os.PathLike[str]) -> None:
     """Write a run's event files, and keep updating them in the background until the run finishes."""
     follower = _Follower(cluster, run, Path(directory))
     if not follower.read():
@@ -24,7 +23,7 @@ def write(cluster: Cluster, run: str, directory: str | os.PathLike[str]) -> None
 
 
 class _Follower:
-    def __init__(self, cluster: Cluster, run: str, directory: Path) -> None:
+    def __init__(self, cluster: API, run: str, directory: Path) -> None:
         self._cluster, self._run, self._directory, self._next = cluster, run, directory, ""
 
     def read(self) -> bool:

@@ -8,7 +8,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
-from typing import IO
+from typing import IO, Any, Protocol
 from urllib.parse import SplitResult, urlsplit
 
 from weir import tls
@@ -108,6 +108,15 @@ class ServerPool:
     def close(self) -> None:
         while self._idle:
             self._idle.pop().close()
+
+
+class API(Protocol):
+    """The methods of `weir.Cluster` that call the HTTP API. The modules that `Cluster` builds on depend only on these."""
+
+    servers: ServerPool
+
+    def call(self, method: str, path: str, body: Mapping[str, Any] | None = None, **query: Any) -> dict[str, Any]: ...
+    def send(self, method: str, path: str, content: Body = None) -> bytes: ...
 
 
 class _Connection:

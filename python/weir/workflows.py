@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, overload
 
-from weir import graph, operators, source, spec
+from weir import graph, source, spec
+from weir.function import hints, kind_of_parameter, location_of
+from weir.graph import Reference
 from weir.kinds import Kind
-from weir.reference import Reference
 from weir.writer import Writer, inputs_of
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ class Workflow:
 
         To set tags and other options, use `weir.submit`.
         """
-        from weir import cluster
+        from weir import cluster  # Imported late, because every step imports the workflow's file.
 
         return cluster.submit(self, self.bind(*args, **kwargs))
 
@@ -62,9 +63,18 @@ class Workflow:
         Python operators run in this process. Built-in operators run on a private cluster that the local `weir` binary
         starts.
         """
-        from weir import local
+        from weir import local  # Imported late, because every step imports the workflow's file.
 
-        return local.run(self, self.bind(*args, **kwargs))
+        arguments = self.bind(*args, **kwargs)
+        source.check_not_imported()
+        flow, outputs = self.trace()
+        file = source.file_of(inspect.getmodule(self.function))
+        directory = file.parent if file else None
+        for name, (kind, default) in self.inputs.items():
+            if name not in arguments and default is None:
+                raise TypeError(f"{self.name}: missing required input {name}")
+            arguments.setdefault(name, (directory or Path()) / default if kind.is_file and default else default)
+        return local.run(self.name, self.options.get("seed", 1), flow, outputs, arguments, directory)
 
     def bind(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
         """Map arguments to input names."""
@@ -73,10 +83,10 @@ class Workflow:
     @functools.cached_property
     def inputs(self) -> dict[str, tuple[Kind, Any]]:
         """The kind and default value of each input."""
-        annotations = operators.hints(self, self.function)
+        annotations = hints(self, self.function)
         found = {}
         for name, parameter in inspect.signature(self.function).parameters.items():
-            kind = operators.kind_of_parameter(self, parameter, annotations)
+            kind = kind_of_parameter(self, parameter, annotations)
             if kind.name in ("list", "any"):
                 raise TypeError(
                     f"{self}: input {name} has the unsupported type {kind}; workflow inputs must be tables, files, numbers, "
@@ -99,7 +109,7 @@ class Workflow:
         """Return the workflow's YAML together with its code."""
         flow, outputs = self.trace()
         file = source.file_of(inspect.getmodule(self.function))
-        location = graph.location_of(self.function)
+        location = location_of(self.function)
 
         writer = Writer(flow, file.parent if file else None)
         description = " ".join((inspect.getdoc(self.function) or "").partition("\n\n")[0].split())
@@ -122,7 +132,7 @@ class Workflow:
         return spec.Spec(name, "\n".join(writer.lines) + "\n", writer.directory, writer.files, writer.locations)
 
     def __str__(self) -> str:
-        return f"{graph.location_of(self.function)}: {self.__name__}"
+        return f"{location_of(self.function)}: {self.__name__}"
 
 
 def _named(result: Any) -> dict[str, Any]:

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from weir import source, yamlformat
-from weir.graph import Graph, Location, Outputs, Scope, Step
+from weir.function import Location
+from weir.graph import Expression, Graph, Outputs, Reference, Scope, Step
 from weir.kinds import Kind, to_builtin
-from weir.reference import Expression, Reference
 from weir.spec import DefinitionError
 from weir.yamlformat import Verbatim
 

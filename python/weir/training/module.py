@@ -65,7 +65,7 @@ class TrainedModule:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
         start = [tensor.detach().to(torch.float32, copy=True) for tensor in tensors.values()]
-        check = SanityCheck(self, self.sample) if self.sample else None
+        check = SanityCheck(self.module, self.values, self.loss, self.backward, self.request, self.sample) if self.sample else None
         if check is None:
             allow_nondeterminism()
         self.seed_generators = seed_torch if check and not check.uses_other_generators else seed_all

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import math
 import warnings
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import Any
 
 import torch
 
 from weir.training import errors, numerics
-from weir.training.forward import run_forward
+from weir.training.forward import find_embeddings, run_forward
+from weir.training.loss import Loss
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
 from weir.training.seeds import other_generator_states, seed_all
 from weir.training.unregistered import unregistered_layers
-
-if TYPE_CHECKING:
-    from weir.training.module import TrainedModule
+from weir.training.values import Values
 
 
 def allow_nondeterminism() -> None:
@@ -33,13 +33,15 @@ def _close(a: torch.Tensor, b: torch.Tensor, tolerance: float) -> bool:
 class SanityCheck:
     """Runs one forward and backward pass on the sample and collects warnings."""
 
-    def __init__(self, trainee: TrainedModule, sample: Sample) -> None:
-        self.trainee = trainee
-        self.notes = unregistered_layers(trainee.module)
+    def __init__(
+        self, module: torch.nn.Module, values: Values, loss: Loss, backward: Callable[..., Any], request: Mapping[str, Any], sample: Sample
+    ) -> None:
+        self.module, self.loss, self.backward, self.request = module, loss, backward, request
+        self.notes = unregistered_layers(self.module)
         self.reproducible = True
-        self.inputs, self.target = sample.inputs(trainee.embeddings), sample.target
-        versions = {name: parameter._version for name, parameter in trainee.values.trainable.items()}
-        if scaling := integer_note(trainee.module, trainee.request, self.inputs):
+        self.inputs, self.target = sample.inputs(find_embeddings(module)), sample.target
+        versions = {name: parameter._version for name, parameter in values.trainable.items()}
+        if scaling := integer_note(self.module, self.request, self.inputs):
             self.notes.append(scaling)
         seed_all(0)
         before = other_generator_states()
@@ -50,20 +52,20 @@ class SanityCheck:
         except Exception as error:
             raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
         self.uses_other_generators = other_generator_states() != before
-        for name, parameter in trainee.values.trainable.items():
+        for name, parameter in values.trainable.items():
             if parameter._version != versions[name]:
                 raise errors.UserError(
                     f"the model modifies parameter {name} in place, but only the parameter servers may update it; modify a copy"
                 )
             if parameter.grad is None:
                 self.notes.append(f"parameter {name} receives no gradient, so it keeps its initial values")
-        trainee.values.clear_gradients()
+        values.clear_gradients()
 
     def _compute(self) -> None:
         """Compute outputs and a gradient, and detect operations that PyTorch reports as nondeterministic."""
         try:
             self._outputs()
-            self._gradient()
+            self.backward(self.inputs, self.target)
         except RuntimeError as error:
             if "deterministic" not in str(error):
                 raise
@@ -71,14 +73,14 @@ class SanityCheck:
             self.notes.append(f"this training job is not bit-for-bit reproducible: {str(error).partition(', but')[0]}")
             allow_nondeterminism()
             self._outputs()
-            self._gradient()
+            self.backward(self.inputs, self.target)
 
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""
-        trainee, request = self.trainee, self.trainee.request
-        trainee.module.eval()
+        request = self.request
+        self.module.eval()
         with torch.no_grad():
-            outputs = run_forward(trainee.module, self.inputs[0], self.inputs[1:])
+            outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
         count = outputs.shape[1]
         classes = request["classes"]
         if count != max(classes, 1) and not (classes == 2 and count == 1):
@@ -87,19 +89,18 @@ class SanityCheck:
                 f"the model returns {count} values per record, but the label {request['label']} {wanted}; set the size of the last "
                 f"layer from the constructor's 'outputs' parameter, which is {request['outputs']}"
             )
-        if trainee.loss.custom is not None:
+        if self.loss.custom is not None:
             self._find_reduction()
 
     def _find_reduction(self) -> None:
         """Determine whether a custom loss is a sum over the records, in which case it doubles when the batch is duplicated."""
-        trainee = self.trainee
         try:
             growth, tolerance = self._growth(), 1e-3
         except Exception:  # The loss may need state that forward sets only in training mode, where dropout adds noise.
-            trainee.module.train()
+            self.module.train()
             growth, tolerance = self._growth(), 0.25
-        trainee.loss.returns_sum = abs(growth - 2) < tolerance
-        if not trainee.loss.returns_sum and not abs(growth - 1) < tolerance:
+        self.loss.returns_sum = abs(growth - 2) < tolerance
+        if not self.loss.returns_sum and not abs(growth - 1) < tolerance:
             self.notes.append(
                 "cannot determine whether the loss is a mean or a sum over the records, so it is treated as a mean; "
                 "if it is a sum, divide it by the batch size or return one value per record"
@@ -117,7 +118,7 @@ class SanityCheck:
         index = torch.arange(len(self.target))
         try:
             with torch.no_grad():
-                outputs = run_forward(self.trainee.module, self.inputs[0], self.inputs[1:])
+                outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
             for target in self._targets():
                 whole, repeated = (self._in_parts(outputs, target, [index]) for _ in range(2))
                 # Also split by class, since halves may have equal class ratios.
@@ -137,21 +138,21 @@ class SanityCheck:
         losses = []
         for part in parts:
             with torch.no_grad():  # for its side effects, which the loss may use
-                run_forward(self.trainee.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
-            losses.append(self.trainee.loss.sum(outputs[part], target[part]))
+                run_forward(self.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
+            losses.append(self.loss.sum(outputs[part], target[part]))
         total = torch.stack(losses).sum()
         return total.detach(), torch.autograd.grad(total, outputs)[0]
 
     def _targets(self) -> list[torch.Tensor]:
         """Return the labels of the sample and, since it may have only one class, labels with several."""
-        classes = self.trainee.request["classes"]
+        classes = self.request["classes"]
         return [self.target, torch.arange(len(self.target), dtype=self.target.dtype) % classes] if classes else [self.target]
 
     def _growth(self) -> float:
         """Return the factor by which the loss grows with a doubled batch, or NaN if it is 0 or not finite."""
         for target in self._targets():
             once = self._loss(self.inputs, target)
-            if self.trainee.loss.per_record:
+            if self.loss.per_record:
                 return 1
             if once != 0 and math.isfinite(once):
                 return self._loss([torch.cat([part, part]) for part in self.inputs], torch.cat([target, target])) / once
@@ -159,19 +160,16 @@ class SanityCheck:
 
     def _loss(self, inputs: list[torch.Tensor], target: torch.Tensor) -> float:
         """Return the loss per record. The loss directly follows its forward pass, whose side effects it may use."""
-        self.trainee.loss.returns_sum = False
+        self.loss.returns_sum = False
         with torch.no_grad():
-            return float(self.trainee.loss.sum(run_forward(self.trainee.module, inputs[0], inputs[1:]), target)) / len(target)
-
-    def _gradient(self) -> None:
-        self.trainee.backward(self.inputs, self.target)
+            return float(self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target)) / len(target)
 
     def _shapes(self, error: Exception) -> str:
         """Describe the failing layer and the model's input, if the error may be a shape mismatch."""
-        request = self.trainee.request
+        request = self.request
         if not any(word in str(error) for word in ("shape", "size", "dimension", "mat1", "expected", "channels")):
             return ""
         columns = request.get("columns") or []
         named = f" ({columns[0]})" if len(columns) == 1 else f" ({columns[0]} … {columns[-1]})" if columns else ""
-        layer = errors.failing_layer(error, self.trainee.module)
+        layer = errors.failing_layer(error, self.module)
         return f"; in layer {layer}" * bool(layer) + f"; each record has {request['features']} features{named}"
