@@ -12,17 +12,17 @@ import (
 	"testing"
 )
 
-// script asks as a program would. Its last question is one too many.
-const script = `
+// clientScript sends predictions and feedback in each input format. The server rejects its last request.
+const clientScript = `
 import sys
 import weir
 
-class Frame:  # as pandas has them
+class Frame:  # a stand-in for a pandas data frame
     columns = ["rooms", "city"]
     def __getitem__(self, name):
         return {"rooms": [3, float("nan")], "city": ["Rome", None]}[name]
 
-class Scalar:  # as numpy has them
+class Scalar:  # a stand-in for a NumPy scalar
     def tolist(self):
         return True
 
@@ -38,22 +38,22 @@ with weir.Client(sys.argv[1]) as client:
         print(refused.code, refused)
 `
 
-// The client asks again on a new connection when one breaks, or when a server has no room.
-func TestClientAsksModels(t *testing.T) {
+// The client retries after a broken connection and after status 429.
+func TestClientEncodesRequestsAndRetries(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
-	var asked []string
+	var requests []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
 		}
-		asked = append(asked, fmt.Sprintf("%s %s%s", r.URL.Path, r.Header.Get("Weir-Key"), body))
-		switch len(asked) {
+		requests = append(requests, fmt.Sprintf("%s %s%s", r.URL.Path, r.Header.Get("Weir-Key"), body))
+		switch len(requests) {
 		case 1:
-			panic(http.ErrAbortHandler) // as a gateway that dies
+			panic(http.ErrAbortHandler) // simulates a gateway crash
 		case 2:
 			w.WriteHeader(http.StatusTooManyRequests)
 			_, _ = io.WriteString(w, `{"error": "later"}`)
@@ -72,7 +72,7 @@ func TestClientAsksModels(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	command := exec.CommandContext(t.Context(), python, "-c", script, server.URL)
+	command := exec.CommandContext(t.Context(), python, "-c", clientScript, server.URL)
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := command.CombinedOutput()
 	if want := "[[0.5, 0.5], [0.25, 0.75]] [0.5, 0.75] 2 d2 city\n['no', 'yes']\n400 no records\n"; err != nil || string(out) != want {
@@ -85,47 +85,47 @@ func TestClientAsksModels(t *testing.T) {
 		`/v2/models/flats/infer {"inputs": [{"name": "city", "shape": [1], "datatype": "BYTES", "data": ["Rome"]}, {"name": "rooms", "shape": [1], "datatype": "FP64", "data": [true]}, {"name": "tags", "shape": [1], "datatype": "BYTES", "data": ["old|quiet"]}]}`,
 		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [0], "datatype": "FP64", "data": []}]}`,
 	}
-	if strings.Join(asked, "\n") != strings.Join(want, "\n") {
-		t.Errorf("asked\n%s\nwant\n%s", strings.Join(asked, "\n"), strings.Join(want, "\n"))
+	if strings.Join(requests, "\n") != strings.Join(want, "\n") {
+		t.Errorf("got requests\n%s\nwant\n%s", strings.Join(requests, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// Two threads ask about two flats by one client, at the same time.
-const threads = `
+// threadsScript sends two concurrent requests through one client.
+const threadsScript = `
 import sys
 import threading
 import weir
 
-client, answers = weir.Client(sys.argv[1], timeout=5), {}
+client, predictions = weir.Client(sys.argv[1], timeout=5), {}
 
-def ask(rooms):
-    answers[rooms] = client.predict("flats", {"rooms": rooms})["prediction"]
+def predict(rooms):
+    predictions[rooms] = client.predict("flats", {"rooms": rooms})["prediction"]
 
-asking = [threading.Thread(target=ask, args=(rooms,)) for rooms in (1, 2)]
-for thread in asking: thread.start()
-for thread in asking: thread.join()
-print(sorted(answers.items()))
+threads = [threading.Thread(target=predict, args=(rooms,)) for rooms in (1, 2)]
+for thread in threads: thread.start()
+for thread in threads: thread.join()
+print(sorted(predictions.items()))
 `
 
-func TestThreadsGetTheirOwnAnswers(t *testing.T) {
+func TestClientIsThreadSafe(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
-	var both sync.WaitGroup
-	both.Add(2)
+	var arrived sync.WaitGroup
+	arrived.Add(2)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var question struct{ Inputs []struct{ Data []int } }
-		if err := json.NewDecoder(r.Body).Decode(&question); err != nil {
+		var request struct{ Inputs []struct{ Data []int } }
+		if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
 			t.Error(err)
 			return
 		}
-		both.Done()
-		both.Wait() // No answer is given before both have asked.
-		_, _ = fmt.Fprintf(w, `{"model_name": "flats", "model_version": "1", "outputs": [{"name": "prediction", "shape": [1], "data": %v}]}`, question.Inputs[0].Data)
+		arrived.Done()
+		arrived.Wait() // Respond only when both requests are in flight.
+		_, _ = fmt.Fprintf(w, `{"model_name": "flats", "model_version": "1", "outputs": [{"name": "prediction", "shape": [1], "data": %v}]}`, request.Inputs[0].Data)
 	}))
 	defer server.Close()
-	command := exec.CommandContext(t.Context(), python, "-c", threads, server.URL)
+	command := exec.CommandContext(t.Context(), python, "-c", threadsScript, server.URL)
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := command.CombinedOutput()
 	if want := "[(1, [1]), (2, [2])]\n"; err != nil || string(out) != want {

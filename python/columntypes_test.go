@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Each of 400 random columns has the type, the values and the missing values that package dataloader finds.
-func TestPythonFramesHaveTheTypesOfTheReader(t *testing.T) {
+// For 400 random columns, Python and package dataloader infer the same types, values and missing values.
+func TestPythonColumnTypesMatchDataloader(t *testing.T) {
 	interpreter, markers, r := python.With(t, "pandas"), dataloader.Source{}.Markers(), rand.New(rand.NewPCG(3, 4))
 	pools := [][]string{
 		{"7", "-12", "0", "+3", " 5"},

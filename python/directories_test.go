@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-func TestPythonOperatorsReadDirectoriesWholeOrRefuse(t *testing.T) {
+func TestPythonTableDirectoryIsReadCompletelyOrRejected(t *testing.T) {
 	interpreter := python.With(t, "deltalake", "pandas", "pyarrow")
 	command := exec.CommandContext(t.Context(), interpreter, "testdata/table_directories.py", t.TempDir())
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")

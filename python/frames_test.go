@@ -5,17 +5,17 @@ import (
 	"testing"
 )
 
-// A named index is a column. Nobody can say which of two columns with one name is meant.
-func TestDataFramesAreTables(t *testing.T) {
+// A named index becomes a column. Duplicate and multi-level column names are rejected.
+func TestNormalizeDataFrame(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
 	command := exec.CommandContext(t.Context(), python, "-c", `
 from types import SimpleNamespace
 from weir import frames
 
-class Frame:  # as pandas has them
+class Frame:  # a stand-in for a pandas data frame
     def __init__(self, columns, *index):
         self.columns, self.index = columns, SimpleNamespace(names=index)
     def reset_index(self, level):
@@ -23,9 +23,9 @@ class Frame:  # as pandas has them
 
 print(frames.normalize(Frame(["area"], "day", None)).columns)
 print(frames.normalize(Frame(["day", "area"], "day")).columns)
-for wrong in [Frame(["area", "day", "area"], None), Frame(SimpleNamespace(nlevels=2))]:
+for invalid in [Frame(["area", "day", "area"], None), Frame(SimpleNamespace(nlevels=2))]:
     try:
-        frames.normalize(wrong)
+        frames.normalize(invalid)
     except ValueError as error:
         print(error)
 `)
@@ -41,11 +41,12 @@ data frame: multi-level columns are not supported; flatten them, as in df.column
 	}
 }
 
-// A notebook shows what tells runs apart, and a wrong name leads to the right one.
-func TestRunsAreComparedInNotebooks(t *testing.T) {
+// A list of runs displays only the parameters that differ, an unknown output name gets a suggestion, progress includes
+// lost tasks and notes, and a connection error names the address.
+func TestRunDisplayAndErrorMessages(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
 	command := exec.CommandContext(t.Context(), python, "-c", `
 import re, socket, weir
@@ -70,13 +71,13 @@ print(run.get("x"))
 printer = _ProgressPrinter(SimpleNamespace(write=lambda text: print(repr(text)), flush=lambda: None))
 printer.finish(run)
 loss = {"kind": "task_lost", "step": "train", "message": "worker 0 ran out of memory"}
-odd = {"name": "train", "state": "running", "outputs": {"notes": ["the model does not look at city"]}}
-run = Run(None, {"id": "S", "number": 2, "workflow": "ads", "state": "running", "steps": [odd], "outputs": {}, "events": [loss]})
+step = {"name": "train", "state": "running", "outputs": {"notes": ["the model does not look at city"]}}
+run = Run(None, {"id": "S", "number": 2, "workflow": "ads", "state": "running", "steps": [step], "outputs": {}, "events": [loss]})
 printer.update(run, [])
 printer.finish(run)
-with socket.socket() as deaf:  # It is bound and does not listen, so it refuses.
-    deaf.bind(("127.0.0.1", 0))
-    address = f"127.0.0.1:{deaf.getsockname()[1]}"
+with socket.socket() as closed:  # A bound socket that does not listen refuses connections.
+    closed.bind(("127.0.0.1", 0))
+    address = f"127.0.0.1:{closed.getsockname()[1]}"
     try:
         weir.Client(address, timeout=1).predict("ads", {"x": 1})
     except weir.Unreachable as error:

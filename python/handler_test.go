@@ -14,10 +14,10 @@ func TestHandlersAndNestedLoops(t *testing.T) {
 	}
 	for _, reference := range []string{"${run.number}", "${failure.step}: ${failure.reason}"} {
 		if !strings.Contains(yaml, reference) {
-			t.Errorf("no %s in\n%s", reference, yaml)
+			t.Errorf("missing %s in\n%s", reference, yaml)
 		}
 	}
 	if got, _ := interpret(t, "testdata", "handler.py"); got != "[[10, 20], [20, 40]] '0 : '\n" {
-		t.Errorf("a local run: %s", got)
+		t.Errorf("unexpected output of the local run: %s", got)
 	}
 }

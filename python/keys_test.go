@@ -7,20 +7,20 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Without an optimizer the sum takes the place of a value, whoever has pushed, and a key that nobody pushes stays.
-func TestPythonKeysTakeWhatAnyReplicaPushes(t *testing.T) {
+// Without an optimizer, the sum of all replicas' pushes replaces a value. A key that no replica pushes is unchanged.
+func TestPythonKVStoreReplacesOnlyPushedKeys(t *testing.T) {
 	program := exec.Command(python.With(t, "numpy"), "-c", `
 import numpy as np
 import weir
 import weir.gang
 
-class Beside(weir.gang.LocalGang):
-    """Has another replica, which pushes 5 for the first key alone."""
+class GangWithPeer(weir.gang.LocalGang):
+    """Simulates a second replica that pushes 5 for the first key only."""
     def step(self, records, loss):
         self.gradient += np.array([5, -0.0, -0.0], np.float32)
         super().step(records, loss)
 
-weir.gang._gang = Beside()
+weir.gang._gang = GangWithPeer()
 store = weir.kv()
 store.init(["a", "b", "c"], [np.ones(1), np.ones(1), np.ones(1)])
 for step in store.steps(2):

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// TestPythonOptimizersAreThoseOfServers holds that a program which trains alone does what one replica does in a cluster.
-func TestPythonOptimizersAreThoseOfServers(t *testing.T) {
+// Local training applies the same updates as the parameter servers do for one replica.
+func TestPythonOptimizersMatchParameterServers(t *testing.T) {
 	const steps, size = 20, 5
 	specs := []optim.Spec{
 		{Name: "sgd", Rate: 0.1, L1: 0.05, L2: 0.1},
@@ -68,14 +68,14 @@ print(json.dumps(found))`, string(encoded))
 		}
 		for i := range w {
 			if difference := math.Abs(float64(w[i] - found[n][i])); !(difference < 1e-5) {
-				t.Errorf("%s: parameter %d is %g on servers and %g alone", spec.Name, i, w[i], found[n][i])
+				t.Errorf("%s: parameter %d is %g on servers and %g in Python", spec.Name, i, w[i], found[n][i])
 			}
 		}
 	}
 }
 
-// TestPythonOptimizersOfTorchAreTranslated holds that an optimizer of PyTorch goes on as itself.
-func TestPythonOptimizersOfTorchAreTranslated(t *testing.T) {
+// A wrapped torch.optim optimizer produces the same parameters as an unwrapped one.
+func TestPythonWrappedOptimizersMatchPyTorch(t *testing.T) {
 	program := exec.Command(python.With(t, "torch"), "-c", `
 import copy
 import torch, weir
@@ -99,7 +99,7 @@ for make in [
     lambda p: torch.optim.AdamW(p, lr=0.05),
     lambda p: torch.optim.Adagrad(p, lr=0.3),
 ]:
-    weir.loop.gang = LocalGang  # each training is a program of its own
+    weir.loop.gang = LocalGang  # a new gang for each case, as in a new process
     own, other = copy.deepcopy(first), copy.deepcopy(first)
     optimizer = weir.DistributedOptimizer(make(own.parameters()))
     a, b = train(own, optimizer, optimizer.steps(30)), train(other, make(other.parameters()), range(30))

@@ -5,11 +5,12 @@ import (
 	"testing"
 )
 
-// Names are listed twice in __init__.py, for editors and for programs. Both must say the same, and importing the package loads none of them.
-func TestNamesOfThePackage(t *testing.T) {
+// __init__.py lists the public names twice, for type checkers and for run time. The lists must match, and importing the
+// package must not load any submodule.
+func TestExportsAreConsistentAndLazy(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
 	command := exec.CommandContext(t.Context(), python, "-c", `
 import ast, sys

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A script as people write it: the class of a model, and what goes wrong with its arguments before anything runs.
+// netScript defines a model class in a script without a main guard, and passes invalid arguments for it.
 const netScript = `
 import weir
 from weir import proposal, source
@@ -30,10 +30,10 @@ for model, arguments in [
         print(error)
 `
 
-func TestModelsAreCheckedBeforeTheyTravel(t *testing.T) {
+func TestModelArgumentsAreValidatedBeforeUpload(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
 	script := filepath.Join(t.TempDir(), "script.py")
 	if err := os.WriteFile(script, []byte(netScript), 0o600); err != nil {

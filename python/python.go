@@ -9,17 +9,17 @@ import (
 	"sync"
 )
 
-// Weir is the package weir.
+// Weir holds the source files of the Python package weir.
 //
 //go:embed weir/*.py weir/*/*.py
 var Weir embed.FS
 
-// Archive returns the package as a zip file, from which Python imports as from a folder.
+// Archive returns the package as a zip file that can be put on PYTHONPATH.
 var Archive = sync.OnceValue(func() []byte {
 	var content bytes.Buffer
 	w := zip.NewWriter(&content)
 	if err := w.AddFS(Weir); err != nil {
-		panic("python: " + err.Error()) // It goes from memory to memory.
+		panic("python: " + err.Error()) // in-memory I/O cannot fail
 	}
 	if err := w.Close(); err != nil {
 		panic("python: " + err.Error())

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// TestPythonSavesStates holds that a program gets back what it has saved, and that safetensors reads it too.
-func TestPythonSavesStates(t *testing.T) {
+// A saved state loads unchanged, and the safetensors package can read the file.
+func TestPythonCheckpointRoundTrips(t *testing.T) {
 	const script = `
 import copy, math, os, random
 from pathlib import Path
@@ -38,7 +38,7 @@ def same(a, b):
     return np.array_equal(a, b) and getattr(a, "shape", 0) == getattr(b, "shape", 0)
 
 checkpoint = weir.checkpoint()
-(checkpoint.folder / "gone").symlink_to("nowhere")  # as one that was listed and then deleted
+(checkpoint.folder / "gone").symlink_to("nowhere")  # simulates an entry that is deleted after it was listed
 assert checkpoint.load("nothing yet") == "nothing yet"
 checkpoint.save({"step": 1})
 checkpoint.save(state)
@@ -46,14 +46,14 @@ found = weir.checkpoint().load()
 assert same(state, found)
 net.load_state_dict(found["net"])
 optimizer.load_state_dict(found["optimizer"])
-found["arrays"][0][0, 0] = 5  # may be written
+found["arrays"][0][0, 0] = 5  # Loaded arrays are writable.
 newest = max(checkpoint.folder.glob("*.safetensors"))
 assert torch.equal(load_file(newest)["net.0.weight"], net.state_dict()["0.weight"])
 
 checkpoint.save({"step": 3}, every=60)
-assert "net" in checkpoint.load(), "it was saved too soon"
+assert "net" in checkpoint.load(), "save ignored the minimum interval"
 Path("model.txt").write_text("mine")
-for number in range(3, 6):  # as a program leaves it that is interrupted while it saves
+for number in range(3, 6):  # simulates the leftovers of interrupted saves
     (checkpoint.folder / f".{number:012d}").mkdir()
 checkpoint.save(Path("model.txt"))
 assert checkpoint.load().read_text() == "mine" and checkpoint.load().name == "model.txt"
@@ -62,13 +62,13 @@ try:
 except TypeError as error:
     print(error)
 `
-	here, err := os.Getwd()
+	packageDir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
 	command := exec.Command(python.With(t, "numpy", "torch", "safetensors"), "-c", script)
 	command.Dir = t.TempDir()
-	command.Env = append(os.Environ(), "PYTHONPATH="+here, "PYTHONDONTWRITEBYTECODE=1", "WEIR_CHECKPOINTS="+t.TempDir())
+	command.Env = append(os.Environ(), "PYTHONPATH="+packageDir, "PYTHONDONTWRITEBYTECODE=1", "WEIR_CHECKPOINTS="+t.TempDir())
 	output, err := command.CombinedOutput()
 	if err != nil || !strings.Contains(string(output), "a.0 has the unsupported type Sequential") {
 		t.Errorf("%v\n%s", err, output)

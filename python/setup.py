@@ -15,8 +15,8 @@ def version() -> str:
     text = os.environ.get("WEIR_VERSION", "")
     if not text:
         command = ["git", "describe", "--tags", "--always", "--dirty"]
-        told = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=False)
-        text = told.stdout.strip()
+        result = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=False)
+        text = result.stdout.strip()
     # The formats are v1.2.0, v1.2.0-3-gfb8299c (three commits after the tag), and fb8299c (before the first tag).
     found = re.fullmatch(r"(?:v(\d+(?:\.\d+)*)(?:-(\d+)-g)?)?([0-9a-f]{7,})?(-dirty)?", text)
     tag, since, commit, dirty = found.groups() if found else (None,) * 4

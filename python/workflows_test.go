@@ -13,27 +13,28 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the tests get to testdata")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden and generated files")
 
-// interpret runs Python with our package and nothing else. Its output is that of both streams.
-func interpret(t *testing.T, folder string, arguments ...string) (output string, ok bool) {
+// interpret runs python3 in dir with only this package on PYTHONPATH. It returns the combined output, and whether the
+// process succeeded.
+func interpret(t *testing.T, dir string, arguments ...string) (output string, ok bool) {
 	t.Helper()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
-	here, err := filepath.Abs(".")
+	packageDir, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
 	}
 	command := exec.CommandContext(t.Context(), python, arguments...)
-	command.Dir = folder
-	command.Env = append(command.Environ(), "PYTHONPATH="+here, "PYTHONDONTWRITEBYTECODE=1")
+	command.Dir = dir
+	command.Env = append(command.Environ(), "PYTHONPATH="+packageDir, "PYTHONDONTWRITEBYTECODE=1")
 	out, err := command.CombinedOutput()
 	return string(out), err == nil
 }
 
-// A workflow in Python is the YAML that a person would write.
+// A Python workflow compiles to concise YAML; testdata/flats.yaml is the golden file.
 func TestWorkflowsBecomeYAML(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-m", "weir", "flats.py:flats")
 	if !ok {
@@ -52,62 +53,62 @@ func TestWorkflowsBecomeYAML(t *testing.T) {
 		t.Fatal(err)
 	}
 	if steps := len(compiled.Steps()); steps != 10 {
-		t.Errorf("it has %d steps", steps)
+		t.Errorf("got %d steps, want 10", steps)
 	}
 }
 
-// What cannot be is found before anything runs, and where a person has written it.
-func TestMistakesHaveTheirLine(t *testing.T) {
+// Errors in a workflow definition are reported before anything runs, at their line in the user's code.
+func TestDefinitionErrorsReportTheirLine(t *testing.T) {
 	for name, test := range map[string]struct{ body, want string }{
-		"another kind":         {"halve(weir.steps.split(data=raw, label='a').train, 1.0)", "halve: argument table expects table, got split.train of type dataset"},
-		"a missing argument":   {"halve(raw)", "missing a required argument: 'border'"},
-		"a text for a number":  {"clean(raw, share='a')", "clean: argument share expects number, got 'a'"},
-		"a decision":           {"if rate > 1: clean(raw)", "inputs.rate > 1: not known until the workflow runs; use 'with weir.when(…):'"},
-		"a computed argument":  {"clean(raw, share=rate * 2)", "argument share: the expression inputs.rate * 2 is allowed only in conditions"},
-		"a look into a table":  {"clean(raw)['price']", "clean.table: this table does not exist until the workflow runs"},
-		"another output":       {"halve(raw, 1.0).other", "step halve: unknown output 'other' (available: cheap, dear)"},
-		"a misspelled setting": {"weir.steps.split(data=raw, lable='a')", "lable"},
-		"no step":              {"pass", "the workflow has no steps"},
+		"wrong kind":          {"halve(weir.steps.split(data=raw, label='a').train, 1.0)", "halve: argument table expects table, got split.train of type dataset"},
+		"missing argument":    {"halve(raw)", "missing a required argument: 'border'"},
+		"string for a number": {"clean(raw, share='a')", "clean: argument share expects number, got 'a'"},
+		"if on a reference":   {"if rate > 1: clean(raw)", "inputs.rate > 1: not known until the workflow runs; use 'with weir.when(…):'"},
+		"computed argument":   {"clean(raw, share=rate * 2)", "argument share: the expression inputs.rate * 2 is allowed only in conditions"},
+		"indexing a table":    {"clean(raw)['price']", "clean.table: this table does not exist until the workflow runs"},
+		"unknown output":      {"halve(raw, 1.0).other", "step halve: unknown output 'other' (available: cheap, dear)"},
+		"misspelled setting":  {"weir.steps.split(data=raw, lable='a')", "lable"},
+		"no step":             {"pass", "the workflow has no steps"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			folder := t.TempDir()
+			dir := t.TempDir()
 			text := "import weir\nfrom flats import clean, halve\n\n@weir.workflow\ndef wrong(raw: weir.Table, rate: float):\n    " + test.body + "\n"
 			flats, err := os.ReadFile("testdata/flats.py")
 			if err != nil {
 				t.Fatal(err)
 			}
 			for file, content := range map[string]string{"wrong.py": text, "flats.py": string(flats)} {
-				if err := os.WriteFile(filepath.Join(folder, file), []byte(content), 0o644); err != nil {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(content), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
-			got, ok := interpret(t, folder, "-m", "weir", "wrong.py")
+			got, ok := interpret(t, dir, "-m", "weir", "wrong.py")
 			if ok || !strings.Contains(got, test.want) || strings.Contains(got, "operators.py") {
 				t.Errorf("got %s", got)
 			}
 			if !strings.Contains(got, `wrong.py", line 6`) && name != "no step" {
-				t.Errorf("it does not say where: %s", got)
+				t.Errorf("missing the location line 6: %s", got)
 			}
 		})
 	}
 }
 
-// A file is imported for each of its steps, and none of them may start runs.
-func TestImportedFilesStartNothing(t *testing.T) {
-	folder := t.TempDir()
+// Every step imports the workflow's file, so importing it must not submit a run.
+func TestSubmitDuringImportIsRejected(t *testing.T) {
+	dir := t.TempDir()
 	const text = "import weir\n\n@weir.operator\ndef one() -> int:\n    return 1\n\n@weir.workflow\ndef ones():\n    one()\n\nones.submit()\n"
-	if err := os.WriteFile(filepath.Join(folder, "ones.py"), []byte(text), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "ones.py"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, reference := range []string{"ones.py", "ones.py:one"} {
-		if got, ok := interpret(t, folder, "-m", "weir", reference); ok || !strings.Contains(got, "line 11") || !strings.Contains(got, `move that code under if __name__ == "__main__"`) {
+		if got, ok := interpret(t, dir, "-m", "weir", reference); ok || !strings.Contains(got, "line 11") || !strings.Contains(got, `move that code under if __name__ == "__main__"`) {
 			t.Errorf("%s: %s", reference, got)
 		}
 	}
 }
 
-// What a cluster says of the text of a workflow is told of the lines that a person has written.
-func TestMessagesNameLinesOfPython(t *testing.T) {
+// Locations in the cluster's errors about the generated YAML are translated to lines of the user's code.
+func TestYAMLErrorsMapToPythonLines(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-c", `
 import flats
 spec = flats.flats.spec()
@@ -128,8 +129,8 @@ flats.yaml:999:1: more
 	}
 }
 
-// Functions run in the process of a test as they would as steps: with loops, conditions and what is skipped.
-func TestWorkflowsRunInTheProcess(t *testing.T) {
+// A local run handles loops, conditions and skipped steps as a cluster does.
+func TestLocalRunControlFlow(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-c", `
 import sums, weir
 for a in (1, 0):
@@ -158,12 +159,12 @@ the workflow sums has no output 'bigg' (available: `
 	}
 }
 
-// Between functions in the process travels what travels on a cluster: the path of a model, and plain values.
-func TestFunctionsInTheProcessGetWhatStepsGet(t *testing.T) {
+// In a local run, functions receive the same arguments as on a cluster: a path for a model, and JSON types for values.
+func TestLocalRunConvertsArguments(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-c", `
 import weir
 
-class Model:  # as onnx has it
+class Model:  # a stand-in for onnx.ModelProto
     def SerializeToString(self):
         return b"weights"
 
@@ -192,8 +193,8 @@ except ValueError as error:
 	}
 }
 
-// Operators take models of steps alone: one that a function has made in the process comes to a cluster by a step, too.
-func TestModelsOfTheProcessReachTheCluster(t *testing.T) {
+// Operators accept models only as step outputs, so a local run adds a pass-through step for a function's model.
+func TestLocalRunPassesModelToCluster(t *testing.T) {
 	yaml, ok := interpret(t, "testdata", "-c", `
 import weir
 from weir import devcluster, frames
@@ -224,37 +225,38 @@ flow.run()`)
 	}
 }
 
-// A run of the code leaves files beside it. They are none of the code, or each submission would be another one.
-func TestCompiledFilesAreNoCode(t *testing.T) {
-	folder := t.TempDir()
+// Running the code creates __pycache__. Uploading it would change the code's digest with every submission.
+func TestBytecodeIsExcludedFromCode(t *testing.T) {
+	dir := t.TempDir()
 	for _, name := range []string{"flats.py", "lib/sizes.py", "__pycache__/flats.cpython-311.pyc", "lib/__pycache__/sizes.cpython-311.pyc"} {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, ok := interpret(t, folder, "-c", "from pathlib import Path; from weir import submission; print(sorted(submission._code_files(Path())))")
+	got, ok := interpret(t, dir, "-c", "from pathlib import Path; from weir import submission; print(sorted(submission._code_files(Path())))")
 	if want := "['flats.py', 'lib/sizes.py']\n"; !ok || got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-// A node may lack what the author of a function has.
-func TestMissingModulesAreNamedWithTheirPlace(t *testing.T) {
-	folder := t.TempDir()
+// A node may lack a module that is installed on the author's machine.
+func TestMissingModuleErrorHasLocationAndFix(t *testing.T) {
+	dir := t.TempDir()
 	text := "import weir\n\n@weir.operator\ndef one() -> int:\n    import no_such_module\n    return 1\n"
-	if err := os.WriteFile(filepath.Join(folder, "one.py"), []byte(text), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "one.py"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("WEIR_STEP", "one")
 	const want = "No module named 'no_such_module'; install it on this node for "
-	if got, ok := interpret(t, folder, "-m", "weir", "one.py:one"); ok || !strings.Contains(got, want) || !strings.Contains(got, `"one.py", line 5`) {
+	if got, ok := interpret(t, dir, "-m", "weir", "one.py:one"); ok || !strings.Contains(got, want) || !strings.Contains(got, `"one.py", line 5`) {
 		t.Error(got)
 	}
 }
 
-// Code from a notebook takes the present values of its constants along, unless Python cannot read them as it writes them.
-func TestConstantsOfANotebookTravel(t *testing.T) {
+// Code that is extracted from a notebook includes the current values of its constants. If a value has no literal, such as
+// infinity, its defining statement is included instead.
+func TestNotebookExtractionInlinesConstants(t *testing.T) {
 	got, ok := interpret(t, t.TempDir(), "-c", `
 from weir.source import _Cells
 cells = ["import math\nworst = math.inf", "share = 0.1", "def best(x):\n    return min(worst, share * x)"]

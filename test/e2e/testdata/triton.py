@@ -70,5 +70,5 @@ with tritonclient.grpc.InferenceServerClient(address) as client:
         log("infer, unknown model", error)
 
 for labels, probabilities in responses:
-    assert labels == responses[0][0] and np.array_equal(probabilities, responses[0][1]), "the answers differ"
-print(f"all {len(responses)} answers are equal in every bit")
+    assert labels == responses[0][0] and np.array_equal(probabilities, responses[0][1]), "the responses differ"
+print(f"all {len(responses)} responses are bit-for-bit equal")

@@ -109,7 +109,7 @@ def delete_and_restore() -> None:
     client.delete_experiment(experiment)
     try:
         client.create_run(experiment)
-        raise SystemExit("a deleted experiment took a run")
+        raise SystemExit("a run was created in a deleted experiment")
     except MlflowException:
         client.restore_experiment(experiment)
 

@@ -41,7 +41,7 @@ inner = client.search_runs([run.info.experiment_id], f"tags.mlflow.parentRunId =
 assert [r.info.run_name for r in inner] == ["inner"]
 try:
     client.log_param(run.info.run_id, "rate", 0.2)
-    raise SystemExit("a param has changed")
+    raise SystemExit("a logged param was overwritten")
 except MlflowException as error:
     assert error.error_code == "INVALID_PARAMETER_VALUE", error
 

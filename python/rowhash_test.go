@@ -12,22 +12,22 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A model that is tried in a notebook must find the rows that a training finds, and they must begin alike.
-func TestPythonFindsTheRowsOfATraining(t *testing.T) {
+// A model that runs locally must compute the same embedding keys and initial rows as a training job.
+func TestPythonEmbeddingRowsMatchTraining(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("python3 is not installed")
 	}
-	texts := []string{"", "7", "7.0", "-7.50", ".5", "-.5", "-0", "-", ".", "1.", "01", "True", "false", "1.1.1", "Zürich", "Zu\u0308rich", " padded ", "a"}
-	draw := rand.New(rand.NewPCG(1, 2))
-	for length := range 80 { // The hash takes texts of each length in another way.
+	values := []string{"", "7", "7.0", "-7.50", ".5", "-.5", "-0", "-", ".", "1.", "01", "True", "false", "1.1.1", "Zürich", "Zu\u0308rich", " padded ", "a"}
+	rng := rand.New(rand.NewPCG(1, 2))
+	for length := range 80 { // XXH64 takes different code paths depending on the length.
 		text := make([]byte, length)
 		for i := range text {
-			text[i] = byte('0' + draw.IntN(75))
+			text[i] = byte('0' + rng.IntN(75))
 		}
-		texts = append(texts, string(text))
+		values = append(values, string(text))
 	}
-	input, err := json.Marshal(texts)
+	input, err := json.Marshal(values)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ print(json.dumps([[key, rowhash.initial(key, 6, 1 << 40 | 7)] for key in keys]))
 		t.Fatalf("%v\n%s", err, out)
 	}
 	var found [][2]json.RawMessage
-	if err := json.Unmarshal(out, &found); err != nil || len(found) != len(texts) {
+	if err := json.Unmarshal(out, &found); err != nil || len(found) != len(values) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
@@ -62,12 +62,12 @@ print(json.dumps([[key, rowhash.initial(key, 6, 1 << 40 | 7)] for key in keys]))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, text := range texts {
+	for i, text := range values {
 		want, _, err := keys.Read(nil, []string{text})
 		if err != nil {
 			t.Fatal(err)
 		}
-		row := make([]float32, 7) // a weight, and then factors
+		row := make([]float32, 7) // one weight and six factors
 		m.InitializeRow(row, want[0], 1<<40|7)
 		var key uint64
 		var initial []float32
@@ -78,7 +78,7 @@ print(json.dumps([[key, rowhash.initial(key, 6, 1 << 40 | 7)] for key in keys]))
 			t.Fatal(err)
 		}
 		if key != want[0] || !slices.Equal(initial, row[1:]) {
-			t.Fatalf("%q has the key %d with %v, in a training %d with %v", text, key, initial, want[0], row[1:])
+			t.Fatalf("%q: got key %d and row %v, want key %d and row %v", text, key, initial, want[0], row[1:])
 		}
 	}
 }

@@ -9,26 +9,27 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// Whatever a workflow says, readers of YAML get it as it was. Texts are of what YAML gives a meaning to.
-func TestNotationKeepsValues(t *testing.T) {
+// Random values survive a round trip through a YAML parser. Their strings are built from YAML's special characters and
+// reserved words.
+func TestYAMLFormatRoundTrips(t *testing.T) {
 	got, ok := interpret(t, "testdata", "-c", `
 import json, random
 from weir import yamlformat
 
-draw = random.Random(7)
+rng = random.Random(7)
 PARTS = ["a", "7", "0", ".", "-", " ", ":", "#", "'", '"', "\\", "{", "}", "[", "]", ",", "$", "&", "*", "!", "|", ">", "%", "@", "~", "_", "+", "e", "\n", "\t", "ü", "null", "true", "no", "1e5", "0x1", "MiB", "12:30", "=", "<<", "?", "(", ")"]
 
 def value(depth):
-    kind = draw.randrange(9 if depth else 6)
-    if kind < 4: return "".join(draw.choice(PARTS) for _ in range(draw.randrange(1, 5)))
-    if kind == 4: return draw.choice([None, True, False, 0, -3, 2**40, 0.1, 1e-5, 1e30, -0.5, ""])
-    if kind == 5: return " ".join(draw.choice(PARTS[:2] + ["word", "clicks@champion", "a.b", "--x", "-m"]) for _ in range(draw.randrange(1, 40)))
-    if kind < 7: return [value(depth - 1) for _ in range(draw.randrange(5))]
-    return {f"k{place}" if draw.random() < 0.8 else value(0).__str__() or "x": value(depth - 1) for place in range(draw.randrange(5))}
+    kind = rng.randrange(9 if depth else 6)
+    if kind < 4: return "".join(rng.choice(PARTS) for _ in range(rng.randrange(1, 5)))
+    if kind == 4: return rng.choice([None, True, False, 0, -3, 2**40, 0.1, 1e-5, 1e30, -0.5, ""])
+    if kind == 5: return " ".join(rng.choice(PARTS[:2] + ["word", "clicks@champion", "a.b", "--x", "-m"]) for _ in range(rng.randrange(1, 40)))
+    if kind < 7: return [value(depth - 1) for _ in range(rng.randrange(5))]
+    return {f"k{i}" if rng.random() < 0.8 else value(0).__str__() or "x": value(depth - 1) for i in range(rng.randrange(5))}
 
 for _ in range(1500):
-    made = value(3)
-    print(json.dumps(["\n".join(yamlformat.field("value", made, 2 * draw.randrange(3))), made]))`)
+    original = value(3)
+    print(json.dumps(["\n".join(yamlformat.field("value", original, 2 * rng.randrange(3))), original]))`)
 	if !ok {
 		t.Fatal(got)
 	}
@@ -49,6 +50,6 @@ for _ in range(1500):
 		}
 	}
 	if count != 1500 {
-		t.Errorf("%d values", count)
+		t.Errorf("got %d values, want 1500", count)
 	}
 }
