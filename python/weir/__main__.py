@@ -11,16 +11,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from weir import call, source, spec
+from weir.operators import Operator
+from weir.workflows import Workflow
+
 USAGE = """usage: python3 -m weir FILE.py[:WORKFLOW]                print a workflow as YAML
        python3 -m weir FILE.py:FUNCTION [--NAME VALUE …]   call a function with @weir.operator
        python3 -m weir FILE.py [ARGUMENT …]                run a script that has no workflow"""
 
 
 def main(argv: Sequence[str]) -> int:
-    from weir import call, source, spec
-    from weir.operators import Operator
-    from weir.workflows import Workflow
-
     if not argv or argv[0] in ("-h", "--help"):
         print(USAGE)
         return 0 if argv else 2
@@ -51,9 +51,6 @@ def main(argv: Sequence[str]) -> int:
 
 def _print_json(reference: str) -> int:
     """Print a file's workflow as JSON for the CLI. A plain script becomes a single-step workflow."""
-    from weir import call, source, spec
-    from weir.workflows import Workflow
-
     file, _, name = reference.partition(":")
     path = Path(file)
     found: Any = None
@@ -84,9 +81,7 @@ def _print_json(reference: str) -> int:
 def _has_workflow(path: Path) -> bool:
     """Report whether a file defines a workflow, without running the file."""
     if not path.is_file():
-        from weir.call import UsageError
-
-        raise UsageError(f"{path}: no such file")
+        raise call.UsageError(f"{path}: no such file")
     names = (getattr(node, "attr", getattr(node, "id", "")) for node in ast.walk(ast.parse(path.read_bytes(), str(path))))
     return "workflow" in names
 
@@ -101,17 +96,16 @@ def _run_script(path: str, arguments: Sequence[str]) -> int:
 
 def _only_workflow(module: Any, reference: str) -> Any:
     """Return the only workflow that a module defines."""
-    from weir.call import UsageError
-    from weir.workflows import Workflow
-
     found = {
         name: value for name, value in vars(module).items() if isinstance(value, Workflow) and value.function.__module__ == module.__name__
     }
     if len(found) == 1:
         return next(iter(found.values()))
     if not found:
-        raise UsageError(f"{reference}: no @weir.workflow function found")
-    raise UsageError(f"{reference}: defines several workflows ({', '.join(found)}); select one, such as {reference}:{next(iter(found))}")
+        raise call.UsageError(f"{reference}: no @weir.workflow function found")
+    raise call.UsageError(
+        f"{reference}: defines several workflows ({', '.join(found)}); select one, such as {reference}:{next(iter(found))}"
+    )
 
 
 if __name__ == "__main__":

@@ -104,7 +104,7 @@ class Cluster:
             more["from_run"], from_run = from_run, None
         like = aliases.either("from_run", from_run, "like", like or None) or ""
         request = submission.prepare(self, spec, {**(inputs or {}), **more})
-        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": _run_name(like) if like else ""}
+        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like.id if isinstance(like, Run) else str(like)}
         request["settings"] = submission.settings(settings or {})
         return Run(self, self.call("POST", "/runs", request)["run"])
 
@@ -376,10 +376,6 @@ def predict(model: str, records: Any, *, address: str = "", key: str = "") -> An
         return Cluster().predict(model, records, key=key)
     with Client(address or LOCAL_GATEWAY) as client:
         return client.predict(model, records, key=key)
-
-
-def _run_name(run_ref: str | int | Run) -> str:
-    return run_ref.id if isinstance(run_ref, Run) else str(run_ref)
 
 
 def _user() -> str:

@@ -6,6 +6,7 @@ cluster that starts on first use; consecutive steps are submitted to it together
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -57,10 +58,8 @@ def run(name: str, seed: Any, flow: graph.Graph, outputs: Mapping[str, Any], inp
     local_run.flush()
     values = {f"{step.name}.{key}": value for step, produced in local_run.outputs.items() for key, value in (produced or {}).items()}
     for output, value in outputs.items():
-        try:
+        with contextlib.suppress(Skipped):
             values[output] = local_run.resolve(value)
-        except Skipped:
-            continue
     return Results(name, values)
 
 

@@ -13,13 +13,9 @@ MISSING = 0x9E3779B97F4A7C15
 """The hash of a missing value."""
 
 
+@lru_cache(maxsize=1 << 16)
 def key(category: str, value: str | None) -> int:
     """Return the key of a value. `category` is written as in the `split` operator, such as city or each(items)."""
-    return _key(category, value)
-
-
-@lru_cache(maxsize=1 << 16)
-def _key(category: str, value: str | None) -> int:
     return _fmix64(xxh64(category.encode()) ^ (MISSING if value is None else xxh64(canonical(value).encode())))
 
 

@@ -37,10 +37,10 @@ class Connection(http.client.HTTPSConnection):
 
     def connect(self) -> None:
         address = (self.host, self.port, self._authority)
-        if _cached_context(*address) is None:  # Fetch the certificate chain over an unverified connection that carries no data.
+        if address not in _contexts:  # Fetch the certificate chain over an unverified connection that carries no data.
             with socket.create_connection((self.host, self.port), self.timeout) as raw, _unverified_context().wrap_socket(raw) as peer:
                 _cache_context(address, _chain(peer))
-        context = _cached_context(*address)
+        context = _contexts.get(address)
         if context is None and self._public:
             super().connect()
             return
@@ -57,10 +57,6 @@ class Connection(http.client.HTTPSConnection):
 
 
 _contexts: dict[tuple[str, int, str], ssl.SSLContext] = {}
-
-
-def _cached_context(host: str, port: int, digest: str) -> ssl.SSLContext | None:
-    return _contexts.get((host, port, digest))
 
 
 def _cache_context(address: tuple[str, int, str], chain: list[bytes]) -> None:

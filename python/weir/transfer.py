@@ -28,7 +28,9 @@ def as_output(kind: Kind, name: str, value: Any) -> Any:
     path = call.model_file(value, str(frames.temp_directory() / name)) if kind.name == "model" else Path(value)
     if not path.exists():
         raise FileNotFoundError(f"output {name}: {path} does not exist")
-    return _copy_output(path, directory / call.output_path(kind, name, path))
+    target = directory / call.output_path(kind, name, path)
+    _outputs.add(target)
+    return _duplicate(path, target)
 
 
 def as_argument(kind: Kind, value: Any) -> Any:
@@ -104,11 +106,6 @@ def _with_paths(value: Any) -> Any:
 
 
 _outputs: set[Path] = set()  # Files that functions returned. Input files are read in place, as on a node.
-
-
-def _copy_output(path: Path, target: Path) -> Path:
-    _outputs.add(target)
-    return _duplicate(path, target)
 
 
 def _duplicate(path: Path, target: Path) -> Path:

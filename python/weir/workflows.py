@@ -118,15 +118,15 @@ class Workflow:
             if value is not None:
                 writer.field(name, value, location=location)
         if self.inputs:
-            writer.blank()
+            writer.line()
             writer.line("inputs:", location)
             for name, value in inputs_of(self.inputs):
                 writer.field(name, value, 2, location)
-        writer.blank()
+        writer.line()
         writer.line("steps:", location)
         writer.steps(flow.root.steps)
         if outputs:
-            writer.blank()
+            writer.line()
             writer.field("outputs", outputs, location=location)
         name = f"{file.stem if file else self.name}.yaml"
         return spec.Spec(name, "\n".join(writer.lines) + "\n", writer.directory, writer.files, writer.locations)

@@ -31,7 +31,7 @@ class Writer:
     def field(self, name: str, value: Any, indent: int = 0, location: Location | None = None, scope: Scope | None = None) -> None:
         """Write a field on one line if it fits, and otherwise as a block."""
         for line in yamlformat.field(name, self._resolve(value, scope or self._graph.root), indent):
-            self._add(line, 0, location)
+            self.line(line, location)
 
     def name(self, reference: Reference, scope: Scope) -> str:
         """Return a reference's name in a scope."""
@@ -46,18 +46,17 @@ class Writer:
         step = step_of(other)
         return str(other) if step is None else step.path(scope)[1]
 
-    def line(self, text: str, location: Location | None = None) -> None:
-        self._add(text, 0, location)
-
-    def blank(self) -> None:
-        self._add("", 0, None)
+    def line(self, text: str = "", location: Location | None = None, indent: int = 0) -> None:
+        """Write a line, and record the location in user code that it comes from."""
+        self.lines.append(" " * indent + text)
+        self.locations.append(location)
 
     def steps(self, steps: Iterable[Step], indent: int = 2) -> None:
         """Write steps."""
         for i, step in enumerate(steps):
             if i and indent == 2:
-                self.blank()
-            self._add(f"{step.name}:", indent, step.location)
+                self.line()
+            self.line(f"{step.name}:", step.location, indent)
             try:
                 self._step(step, indent + 2)
             except DefinitionError:  # A nested step has already added its location.
@@ -84,7 +83,7 @@ class Writer:
         for name, value in options.items():
             write(name, value)
         if step.inner is not None:
-            self._add("steps:", indent, step.location)
+            self.line("steps:", step.location, indent)
             self.steps(step.inner.steps, indent + 2)
             return
         settings = self._command(step) if step.function else dict(step.settings)
@@ -139,10 +138,6 @@ class Writer:
             return self._include_code(value).replace(".py:", ":")
         raise TypeError(f"cannot use {value!r} in a workflow: unsupported type {type(value).__name__}")
 
-    def _add(self, line: str, indent: int, location: Location | None) -> None:
-        self.lines.append(" " * indent + line if line else "")
-        self.locations.append(location)
-
 
 def step_of(other: Any) -> Step | None:
     """Return the step that an `after` entry refers to, or None if the entry is a step name."""
@@ -161,6 +156,5 @@ def _is_default(default: Any, value: Any) -> bool:
 
 def inputs_of(parameters: Mapping[str, tuple[Kind, Any]]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the name and declaration of each workflow input."""
-    types = {"number": "number", "integer": "integer", "boolean": "boolean", "string": "string"}
     for name, (kind, default) in parameters.items():
-        yield name, {"type": "file" if kind.is_file else types[kind.name], **({} if default is None else {"default": default})}
+        yield name, {"type": "file" if kind.is_file else kind.name, **({} if default is None else {"default": default})}

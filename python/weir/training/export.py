@@ -12,8 +12,9 @@ from unittest import mock
 
 import torch
 
+from weir.embedding import embeddings
 from weir.training.errors import UserError, brief
-from weir.training.forward import expand_logits, find_embeddings, run_forward
+from weir.training.forward import expand_logits, run_forward
 from weir.training.sample import Sample
 
 # The newest ONNX opset that the exporter supports for all modules.
@@ -45,8 +46,8 @@ def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample:
     The graph's inputs are `features`, the rows and mask of each `weir.Embedding`, and `values` by name. Unused inputs
     may be omitted.
     """
-    names, inputs = ["features"], sample.inputs(find_embeddings(module), _RECORDS)
-    for name, embedding in find_embeddings(module).items():
+    names, inputs = ["features"], sample.inputs(embeddings(module), _RECORDS)
+    for name, embedding in embeddings(module).items():
         names.append(name)
         if embedding.length:
             names.append(name + ".mask")

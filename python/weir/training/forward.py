@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import torch
 
+from weir.embedding import embeddings, supply_rows
 from weir.training.errors import UserError
-
-if TYPE_CHECKING:
-    from weir.embedding import Embedding
 
 
 def run_forward(module: torch.nn.Module, features: torch.Tensor, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
@@ -21,10 +18,8 @@ def run_forward(module: torch.nn.Module, features: torch.Tensor, embedded: Seque
     """
     if not embedded:
         return _rows(module(features), len(features))
-    from weir.embedding import supply_rows
-
     parts = iter(embedded)
-    rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in find_embeddings(module).items()}
+    rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in embeddings(module).items()}
     with supply_rows(rows):
         return _rows(module(features), len(features))
 
@@ -34,15 +29,6 @@ def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
     if outputs.shape[1] == 1 and count == 2:
         return torch.cat([torch.zeros_like(outputs), outputs], 1)
     return outputs
-
-
-def find_embeddings(module: torch.nn.Module) -> dict[str, Embedding]:
-    """Return a module's `weir.Embedding` submodules."""
-    if "weir.embedding" not in sys.modules:  # No Embedding can exist yet.
-        return {}
-    from weir.embedding import embeddings
-
-    return embeddings(module)
 
 
 def _rows(outputs: Any, records: int) -> torch.Tensor:

@@ -8,9 +8,10 @@ from typing import Any
 import torch
 
 from weir.declare import declaration
+from weir.embedding import embeddings
 from weir.training import export, nonfinite, numerics
 from weir.training.errors import UserError, brief
-from weir.training.forward import expand_logits, find_embeddings, run_forward
+from weir.training.forward import expand_logits, run_forward
 from weir.training.load import build, load
 from weir.training.loss import Loss
 from weir.training.memory import Regions
@@ -35,7 +36,7 @@ class TrainedModule:
         kind = load(request["class"])
         derived = {"inputs": request["features"], "outputs": request["outputs"]}
         self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
-        self.embeddings = find_embeddings(self.module)
+        self.embeddings = embeddings(self.module)
         self.sample = Sample(request) if "sample" in request else None  # Prediction-only processes get no sample.
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
             with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
@@ -132,9 +133,6 @@ class TrainedModule:
             features, *embedded = [self.regions.tensor(part) for part in request["inputs"]]
             outputs = expand_logits(run_forward(self.module, features, embedded), self.request["outputs"])
             self.regions.values(request["result"]).copy_(outputs.reshape(-1))
-
-    def share(self, path: str) -> None:
-        self.regions.share(path)
 
     def network(self) -> dict[str, Any]:
         """Write the module's ONNX graph to the shared memory."""

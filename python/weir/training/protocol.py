@@ -49,7 +49,7 @@ class Handlers:
 
     def share(self, request: Request) -> Request:
         self.steps.clear()
-        self._require_module().share(request["path"])
+        self._require_module().regions.share(request["path"])
         return {}
 
     def gradient(self, line: bytes) -> Request:

@@ -9,8 +9,9 @@ from typing import Any
 
 import torch
 
+from weir.embedding import embeddings
 from weir.training import errors, numerics
-from weir.training.forward import find_embeddings, run_forward
+from weir.training.forward import run_forward
 from weir.training.loss import Loss
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
@@ -39,7 +40,7 @@ class SanityCheck:
         self.module, self.loss, self.backward, self.request = module, loss, backward, request
         self.notes = unregistered_layers(self.module)
         self.reproducible = True
-        self.inputs, self.target = sample.inputs(find_embeddings(module)), sample.target
+        self.inputs, self.target = sample.inputs(embeddings(module)), sample.target
         versions = {name: parameter._version for name, parameter in values.trainable.items()}
         if scaling := integer_note(self.module, self.request, self.inputs):
             self.notes.append(scaling)
