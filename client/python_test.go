@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -51,5 +52,71 @@ def wrong(a: int = 1):
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %s", name, got)
 		}
+	}
+}
+
+func TestPrepareChecksModelClass(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{
+		"data.csv": "a,b\n1,2\n3,4\n", "net.py": "import torch\n\nclass Net(torch.nn.Module): ...\nclass Deep(Net): ...\n", "parts/__init__.py": "from .wide import Wide\n",
+	} {
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for class, want := range map[string]string{
+		"net:Net": "", "parts:Wide": "", "torchvision.models:ResNet": "",
+		"net:Nett": "step train: model.class: net.py has no class Nett (available: Net, Deep)",
+		"nets:Net": "step train: model.class: nets.py not found next to the workflow file (did you mean net:Net?)",
+	} {
+		spec := filepath.Join(dir, "own.yaml")
+		text := `apiVersion: weir/v1
+kind: Workflow
+name: own
+inputs: {data: {type: file, default: data.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: b}}
+  train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}, model: {class: "` + class + `"}}}
+`
+		if err := os.WriteFile(spec, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Prepare(t.Context(), spec, nil); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", class, err, want)
+		}
+	}
+}
+
+// The workflow and the module in the PyTorch guide must pass validation.
+func TestPrepareAcceptsPyTorchGuideExample(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join("..", "docs", "guides", "pytorch.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(filepath.Join("..", "examples", "digits", "digits.csv.gz"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	files := map[string][]byte{"digits.csv.gz": data}
+	for name, language := range map[string]string{"net.py": "python", "digits.yaml": "yaml"} {
+		_, block, _ := strings.Cut(string(page), "```"+language+"\n# "+name+"\n")
+		block, _, _ = strings.Cut(block, "```")
+		files[name] = []byte(block)
+	}
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	submission, err := Prepare(t.Context(), filepath.Join(dir, "digits.yaml"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(submission.code) != 1 || !slices.Contains(submission.code[0].files, "net.py") {
+		t.Errorf("uploaded code: %v", submission.code)
 	}
 }

@@ -90,7 +90,7 @@ const (
 
 // Rules introduced by format 4.
 const (
-	// RuleAccess: the state holds access control. It added the entries of access.go and all fields of
+	// RuleAccess: the state holds access control. It added the entries of executeAccess and all fields of
 	// ClusterState.access.
 	RuleAccess Rule = 4
 	// RuleRecovery: a cluster can be restored from a backup or from one surviving coordinator. It added the entry

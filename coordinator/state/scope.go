@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
@@ -73,12 +74,8 @@ func (m *Machine) RunMayUseModel(runID, name string) bool {
 	if o == nil || name == "" {
 		return false
 	}
-	for _, use := range m.namesOf(o.run) {
-		if use.Kind == KindModel && use.Name == name {
-			return true
-		}
-	}
-	return m.mayUse(KindModel, name, rbac.Teams{teamName(o.run.Team)})
+	isModel := func(use *weirv1.NameUse) bool { return use.Kind == KindModel && use.Name == name }
+	return slices.ContainsFunc(m.namesOf(o.run), isModel) || m.mayUse(KindModel, name, rbac.Teams{teamName(o.run.Team)})
 }
 
 // CheckDeployedModel rejects a deploy whose files do not belong to a model that the run may use or, without a run, that

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow"
@@ -16,14 +17,7 @@ func live(task *weirv1.Task) bool {
 }
 
 func hasLiveTasks(run *weirv1.Run) bool {
-	for _, step := range run.Steps {
-		for _, task := range step.Tasks {
-			if live(task) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return slices.ContainsFunc(step.Tasks, live) })
 }
 
 // taskRef is a task together with the run and step, or the deployment, that owns it.

@@ -17,15 +17,6 @@ type Time struct {
 	isInstant bool
 }
 
-// Instant returns at as an instant.
-func Instant(at time.Time) Time { return Time{at.UTC(), true} }
-
-// Clock returns the wall-clock time of at in its location, without a zone.
-func Clock(at time.Time) Time {
-	_, offset := at.Zone()
-	return Time{at.Add(time.Duration(offset) * time.Second).UTC(), false}
-}
-
 // IsInstant reports whether the time is an instant, as opposed to a clock time without a zone.
 func (t Time) IsInstant() bool { return t.isInstant }
 

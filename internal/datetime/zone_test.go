@@ -49,10 +49,19 @@ func TestInstantAndClockConversions(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := time.Date(2026, 3, 20, 10, 0, 0, 0, tokyo)
-	if hour := Instant(at).In(time.UTC).Hour(); hour != 1 {
+	if hour := instantOf(at).In(time.UTC).Hour(); hour != 1 {
 		t.Errorf("hour of the instant in UTC = %d, want 1", hour)
 	}
-	if hour := Clock(at).In(time.UTC).Hour(); hour != 10 {
+	if hour := wallClockOf(at).In(time.UTC).Hour(); hour != 10 {
 		t.Errorf("wall-clock hour = %d, want 10", hour)
 	}
+}
+
+// instantOf returns at as an instant.
+func instantOf(at time.Time) Time { return Time{at.UTC(), true} }
+
+// wallClockOf returns the wall-clock time of at in its location, without a zone.
+func wallClockOf(at time.Time) Time {
+	_, offset := at.Zone()
+	return Time{at.Add(time.Duration(offset) * time.Second).UTC(), false}
 }

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
+	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/model/onnxpb"
@@ -160,4 +161,32 @@ func Apply(n *onnxpb.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tenso
 	s := &step{node: node{NodeProto: n, version: exportOpset, files: new(tensorLoader), constants: make([]tensor.Tensor, len(inputs))}}
 	defer s.annotatePanic()
 	return operator(&s.node)(inputs), nil
+}
+
+// ForProbe returns a variant of a model that accepts synthetic inputs: its one-hot encoders ignore unknown categories
+// instead of rejecting them. Types and shapes stay the same. It returns nil if the model needs no change.
+func ForProbe(content []byte) ([]byte, error) {
+	read, err := onnxpb.Parse(content)
+	if err != nil {
+		return nil, errNoModel
+	}
+	if len(read.GetGraph().GetNode()) == 0 {
+		return nil, errNoModel
+	}
+	if !relax(read.GetGraph()) {
+		return nil, nil
+	}
+	return proto.Marshal(read)
+}
+
+func relax(g *onnxpb.GraphProto) (changed bool) {
+	for _, n := range g.GetNode() {
+		for _, a := range n.GetAttribute() {
+			if n.GetOpType() == "OneHotEncoder" && a.GetName() == "zeros" && a.GetI() == 0 {
+				a.I, changed = 1, true
+			}
+			changed = relax(a.GetG()) || changed
+		}
+	}
+	return changed
 }

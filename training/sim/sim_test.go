@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -97,7 +98,7 @@ func runSeeds(t *testing.T, before uint64, more func(hard uint64) bool) {
 				covered.Add(r.covered)
 				mu.Unlock()
 				if r.Violation != "" {
-					small := Shrink(r, o)
+					small := minimize(r, o)
 					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, small.faults, small.Violation, tail(small.Transcript, 30))
 				}
 			}
@@ -109,3 +110,25 @@ func runSeeds(t *testing.T, before uint64, more func(hard uint64) bool) {
 }
 
 func tail(lines []string, n int) string { return strings.Join(lines[max(len(lines)-n, 0):], "\n") }
+
+// minimize shrinks a failing schedule by removing the faults that the failure does not need. It returns the result with
+// its transcript, whose violation may differ from the original.
+func minimize(r Result, o Options) Result {
+	smallest := r
+	for i := 0; i < len(smallest.faults); {
+		o.faults = slices.Delete(slices.Clone(smallest.faults), i, i+1)
+		for k := range o.faults {
+			o.faults[k].fired = false
+		}
+		if result := Run(r.Seed, o); result.Violation != "" {
+			smallest = result
+		} else {
+			i++
+		}
+	}
+	o.faults, o.Trace = slices.Clone(smallest.faults), true
+	for k := range o.faults {
+		o.faults[k].fired = false
+	}
+	return Run(r.Seed, o)
+}

@@ -71,7 +71,7 @@ func TestObject(t *testing.T) {
 func TestURLCredentialsAreRejectedAndNotLeaked(t *testing.T) {
 	for _, url := range []string{"s3://key:secret@bucket", "s3://key:secret@bucket/file.csv", "s3://key:secret@buck et"} {
 		_, openErr := Open(t.Context(), url)
-		_, objectErr := OpenObject(t.Context(), url)
+		_, objectErr := (*Policy)(nil).OpenObject(t.Context(), url)
 		for _, err := range []error{openErr, objectErr} {
 			if err == nil || strings.Contains(err.Error(), "secret") {
 				t.Errorf("%s: %v", url, err)

@@ -52,7 +52,7 @@ func TestOpenObjectErrors(t *testing.T) {
 				t.Setenv("AWS_ACCESS_KEY_ID", "x")
 				t.Setenv("AWS_SECRET_ACCESS_KEY", "x")
 			}
-			_, err := OpenObject(t.Context(), url)
+			_, err := (*Policy)(nil).OpenObject(t.Context(), url)
 			if !errors.Is(err, c.is) || !strings.HasSuffix(err.Error(), c.message) && !strings.Contains(err.Error(), ": "+c.message) {
 				t.Errorf("%v, want %q", err, c.message)
 			}

@@ -56,7 +56,7 @@ func TestInstanceMetadataIsOptIn(t *testing.T) {
 	store := httptest.NewServer(http.NotFoundHandler())
 	defer store.Close()
 	open := func() error {
-		_, err := OpenObject(t.Context(), "s3://days/a.csv?use_path_style=true&region=any&endpoint="+store.URL)
+		_, err := (*Policy)(nil).OpenObject(t.Context(), "s3://days/a.csv?use_path_style=true&region=any&endpoint="+store.URL)
 		return err
 	}
 	t.Run("by default", func(t *testing.T) {

@@ -40,13 +40,8 @@ func IsURL(name string) bool {
 	return isURL && (scheme == s3blob.Scheme || slices.Contains(otherClouds, scheme))
 }
 
-// OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. The caller must close the
-// result.
-func OpenObject(ctx context.Context, rawURL string) (*Object, error) {
-	return (*Policy)(nil).OpenObject(ctx, rawURL)
-}
-
-// OpenObject is like the function OpenObject, but enforces the policy.
+// OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. It enforces the policy,
+// unless p is nil. The caller must close the result.
 func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error) {
 	objects, r, err := p.openBucket(ctx, rawURL)
 	if err != nil {
@@ -88,12 +83,8 @@ func noBucketError(rawURL string) error {
 	return &friendlyError{"no such bucket: " + u.Host, fs.ErrNotExist}
 }
 
-// Find returns the URLs of the objects that match pattern, sorted by key. '*' matches any characters except a slash.
-func Find(ctx context.Context, pattern string) (urls []string, err error) {
-	return (*Policy)(nil).Find(ctx, pattern)
-}
-
-// Find is like the function Find, but enforces the policy.
+// Find returns the URLs of the objects that match pattern, sorted by key. '*' matches any characters except a slash. It
+// enforces the policy, unless p is nil.
 func (p *Policy) Find(ctx context.Context, pattern string) (urls []string, err error) {
 	return p.find(ctx, pattern, path.Match)
 }

@@ -100,7 +100,7 @@ func TestPatternsDoNotListTheStore(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	options := "?endpoint=" + server.URL + "&use_path_style=true&region=test"
 	pattern := "s3://models/*/*/*.jsonl" + options
-	if all, err := Find(t.Context(), pattern); err != nil || len(all) != 2 {
+	if all, err := (*Policy)(nil).Find(t.Context(), pattern); err != nil || len(all) != 2 {
 		t.Fatalf("without a policy: %q, %v", all, err)
 	}
 	found, err := (&Policy{Store: "s3://models/weir" + options, Open: true}).Find(t.Context(), pattern)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 )
@@ -69,15 +69,6 @@ func newPredictor(ctx context.Context, client weirv1.ControlClient, deployment s
 	return p, p.connect(ctx)
 }
 
-// path returns the model's URL path.
-func (p *predictor) path() string {
-	name, version, hasVersion := strings.Cut(p.deployment, "@")
-	if !hasVersion {
-		return "/v2/models/" + url.PathEscape(name)
-	}
-	return "/v2/models/" + url.PathEscape(name) + "/versions/" + url.PathEscape(version)
-}
-
 // connect finds a working endpoint and fetches the model's metadata. If the replicas were ready but no longer respond,
 // it retries for up to retryTimeout while the coordinators replace them.
 func (p *predictor) connect(ctx context.Context) error {
@@ -91,9 +82,9 @@ func (p *predictor) connect(ctx context.Context) error {
 			p.http = newHTTPClient(ctx, found.authRequired)
 		}
 		p.wasReady = p.wasReady || len(found.ready) > 0
-		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.others), p.path())
+		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.others), sample.ModelPath(p.deployment))
 		if err == nil {
-			p.url = "http://" + address + p.path()
+			p.url = "http://" + address + sample.ModelPath(p.deployment)
 			return p.parseMetadata(content)
 		}
 		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {

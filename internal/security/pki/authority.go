@@ -154,9 +154,6 @@ func (a *Authority) Derive(purpose string) []byte {
 	return key
 }
 
-// Certificate returns the CA certificate, for programs that need a CA file.
-func (a *Authority) Certificate() *x509.Certificate { return a.certificate }
-
 // Issue certifies that key belongs to subject, which serves at hosts (DNS names or IP addresses). It returns the chain:
 // the new certificate, then the CA certificate.
 func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string, now time.Time) ([][]byte, error) {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -175,4 +176,13 @@ func addOutput(p *weirv1.Prediction, s *model.Signature, out tensor, values []js
 		return fmt.Errorf("response output %s: %w", out.Name, err)
 	}
 	return nil
+}
+
+// ModelPath returns the gateway URL path of a model: "digits", "digits@3" or "digits@champion".
+func ModelPath(name string) string {
+	name, version, hasVersion := strings.Cut(name, "@")
+	if !hasVersion {
+		return "/v2/models/" + url.PathEscape(name)
+	}
+	return "/v2/models/" + url.PathEscape(name) + "/versions/" + url.PathEscape(version)
 }

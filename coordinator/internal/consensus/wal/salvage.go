@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -96,10 +97,8 @@ func isIntact(runs []run) bool {
 		if i < len(runs)-1 && (len(r.rest) > 0 || !follows(r.entries, runs[i+1].entries[0])) {
 			return false
 		}
-		for _, b := range r.rest {
-			if b != 0 {
-				return false
-			}
+		if slices.ContainsFunc(r.rest, func(b byte) bool { return b != 0 }) {
+			return false
 		}
 	}
 	return true

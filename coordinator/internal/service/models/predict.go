@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/url"
 	"path"
 	"slices"
 	"strconv"
@@ -62,7 +61,7 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 			host = gateways[0]
 		}
 	})
-	sample.AddCommands(response, request.GetModel(), host, modelPath(request.GetModel()))
+	sample.AddCommands(response, request.GetModel(), host, sample.ModelPath(request.GetModel()))
 	return response, nil
 }
 
@@ -245,12 +244,12 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if request.GetKey() != "" {
 		header.Set("Weir-Key", request.Key)
 	}
-	address := modelPath(request.GetModel())
+	address := sample.ModelPath(request.GetModel())
 	if !strings.Contains(request.GetModel(), "@") {
 		deployed := false
 		c.View(func(m *state.Machine) { deployed = len(m.Deployments(request.Model)) > 0 })
 		if !deployed { // Use the latest version, which is served without a deployment.
-			address = modelPath(found.model + "@" + strconv.FormatUint(found.version, 10))
+			address = sample.ModelPath(found.model + "@" + strconv.FormatUint(found.version, 10))
 		}
 	}
 	shadowed := false
@@ -367,15 +366,6 @@ func roundTrip(ctx context.Context, client *http.Client, method, address string,
 	return &gatewayResponse{response.StatusCode, response.Header, content}, err
 }
 
-// modelPath returns the gateway URL path of a model: "digits", "digits@3" or "digits@champion".
-func modelPath(name string) string {
-	name, version, hasVersion := strings.Cut(name, "@")
-	if !hasVersion {
-		return "/v2/models/" + url.PathEscape(name)
-	}
-	return "/v2/models/" + url.PathEscape(name) + "/versions/" + url.PathEscape(version)
-}
-
 // grpcCode maps a gateway's HTTP status to a gRPC code.
 func grpcCode(code int) codes.Code {
 	switch code {
@@ -428,7 +418,7 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 		if v == nil || v.Point != "" {
 			continue
 		}
-		resp, err := c.callGateway(ctx, http.MethodGet, modelPath(d.Name+"@"+strconv.FormatUint(v.Version, 10))+"/stats", nil, nil)
+		resp, err := c.callGateway(ctx, http.MethodGet, sample.ModelPath(d.Name+"@"+strconv.FormatUint(v.Version, 10))+"/stats", nil, nil)
 		if err != nil {
 			return nil, err
 		}
