@@ -28,7 +28,7 @@ type unitRange struct {
 	units span
 }
 
-// A layer is split only if it has at least 1/minSplitShare of all parameters.
+// minSplitShare excludes small layers: a layer is split only if it has at least 1/minSplitShare of all parameters.
 const minSplitShare = 64
 
 // splitLayers gives every shard an equal part of each dense layer's units. Small layers stay on the first shard, since

@@ -24,7 +24,7 @@ type Config struct {
 	// Workers and Servers are the numbers of processes. They do not affect the result.
 	Workers int `json:"workers,omitempty"`
 	Servers int `json:"servers,omitempty"`
-	// Copies is the number of servers that hold each partition; 0 leaves the choice to CopiesWanted.
+	// Copies is the number of servers that hold each partition; 0 leaves the choice to DesiredCopies.
 	Copies int `json:"copies,omitempty"`
 	// ModelParallel shards the model of every replica.
 	ModelParallel model.Parallel `json:"model_parallel,omitzero"`

@@ -35,7 +35,7 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	return planned, nil
 }
 
-// faults returns the encoded faults to inject into a task's process. Except for fault.Tell, they apply only to the
+// faults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to the
 // first attempt, so that a retry succeeds.
 func (o taskRef) faults() string {
 	var values []string

@@ -97,6 +97,8 @@ func (f *journalFiles) rotate() error {
 // lock takes an exclusive lock on a file without blocking.
 func lock(file *os.File) error { return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
+// frameHeader is the size of the header of a journal frame.
+//
 // A journal is a sequence of little-endian frames. Everything after a corrupt frame is lost, but a crash can corrupt
 // only the last one.
 //

@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// TopK sends one value in every topKRatio.
+// topKRatio is the sparsity of TopK, which sends one value in every topKRatio.
 const topKRatio = 100
 
 // topKCount returns how many of n values TopK sends.

@@ -102,8 +102,8 @@ type Out struct {
 
 func (o *Out) reset() { *o = Out{Requests: o.Requests[:0], Help: o.Help[:0]} }
 
-// Request is a frame for a server. The caller chooses how to transfer the payload, and sets Room, Digest and
-// training.FlagReuseKeys.
+// Request is a frame for a server. The caller chooses how to transfer the payload, and sets ResponseOffset, Digest
+// and training.FlagReuseKeys.
 type Request struct {
 	To     string
 	Header wire.Header

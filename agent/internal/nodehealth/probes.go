@@ -15,8 +15,8 @@ import (
 // errFull marks a file system without free blocks or inodes.
 var errFull = errors.New("is full")
 
-// A file system is full below 1% of its size or maxReserveBytes, whichever is less: a task that starts with less space
-// would fail on its first writes. It must regain twice as much to recover, which prevents flapping.
+// maxReserveBytes caps the free space below which a file system counts as full, otherwise 1% of its size. A task that
+// starts with less would fail on its first writes. Recovery requires twice as much, which prevents flapping.
 const maxReserveBytes = 64 << 20
 
 // Space is the size of a file system and what unprivileged users can still allocate, in bytes.

@@ -251,7 +251,7 @@ type ControlClient interface {
 	ProposeWorkflow(ctx context.Context, in *ProposeWorkflowRequest, opts ...grpc.CallOption) (*ProposeWorkflowResponse, error)
 	// Lists the files that are missing or different on some node. They must be uploaded before a run reads them.
 	LocateFiles(ctx context.Context, in *LocateFilesRequest, opts ...grpc.CallOption) (*LocateFilesResponse, error)
-	// Stores content under its digest (see package object). Clients have no credentials for the blob store.
+	// Stores content under its digest (see package cas). Clients have no credentials for the blob store.
 	StoreObjects(ctx context.Context, in *StoreObjectsRequest, opts ...grpc.CallOption) (*StoreObjectsResponse, error)
 	// Lists the digests that are not in the blob store.
 	FindObjects(ctx context.Context, in *FindObjectsRequest, opts ...grpc.CallOption) (*FindObjectsResponse, error)
@@ -1443,7 +1443,7 @@ type ControlServer interface {
 	ProposeWorkflow(context.Context, *ProposeWorkflowRequest) (*ProposeWorkflowResponse, error)
 	// Lists the files that are missing or different on some node. They must be uploaded before a run reads them.
 	LocateFiles(context.Context, *LocateFilesRequest) (*LocateFilesResponse, error)
-	// Stores content under its digest (see package object). Clients have no credentials for the blob store.
+	// Stores content under its digest (see package cas). Clients have no credentials for the blob store.
 	StoreObjects(context.Context, *StoreObjectsRequest) (*StoreObjectsResponse, error)
 	// Lists the digests that are not in the blob store.
 	FindObjects(context.Context, *FindObjectsRequest) (*FindObjectsResponse, error)

@@ -1599,7 +1599,7 @@ type TaskHello struct {
 	// SHA-256 of the certificate that a parameter server or serving process presents to other machines; empty if it does
 	// not use TLS.
 	Certificate []byte `protobuf:"bytes,6,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// The serving process supports frames (see package link) and HeldModels. Processes of release fb8299c receive a
+	// The serving process supports frames (see package mux) and HeldModels. Processes of release fb8299c receive a
 	// Deployment instead.
 	Frames bool `protobuf:"varint,20,opt,name=frames,proto3" json:"frames,omitempty"`
 	// The worker or parameter server supports Assignment.copies.

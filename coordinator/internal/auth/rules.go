@@ -11,7 +11,7 @@ import (
 )
 
 // Role is the kind of caller that a token or certificate identifies. It is distinct from a user's RBAC role,
-// rbac.Right.
+// rbac.Role.
 type Role string
 
 const (

@@ -62,7 +62,7 @@ func (mon *Monitor) Sessions() *Sessions { return mon.sessions }
 func (mon *Monitor) Prober() *Prober { return mon.prober }
 
 // watchNodes marks a node as lost when its lease expires, and makes it register again if it returns. A new leader
-// grants every node a full lease, which exceeds the time to find the leader (control.SearchTime).
+// grants every node a full lease, which exceeds the time to find the leader (control.FailoverTime).
 func (mon *Monitor) watchNodes(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// An object is one byte with its format, followed by zstd-compressed content sealed with AES-256-GCM under a random
-// nonce. The object's key is the additional data, so an object cannot be moved to another position or timeline.
+// objectFormat is the first byte of an object. It is followed by zstd-compressed content sealed with AES-256-GCM under
+// a random nonce. The object's key is the additional data, so an object cannot be moved to another position or timeline.
 const objectFormat = 1
 
 const (

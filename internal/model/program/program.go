@@ -45,7 +45,7 @@ type Config struct {
 	Python string
 	// Timeout bounds one request, after which the program is killed; default 15 minutes.
 	Timeout time.Duration
-	// Parent is the address of a fork server (plugin.Parent) that has imported PyTorch; default: $WEIR_PARENT.
+	// Parent is the address of a fork server (plugin.ForkServer) that has imported PyTorch; default: $WEIR_PARENT.
 	Parent string
 }
 

@@ -25,7 +25,7 @@ type Model interface {
 	Signature() *model.Signature
 	// Run computes the outputs for a batch. inputs has one tensor per input, in signature order, all with the same
 	// number of records. Several requests may be concatenated if CanMerge allows it. An error that wraps a
-	// *protocol.Refusal is a client error. Run does not retain inputs.
+	// *protocol.StatusError is a client error. Run does not retain inputs.
 	Run(ctx context.Context, inputs []protocol.Tensor) (outputs []protocol.Tensor, err error)
 	// TakesTurns reports whether calls to Run are serialized.
 	TakesTurns() bool

@@ -26,7 +26,8 @@ type key struct {
 	gcm  cipher.AEAD
 }
 
-// A sealed value consists of the key name, a nonce, the ciphertext and the authentication tag.
+// keyNameLength is the length of the key name that starts a sealed value. A nonce, the ciphertext and the
+// authentication tag follow.
 const keyNameLength = 8
 
 // New returns a vault with one key per authority. The newest authority must come first.

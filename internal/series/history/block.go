@@ -7,6 +7,8 @@ import (
 	"math"
 )
 
+// magic is the prefix of a block.
+//
 // A block is an object that holds values in arrival order. The format is append-only, so the leader rewrites the last
 // block of a run until it is full.
 //

@@ -14,6 +14,8 @@ const (
 	upgradeTo   = "weir-link/1"
 )
 
+// headerBytes is the size of a frame header.
+//
 // A message is a request or a response. Content larger than maxChunkBytes is split into several frames. Frames of
 // different messages interleave, so that small requests do not wait for large ones (X4).
 //

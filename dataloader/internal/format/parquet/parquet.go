@@ -24,7 +24,7 @@ type Reader struct {
 	tabular.Layout
 	in       tabular.Input
 	file     *parquet.File
-	stored   *format.FileMetaData // see openFile
+	stored   *format.FileMetaData // see openFooter
 	maxBytes int64                // memory limit for a row group
 
 	numbers     []*columnReader // feature columns; a vector column provides several features
